@@ -80,7 +80,7 @@ pub enum Command {
         dry_run: bool,
     },
     /// Serve Kafka clients here over TCP, and speak to the brokers over QUIC.
-    #[cfg_attr(not(feature = "quic"), command(hide = true))]
+    #[cfg_attr(not(feature = "gateway"), command(hide = true))]
     Gateway(GatewayArgs),
     /// What talks to a running cluster.
     #[command(flatten)]

@@ -31,6 +31,8 @@ pub struct Counts {
     pub fetch_copied_bytes: u64,
     /// Messages to other shards.
     pub mail: u64,
+    /// Batches of datagrams that came here and were carried to the shard of their connection.
+    pub strays: u64,
 }
 
 impl fmt::Display for Counts {
@@ -57,6 +59,6 @@ impl fmt::Display for Counts {
         ] {
             write!(f, "{name}={value} ")?;
         }
-        write!(f, "copied_fetched={}", self.fetch_copied_bytes)
+        write!(f, "copied_fetched={} strays={}", self.fetch_copied_bytes, self.strays)
     }
 }

@@ -6,6 +6,7 @@ use broker::{Message, MovedState, ShardId};
 use engine::io::{Loose, Op, ShardId as EngineShard};
 use engine::mailbox::{self, Endpoint, Parking};
 use engine::shard::Io;
+use transport_quic::Stray;
 use transport_tcp::Moving;
 
 /// Messages without room in a mailbox beyond which a shard reads no new requests: they come from there.
@@ -17,6 +18,8 @@ pub enum Mail {
     Message(Message<Mem>),
     /// A connection for the receiver.
     Connection(Box<Arrival>),
+    /// Datagrams of a connection that the receiver has.
+    Datagrams(Box<Stray>),
 }
 
 /// A connection without requests, with all that is known of it.
@@ -34,11 +37,13 @@ pub struct Links {
     ends: Endpoint<Mail>,
     /// Messages sent, ever.
     sent: u64,
+    /// Batches of datagrams sent, ever.
+    strays: u64,
 }
 
 /// The links of `shards` shards, by their number.
 pub fn mesh(shards: usize) -> Vec<Links> {
-    mailbox::mesh(shards).into_iter().map(|ends| Links { ends, sent: 0 }).collect()
+    mailbox::mesh(shards).into_iter().map(|ends| Links { ends, sent: 0, strays: 0 }).collect()
 }
 
 impl Links {
@@ -53,8 +58,21 @@ impl Links {
     pub fn send_connection(&mut self, to: ShardId, arrival: Box<Arrival>) -> Result<(), Box<Arrival>> {
         match self.ends.send(EngineShard(to.0), Mail::Connection(arrival)) {
             Err(Mail::Connection(arrival)) => Err(arrival),
-            Ok(()) | Err(Mail::Message(_)) => Ok(()),
+            Ok(()) | Err(Mail::Message(_) | Mail::Datagrams(_)) => Ok(()),
         }
+    }
+
+    /// Sends datagrams. While a mailbox is full they are lost, as on any way: a flood must not queue up here.
+    pub fn send_stray(&mut self, to: ShardId, stray: Stray) {
+        if self.ends.pending_total() == 0 {
+            self.strays += 1;
+            let _ = self.ends.send(EngineShard(to.0), Mail::Datagrams(Box::new(stray)));
+        }
+    }
+
+    /// Batches of datagrams sent, ever.
+    pub fn strays(&self) -> u64 {
+        self.strays
     }
 
     /// Whose links these are.

@@ -6,13 +6,13 @@ use crate::store::{EngineStore, Mem};
 use broker::{Broker, ConnId, Input};
 use engine::mem::{Buf, Lease, Slice};
 use protocol::large_produce::LargeProduce;
-use transport_tcp::TcpTransport;
+use transport::Transport;
 
 /// Smallest record set that is placed, in bytes: below, a copy is cheaper than the care.
 const PLACED_MIN: usize = 32 << 10;
 
 /// Finds places for the large frames that have begun in this turn. After all appends of the turn, which would revoke them.
-pub fn large_frames(transport: &mut TcpTransport, broker: &mut Broker<EngineStore>) {
+pub fn large_frames(transport: &mut dyn Transport, broker: &mut Broker<EngineStore>) {
     while let Some(conn) = transport.poll_large() {
         let Some((front, len)) = transport.large_front(conn) else { continue };
         let Some(large) = LargeProduce::peek(front, len) else { continue };

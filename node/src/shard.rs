@@ -13,6 +13,7 @@
 mod peers;
 mod reads;
 mod stop;
+mod transports;
 
 use crate::cold::{ColdRead, ColdReads, LOOK_AGAIN_MS, WAIT_MS, Wait};
 use crate::counts::Counts;
@@ -39,8 +40,11 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 use stop::Phase;
-use transport::ConnId;
+use transport::replies::Answer;
+use transport::{ConnId, Transport};
+use transport_quic::QuicTransport;
 use transport_tcp::TcpTransport;
+use transports::Transports;
 
 /// What the loop does after a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +60,7 @@ pub enum Turn {
 /// One core of the broker.
 pub struct Shard {
     io: Io,
-    transport: TcpTransport,
+    transports: Transports,
     broker: Broker<EngineStore>,
     links: Links,
     stages: Arc<Stages>,
@@ -94,7 +98,7 @@ impl Shard {
     /// A shard whose broker has adopted its partitions.
     pub fn new(
         io: Io,
-        transport: TcpTransport,
+        tcp: TcpTransport,
         broker: Broker<EngineStore>,
         links: Links,
         stages: Arc<Stages>,
@@ -104,7 +108,7 @@ impl Shard {
         let (wanted_bytes, peer_log, fetched, counts_told) = (0, PeerLog::default(), Fetched::default(), 0);
         let mut shard = Shard {
             io,
-            transport,
+            transports: Transports { tcp, quic: None },
             broker,
             links,
             stages,
@@ -129,7 +133,7 @@ impl Shard {
     /// Lets connections be dealt out among the shards that say so, and move between them, where the driver can do that.
     pub fn share_connections(&mut self) {
         if self.io.with_driver(|driver| driver.hands_over()) {
-            self.transport.share(usize::from(self.links.me().0));
+            self.transports.tcp.share(usize::from(self.links.me().0));
         }
     }
 
@@ -140,7 +144,14 @@ impl Shard {
 
     /// Accepts connections of `listener`.
     pub fn listen(&mut self, listener: ListenerId) {
-        self.transport.listen(listener);
+        self.transports.tcp.listen(listener);
+    }
+
+    /// Serves the clients of `quic`, which has all its sockets, unless the shard stops already.
+    pub fn listen_quic(&mut self, quic: QuicTransport) {
+        if matches!(self.phase, Phase::Serving) {
+            self.transports.quic = Some(quic);
+        }
     }
 
     /// True once the metadata is known here, or known to be unusable: before, every topic would look unknown.
@@ -219,7 +230,7 @@ impl Shard {
         for done in dones.drain(..) {
             match done.token.owner() {
                 Owner::Log => self.log_done(done),
-                Owner::Net => self.transport.handle(done, now),
+                Owner::Net => self.transports.of_op(done.token).handle(done, now),
                 Owner::Task | Owner::Node => unreachable!("tasks get theirs from Io, and the node submits none"),
             }
         }
@@ -227,9 +238,7 @@ impl Shard {
         if matches!(self.phase, Phase::Closing(_) | Phase::Ended(_)) {
             return self.turn_closing(now);
         }
-        if self.transport.next_deadline().is_some_and(|at| at <= now) {
-            self.transport.tick(now);
-        }
+        self.transports.iter_mut().for_each(|transport| transport.tick(now));
         self.advance_stop(now);
         if matches!(self.phase, Phase::Closing(_)) {
             return Turn::Again;
@@ -237,12 +246,15 @@ impl Shard {
         self.inputs(now);
         self.settle(now);
         self.begin_reads();
-        place::large_frames(&mut self.transport, &mut self.broker);
-        self.transport.set_read_pressure(self.links.is_congested());
-        while let Some((token, op)) = self.transport.poll_op() {
-            self.io.submit(token, op);
+        for transport in self.transports.iter_mut() {
+            place::large_frames(transport, &mut self.broker);
+            transport.set_read_pressure(self.links.is_congested());
+            while let Some((token, op)) = transport.poll_op() {
+                self.io.submit(token, op);
+            }
         }
         self.send_connections();
+        self.send_strays();
         self.links.flush(&self.io);
         self.tell_counts();
         self.next(now)
@@ -259,8 +271,8 @@ impl Shard {
     pub fn counts(&self) -> Counts {
         let store = self.broker.store();
         Counts {
-            net: self.transport.tally(),
-            connections: self.transport.connection_count(),
+            net: self.transports.iter().map(Transport::tally).sum(),
+            connections: self.transports.connection_count(),
             driver_bytes: self.io.with_driver(|driver| driver.copied_bytes()),
             produced_bytes: store.produced_bytes(),
             tail_bytes: store.logs.copied_bytes(),
@@ -268,6 +280,7 @@ impl Shard {
             fetched_bytes: self.fetched.bytes,
             fetch_copied_bytes: self.fetched.copied_bytes,
             mail: self.links.sent(),
+            strays: self.links.strays(),
         }
     }
 
@@ -285,12 +298,13 @@ impl Shard {
             match mail {
                 Mail::Message(msg) => self.broker.handle(Input::Peer { from, msg }, now),
                 Mail::Connection(arrival) => self.early.push(*arrival),
+                Mail::Datagrams(stray) => self.take_stray(*stray, mono),
             }
         }
         if self.is_loaded() {
             std::mem::take(&mut self.early).into_iter().for_each(|arrival| self.arrive(arrival, mono, now));
         }
-        while let Some(event) = self.transport.poll_event() {
+        while let Some(event) = self.transports.poll_event() {
             self.transport_event(event, now);
         }
         loop {
@@ -342,7 +356,8 @@ impl Shard {
         };
         let logs = self.broker.store().logs.next_deadline();
         let cold = (self.wanted_bytes > 0).then(|| now.plus_millis(LOOK_AGAIN_MS));
-        let until = [self.transport.next_deadline(), broker, logs, drain, cold].into_iter().flatten().min();
+        let wires = self.transports.iter().filter_map(Transport::next_deadline).min();
+        let until = [wires, broker, logs, drain, cold].into_iter().flatten().min();
         if until.is_some_and(|at| at <= now) { Turn::Again } else { Turn::Park(until) }
     }
 
@@ -355,11 +370,11 @@ impl Shard {
         match effect {
             Effect::Reply { conn, seq, parts } => {
                 let parts = parts.into_iter().map(|part| self.slice_of(part)).collect();
-                self.transport.reply(ConnId(conn.0), seq, parts);
+                self.answer(conn, seq, Answer::Send(parts));
             }
-            Effect::NoReply { conn, seq } => self.transport.no_reply(ConnId(conn.0), seq),
-            Effect::Close { conn, seq, reason } => self.transport.close(ConnId(conn.0), seq, reason),
-            Effect::Move { conn, to } => self.transport.move_to(ConnId(conn.0), usize::from(to.0)),
+            Effect::NoReply { conn, seq } => self.answer(conn, seq, Answer::Silence),
+            Effect::Close { conn, seq, reason } => self.answer(conn, seq, Answer::Close(reason)),
+            Effect::Move { conn, to } => self.move_connection(ConnId(conn.0), to),
             Effect::Send { to, msg } => self.links.send(to, msg),
             Effect::ReadDisk { ticket, log, range, may_be_empty } => {
                 let log_bytes = self.broker.store().size_bytes(log);
@@ -371,6 +386,11 @@ impl Shard {
             Effect::Reconfigured => (self.outside)(Outside::Configs(Arc::clone(self.broker.image()))),
             Effect::Loggers(loggers) => (self.outside)(Outside::Loggers(loggers)),
         }
+    }
+
+    fn answer(&mut self, conn: broker::ConnId, seq: u64, answer: Answer) {
+        let conn = ConnId(conn.0);
+        self.transports.of_wire(conn).answer(conn, seq, answer);
     }
 
     fn slice_of(&mut self, part: ReplyPart<Mem>) -> Slice {

@@ -18,8 +18,8 @@ use transport::Event;
 pub struct Stray(Batch);
 
 impl QuicTransport {
-    /// Takes the completion of an op that [`QuicTransport::poll_op`] gave.
-    pub fn handle(&mut self, done: Done, now: Mono) {
+    /// Takes the completion of an op.
+    pub(crate) fn completed(&mut self, done: Done, now: Mono) {
         self.shared.now = now;
         let mut batches = Vec::new();
         let (steering, strays, shared) = (self.steering, &mut self.strays, &mut self.shared);
@@ -98,7 +98,7 @@ impl QuicTransport {
             Welcome::Accept => {
                 let bound = self.sockets.address(socket);
                 let local = SocketAddr::new(incoming.local_ip().unwrap_or(bound.ip()), bound.port());
-                match self.endpoint.accept(incoming, now, &mut self.packets, None) {
+                match self.endpoint.accept(incoming, now, &mut self.packets, self.server.config_of(socket)) {
                     Ok((handle, quic)) => {
                         let connection = Connection::new(handle, quic, socket, local, &mut self.shared);
                         if self.connections.len() <= handle.0 {

@@ -9,8 +9,8 @@ use crate::shared::Shared;
 use crate::sockets::{self, Sockets};
 use crate::steering::Steering;
 use crate::wire_id::{QUIC_BIT, slot_in};
-use engine::io::{Op, Token, UdpId};
-use engine::mem::{Buf, Slice};
+use engine::io::{Done, Op, Token, UdpId};
+use engine::mem::Buf;
 use engine::time::Mono;
 use quinn_proto::Endpoint;
 use std::collections::{BTreeSet, VecDeque};
@@ -18,21 +18,19 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 use transport::replies::Answer;
-use transport::{Admission, CloseReason, ConnId, Event, Limits, Tally};
+use transport::{Admission, CloseReason, ConnId, Event, Limits, Tally, Transport};
 
 /// The transport of one shard. Each wire is a connection to its user.
 ///
-/// Calling order in a turn, as for TCP: [`handle`](Self::handle) for every completion that [`is_mine`](Self::is_mine),
-/// [`take_stray`](Self::take_stray) for what other shards sent, [`tick`](Self::tick) once [`next_deadline`](Self::next_deadline) has
-/// passed, drain [`poll_event`](Self::poll_event), answer with [`reply`](Self::reply), [`no_reply`](Self::no_reply) or
-/// [`close`](Self::close), [`place`](Self::place) large frames if there is a better place for them, and last submit what
-/// [`poll_op`](Self::poll_op) gives and carry what [`poll_stray`](Self::poll_stray) gives.
+/// [`Transport`] has the calling order. Beside that, [`take_stray`](Self::take_stray) gets what other shards sent before events are
+/// polled, and what [`poll_stray`](Self::poll_stray) gives is carried to them at the end of a turn.
 pub struct QuicTransport {
     pub(crate) shared: Shared,
     pub(crate) connections: Vec<Option<Box<Connection>>>,
     pub(crate) clock: Clock,
     pub(crate) steering: Steering,
     pub(crate) endpoint: Endpoint,
+    pub(crate) server: Server,
     pub(crate) sockets: Sockets,
     /// Something happened to these, by their slots.
     touched: VecDeque<usize>,
@@ -66,6 +64,7 @@ impl QuicTransport {
             clock: Clock::new(),
             steering,
             endpoint: server.endpoint(steering, seed),
+            server: server.clone(),
             sockets: Sockets::default(),
             touched: VecDeque::new(),
             dirty: VecDeque::new(),
@@ -79,7 +78,7 @@ impl QuicTransport {
     }
 
     /// Takes connections by `socket`, which is bound to `address`, from now on. All shards listen at the same addresses in the same
-    /// order.
+    /// order: that of the server's listeners.
     pub fn listen(&mut self, socket: UdpId, address: SocketAddr) {
         self.sockets.listen(socket, address);
     }
@@ -94,84 +93,35 @@ impl QuicTransport {
         conn.0 & QUIC_BIT != 0
     }
 
-    /// What happened since the last call.
-    pub fn poll_event(&mut self) -> Option<Event> {
-        loop {
-            if let Some(event) = self.shared.events.pop_front() {
-                return Some(event);
-            }
-            let slot = self.touched.pop_front()?;
-            self.settle(slot);
-        }
-    }
-
-    /// Answers a request; `parts` start with the frame's length prefix.
-    pub fn reply(&mut self, conn: ConnId, seq: u64, parts: Vec<Slice>) {
-        self.answer(conn, seq, Answer::Send(parts));
-    }
-
-    /// The request gets no answer; later ones need not wait for it.
-    pub fn no_reply(&mut self, conn: ConnId, seq: u64) {
-        self.answer(conn, seq, Answer::Silence);
-    }
-
-    /// Ends the wire in place of an answer, after the answers before it were sent.
-    pub fn close(&mut self, conn: ConnId, seq: u64, reason: String) {
-        self.answer(conn, seq, Answer::Close(reason));
-    }
-
-    /// The next wire on which a large frame has begun. Its rest goes into memory of ours unless [`QuicTransport::place`] says better
-    /// before the next [`QuicTransport::poll_op`].
-    pub fn poll_large(&mut self) -> Option<ConnId> {
-        self.shared.large.pop_front()
-    }
-
-    /// What arrived of a large frame, and its length in bytes, both without the prefix. None if it cannot be placed.
-    pub fn large_front(&mut self, conn: ConnId) -> Option<(&[u8], usize)> {
-        let (placed, budget) = (self.shared.placed, &self.shared.budget);
-        let stream = self.connections.get_mut(slot_in(conn))?.as_mut()?.wire(conn)?;
-        let (front, len) = stream.wire.inbound.front().filter(|_| stream.is_open() && placed < PLACED_MAX)?;
-        budget.has_room(len).then_some((front, len))
-    }
-
-    /// The rest of a large frame, from byte `at` on, goes straight into `room`, which has room for just that; it comes back in
-    /// [`Event::Placed`], or is dropped if the wire ends before. `at` lies in what [`QuicTransport::large_front`] showed.
-    pub fn place(&mut self, conn: ConnId, at: usize, room: Buf) {
-        assert!(self.large_front(conn).is_some_and(|(front, _)| at <= front.len()), "placed as the front showed");
-        let Some(connection) = self.connections[slot_in(conn)].as_mut() else { return };
-        let Some(stream) = connection.wire(conn) else { return };
-        let moved_bytes = stream.wire.inbound.moved_bytes();
-        stream.wire.inbound.place(at, room);
-        self.shared.tally.moved_bytes += stream.wire.inbound.moved_bytes() - moved_bytes;
-        self.shared.placed += 1;
-        stream.account(&mut self.shared);
-    }
-
-    /// Wires, and connections without any, that are open or still closing.
-    pub fn connection_count(&self) -> usize {
-        self.shared.admitted
-    }
-
-    /// What was done so far.
-    pub fn tally(&self) -> Tally {
-        self.shared.tally
-    }
-
     /// Bytes that all wires hold: requests without an answer and answers that their peers have not acknowledged.
     pub fn spent_bytes(&self) -> usize {
         self.shared.budget.spent_bytes()
     }
 
-    /// When [`QuicTransport::tick`] has something to do, or [`QuicTransport::poll_event`] has.
-    pub fn next_deadline(&self) -> Option<Mono> {
+    /// Gives the sockets back. Only once no connection is left that matters.
+    pub fn close_sockets(&mut self) {
+        self.sockets.close_all();
+    }
+
+    /// Sockets that were not given back.
+    pub fn socket_count(&self) -> usize {
+        self.sockets.open()
+    }
+}
+
+impl Transport for QuicTransport {
+    fn handle(&mut self, done: Done, now: Mono) {
+        self.completed(done, now);
+    }
+
+    fn next_deadline(&self) -> Option<Mono> {
         let is_due = !self.shared.events.is_empty() || !self.touched.is_empty();
         let timer = self.timers.first().map(|(at, _)| *at);
         let now = is_due.then_some(self.shared.now);
         [now, timer, self.stalled_check_at, self.sockets.retry_at()].into_iter().flatten().min()
     }
 
-    /// Acts on time that has passed.
-    pub fn tick(&mut self, now: Mono) {
+    fn tick(&mut self, now: Mono) {
         self.shared.now = now;
         self.sockets.tick(now);
         let instant = self.clock.instant(now);
@@ -192,8 +142,47 @@ impl QuicTransport {
         }
     }
 
-    /// The next op to submit.
-    pub fn poll_op(&mut self) -> Option<(Token, Op)> {
+    fn poll_event(&mut self) -> Option<Event> {
+        loop {
+            if let Some(event) = self.shared.events.pop_front() {
+                return Some(event);
+            }
+            let slot = self.touched.pop_front()?;
+            self.settle(slot);
+        }
+    }
+
+    fn answer(&mut self, conn: ConnId, seq: u64, answer: Answer) {
+        let slot = slot_in(conn);
+        if let Some(Some(connection)) = self.connections.get_mut(slot) {
+            connection.answer(conn, seq, answer, &mut self.shared);
+            self.mark(slot);
+        }
+    }
+
+    fn poll_large(&mut self) -> Option<ConnId> {
+        self.shared.large.pop_front()
+    }
+
+    fn large_front(&mut self, conn: ConnId) -> Option<(&[u8], usize)> {
+        let (placed, budget) = (self.shared.placed, &self.shared.budget);
+        let stream = self.connections.get_mut(slot_in(conn))?.as_mut()?.wire(conn)?;
+        let (front, len) = stream.wire.inbound.front().filter(|_| stream.is_open() && placed < PLACED_MAX)?;
+        budget.has_room(len).then_some((front, len))
+    }
+
+    fn place(&mut self, conn: ConnId, at: usize, room: Buf) {
+        assert!(self.large_front(conn).is_some_and(|(front, _)| at <= front.len()), "placed as the front showed");
+        let Some(connection) = self.connections[slot_in(conn)].as_mut() else { return };
+        let Some(stream) = connection.wire(conn) else { return };
+        let moved_bytes = stream.wire.inbound.moved_bytes();
+        stream.wire.inbound.place(at, room);
+        self.shared.tally.moved_bytes += stream.wire.inbound.moved_bytes() - moved_bytes;
+        self.shared.placed += 1;
+        stream.account(&mut self.shared);
+    }
+
+    fn poll_op(&mut self) -> Option<(Token, Op)> {
         if self.sockets.ops.is_empty() {
             self.shared.large.clear();
             if self.shared.budget.lets_go_on() {
@@ -211,14 +200,21 @@ impl QuicTransport {
         self.sockets.ops.pop_front()
     }
 
-    /// Takes no connection any more and ends every wire as soon as its requests are answered.
-    pub fn stop(&mut self) {
+    fn set_read_pressure(&mut self, on: bool) {
+        self.shared.budget.is_pressed = on;
+    }
+
+    fn set_wanted(&mut self, bytes: usize) {
+        self.shared.budget.wanted_bytes = bytes;
+        self.watch_budget();
+    }
+
+    fn stop(&mut self) {
         self.shared.is_stopping = true;
         (0..self.connections.len()).for_each(|slot| self.mark(slot));
     }
 
-    /// Ends every connection now, whatever it waits for.
-    pub fn close_all(&mut self) {
+    fn close_all(&mut self) {
         let now = self.instant();
         for slot in 0..self.connections.len() {
             if let Some(connection) = self.connections[slot].as_mut() {
@@ -228,27 +224,16 @@ impl QuicTransport {
         }
     }
 
-    /// Gives the sockets back. Only once no connection is left that matters.
-    pub fn close_sockets(&mut self) {
-        self.sockets.close_all();
+    fn connection_count(&self) -> usize {
+        self.shared.admitted
     }
 
-    /// Sockets that were not given back.
-    pub fn socket_count(&self) -> usize {
-        self.sockets.open()
+    fn tally(&self) -> Tally {
+        self.shared.tally
     }
+}
 
-    /// While on, no wire starts a new frame; those inside one go on.
-    pub fn set_read_pressure(&mut self, on: bool) {
-        self.shared.budget.is_pressed = on;
-    }
-
-    /// Others wait for so many bytes, which answers that nobody takes may hold: those are looked for while this is not 0.
-    pub fn set_wanted(&mut self, bytes: usize) {
-        self.shared.budget.wanted_bytes = bytes;
-        self.watch_budget();
-    }
-
+impl QuicTransport {
     pub(crate) fn instant(&self) -> Instant {
         self.clock.instant(self.shared.now)
     }
@@ -311,14 +296,6 @@ impl QuicTransport {
         }
         if reads_on {
             self.touch(slot);
-        }
-    }
-
-    fn answer(&mut self, conn: ConnId, seq: u64, answer: Answer) {
-        let slot = slot_in(conn);
-        if let Some(Some(connection)) = self.connections.get_mut(slot) {
-            connection.answer(conn, seq, answer, &mut self.shared);
-            self.mark(slot);
         }
     }
 

@@ -24,13 +24,15 @@ mod sockets;
 mod stalled;
 mod steering;
 mod stream;
+mod tuning;
 mod wire_id;
 
 pub use close::CloseCode;
 pub use datagrams::Stray;
 pub use endpoint::QuicTransport;
 pub use limits::SHARDS_MAX;
-pub use server::Server;
+pub use server::{Handshake, Server};
+pub use steering::STEERING_BYTE;
 
 /// ALPN name of a client's connection: each stream is one Kafka wire.
 pub const ALPN_CLIENT: &[u8] = b"kafka/1";

@@ -7,11 +7,12 @@
 //! ```
 
 use crate::limits::{ID_BYTES, SHARDS_MAX};
+use engine::io::SteeringByte;
 use quinn_proto::{ConnectionId, ConnectionIdGenerator, InvalidCid, RandomConnectionIdGenerator};
 use std::time::Duration;
 
-/// The bit of the first byte that says that the header is long.
-const LONG: u8 = 0x80;
+/// Where the first byte of the id is: the highest bit of the flags says that the header is long.
+pub const STEERING_BYTE: SteeringByte = SteeringByte { flag: 0x80, with_flag: 6, without_flag: 1 };
 
 /// One shard among those that serve the same port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,8 +29,9 @@ impl Steering {
 
     /// The shard that has the connection of `datagram`; `None` if it is too short to be one of QUIC.
     pub(crate) fn owner_of(self, datagram: &[u8]) -> Option<usize> {
-        let at = if datagram.first()? & LONG == 0 { 1 } else { 6 };
-        datagram.get(at).map(|first| usize::from(*first) % self.shards)
+        let SteeringByte { flag, with_flag, without_flag } = STEERING_BYTE;
+        let at = if datagram.first()? & flag == 0 { without_flag } else { with_flag };
+        datagram.get(at as usize).map(|first| usize::from(*first) % self.shards)
     }
 
     /// The byte nearest to `random` that names us.

@@ -1,6 +1,7 @@
 //! Who a server is: its certificate and key, from PEM or made on the spot, and whom it lets in. QUIC speaks TLS 1.3 and nothing else.
 
-use crate::ALPN_CLIENT;
+use crate::{ALPN_CLIENT, Handshake};
+use quinn_proto::crypto::rustls::QuicServerConfig;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -92,7 +93,12 @@ pub enum ClientAuth<'a> {
 }
 
 /// What a listener for clients needs. There is no early data: a Produce that somebody repeats would append twice.
-pub fn server_config(identity: Identity, clients: ClientAuth<'_>) -> Result<Arc<ServerConfig>, TlsError> {
+pub fn server_config(identity: Identity, clients: ClientAuth<'_>) -> Result<Handshake, TlsError> {
+    let config = QuicServerConfig::try_from(tls_config(identity, clients)?);
+    Ok(Arc::new(config.unwrap_or_else(|_| unreachable!("the provider has the cipher that QUIC begins with"))))
+}
+
+fn tls_config(identity: Identity, clients: ClientAuth<'_>) -> Result<Arc<ServerConfig>, TlsError> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let config = ServerConfig::builder_with_provider(provider).with_protocol_versions(&[&rustls::version::TLS13])?;
     let config = match clients {
@@ -147,7 +153,7 @@ mod tests {
         let other = made();
         let other = Identity::from_pem(other.as_bytes(), other.as_bytes()).expect("both are in it");
         assert_ne!(fingerprint, other.fingerprint());
-        let config = server_config(identity, ClientAuth::Requested(text.as_bytes())).expect("all is there");
+        let config = tls_config(identity, ClientAuth::Requested(text.as_bytes())).expect("all is there");
         assert_eq!((config.alpn_protocols.concat(), config.max_early_data_size), (ALPN_CLIENT.to_vec(), 0));
     }
 
@@ -168,7 +174,7 @@ mod tests {
         }
         let other = made();
         let mixed = Identity::from_pem(chain.as_bytes(), other.as_bytes()).expect("each is fine");
-        let error = server_config(mixed, ClientAuth::None).expect_err("they are not a pair").to_string();
+        let error = tls_config(mixed, ClientAuth::None).expect_err("they are not a pair").to_string();
         assert!(error.contains("cannot be used"), "{error}");
     }
 }

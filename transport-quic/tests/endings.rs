@@ -6,7 +6,7 @@ mod world;
 
 use quinn_proto::{StreamId, VarInt};
 use transport::limits::FRAME_GRACE_MS;
-use transport::{Admission, Limits};
+use transport::{Admission, Limits, Transport};
 use transport_quic::CloseCode;
 use world::client::{self, Answers};
 use world::{World, framed};

@@ -8,7 +8,7 @@ use engine::io::sim::Rng;
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::rc::Rc;
-use transport::{Admission, Limits};
+use transport::{Admission, Limits, Transport};
 use world::{Packet, SERVER, World, framed};
 
 #[test]

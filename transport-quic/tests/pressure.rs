@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use transport::limits::STALLED_MS;
-use transport::{Admission, Limits};
+use transport::{Admission, Limits, Transport};
 use world::{Packet, SERVER, World, framed};
 
 #[test]

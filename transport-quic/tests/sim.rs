@@ -11,7 +11,7 @@ use engine::time::Mono;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use transport::{Admission, Event, Limits};
+use transport::{Admission, Event, Limits, Transport};
 use transport_quic::tls::{self, ClientAuth, Identity};
 use transport_quic::{ALPN_CLIENT, QuicTransport, Server};
 use world::client::{self, Client};
@@ -60,7 +60,12 @@ fn a_conversation_over_simulated_sockets() {
 
     let certificate = tls::self_signed(&["localhost".to_owned()]).expect("a fine name");
     let identity = Identity::from_pem(certificate.as_bytes(), certificate.as_bytes()).expect("both are there");
-    let server = Server::new(tls::server_config(identity, ClientAuth::None).expect("a pair"), 1).expect("ciphers");
+    let server = Server::new(
+        &[tls::server_config(identity, ClientAuth::None).expect("a pair")],
+        1,
+        Default::default(),
+        b"secret",
+    );
     let mut transport = QuicTransport::new(Limits::default(), Arc::new(Admission::unlimited()), &server, 0, None);
     transport.listen(socket, address);
 

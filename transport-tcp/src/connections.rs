@@ -18,7 +18,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use transport::inbound::Whole;
 use transport::replies::Answer;
-use transport::{Admission, Budget, CloseReason, ConnId, Event, Limits, Tally};
+use transport::{Admission, Budget, CloseReason, ConnId, Event, Limits, Tally, Transport};
 
 /// What an op was for; the upper part of its token's payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,13 +55,7 @@ struct Listener {
     retry_at: Option<Mono>,
 }
 
-/// The transport of one shard.
-///
-/// Calling order in a turn: [`handle`](Self::handle) for every completion of [`Owner::Net`], [`tick`](Self::tick) once
-/// [`next_deadline`](Self::next_deadline) has passed, drain [`poll_event`](Self::poll_event), answer with
-/// [`reply`](Self::reply), [`no_reply`](Self::no_reply) or [`close`](Self::close), [`place`](Self::place) large frames if
-/// there is a better place for them, and last submit what [`poll_op`](Self::poll_op) gives: all answers of a turn to one
-/// connection leave in one send.
+/// The connections of one shard. [`Transport`] has the calling order.
 #[derive(Debug)]
 pub struct TcpTransport {
     limits: Limits,
@@ -134,8 +128,19 @@ impl TcpTransport {
         self.accept(self.listeners.len() - 1);
     }
 
-    /// Takes the completion of an op that [`TcpTransport::poll_op`] gave.
-    pub fn handle(&mut self, done: Done, now: Mono) {
+    /// Times at which something is to be looked at.
+    pub fn time_count(&self) -> usize {
+        self.idle.len() + self.timed.len()
+    }
+
+    /// Bytes that all connections hold: requests without an answer and answers not taken.
+    pub fn spent_bytes(&self) -> usize {
+        self.budget.spent_bytes()
+    }
+}
+
+impl Transport for TcpTransport {
+    fn handle(&mut self, done: Done, now: Mono) {
         self.now = now;
         let (kind, index) = kind_and_index(done.token);
         match (kind, done.op) {
@@ -152,85 +157,13 @@ impl TcpTransport {
         }
     }
 
-    /// What happened since the last call.
-    pub fn poll_event(&mut self) -> Option<Event> {
-        self.events.pop_front()
-    }
-
-    /// Answers a request; `parts` start with the frame's length prefix.
-    pub fn reply(&mut self, conn: ConnId, seq: u64, parts: Vec<Slice>) {
-        self.answer(conn, seq, Answer::Send(parts));
-    }
-
-    /// The request gets no answer; later ones need not wait for it.
-    pub fn no_reply(&mut self, conn: ConnId, seq: u64) {
-        self.answer(conn, seq, Answer::Silence);
-    }
-
-    /// Closes the connection in place of an answer, after the answers before it were sent.
-    pub fn close(&mut self, conn: ConnId, seq: u64, reason: String) {
-        self.answer(conn, seq, Answer::Close(reason));
-    }
-
-    /// The next connection on which a large frame has begun. Its rest goes into memory of ours unless
-    /// [`TcpTransport::place`] says better before the next [`TcpTransport::poll_op`].
-    pub fn poll_large(&mut self) -> Option<ConnId> {
-        self.large.pop_front()
-    }
-
-    /// What arrived of a large frame, and its length in bytes, both without the prefix. None if it cannot be placed.
-    pub fn large_front(&self, conn: ConnId) -> Option<(&[u8], usize)> {
-        let slot = self.slot_of(conn).filter(|_| self.placed < PLACED_MAX)?;
-        let conn = self.conn(slot);
-        let (front, len) = conn.wire.inbound.front().filter(|_| conn.phase == Phase::Open && !conn.recv_pending)?;
-        self.budget.has_room(len).then_some((front, len))
-    }
-
-    /// The rest of a large frame, from byte `at` on, goes straight into `room`, which has room for just that; it comes back
-    /// in [`Event::Placed`], or is dropped if the connection ends before. `at` lies in what
-    /// [`TcpTransport::large_front`] showed.
-    pub fn place(&mut self, conn: ConnId, at: usize, room: Buf) {
-        assert!(self.large_front(conn).is_some_and(|(front, _)| at <= front.len()), "placed as the front showed");
-        let Some(slot) = self.slot_of(conn) else { return };
-        let Some(conn) = self.conns[slot].as_mut() else { return };
-        let before = conn.wire.inbound.held_bytes();
-        let moved_bytes = conn.wire.inbound.moved_bytes();
-        conn.wire.inbound.place(at, room);
-        self.tally.moved_bytes += conn.wire.inbound.moved_bytes() - moved_bytes;
-        self.budget.account(before, conn.wire.inbound.held_bytes());
-        self.placed += 1;
-    }
-
-    /// Times at which something is to be looked at.
-    pub fn time_count(&self) -> usize {
-        self.idle.len() + self.timed.len()
-    }
-
-    /// Open or still closing connections.
-    pub fn connection_count(&self) -> usize {
-        self.conns.len() - self.free.len()
-    }
-
-    /// What was done so far.
-    pub fn tally(&self) -> Tally {
-        self.tally
-    }
-
-    /// Bytes that all connections hold: requests without an answer and answers not taken.
-    pub fn spent_bytes(&self) -> usize {
-        self.budget.spent_bytes()
-    }
-
-    /// When [`TcpTransport::tick`] has something to do.
-    pub fn next_deadline(&self) -> Option<Mono> {
+    fn next_deadline(&self) -> Option<Mono> {
         let first = |heap: &BinaryHeap<Reverse<(Mono, ConnId)>>| heap.peek().map(|Reverse((at, _))| *at);
         let checks = [first(&self.idle), first(&self.timed), self.stalled_check_at];
         self.listeners.iter().map(|listener| listener.retry_at).chain(checks).flatten().min()
     }
 
-    /// Acts on time that has passed: connections end that are idle or whose frame does not come on, failed accepts are tried
-    /// again.
-    pub fn tick(&mut self, now: Mono) {
+    fn tick(&mut self, now: Mono) {
         self.now = now;
         for index in 0..self.listeners.len() {
             if self.listeners[index].retry_at.is_some_and(|at| at <= now) {
@@ -255,8 +188,51 @@ impl TcpTransport {
         }
     }
 
-    /// The next op to submit.
-    pub fn poll_op(&mut self) -> Option<(Token, Op)> {
+    fn poll_event(&mut self) -> Option<Event> {
+        self.events.pop_front()
+    }
+
+    fn answer(&mut self, id: ConnId, seq: u64, answer: Answer) {
+        let Some(slot) = self.slot_of(id) else { return };
+        let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return };
+        let before = conn.wire.cost_bytes();
+        self.tally.answers += u64::from(matches!(answer, Answer::Send(_)));
+        let close = conn.wire.answer(seq, answer);
+        self.budget.answered(1);
+        self.budget.account(before, conn.wire.cost_bytes());
+        if let Some(reason) = close {
+            conn.phase = Phase::LastWords;
+            self.budget.answered(conn.wire.asked());
+            let (conn, peer) = (conn.id, conn.peer);
+            self.events.push_back(Event::Closed { conn, peer, reason: CloseReason::Requested(reason) });
+        }
+        self.mark(slot);
+    }
+
+    fn poll_large(&mut self) -> Option<ConnId> {
+        self.large.pop_front()
+    }
+
+    fn large_front(&mut self, conn: ConnId) -> Option<(&[u8], usize)> {
+        let slot = self.slot_of(conn).filter(|_| self.placed < PLACED_MAX)?;
+        let conn = self.conn(slot);
+        let (front, len) = conn.wire.inbound.front().filter(|_| conn.phase == Phase::Open && !conn.recv_pending)?;
+        self.budget.has_room(len).then_some((front, len))
+    }
+
+    fn place(&mut self, conn: ConnId, at: usize, room: Buf) {
+        assert!(self.large_front(conn).is_some_and(|(front, _)| at <= front.len()), "placed as the front showed");
+        let Some(slot) = self.slot_of(conn) else { return };
+        let Some(conn) = self.conns[slot].as_mut() else { return };
+        let before = conn.wire.inbound.held_bytes();
+        let moved_bytes = conn.wire.inbound.moved_bytes();
+        conn.wire.inbound.place(at, room);
+        self.tally.moved_bytes += conn.wire.inbound.moved_bytes() - moved_bytes;
+        self.budget.account(before, conn.wire.inbound.held_bytes());
+        self.placed += 1;
+    }
+
+    fn poll_op(&mut self) -> Option<(Token, Op)> {
         if self.ops.is_empty() {
             self.large.clear();
             self.resume();
@@ -267,6 +243,41 @@ impl TcpTransport {
         self.ops.pop_front()
     }
 
+    fn set_read_pressure(&mut self, on: bool) {
+        self.budget.is_pressed = on;
+    }
+
+    fn set_wanted(&mut self, bytes: usize) {
+        self.budget.wanted_bytes = bytes;
+        if bytes > 0 && self.stalled_check_at.is_none() {
+            self.stalled_check_at = Some(self.now.plus_millis(STALLED_CHECK_MS));
+        }
+    }
+
+    fn stop(&mut self) {
+        self.is_stopping = true;
+        for (index, listener) in self.listeners.iter().enumerate() {
+            if listener.accept_pending {
+                self.ops.push_back((token(Kind::Cancel, index), Op::Cancel(token(Kind::Accept, index))));
+            }
+        }
+        (0..self.conns.len()).for_each(|slot| self.mark(slot));
+    }
+
+    fn close_all(&mut self) {
+        (0..self.conns.len()).for_each(|slot| self.end(slot, CloseReason::Stopping));
+    }
+
+    fn connection_count(&self) -> usize {
+        self.conns.len() - self.free.len()
+    }
+
+    fn tally(&self) -> Tally {
+        self.tally
+    }
+}
+
+impl TcpTransport {
     fn accept(&mut self, index: usize) {
         if self.is_stopping {
             return;
@@ -361,23 +372,6 @@ impl TcpTransport {
         if let Err(error) = result {
             self.end(slot, if is_of_the_peer(&error) { CloseReason::PeerClosed } else { CloseReason::Io(error) });
         }
-    }
-
-    fn answer(&mut self, id: ConnId, seq: u64, answer: Answer) {
-        let Some(slot) = self.slot_of(id) else { return };
-        let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return };
-        let before = conn.wire.cost_bytes();
-        self.tally.answers += u64::from(matches!(answer, Answer::Send(_)));
-        let close = conn.wire.answer(seq, answer);
-        self.budget.answered(1);
-        self.budget.account(before, conn.wire.cost_bytes());
-        if let Some(reason) = close {
-            conn.phase = Phase::LastWords;
-            self.budget.answered(conn.wire.asked());
-            let (conn, peer) = (conn.id, conn.peer);
-            self.events.push_back(Event::Closed { conn, peer, reason: CloseReason::Requested(reason) });
-        }
-        self.mark(slot);
     }
 
     /// Submits what the connection can do now.

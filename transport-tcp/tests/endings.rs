@@ -4,7 +4,7 @@
 mod world;
 
 use std::collections::HashMap;
-use transport::{Admission, Limits};
+use transport::{Admission, Limits, Transport};
 use world::{World, framed};
 
 #[test]

@@ -7,7 +7,7 @@ mod world;
 
 use engine::mem::Slice;
 use std::sync::Arc;
-use transport::{Admission, Limits};
+use transport::{Admission, Limits, Transport};
 use transport_tcp::{Leaving, TcpTransport};
 use world::{World, framed};
 

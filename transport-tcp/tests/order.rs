@@ -4,7 +4,7 @@
 mod world;
 
 use engine::mem::Slice;
-use transport::Limits;
+use transport::{Limits, Transport};
 use world::{World, framed};
 
 #[test]

@@ -3,7 +3,7 @@
 
 mod world;
 
-use transport::{Admission, Limits};
+use transport::{Admission, Limits, Transport};
 use world::{World, framed};
 
 fn body(len: usize) -> Vec<u8> {

@@ -3,7 +3,7 @@
 mod world;
 
 use engine::mem::{pooled_bytes, trim};
-use transport::Limits;
+use transport::{Limits, Transport};
 use world::{ANY_BYTES, World, framed};
 
 #[test]

@@ -6,7 +6,7 @@ use engine::mem::{Buf, Slice};
 use engine::shard::Io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use transport::{Admission, Event, Limits};
+use transport::{Admission, Event, Limits, Transport};
 use transport_tcp::TcpTransport;
 
 struct Echo {

@@ -18,6 +18,7 @@ mod budget;
 mod event;
 mod sniff;
 mod tally;
+mod transport;
 
 pub use admission::Admission;
 pub use budget::Budget;
@@ -25,3 +26,4 @@ pub use event::{CloseReason, ConnId, Event};
 pub use limits::Limits;
 pub use sniff::Sniffed;
 pub use tally::Tally;
+pub use transport::Transport;

@@ -22,3 +22,19 @@ pub struct Tally {
     /// Bytes in them; none of these are copied here.
     pub sent_bytes: u64,
 }
+
+impl std::iter::Sum for Tally {
+    fn sum<I: Iterator<Item = Tally>>(tallies: I) -> Tally {
+        tallies.fold(Tally::default(), |sum, one| Tally {
+            receives: sum.receives + one.receives,
+            received_bytes: sum.received_bytes + one.received_bytes,
+            frames: sum.frames + one.frames,
+            moved_bytes: sum.moved_bytes + one.moved_bytes,
+            kept_bytes: sum.kept_bytes + one.kept_bytes,
+            moved_away: sum.moved_away + one.moved_away,
+            answers: sum.answers + one.answers,
+            sends: sum.sends + one.sends,
+            sent_bytes: sum.sent_bytes + one.sent_bytes,
+        })
+    }
+}

@@ -34,12 +34,12 @@ impl GatewayArgs {
         cli::io::on_process(|io| self.serve(io))
     }
 
-    #[cfg(not(feature = "quic"))]
+    #[cfg(not(feature = "gateway"))]
     fn serve(&self, _: &mut Io<'_>) -> Outcome {
         Err(cli::failure::Failure::usage("this program was built without QUIC"))
     }
 
-    #[cfg(feature = "quic")]
+    #[cfg(feature = "gateway")]
     fn serve(&self, io: &mut Io<'_>) -> Outcome {
         with_quic::serve(self, io)
     }
@@ -47,11 +47,11 @@ impl GatewayArgs {
 
 /// Lets this program's own commands take `quic://` addresses, through a gateway of their own.
 pub fn lend_to_commands() {
-    #[cfg(feature = "quic")]
+    #[cfg(feature = "gateway")]
     cli::client::quic::reach_by(|brokers| gateway::local(brokers).map_err(with_quic::failure));
 }
 
-#[cfg(feature = "quic")]
+#[cfg(feature = "gateway")]
 mod with_quic {
     use super::GatewayArgs;
     use crate::service::{self, State};

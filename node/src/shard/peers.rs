@@ -8,13 +8,35 @@ use broker::{Client, Input, Now, ShardId};
 use engine::io::Op;
 use engine::time::Mono;
 use std::net::SocketAddr;
-use transport::{CloseReason, Event};
+use transport::{CloseReason, ConnId, Event};
+use transport_quic::{QuicTransport, Stray};
 use transport_tcp::Leaving;
 
 impl Shard {
+    /// A wire over QUIC stays with the others of its connection; its requests cross.
+    pub(super) fn move_connection(&mut self, conn: ConnId, to: ShardId) {
+        if !QuicTransport::has(conn) {
+            self.transports.tcp.move_to(conn, usize::from(to.0));
+        }
+    }
+
+    /// Datagrams that the kernel gave to the wrong shard go to the right one.
+    pub(super) fn send_strays(&mut self) {
+        while let Some((to, stray)) = self.transports.quic.as_mut().and_then(QuicTransport::poll_stray) {
+            self.links.send_stray(shard_id(to), stray);
+        }
+    }
+
+    /// Before this shard listens they are lost, and their client sends them again.
+    pub(super) fn take_stray(&mut self, stray: Stray, now: Mono) {
+        if let Some(quic) = &mut self.transports.quic {
+            quic.take_stray(stray, now);
+        }
+    }
+
     /// Connections that other shards are to have leave.
     pub(super) fn send_connections(&mut self) {
-        while let Some(Leaving { to, conn, socket, moving }) = self.transport.poll_leaving() {
+        while let Some(Leaving { to, conn, socket, moving }) = self.transports.tcp.poll_leaving() {
             let state = conn.and_then(|conn| self.broker.depart(broker::ConnId(conn.0)));
             let Some(socket) = self.io.with_driver(|driver| driver.release_conn(socket)) else {
                 unreachable!("only a driver that hands over shares its connections")
@@ -22,8 +44,8 @@ impl Shard {
             if conn.is_some() {
                 marks::reached!("node: a connection moved to another shard");
             }
-            let to = ShardId(u16::try_from(to).unwrap_or_else(|_| unreachable!("shards have 16 bits")));
-            if let Err(arrival) = self.links.send_connection(to, Box::new(Arrival { socket, moving, state })) {
+            if let Err(arrival) = self.links.send_connection(shard_id(to), Box::new(Arrival { socket, moving, state }))
+            {
                 self.turn_away(Mail::Connection(arrival));
             }
         }
@@ -35,11 +57,11 @@ impl Shard {
         let socket = match self.io.with_driver(|driver| driver.adopt_conn(socket)) {
             Ok(socket) => socket,
             Err(error) => {
-                self.transport.lose(&moving);
+                self.transports.tcp.lose(&moving);
                 return tracing::error!(%peer, "a connection was lost between two shards: {error}");
             }
         };
-        if let Some(conn) = self.transport.adopt(socket, moving, mono) {
+        if let Some(conn) = self.transports.tcp.adopt(socket, moving, mono) {
             let conn = broker::ConnId(conn.0);
             let input = match state {
                 Some(state) => Input::Arrived { conn, state },
@@ -103,4 +125,8 @@ impl Shard {
             tracing::error!("cannot accept connections, trying again: {error}{hidden}");
         }
     }
+}
+
+fn shard_id(number: usize) -> ShardId {
+    ShardId(u16::try_from(number).unwrap_or_else(|_| unreachable!("shards have 16 bits")))
 }

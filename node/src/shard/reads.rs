@@ -28,7 +28,7 @@ impl Shard {
         let wanted_bytes = self.cold.borrow().waiting_bytes();
         self.stages.want(self.wanted_bytes, wanted_bytes);
         self.wanted_bytes = wanted_bytes;
-        self.transport.set_wanted(self.stages.wanted_bytes());
+        self.transports.iter_mut().for_each(|transport| transport.set_wanted(self.stages.wanted_bytes()));
     }
 
     pub(super) fn read_disk(&mut self, cold_read: ColdRead) {

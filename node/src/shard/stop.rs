@@ -5,6 +5,7 @@ use crate::stages::{DRAIN_MS, STUCK_MS, Stages};
 use broker::Input;
 use engine::log::{Shutdown, ShutdownError};
 use engine::time::Mono;
+use transport::Transport;
 
 /// How far stopping has come.
 pub(super) enum Phase {
@@ -80,15 +81,15 @@ impl Shard {
 
     pub(super) fn advance_stop(&mut self, now: Mono) {
         if matches!(self.phase, Phase::Serving) && self.stages.is_stop_requested() {
-            self.transport.stop();
+            self.transports.iter_mut().for_each(Transport::stop);
             self.broker.handle(Input::Stopping, self.clock(now));
             self.phase = Phase::Draining { until: Some(now.plus_millis(DRAIN_MS)) };
         }
         if let Phase::Draining { until } = &mut self.phase {
             if until.take_if(|until| *until <= now).is_some() {
-                self.transport.close_all();
+                self.transports.iter_mut().for_each(Transport::close_all);
             }
-            if self.transport.connection_count() == 0 {
+            if self.transports.connection_count() == 0 {
                 self.phase = Phase::Drained;
                 self.stages.note_drained();
             }

@@ -11,11 +11,22 @@ pub use pacer::{Pace, Pacer};
 use quinn_proto::congestion::{ControllerFactory, CubicConfig};
 use std::sync::Arc;
 
-/// The controller of that name: `rate` is [`Rate`], `cubic` quinn's.
-pub fn by_name(name: &str) -> Option<Arc<dyn ControllerFactory + Send + Sync>> {
-    match name {
-        "rate" => Some(Arc::new(Rate)),
-        "cubic" => Some(Arc::new(CubicConfig::default())),
-        _ => None,
+/// The controllers that a connection may have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Congestion {
+    /// Sends as fast as the path was seen to deliver.
+    #[default]
+    Rate,
+    /// Quinn's CUBIC: each loss cuts the window.
+    Cubic,
+}
+
+impl Congestion {
+    /// What makes one for each connection.
+    pub fn factory(self) -> Arc<dyn ControllerFactory + Send + Sync> {
+        match self {
+            Congestion::Rate => Arc::new(Rate),
+            Congestion::Cubic => Arc::new(CubicConfig::default()),
+        }
     }
 }

@@ -69,7 +69,9 @@ pub(crate) fn pair(now: Instant, controller: &str, source: Source, seed: u64) ->
 fn transport(controller: &str) -> TransportConfig {
     let mut transport = TransportConfig::default();
     transport
-        .congestion_controller_factory(congestion::by_name(controller).expect("a controller's name"))
+        .congestion_controller_factory(
+            if controller == "cubic" { congestion::Congestion::Cubic } else { congestion::Congestion::Rate }.factory(),
+        )
         .stream_receive_window(VarInt::from_u32(32 << 20))
         .send_window(32 << 20)
         .max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(60_000))))

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use transport::{Admission, ConnId, Event, Limits};
+use transport::{Admission, ConnId, Event, Limits, Transport};
 use transport_quic::tls::{self, ClientAuth, Identity};
 use transport_quic::{ALPN_CLIENT, QuicTransport, Server};
 
@@ -80,7 +80,7 @@ impl World {
         let certificate = tls::self_signed(&["localhost".to_owned()]).expect("a fine name");
         let identity = Identity::from_pem(certificate.as_bytes(), certificate.as_bytes()).expect("both are there");
         let tls = tls::server_config(identity, ClientAuth::None).expect("a pair");
-        let server = Server::new(tls, shards).expect("it has the ciphers");
+        let server = Server::new(&[tls], shards, Default::default(), b"secret");
         let admission = Arc::new(admission);
         let shard = |me: usize| {
             let seed = Some([me as u8; 32]);

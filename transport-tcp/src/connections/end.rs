@@ -7,25 +7,9 @@ use engine::io::Op;
 use engine::time::Mono;
 use std::cmp::Reverse;
 use transport::limits::{FRAME_GRACE_MS, STALLED_MS};
-use transport::{CloseReason, ConnId, Event};
+use transport::{CloseReason, ConnId, Event, Transport};
 
 impl TcpTransport {
-    /// Accepts nothing any more and closes every connection as soon as its requests are answered.
-    pub fn stop(&mut self) {
-        self.is_stopping = true;
-        for (index, listener) in self.listeners.iter().enumerate() {
-            if listener.accept_pending {
-                self.ops.push_back((token(Kind::Cancel, index), Op::Cancel(token(Kind::Accept, index))));
-            }
-        }
-        (0..self.conns.len()).for_each(|slot| self.mark(slot));
-    }
-
-    /// Closes every connection now, whatever it waits for.
-    pub fn close_all(&mut self) {
-        (0..self.conns.len()).for_each(|slot| self.end(slot, CloseReason::Stopping));
-    }
-
     pub(super) fn check_idle(&mut self, id: ConnId, now: Mono) {
         let (Some(slot), Some(ms)) = (self.slot_of(id), self.limits.idle_ms) else { return };
         let conn = self.conn(slot);

@@ -2,7 +2,7 @@
 
 use super::{Kind, TcpTransport, token};
 use crate::conn::Phase;
-use crate::limits::{HEADS_MAX, SPARSE_MAX, STALLED_CHECK_MS};
+use crate::limits::{HEADS_MAX, SPARSE_MAX};
 use engine::io::{Op, RecvInto};
 use engine::mem::Buf;
 use engine::time::Mono;
@@ -12,19 +12,6 @@ use transport::inbound::{Inbound, Whole};
 use transport::{CloseReason, Event};
 
 impl TcpTransport {
-    /// While on, no connection starts a new frame; those inside one go on.
-    pub fn set_read_pressure(&mut self, on: bool) {
-        self.budget.is_pressed = on;
-    }
-
-    /// Others wait for so many bytes, which answers that nobody takes may hold: those are looked for while this is not 0.
-    pub fn set_wanted(&mut self, bytes: usize) {
-        self.budget.wanted_bytes = bytes;
-        if bytes > 0 && self.stalled_check_at.is_none() {
-            self.stalled_check_at = Some(self.now.plus_millis(STALLED_CHECK_MS));
-        }
-    }
-
     pub(super) fn received(&mut self, slot: usize, result: io::Result<u32>, into: RecvInto, now: Mono) {
         let Some(conn) = self.conns[slot].as_mut() else { unreachable!("a connection outlives its ops") };
         conn.recv_pending = false;

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use transport::{Admission, ConnId, Event, Limits};
+use transport::{Admission, ConnId, Event, Limits, Transport};
 use transport_tcp::TcpTransport;
 
 /// Size of the buffers that the world's driver picks for `RecvInto::Any`.

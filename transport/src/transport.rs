@@ -1,0 +1,78 @@
+//! What a shard's loop knows of a transport. How one comes to its sockets, and what it hands to other shards, is its own.
+
+use crate::event::{ConnId, Event};
+use crate::replies::Answer;
+use crate::tally::Tally;
+use engine::io::{Done, Op, Token};
+use engine::mem::{Buf, Slice};
+use engine::time::Mono;
+
+/// The wires of one shard over one protocol: a machine without I/O, whose sockets are the engine's ops.
+///
+/// Calling order in a turn: [`handle`](Self::handle) for every completion of its ops, [`tick`](Self::tick), so that what is
+/// sent has the turn's time, drain [`poll_event`](Self::poll_event), [`answer`](Self::answer),
+/// [`place`](Self::place) large frames if there is a better place for them, and last submit what [`poll_op`](Self::poll_op) gives:
+/// all answers of a turn to one wire leave together.
+pub trait Transport {
+    /// Takes the completion of an op that [`poll_op`](Self::poll_op) gave.
+    fn handle(&mut self, done: Done, now: Mono);
+
+    /// When [`tick`](Self::tick) or [`poll_event`](Self::poll_event) has something to do.
+    fn next_deadline(&self) -> Option<Mono>;
+
+    /// Acts on time that has passed: wires end that are idle or whose frame does not come on, what failed is tried again.
+    fn tick(&mut self, now: Mono);
+
+    /// What happened since the last call.
+    fn poll_event(&mut self) -> Option<Event>;
+
+    /// Says what becomes of a request. Each gets exactly one answer; those to a wire that has ended are dropped.
+    fn answer(&mut self, conn: ConnId, seq: u64, answer: Answer);
+
+    /// Answers a request; `parts` start with the frame's length prefix.
+    fn reply(&mut self, conn: ConnId, seq: u64, parts: Vec<Slice>) {
+        self.answer(conn, seq, Answer::Send(parts));
+    }
+
+    /// The request gets no answer; later ones need not wait for it.
+    fn no_reply(&mut self, conn: ConnId, seq: u64) {
+        self.answer(conn, seq, Answer::Silence);
+    }
+
+    /// Ends the wire in place of an answer, after the answers before it were sent.
+    fn close(&mut self, conn: ConnId, seq: u64, reason: String) {
+        self.answer(conn, seq, Answer::Close(reason));
+    }
+
+    /// The next wire on which a large frame has begun. Its rest goes into the transport's memory unless [`place`](Self::place) says
+    /// better before the next [`poll_op`](Self::poll_op).
+    fn poll_large(&mut self) -> Option<ConnId>;
+
+    /// What arrived of a large frame, and its length in bytes, both without the prefix. None if it cannot be placed.
+    fn large_front(&mut self, conn: ConnId) -> Option<(&[u8], usize)>;
+
+    /// The rest of a large frame, from byte `at` on, goes straight into `room`, which has room for just that; it comes back in
+    /// [`Event::Placed`], or is dropped if the wire ends before. `at` lies in what [`large_front`](Self::large_front) showed.
+    fn place(&mut self, conn: ConnId, at: usize, room: Buf);
+
+    /// The next op to submit.
+    fn poll_op(&mut self) -> Option<(Token, Op)>;
+
+    /// While on, no wire starts a new frame; those inside one go on.
+    fn set_read_pressure(&mut self, on: bool);
+
+    /// Others wait for so many bytes, which answers that no peer takes may hold: those are looked for while this is not 0.
+    fn set_wanted(&mut self, bytes: usize);
+
+    /// Takes no connection any more, and ends every wire as soon as its requests are answered.
+    fn stop(&mut self);
+
+    /// Ends every wire now, whatever it waits for.
+    fn close_all(&mut self);
+
+    /// What counts against `max.connections` and is open or still closing.
+    fn connection_count(&self) -> usize;
+
+    /// What was done so far.
+    fn tally(&self) -> Tally;
+}

@@ -47,6 +47,15 @@ fn tables() -> String {
     );
     section(
         &mut page,
+        "Broker: keys of QUIC",
+        "They count with [`--transport quic`](quic.md#certificates), and are read at the start. Files are PEM, whatever their type says.",
+        &["key", "default", "what it does"],
+        keys()
+            .filter(|key| key.fate == Fate::OverQuic)
+            .map(|key| vec![code(key.name), code(key.default.unwrap_or_default()), key.about.to_owned()]),
+    );
+    section(
+        &mut page,
         "Topics",
         "A topic without a value of its own has that of the first broker key that is set.",
         &["key", "default", "broker key", "what it does"],
@@ -78,7 +87,7 @@ fn tables() -> String {
         &["key", "why it has no effect"],
         keys().filter_map(|key| match key.fate {
             Fate::Notice(why) => Some(vec![code(key.name), sentence(why)]),
-            Fate::Used | Fate::Refused(_) => None,
+            Fate::Used | Fate::OverQuic | Fate::Refused(_) => None,
         }),
     );
     section(
@@ -88,7 +97,7 @@ fn tables() -> String {
         &["key", "default", "why another value is refused"],
         keys().filter_map(|key| match key.fate {
             Fate::Refused(why) => Some(vec![code(key.name), code(key.default.unwrap_or_default()), sentence(why)]),
-            Fate::Used | Fate::Notice(_) => None,
+            Fate::Used | Fate::OverQuic | Fate::Notice(_) => None,
         }),
     );
     page

@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
+use transport_quic::congestion::Congestion;
 
 /// The answer to a question about brokers is a few dozen bytes for each.
 const BROKERS_BYTES_MAX: usize = 1 << 20;
@@ -31,6 +32,7 @@ pub(crate) enum Target {
 #[derive(Debug)]
 pub(crate) struct Cluster {
     trust: Trust,
+    congestion: Congestion,
     given: Vec<Arc<Link>>,
     /// The given broker that answered last.
     best: AtomicUsize,
@@ -44,12 +46,21 @@ impl Cluster {
     pub(crate) fn new(
         given: &[Upstream],
         trust: Trust,
+        congestion: Congestion,
         ip: IpAddr,
         port: u16,
         listeners: UnboundedSender<(TcpListener, Target)>,
     ) -> Cluster {
-        let given = given.iter().map(|upstream| Arc::new(Link::new(upstream.address.clone(), &trust))).collect();
-        Cluster { trust, given, best: AtomicUsize::new(0), nodes: Mutex::new(Nodes::new(ip, port)), listeners }
+        let given =
+            given.iter().map(|upstream| Arc::new(Link::new(upstream.address.clone(), &trust, congestion))).collect();
+        Cluster {
+            trust,
+            congestion,
+            given,
+            best: AtomicUsize::new(0),
+            nodes: Mutex::new(Nodes::new(ip, port)),
+            listeners,
+        }
     }
 
     /// A stream to whom the client wants.
@@ -81,8 +92,8 @@ impl Cluster {
         // A port that is none leads nowhere, which shows when a client wants to go there.
         let address = Address { host: host.to_owned(), port: u16::try_from(port).unwrap_or(0) };
         let link = |address: Address| {
-            let given = self.given.iter().find(|link| *link.address() == address);
-            given.map_or_else(|| Arc::new(Link::new(address, &self.trust)), Arc::clone)
+            let given = self.given.iter().find(|link| link.leads_to(&address));
+            given.map_or_else(|| Arc::new(Link::new(address, &self.trust, self.congestion)), Arc::clone)
         };
         let address_port = address.port;
         let (port, listener) = self.nodes().meet(id, address, link)?;
@@ -99,16 +110,12 @@ impl Cluster {
     pub(crate) async fn learn(&self, first: oneshot::Sender<Result<(), LinkError>>) {
         let (mut first, mut pause) = (Some(first), LEARN_AGAIN);
         loop {
-            let opened = self.open(Target::Any).await;
+            let learned = self.learn_once().await;
             if let Some(first) = first.take() {
                 // Only who waits for it hears it.
-                let _ = first.send(opened.as_ref().map(drop).map_err(LinkError::clone));
+                let _ = first.send(learned.clone());
             }
-            if let Ok(stream) = opened {
-                // A broker that wants to know first who asks says nothing; then the first client's question names the brokers.
-                if let Err(why) = timeout(ANSWER_WITHIN, self.ask_for_brokers(stream)).await.unwrap_or(Ok(())) {
-                    tracing::debug!("the cluster's brokers are not known yet: {why}");
-                }
+            if learned.is_ok() {
                 return;
             }
             sleep(pause).await;
@@ -116,7 +123,16 @@ impl Cluster {
         }
     }
 
-    async fn ask_for_brokers(&self, mut stream: Stream) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    async fn learn_once(&self) -> Result<(), LinkError> {
+        let mut stream = self.open(Target::Any).await?;
+        // A broker that wants to know first who asks says nothing; then the first client's question names the brokers.
+        if let Err(why) = timeout(ANSWER_WITHIN, self.ask_for_brokers(&mut stream)).await.unwrap_or(Ok(())) {
+            tracing::debug!("the cluster's brokers are not known yet: {why}");
+        }
+        stream.refusal().inspect(|error| tracing::warn!("{error}")).map_or(Ok(()), Err)
+    }
+
+    async fn ask_for_brokers(&self, stream: &mut Stream) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         // Without topics; every broker serves this version.
         let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
         let asked = InFlight { key: ApiKey::Metadata, version: 1, correlation_id: 0 };

@@ -16,15 +16,19 @@ use quinn::{
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Once, PoisonError};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
+use transport_quic::congestion::Congestion;
 use transport_quic::{ALPN_CLIENT, CloseCode};
 
 /// TLS's alert of a server that does not speak what was asked for (RFC 7301).
 const NO_APPLICATION_PROTOCOL: u8 = 120;
+
+/// QUIC's error codes that stand for alerts of TLS (RFC 9001 4.8).
+const TLS_ALERTS: std::ops::Range<u64> = 0x100..0x200;
 
 /// Why there is no way to a broker.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -77,6 +81,8 @@ pub(crate) struct Link {
     address: Address,
     config: Result<Config, LinkError>,
     lines: Mutex<Lines>,
+    /// Where its name led last.
+    reached: std::sync::Mutex<Option<SocketAddr>>,
 }
 
 #[derive(Clone, Debug)]
@@ -111,10 +117,16 @@ pub(crate) struct Stream {
 }
 
 impl Stream {
+    /// As [`Line::refusal`].
+    pub(crate) fn refusal(&self) -> Option<LinkError> {
+        self.line.refusal(&self.address)
+    }
+
     /// Says that the connection was lost, if no other client's stream has.
     pub(crate) fn tell_loss(&self, why: &ConnectionError) {
         let is_ours = matches!(why, ConnectionError::LocallyClosed);
         if !is_ours && !self.line.is_told.swap(true, Ordering::Relaxed) {
+            let why = why_refused(why);
             tracing::warn!(
                 "the connection to {} is lost ({why}); its clients are closed, and the next connects again",
                 self.address
@@ -125,13 +137,16 @@ impl Stream {
 
 impl Link {
     /// Connects when the first client comes.
-    pub(crate) fn new(address: Address, trust: &Trust) -> Link {
-        let config = Config::new(&address, trust);
-        Link { address, config, lines: Mutex::default() }
+    pub(crate) fn new(address: Address, trust: &Trust, congestion: Congestion) -> Link {
+        let config = Config::new(&address, trust, congestion);
+        Link { address, config, lines: Mutex::default(), reached: std::sync::Mutex::default() }
     }
 
-    pub(crate) fn address(&self) -> &Address {
-        &self.address
+    /// Whether `named` is this broker. One without advertised.listeners names itself by the IP address that was reached, which its
+    /// certificate need not have.
+    pub(crate) fn leads_to(&self, named: &Address) -> bool {
+        let reached = *self.reached.lock().unwrap_or_else(PoisonError::into_inner);
+        *named == self.address || named.host.parse().is_ok_and(|ip| reached == Some(SocketAddr::new(ip, named.port)))
     }
 
     /// A stream for one more client.
@@ -151,9 +166,10 @@ impl Link {
         if lines.open.len() >= CONNECTIONS_MAX {
             return Err(LinkError::Full { address: self.address.clone() });
         }
-        let made = self.connect().await;
+        let made = self.connect().await.and_then(|line| line.refusal(&self.address).map_or(Ok(line), Err));
         self.tell(&mut lines, &made);
         let line = Arc::new(made?);
+        *self.reached.lock().unwrap_or_else(PoisonError::into_inner) = Some(line.connection.remote_address());
         let free = line.free_stream().await;
         let (send, recv) = free.ok_or_else(|| LinkError::Full { address: self.address.clone() })?;
         lines.open.push(Arc::clone(&line));
@@ -222,6 +238,11 @@ pub(crate) fn code(code: CloseCode) -> VarInt {
 }
 
 impl Line {
+    /// Why the connection has ended, if it has. A broker judges our certificate when the handshake is over for us.
+    fn refusal(&self, address: &Address) -> Option<LinkError> {
+        Some(LinkError::Refused { address: address.clone(), why: why_refused(&self.connection.close_reason()?) })
+    }
+
     /// A stream, if the broker allows one more right now.
     async fn free_stream(&self) -> Option<(SendStream, RecvStream)> {
         tokio::select! {
@@ -254,7 +275,12 @@ fn socket_to(peer: SocketAddr) -> io::Result<UdpSocket> {
     let _ = socket.set_recv_buffer_size(SOCKET_BUFFER);
     let _ = socket.set_send_buffer_size(SOCKET_BUFFER);
     socket.bind(&SocketAddr::new(from, 0).into())?;
-    Ok(socket.into())
+    let socket = socket.into();
+    if let Some(advice) = transport_quic::buffers::shortage(&socket) {
+        static TOLD: Once = Once::new();
+        TOLD.call_once(|| tracing::info!("{advice}"));
+    }
+    Ok(socket)
 }
 
 fn why_refused(error: &ConnectionError) -> String {
@@ -263,6 +289,17 @@ fn why_refused(error: &ConnectionError) -> String {
         ConnectionError::ConnectionClosed(close) if close.error_code == protocol => {
             "it does not speak Kafka over QUIC for clients".to_owned()
         }
+        ConnectionError::ConnectionClosed(close) if TLS_ALERTS.contains(&close.error_code.into()) => format!(
+            "its TLS says {:?}. If it has ssl.client.auth, name a certificate that it trusts: ssl.keystore.location in --command-config",
+            String::from_utf8_lossy(&close.reason)
+        ),
+        ConnectionError::ApplicationClosed(close) if close.error_code == code(CloseCode::GoingAway) => {
+            "it stops".to_owned()
+        }
+        ConnectionError::ApplicationClosed(close) if close.error_code == code(CloseCode::TooManyWires) => {
+            "it has as many clients as max.connections or max.connections.per.ip allow".to_owned()
+        }
+        ConnectionError::Reset => "it does not know the connection, as after a restart".to_owned(),
         // What TLS says of a certificate is in the reason; the library's prefix says nothing.
         ConnectionError::TransportError(error) if !error.reason.is_empty() => {
             error.reason.trim_start_matches("unexpected error: ").to_owned()
@@ -272,16 +309,16 @@ fn why_refused(error: &ConnectionError) -> String {
 }
 
 impl Config {
-    fn new(address: &Address, trust: &Trust) -> Result<Config, LinkError> {
+    fn new(address: &Address, trust: &Trust, congestion: Congestion) -> Result<Config, LinkError> {
         let proof = trust.proof(address, ALPN_CLIENT).map_err(|error| LinkError::Here(error.to_string()))?;
         let tls = QuicClientConfig::try_from(proof.tls).map_err(|error| LinkError::Here(error.to_string()))?;
         let mut quic = ClientConfig::new(Arc::new(tls));
-        quic.transport_config(Arc::new(transport()));
+        quic.transport_config(Arc::new(transport(congestion)));
         Ok(Config { quic, is_only_local: proof.is_only_local })
     }
 }
 
-fn transport() -> TransportConfig {
+fn transport(congestion: Congestion) -> TransportConfig {
     let mut acks = AckFrequencyConfig::default();
     acks.ack_eliciting_threshold(VarInt::from_u32(ACK_EVERY));
     let mut transport = TransportConfig::default();
@@ -291,6 +328,7 @@ fn transport() -> TransportConfig {
         .stream_receive_window(VarInt::from_u32(STREAM_WINDOW))
         .receive_window(VarInt::from_u32(CONNECTION_WINDOW))
         .send_window(SEND_WINDOW)
+        .congestion_controller_factory(congestion.factory())
         // The server never opens a stream.
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         .max_concurrent_uni_streams(VarInt::from_u32(0))

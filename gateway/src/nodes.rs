@@ -58,7 +58,7 @@ impl Nodes {
         link: impl FnOnce(Address) -> Arc<Link>,
     ) -> Result<(u16, Option<TcpListener>), NodeError> {
         if let Some(node) = self.known.get_mut(&id) {
-            if *node.link.address() != address {
+            if !node.link.leads_to(&address) {
                 node.link = link(address);
             }
             return Ok((node.port, None));

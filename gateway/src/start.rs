@@ -9,13 +9,14 @@ use crate::wire;
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
-use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tracing::subscriber::NoSubscriber;
+use transport_quic::congestion::Congestion;
+use transport_quic::tls::Stores;
 
 /// Where clients connect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,8 +64,10 @@ pub struct Settings {
     pub listen: Listen,
     /// Brokers, any of which leads to the others.
     pub upstream: Vec<Upstream>,
-    /// A file with the certificates of authorities, in PEM.
-    pub ca: Option<PathBuf>,
+    /// The authorities that sign their certificates, and what brokers are shown that ask for one.
+    pub stores: Stores,
+    /// How fast requests are sent.
+    pub congestion: Congestion,
 }
 
 /// Why there is no gateway.
@@ -121,8 +124,8 @@ impl Gateway {
 
     /// The same. The second part tells how the first try to connect to a broker ended.
     fn begin(settings: Settings, log: Log) -> Result<(Gateway, oneshot::Receiver<Result<(), LinkError>>), StartError> {
-        let Settings { listen, upstream, ca } = settings;
-        let trust = Trust::new(&upstream, ca.as_deref())?;
+        let Settings { listen, upstream, stores, congestion } = settings;
+        let trust = Trust::new(&upstream, stores)?;
         let refused = |error| StartError::Listen { listen: listen.clone(), error };
         let listener = TcpListener::bind((listen.ip, listen.port)).map_err(refused)?;
         let address = listener.local_addr().map_err(refused)?;
@@ -131,7 +134,7 @@ impl Gateway {
         let runtime = runtime.map_err(system("start"))?;
         let (stop, stopping) = watch::channel(false);
         let (opened, listeners) = mpsc::unbounded_channel();
-        let cluster = Arc::new(Cluster::new(&upstream, trust, listen.ip, listen.port, opened.clone()));
+        let cluster = Arc::new(Cluster::new(&upstream, trust, congestion, listen.ip, listen.port, opened.clone()));
         // It is taken as soon as the thread runs.
         let _ = opened.send((listener, Target::Any));
         let (first, connected) = oneshot::channel();
@@ -179,9 +182,9 @@ impl Drop for Gateway {
 ///
 /// # Errors
 /// Also if no broker can be reached.
-pub fn local(upstream: &str) -> Result<SocketAddr, StartError> {
+pub fn local(upstream: &str, stores: Stores) -> Result<SocketAddr, StartError> {
     let listen = Listen { host: "127.0.0.1".to_owned(), ip: Ipv4Addr::LOCALHOST.into(), port: 0 };
-    let settings = Settings { listen, upstream: parse_list(upstream)?, ca: None };
+    let settings = Settings { listen, upstream: parse_list(upstream)?, stores, congestion: Congestion::default() };
     let (gateway, connected) = Gateway::begin(settings, Log::Silent)?;
     // Without an answer the thread has ended, which a client sees as well.
     connected.blocking_recv().unwrap_or(Ok(()))?;

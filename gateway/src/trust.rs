@@ -2,30 +2,23 @@
 //! on this machine may both be missing.
 
 use crate::upstream::{Address, Fingerprint, Upstream};
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls13_signature};
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
-use std::path::{Path, PathBuf};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 use std::sync::Arc;
+use transport_quic::tls::{self, Identity, Stores, Trusted};
 
 /// Why nobody can be trusted as it was asked for.
 #[derive(Debug, thiserror::Error)]
 pub enum TrustError {
-    /// The authorities' file cannot be read.
-    #[error("--ca {}: {why}; expected a file with certificates in PEM", .path.display())]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        why: String,
-    },
     /// A broker elsewhere that anybody could pretend to be.
     #[error(
-        "{address} is another machine, and nothing says how its broker is known. Give the authority that signed its certificate \
-         with --ca FILE, or the certificate's fingerprint in the address: {address}#sha256:<64 hex digits>"
+        "{address} is another machine, and nothing says how its broker is known. Add the fingerprint that its start prints, as in \
+         {address}#sha256:<64 hex digits>, or name the authority that signed its certificate: --ca FILE for a gateway, \
+         ssl.truststore.location in --command-config for other commands"
     )]
     Unproven {
         /// The broker.
@@ -41,7 +34,9 @@ pub enum TrustError {
 pub(crate) struct Trust {
     provider: Arc<CryptoProvider>,
     given: Vec<Upstream>,
-    authorities: Option<Arc<WebPkiServerVerifier>>,
+    authorities: Option<Arc<Authorities>>,
+    /// What brokers are shown that ask for a certificate.
+    identity: Option<Identity>,
 }
 
 /// How one broker is known.
@@ -55,10 +50,10 @@ pub(crate) struct Proof {
 
 impl Trust {
     /// Checks that every given broker can be known.
-    pub(crate) fn new(given: &[Upstream], ca: Option<&Path>) -> Result<Trust, TrustError> {
+    pub(crate) fn new(given: &[Upstream], stores: Stores) -> Result<Trust, TrustError> {
         let provider = Arc::new(aws_lc_rs::default_provider());
-        let authorities = ca.map(|path| authorities(path, &provider)).transpose()?;
-        let trust = Trust { provider, given: given.to_vec(), authorities };
+        let authorities = stores.trusted.map(|trusted| Authorities::new(trusted, &provider)).transpose()?;
+        let trust = Trust { provider, given: given.to_vec(), authorities, identity: stores.identity };
         given.iter().try_for_each(|upstream| trust.verifier(&upstream.address).map(drop))?;
         Ok(trust)
     }
@@ -70,7 +65,13 @@ impl Trust {
         let builder = rustls::ClientConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(|error| TrustError::Tls(error.to_string()))?;
-        let mut tls = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth();
+        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+        let mut tls = match self.identity.clone().map(Identity::into_parts) {
+            Some((chain, key)) => {
+                builder.with_client_auth_cert(chain, key).map_err(|error| TrustError::Tls(error.to_string()))?
+            }
+            None => builder.with_no_client_auth(),
+        };
         tls.alpn_protocols = vec![alpn.to_vec()];
         Ok(Proof { tls, is_only_local })
     }
@@ -92,18 +93,53 @@ impl Trust {
     }
 }
 
-fn authorities(path: &Path, provider: &Arc<CryptoProvider>) -> Result<Arc<WebPkiServerVerifier>, TrustError> {
-    let wrong = |why: String| TrustError::File { path: path.to_owned(), why };
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_file_iter(path).map_err(|error| wrong(error.to_string()))? {
-        let certificate = certificate.map_err(|error| wrong(error.to_string()))?;
-        roots.add(certificate).map_err(|error| wrong(error.to_string()))?;
+/// Those that sign the certificates of brokers.
+#[derive(Debug)]
+struct Authorities {
+    trusted: Trusted,
+    verifier: Arc<WebPkiServerVerifier>,
+}
+
+impl Authorities {
+    fn new(trusted: Trusted, provider: &Arc<CryptoProvider>) -> Result<Arc<Authorities>, TrustError> {
+        let verifier = WebPkiServerVerifier::builder_with_provider(trusted.roots(), Arc::clone(provider)).build();
+        Ok(Arc::new(Authorities { verifier: verifier.map_err(|error| TrustError::Tls(error.to_string()))?, trusted }))
     }
-    if roots.is_empty() {
-        return Err(wrong("no certificate is in it".to_owned()));
+
+    fn verify(
+        &self,
+        certificate: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        match self.verifier.verify_server_cert(certificate, chain, name, &[], now) {
+            // As in Java, a certificate that is trusted itself needs no signer, and may call itself an authority, as those of
+            // `openssl req -x509` do. Its times have been checked by then.
+            Err(Error::InvalidCertificate(CertificateError::Other(_) | CertificateError::UnknownIssuer))
+                if self.trusted.contains(certificate) =>
+            {
+                verify_server_name(&ParsedCertificate::try_from(certificate)?, name)
+            }
+            verdict => verdict.map(drop),
+        }
     }
-    let builder = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider));
-    builder.build().map_err(|error| wrong(error.to_string()))
+}
+
+/// What is wrong with a certificate whose fingerprint is `got`, and what to do.
+fn explain(error: Error, got: Fingerprint) -> Error {
+    let Error::InvalidCertificate(error) = error else { return error };
+    Error::General(match (tls::untimely(&error), &error) {
+        (Some(when), _) => format!("its certificate {when}; renew it, or look at this machine's clock"),
+        (_, CertificateError::NotValidForNameContext { .. }) => format!(
+            "{error}; the address, and the broker's advertised.listeners, must have a host that is among the certificate's subject \
+             alternative names"
+        ),
+        _ => format!(
+            "its certificate does not come from a trusted authority ({error}); name the one that signed it, or add #{got} to the \
+             address if that is what the broker's start prints"
+        ),
+    })
 }
 
 /// Looks at one broker's certificate. Without fingerprints and authorities, any will do.
@@ -111,7 +147,7 @@ fn authorities(path: &Path, provider: &Arc<CryptoProvider>) -> Result<Arc<WebPki
 struct Verifier {
     provider: Arc<CryptoProvider>,
     fingerprints: Vec<Fingerprint>,
-    authorities: Option<Arc<WebPkiServerVerifier>>,
+    authorities: Option<Arc<Authorities>>,
 }
 
 impl Verifier {
@@ -126,15 +162,18 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         chain: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        ocsp: &[u8],
+        _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let got = fingerprint(certificate)?;
+        let got = Fingerprint(tls::sha256(certificate));
         if self.is_only_local() || self.fingerprints.contains(&got) {
             return Ok(ServerCertVerified::assertion());
         }
         match &self.authorities {
-            Some(authorities) => authorities.verify_server_cert(certificate, chain, name, ocsp, now),
+            Some(authorities) => authorities
+                .verify(certificate, chain, name, now)
+                .map(|()| ServerCertVerified::assertion())
+                .map_err(|error| explain(error, got)),
             None => {
                 let expected: Vec<String> = self.fingerprints.iter().map(Fingerprint::to_string).collect();
                 Err(Error::General(format!("its certificate is {got}, expected {}", expected.join(" or "))))
@@ -165,20 +204,12 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-/// SHA-256 as one of TLS's own cipher suites has it.
-fn fingerprint(certificate: &CertificateDer<'_>) -> Result<Fingerprint, Error> {
-    let suite = aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256.tls13();
-    let hash = suite.ok_or_else(|| Error::General("TLS has no SHA-256".to_owned()))?.common.hash_provider;
-    let hash = hash.hash(certificate).as_ref().try_into();
-    hash.map(Fingerprint).map_err(|_| Error::General("SHA-256 has another length".to_owned()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn trust(list: &str) -> Result<Trust, TrustError> {
-        Trust::new(&crate::parse_list(list).unwrap(), None)
+        Trust::new(&crate::parse_list(list).unwrap(), Stores::default())
     }
 
     fn at(host: &str) -> Address {
@@ -205,16 +236,7 @@ mod tests {
 
     #[test]
     fn sha_256_of_nothing() {
-        let got = fingerprint(&CertificateDer::from(Vec::new())).unwrap().to_string();
+        let got = Fingerprint(tls::sha256(&CertificateDer::from(Vec::new()))).to_string();
         assert_eq!(got, "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855");
-    }
-
-    #[test]
-    fn a_file_without_certificates() {
-        for (path, expect) in [("/no/such/file", "No such file"), (file!(), "")] {
-            let path = Path::new(path);
-            let error = Trust::new(&[], Some(path)).unwrap_err().to_string();
-            assert!(error.contains("certificates in PEM") && error.contains(expect), "{error}");
-        }
     }
 }

@@ -5,6 +5,7 @@ use crate::scripts::{self, Script};
 use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
+use transport_quic::congestion::Congestion;
 
 /// Ringlog: a log broker that speaks the Apache Kafka protocol.
 ///
@@ -25,6 +26,7 @@ const EXAMPLES: &str = "Examples:
   ringlog server.properties                     take a Kafka broker's settings
   ringlog --listen 0.0.0.0:9092 --data-dir /var/lib/ringlog
   ringlog --override num.partitions=8 --override log.retention.hours=24
+  ringlog --transport tcp,quic                  serve QUIC too, for `ringlog gateway` and quic:// addresses
   ringlog dump-log ringlog-data/orders-0/00000000000000000000.log
   ringlog verify /var/lib/ringlog
   ringlog hand-back server.properties           go (back) to Kafka with the same data folder
@@ -101,9 +103,12 @@ pub struct StartArgs {
     /// One property, stronger than the file's; may be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE")]
     pub overrides: Vec<String>,
-    /// What clients connect over.
-    #[arg(long, value_enum, default_value_t = Transport::Tcp)]
-    pub transport: Transport,
+    /// What clients connect over: tcp, quic, or tcp,quic for both at the same port.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "tcp")]
+    pub transport: Vec<Transport>,
+    /// How fast answers are sent over QUIC.
+    #[arg(long, value_enum, default_value_t)]
+    pub congestion: CongestionChoice,
     /// Address to serve; port 0 takes a free one.
     #[arg(long, value_name = "HOST:PORT")]
     pub listen: Option<String>,
@@ -119,11 +124,31 @@ pub struct StartArgs {
 }
 
 /// Transports that clients can be served over.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Transport {
     /// Kafka's protocol over TCP.
-    #[default]
     Tcp,
+    /// Kafka's protocol over QUIC, with TLS 1.3; Kafka's clients come through `ringlog gateway`.
+    Quic,
+}
+
+/// Which congestion controller is asked for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum CongestionChoice {
+    /// As fast as the path delivers; random loss does not slow it.
+    #[default]
+    Rate,
+    /// As TCP does by default: each loss slows it.
+    Cubic,
+}
+
+impl From<CongestionChoice> for Congestion {
+    fn from(choice: CongestionChoice) -> Congestion {
+        match choice {
+            CongestionChoice::Rate => Congestion::Rate,
+            CongestionChoice::Cubic => Congestion::Cubic,
+        }
+    }
 }
 
 /// Which driver is asked for.
@@ -231,7 +256,7 @@ mod tests {
         for line in ["ringlog", "ringlog start"] {
             let args = start(line);
             assert_eq!((args.properties, args.listen, args.data_dir), (None, None, None), "{line}");
-            assert_eq!((args.io, args.shards, args.transport), (IoChoice::Auto, None, Transport::Tcp), "{line}");
+            assert_eq!((args.io, args.shards, args.transport), (IoChoice::Auto, None, vec![Transport::Tcp]), "{line}");
         }
     }
 
@@ -265,7 +290,7 @@ mod tests {
         for line in [
             "ringlog --shards 0",
             "ringlog --io kqueue",
-            "ringlog --transport quic",
+            "ringlog --transport tcp,udp",
             "ringlog a.properties b.properties",
             "ringlog dump-log",
         ] {

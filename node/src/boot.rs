@@ -14,6 +14,7 @@ use crate::log_dirs::{LogDirsError, Places};
 use crate::logging;
 use crate::machine::Machine;
 use crate::output;
+use crate::quic::{Quic, QuicError};
 use crate::report::Report;
 use crate::service::{self, State};
 use crate::shards::{ShardSettings, Shards, ShardsError};
@@ -43,6 +44,9 @@ pub enum StartError {
     /// The broker's identity.
     #[error(transparent)]
     Identity(#[from] IdentityError),
+    /// The certificate for QUIC.
+    #[error(transparent)]
+    Quic(#[from] QuicError),
     /// The driver that was asked for.
     #[error("{0}. Choose another with --io, or let --io auto find one")]
     Driver(#[from] OpenError),
@@ -79,7 +83,7 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
         );
     }
     let cores = if config.core_endpoints { Some(endpoints::check(&config.listeners, shards)?) } else { None };
-    let bind = || endpoints::bind_all(&config.listeners, cores, config.listen_backlog.unwrap_or(i32::MAX));
+    let bind = || endpoints::bind_all(&config, shards, cores);
     // A broker that served these folders may still hold its ports; where there are none yet, a port that is taken leaves none.
     let early = if config.data_dirs.iter().any(|dir| dir.exists()) { None } else { Some(bind()?) };
     let places = Places::open(&config.data_dirs)?;
@@ -114,17 +118,21 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     let mut settings = settings(shards, &config, &machine, &identity, &choice, &places, &sockets)?;
     settings.running = dirs.iter().map(|dir| Arc::clone(&dir.running)).collect();
     let durability = durability_line(&config);
-    let shards = Shards::assemble(&settings, &sockets, signals);
+    let quic = Quic::prepare(&config, &sockets, &paths, &identity, shards, args.congestion.into())?;
+    endpoints::tell_limits(&sockets);
+    let shards = Shards::assemble(&settings, &sockets, &quic, signals);
     // Without drivers or threads no shard has looked at a folder yet.
     if !matches!(shards, Err(ShardsError::Driver(_) | ShardsError::System { .. })) {
         places.keep();
     }
     let mut shards = shards?;
-    let of = |bound: &Bound| bound.sockets.iter().map(|(_, at)| (bound.name.clone(), *at)).collect::<Vec<_>>();
+    let of = |bound: &Bound| bound.addresses().map(|at| (bound.name.clone(), at)).collect::<Vec<_>>();
     let addresses: Vec<(String, SocketAddr)> = sockets.iter().flat_map(of).collect();
     let notes = shards.caps.notes.clone();
     let report = Report {
         listeners: &addresses,
+        transports: config.transports,
+        quic: &quic,
         data_dirs: &settings.data_dirs,
         cluster_id: &identity.cluster_id,
         node_id: identity.node_id,
@@ -211,7 +219,9 @@ fn settings(
         limits: Limits {
             frame_bytes_max: config.request_bytes_max,
             idle_ms: config.idle_ms,
-            budget_bytes: budget.network_bytes,
+            // Each transport has its part, so that a flood over one leaves the clients of the other alone.
+            budget_bytes: budget.network_bytes
+                / (usize::from(config.transports.tcp) + usize::from(config.transports.quic)),
             is_large_ask,
             is_brief,
             ..Limits::default()

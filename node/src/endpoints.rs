@@ -1,12 +1,18 @@
 //! The sockets that shards accept from: one for each listener, shared by all, or one for each core (`core.endpoints`). What
 //! clients are told of them is the broker's ([`broker::cores`]).
 
+use crate::config::Config;
 use crate::config::listeners::Listener;
 use crate::listen::{self, ListenError};
 use crate::sys;
 use broker::cores::{CORES_MAX, ID_STRIDE};
+use engine::io::SharedDatagrams;
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
+use transport_quic::SHARDS_MAX;
+
+/// Ports that the system may choose for TCP until one is free for UDP too.
+const PICKS: usize = 8;
 
 /// The listening sockets of one listener.
 #[derive(Debug)]
@@ -14,7 +20,24 @@ pub struct Bound {
     /// The listener's name.
     pub name: String,
     /// One for all shards, or one for each in their order.
-    pub sockets: Vec<(TcpListener, SocketAddr)>,
+    ports: Vec<Port>,
+}
+
+/// The sockets of one port number.
+#[derive(Debug)]
+struct Port {
+    address: SocketAddr,
+    tcp: Option<TcpListener>,
+    udp: Option<SharedDatagrams>,
+}
+
+/// What one shard serves, in the order of the listeners.
+#[derive(Debug, Default)]
+pub struct ShardSockets {
+    /// Shared with the other shards.
+    pub tcp: Vec<TcpListener>,
+    /// Its own, each with its address.
+    pub udp: Vec<(UdpSocket, SocketAddr)>,
 }
 
 /// Why the sockets cannot be had.
@@ -69,6 +92,11 @@ pub enum EndpointError {
         /// How many.
         cores: usize,
     },
+    /// More shards than a connection id can name.
+    #[error(
+        "--transport quic: {0} shards are more than the {SHARDS_MAX} that can share a port; choose fewer with --shards"
+    )]
+    TooManyForQuic(usize),
     /// The node's id lies where ids of cores are.
     #[error(
         "core.endpoints=true: node.id is {node_id}, and must be below {ID_STRIDE}, because core c is broker \
@@ -119,40 +147,81 @@ pub fn check_id(node_id: i32) -> Result<(), EndpointError> {
 }
 
 /// Binds every listener: once, or at `cores` neighbouring ports; at any free ports where port 0 was asked for.
-pub fn bind_all(listeners: &[Listener], cores: Option<u16>, backlog: i32) -> Result<Vec<Bound>, EndpointError> {
-    let bind_one = |at: SocketAddr| {
-        let socket = listen::bind(at)?;
-        sys::set_backlog(&socket, backlog).map_err(|error| EndpointError::System { what: "set a backlog", error })?;
-        let asked = socket.local_addr();
-        let address = asked.map_err(|error| EndpointError::System { what: "ask for a socket's address", error })?;
-        Ok((socket, address))
-    };
+pub fn bind_all(config: &Config, shards: usize, cores: Option<u16>) -> Result<Vec<Bound>, EndpointError> {
+    let sharing = if cores.is_some() { 1 } else { shards };
+    if config.transports.quic && sharing > SHARDS_MAX {
+        return Err(EndpointError::TooManyForQuic(shards));
+    }
     let bind = |listener: &Listener| {
-        let at = |core: u16| {
-            let port = if listener.bind.port() == 0 { 0 } else { listener.bind.port() + core };
-            SocketAddr::new(listener.bind.ip(), port)
+        let bind_at = |port| Port::bind(SocketAddr::new(listener.bind.ip(), port), config, sharing);
+        let of_core = |core: u16| match listener.bind.port() {
+            0 => (1..PICKS).fold(bind_at(0), |bound, _| bound.or_else(|_| bind_at(0))),
+            first => bind_at(first + core),
         };
-        let sockets: Result<Vec<_>, EndpointError> = (0..cores.unwrap_or(1)).map(|core| bind_one(at(core))).collect();
-        Ok(Bound { name: listener.name.clone(), sockets: sockets? })
+        let ports: Result<Vec<_>, EndpointError> = (0..cores.unwrap_or(1)).map(of_core).collect();
+        Ok(Bound { name: listener.name.clone(), ports: ports? })
     };
-    listeners.iter().map(bind).collect()
+    config.listeners.iter().map(bind).collect()
+}
+
+/// Logs what the kernel has not granted to datagram sockets; it treats all alike.
+pub fn tell_limits(sockets: &[Bound]) {
+    let Some(udp) = sockets.first().and_then(|bound| bound.ports[0].udp.as_ref()) else { return };
+    if let Some(error) = &udp.unsteered {
+        tracing::warn!(
+            "the kernel does not steer datagrams to their shards ({error}); shards hand them over, which costs speed"
+        );
+    }
+    if let Some(advice) = transport_quic::buffers::shortage(&udp.sockets[0]) {
+        tracing::info!("{advice}");
+    }
+}
+
+impl Port {
+    fn bind(mut address: SocketAddr, config: &Config, shards: usize) -> Result<Port, EndpointError> {
+        let system = |what| move |error| EndpointError::System { what, error };
+        let tcp = config.transports.tcp.then(|| listen::bind(address)).transpose()?;
+        if let Some(socket) = &tcp {
+            sys::set_backlog(socket, config.listen_backlog.unwrap_or(i32::MAX)).map_err(system("set a backlog"))?;
+            address = socket.local_addr().map_err(system("ask for a socket's address"))?;
+        }
+        let udp = config.transports.quic.then(|| listen::bind_datagrams(address, shards)).transpose()?;
+        Ok(Port { address: udp.as_ref().map_or(address, |udp| udp.address), tcp, udp })
+    }
 }
 
 impl Bound {
     /// Where the first core, or every core, is reached.
     pub fn address(&self) -> SocketAddr {
-        self.sockets[0].1
+        self.ports[0].address
+    }
+
+    /// Where each core is reached, or all.
+    pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
+        self.ports.iter().map(|port| port.address)
     }
 
     /// The ports of all cores.
     pub fn ports(&self) -> Vec<u16> {
-        self.sockets.iter().map(|(_, address)| address.port()).collect()
+        self.addresses().map(|address| address.port()).collect()
     }
+}
 
-    /// The socket that a shard accepts from.
-    pub fn socket_of(&self, shard: usize) -> &TcpListener {
-        let (socket, _) = self.sockets.get(shard).unwrap_or(&self.sockets[0]);
-        socket
+impl ShardSockets {
+    /// Descriptors of its own for `shard`. Those in `listeners` keep each datagram socket at its place in the kernel's group, which
+    /// steering counts on, when a shard ends.
+    pub fn of(listeners: &[Bound], shard: usize) -> io::Result<ShardSockets> {
+        let mut sockets = ShardSockets::default();
+        for bound in listeners {
+            let Port { address, tcp, udp } = bound.ports.get(shard).unwrap_or(&bound.ports[0]);
+            if let Some(tcp) = tcp {
+                sockets.tcp.push(tcp.try_clone()?);
+            }
+            if let Some(udp) = udp {
+                sockets.udp.push((udp.sockets.get(shard).unwrap_or(&udp.sockets[0]).try_clone()?, *address));
+            }
+        }
+        Ok(sockets)
     }
 }
 

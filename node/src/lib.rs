@@ -26,6 +26,7 @@ pub mod machine;
 pub mod output;
 pub mod peer_log;
 pub mod place;
+pub mod quic;
 pub mod recover;
 pub mod report;
 pub mod scripts;

@@ -2,11 +2,13 @@
 //! wait in the backlog. One socket is shared by all shards, each with a descriptor of its own; without SO_REUSEPORT, so
 //! that a second broker on the port fails.
 
+use engine::io::SharedDatagrams;
 use socket2::{Domain, Socket, Type};
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
 use std::time::{Duration, Instant};
+use transport_quic::STEERING_BYTE;
 
 /// How long a port may stay taken after the process that had it was killed.
 const PREDECESSOR: Duration = Duration::from_millis(500);
@@ -77,29 +79,43 @@ pub fn addresses_of_all(hosts: Vec<(String, usize)>) -> (HashMap<IpAddr, usize>,
 
 /// Binds and listens.
 pub fn bind(address: SocketAddr) -> Result<TcpListener, ListenError> {
-    bind_patiently(address).map_err(|error| {
-        let hint = match error.kind() {
-            io::ErrorKind::AddrInUse => {
-                "Another process serves this port; stop it, or choose another with --listen or in listeners"
-            }
-            io::ErrorKind::PermissionDenied => {
-                "Ports below 1024 need privileges; choose another with --listen or in listeners"
-            }
-            io::ErrorKind::AddrNotAvailable => {
-                "This machine has no such address; choose one that it has with --listen or in listeners. What clients are to \
+    patiently(|| bind_once(address)).map_err(|error| refusal(address, error))
+}
+
+/// Binds a datagram socket for each of `shards`, which gets the datagrams of its own connections.
+pub fn bind_datagrams(address: SocketAddr, shards: usize) -> Result<SharedDatagrams, ListenError> {
+    let bind = |address| patiently(|| SharedDatagrams::bind(address, shards, STEERING_BYTE));
+    let bound = match bind(address) {
+        Err(error) if address == everywhere(address.port()) && is_without_ipv6(&error) => {
+            bind((Ipv4Addr::UNSPECIFIED, address.port()).into())
+        }
+        bound => bound,
+    };
+    bound.map_err(|error| refusal(address, io::Error::new(error.kind(), format!("UDP: {error}"))))
+}
+
+fn refusal(address: SocketAddr, error: io::Error) -> ListenError {
+    let hint = match error.kind() {
+        io::ErrorKind::AddrInUse => {
+            "Another process serves this port; stop it, or choose another with --listen or in listeners"
+        }
+        io::ErrorKind::PermissionDenied => {
+            "Ports below 1024 need privileges; choose another with --listen or in listeners"
+        }
+        io::ErrorKind::AddrNotAvailable => {
+            "This machine has no such address; choose one that it has with --listen or in listeners. What clients are to \
                  use instead stands in advertised.listeners"
-            }
-            _ => "Choose another address with --listen or in listeners",
-        };
-        ListenError::Bind { address, error, hint }
-    })
+        }
+        _ => "Choose another address with --listen or in listeners",
+    };
+    ListenError::Bind { address, error, hint }
 }
 
 /// A killed predecessor's sockets are closed by the kernel a moment after its process is gone.
-fn bind_patiently(address: SocketAddr) -> io::Result<TcpListener> {
+fn patiently<T>(bind: impl Fn() -> io::Result<T>) -> io::Result<T> {
     let begin = Instant::now();
     loop {
-        match bind_once(address) {
+        match bind() {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && begin.elapsed() < PREDECESSOR => {
                 std::thread::sleep(Duration::from_millis(5));
             }

@@ -1,7 +1,9 @@
 //! What a start tells the operator, on standard output: where it serves, from what, how, and how safe an
 //! acknowledgement is.
 
+use crate::config::Transports;
 use crate::driver::Choice;
+use crate::quic::Quic;
 use crate::shards::Contents;
 use std::fmt::Write;
 use std::net::SocketAddr;
@@ -12,6 +14,10 @@ use std::path::PathBuf;
 pub struct Report<'a> {
     /// Where clients are served, by listener name.
     pub listeners: &'a [(String, SocketAddr)],
+    /// Over what.
+    pub transports: Transports,
+    /// How the broker is known over QUIC.
+    pub quic: &'a Quic,
     /// Data folders.
     pub data_dirs: &'a [PathBuf],
     /// The cluster's id.
@@ -41,8 +47,14 @@ impl Report<'_> {
         let mut line = |name: &str, value: String| {
             let _ = writeln!(out, "  {name:<11} {value}");
         };
-        for (name, address) in self.listeners {
+        for (name, address) in self.listeners.iter().filter(|_| self.transports.tcp) {
             line("address", format!("{name}://{address}"));
+        }
+        for address in &self.quic.addresses {
+            line("address", address.clone());
+        }
+        if let Some(path) = &self.quic.made {
+            line("certificate", format!("signed by itself, kept in {}", path.display()));
         }
         for dir in self.data_dirs {
             line("data folder", dir.display().to_string());
@@ -56,9 +68,10 @@ impl Report<'_> {
 
     /// The last line.
     pub fn ready(&self, contents: Contents) -> String {
-        let addresses: Vec<String> = self.listeners.iter().map(|(_, address)| address.to_string()).collect();
+        let (way, scheme) = if self.transports.tcp { ("", "") } else { (" through `ringlog gateway`", "quic://") };
+        let addresses: Vec<String> = self.listeners.iter().map(|(_, address)| format!("{scheme}{address}")).collect();
         let (topics, partitions) = (counted(contents.topics, "topic"), counted(contents.partitions, "partition"));
-        format!("ready: Kafka clients can connect to {} ({topics}, {partitions})", addresses.join(", "))
+        format!("ready: Kafka clients can connect{way} to {} ({topics}, {partitions})", addresses.join(", "))
     }
 
     /// What Kafka logs once it serves, for those who wait for it: Testcontainers looks for one of these in a container's output.
@@ -105,6 +118,8 @@ mod tests {
             Choice { kind: Kind::Posix, why: "asked for with --io".into(), warning: None, rings: Rings::default() };
         let report = Report {
             listeners: &[("PLAINTEXT".into(), ([127, 0, 0, 1], 9092).into())],
+            transports: Transports { tcp: true, quic: false },
+            quic: &Quic::default(),
             data_dirs: &["/data".into()],
             cluster_id: "c",
             node_id: 1,

@@ -8,10 +8,11 @@
 
 use crate::cold::ColdReads;
 use crate::driver::{self, Kind, OpenError, Rings};
-use crate::endpoints::Bound;
+use crate::endpoints::{Bound, ShardSockets};
 use crate::links::{self, Links};
 use crate::live::{Live, Outside};
 use crate::output;
+use crate::quic::Quic;
 use crate::recover::{self, Found, RecoverError};
 use crate::service::{self, State};
 use crate::shard::Shard;
@@ -23,13 +24,13 @@ use engine::log::{LogLimits, ShutdownError};
 use engine::shard::Io;
 use std::fs::File;
 use std::io;
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 use transport::Limits;
+use transport_quic::{QuicTransport, Server};
 use transport_tcp::TcpTransport;
 
 /// What the shards are to be.
@@ -151,7 +152,12 @@ pub struct Contents {
 
 impl Shards {
     /// Starts the threads and opens all logs.
-    pub fn assemble(settings: &ShardSettings, sockets: &[Bound], signals: Signals) -> Result<Shards, ShardsError> {
+    pub fn assemble(
+        settings: &ShardSettings,
+        sockets: &[Bound],
+        quic: &Quic,
+        signals: Signals,
+    ) -> Result<Shards, ShardsError> {
         let (to_main, reports) = channel();
         let mut shards = Shards {
             orders: Vec::new(),
@@ -162,12 +168,11 @@ impl Shards {
             caps: Caps::default(),
         };
         for (shard, links) in links::mesh(settings.shards).into_iter().enumerate() {
-            let listeners: io::Result<Vec<_>> =
-                sockets.iter().map(|bound| bound.socket_of(shard).try_clone()).collect();
-            let listeners = listeners.map_err(system("share a socket"))?;
+            let sockets = ShardSockets::of(sockets, shard).map_err(system("share a socket"))?;
+            let quic = quic.servers.get(shard).cloned();
             let (to_shard, inbox) = channel();
             let member =
-                Member { shard, settings: settings.clone(), links, listeners, inbox, to_main: to_main.clone() };
+                Member { shard, settings: settings.clone(), links, sockets, quic, inbox, to_main: to_main.clone() };
             thread::Builder::new()
                 .name(format!("shard-{shard}"))
                 .spawn(move || member.live())
@@ -310,17 +315,17 @@ impl Ending {
     const MARGIN: Duration = Duration::from_millis(2 * DRAIN_MS);
 
     fn new(stages: Arc<Stages>, now: Instant) -> Ending {
-        Ending { stages, steps: 0, stuck_at: now + Self::patience(), tell_at: now + Self::EXPLAIN }
+        Ending { stages, steps: 0, stuck_at: now + Self::stuck_after(), tell_at: now + Self::EXPLAIN }
     }
 
-    fn patience() -> Duration {
+    fn stuck_after() -> Duration {
         Duration::from_millis(STUCK_MS) + Self::MARGIN
     }
 
     fn look(&mut self, now: Instant) -> Result<(), ShardsError> {
         let (steps, unclosed) = self.stages.closing();
         if steps != self.steps {
-            (self.steps, self.stuck_at) = (steps, now + Self::patience());
+            (self.steps, self.stuck_at) = (steps, now + Self::stuck_after());
         }
         if now >= self.stuck_at {
             return Err(ShardsError::StuckStop);
@@ -373,7 +378,9 @@ struct Member {
     shard: usize,
     settings: ShardSettings,
     links: Links,
-    listeners: Vec<TcpListener>,
+    sockets: ShardSockets,
+    /// Its server, and its number there.
+    quic: Option<(Server, usize)>,
     inbox: Receiver<Order>,
     to_main: Sender<Report>,
 }
@@ -389,7 +396,7 @@ impl Member {
     }
 
     fn work(self) -> Result<(), ShardsError> {
-        let Member { shard, settings, links, listeners, inbox, to_main } = self;
+        let Member { shard, settings, links, sockets, quic, inbox, to_main } = self;
         if let Some(cores) = &settings.cores
             && let Err(error) = sys::pin_to(cores[shard])
         {
@@ -441,9 +448,17 @@ impl Member {
             }
         }
         if shard.run_until(|_| stages.is_open()) {
-            for listener in listeners {
+            for listener in sockets.tcp {
                 let id = io.with_driver(|driver| driver.adopt_listener(listener)).map_err(system("listen"))?;
                 shard.listen(id);
+            }
+            if let Some((server, number)) = quic {
+                let mut quic = QuicTransport::new(settings.limits, settings.live.admission, &server, number, None);
+                for (socket, address) in sockets.udp {
+                    let id = io.with_driver(|driver| driver.adopt_datagrams(socket)).map_err(system("listen"))?;
+                    quic.listen(id, address);
+                }
+                shard.listen_quic(quic);
             }
             report(Report::Serving(shard.contents()))?;
         }

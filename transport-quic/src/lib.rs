@@ -7,6 +7,7 @@
 //! Reading order: [`limits`] holds the bounds, [`tls`] and [`server`] say who a server is, [`steering`] which shard has a connection.
 //! [`stream`] is one wire, [`connection`] all wires of a client, [`endpoint`] all clients of a shard.
 
+pub mod buffers;
 pub mod congestion;
 pub mod tls;
 

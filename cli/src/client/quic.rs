@@ -4,14 +4,16 @@
 use super::address::Address;
 use super::error::Error;
 use crate::failure::Failure;
+use crate::properties::Entry;
 use std::net::SocketAddr;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 /// How such addresses begin.
 const SCHEME: &str = "quic://";
 
-/// Takes a list of addresses, and gives the one on this machine that leads to those brokers for as long as the process lives.
-pub type Gateway = fn(&str) -> Result<SocketAddr, Failure>;
+/// Takes a list of addresses and the properties about TLS, and gives the one on this machine that leads to those brokers for
+/// as long as the process lives.
+pub type Gateway = fn(&str, &[Entry]) -> Result<SocketAddr, Failure>;
 
 static GATEWAY: OnceLock<Gateway> = OnceLock::new();
 
@@ -29,14 +31,14 @@ pub(super) fn is_meant(list: &str) -> bool {
 }
 
 /// The address that leads to the brokers of a list.
-pub(super) fn local(list: &str) -> Result<Address, Error> {
+pub(super) fn local(list: &str, tls: &[Entry]) -> Result<Address, Error> {
     let mut found = FOUND.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some((_, address)) = found.iter().find(|(known, _)| known == list) {
         return Ok(address.clone());
     }
     let missing = || Failure::usage(format!("{list}: this program was built without QUIC"));
     let gateway = GATEWAY.get().ok_or_else(missing).map_err(Error::Quic)?;
-    let address = gateway(list).map_err(Error::Quic)?;
+    let address = gateway(list, tls).map_err(Error::Quic)?;
     let address = Address::new(address.ip().to_string(), address.port());
     found.push((list.to_owned(), address.clone()));
     Ok(address)
@@ -63,7 +65,7 @@ mod tests {
         assert!(settings.bootstrap.is_empty());
         let failure = |settings| Failure::from(Client::connect(settings).unwrap_err());
         assert!(failure(settings.clone()).message.contains("without QUIC"));
-        reach_by(|list| Err(Failure::new(Exit::Unreachable, format!("{list} is far away"))));
+        reach_by(|list, _| Err(Failure::new(Exit::Unreachable, format!("{list} is far away"))));
         let failure = failure(settings.clone());
         assert_eq!((failure.exit, &*failure.message), (Exit::Unreachable, "quic://a:1#sha256:00 is far away"));
         // What is said later counts.

@@ -16,6 +16,8 @@ pub struct Settings {
     pub bootstrap: Vec<Address>,
     /// In their place, addresses that are reached over QUIC, as they were given.
     pub quic: Option<String>,
+    /// Properties that ask for TLS, which only QUIC has. The addresses may be given after them.
+    pub tls: Vec<Entry>,
     /// What the broker's logs and quotas call us.
     pub client_id: String,
     /// How long all addresses together may take before we give up.
@@ -31,6 +33,7 @@ impl Default for Settings {
         Settings {
             bootstrap: vec![Address::new("127.0.0.1", address::DEFAULT_PORT)],
             quic: None,
+            tls: Vec::new(),
             client_id: "ringlog".to_owned(),
             connect_timeout: Duration::from_secs(3),
             request_timeout: Duration::from_secs(30),
@@ -150,10 +153,17 @@ impl Settings {
             "default.api.timeout.ms" => self.request_timeout = self.request_timeout.max(millis(entry)?),
             "socket.connection.setup.timeout.ms" => self.connect_timeout = millis(entry)?,
             "security.protocol" if entry.value.eq_ignore_ascii_case("PLAINTEXT") => {}
+            "security.protocol" if entry.value.eq_ignore_ascii_case("SSL") => self.tls.push(entry.clone()),
+            key if key.starts_with("ssl.") => self.tls.push(entry.clone()),
             key if is_security(key) => return Err(refuse(entry)),
             _ => return Ok(false),
         }
         Ok(true)
+    }
+
+    /// Fails if TCP would carry in the clear what was meant to be protected.
+    pub(super) fn check_plaintext(&self) -> Result<(), SettingsError> {
+        self.tls.first().map_or(Ok(()), |entry| Err(refuse(entry)))
     }
 
     /// The request timeout as messages carry it.
@@ -163,7 +173,7 @@ impl Settings {
 }
 
 fn is_security(key: &str) -> bool {
-    key == "security.protocol" || key == "security.providers" || key.starts_with("ssl.") || key.starts_with("sasl.")
+    key == "security.protocol" || key == "security.providers" || key.starts_with("sasl.")
 }
 
 fn refuse(entry: &Entry) -> SettingsError {
@@ -203,6 +213,7 @@ mod tests {
     fn applied(text: &str, also_known: &[&str]) -> Result<(Settings, Vec<Entry>, Vec<Notice>), SettingsError> {
         let mut settings = Settings::default();
         let (rest, notices) = settings.apply(properties::parse(text.as_bytes()).unwrap(), also_known)?;
+        settings.check_plaintext()?;
         Ok((settings, rest, notices))
     }
 

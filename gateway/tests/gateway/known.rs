@@ -5,7 +5,7 @@ use crate::client::Client;
 use crate::{log, started};
 use gateway::{Gateway, Settings};
 use protocol::messages::MetadataRequest;
-use std::io::Write;
+use transport_quic::tls::{Stores, Trusted};
 
 #[test]
 fn another_certificate_is_refused_with_both_fingerprints() {
@@ -24,11 +24,15 @@ fn an_authority_answers_for_names() {
     log::keep();
     for (name, is_meant) in [("127.0.0.1", true), ("broker.example", false)] {
         let broker = Plan { name, ..Plan::new(1) }.start();
-        let mut file = tempfile::NamedTempFile::new().unwrap();
-        file.write_all(broker.pem.as_bytes()).unwrap();
         let upstream = gateway::parse_list(&format!("quic://{}", broker.address)).unwrap();
-        let ca = Some(file.path().to_owned());
-        let gateway = Gateway::start(Settings { listen: "localhost:0".parse().unwrap(), upstream, ca }).unwrap();
+        let stores = Stores { identity: None, trusted: Some(Trusted::from_pem(broker.pem.as_bytes()).unwrap()) };
+        let gateway = Gateway::start(Settings {
+            listen: "localhost:0".parse().unwrap(),
+            upstream,
+            stores,
+            congestion: Default::default(),
+        })
+        .unwrap();
         let mut client = Client::to(gateway.address());
         if is_meant {
             // Clients are told the host that was given.

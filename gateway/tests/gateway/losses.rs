@@ -56,15 +56,15 @@ fn another_given_broker_will_do(silent: &str) {
 }
 
 fn a_programs_own_gateway_fails(silent: &str) {
-    let error = gateway::local(silent).unwrap_err();
+    let error = gateway::local(silent, Default::default()).unwrap_err();
     assert!(matches!(error, StartError::Link(LinkError::NoAnswer { .. })), "{error}");
 }
 
 #[test]
 fn a_program_can_have_a_gateway_of_its_own() {
     let broker = Plan::new(1).start();
-    let address = gateway::local(&broker.pinned()).unwrap();
+    let address = gateway::local(&broker.pinned(), Default::default()).unwrap();
     assert!(address.ip().is_loopback());
     assert_eq!(Client::to(address).cluster().0, 1);
-    assert!(matches!(gateway::local("127.0.0.1:9092"), Err(StartError::Upstream(_))));
+    assert!(matches!(gateway::local("127.0.0.1:9092", Default::default()), Err(StartError::Upstream(_))));
 }

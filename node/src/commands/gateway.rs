@@ -1,6 +1,7 @@
 //! `ringlog gateway`: Kafka clients on TCP here, Kafka over QUIC to the brokers. What it does is the `gateway` crate's; here are its
 //! options, its first lines, and its end.
 
+use crate::args::CongestionChoice;
 use clap::Args;
 use cli::failure::Outcome;
 use cli::io::Io;
@@ -20,13 +21,19 @@ pub struct GatewayArgs {
     /// Authorities that sign brokers' certificates, in PEM.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
+    /// A Kafka client's properties: ssl.keystore.* for brokers that ask for a certificate, ssl.truststore.* in place of --ca.
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<PathBuf>,
+    /// How fast requests are sent.
+    #[arg(long, value_enum, default_value_t)]
+    congestion: CongestionChoice,
 }
 
 const EXAMPLES: &str = "Examples:
   ringlog gateway --upstream quic://broker-1.example:9092,quic://broker-2.example:9092 --ca authority.pem
   ringlog gateway --listen 127.0.0.1:19092 --upstream quic://10.0.0.7:9092#sha256:2d7116…
 
-The fingerprint: openssl x509 -in certificate.pem -outform der | sha256sum";
+A broker that is started with --transport quic prints its address with the fingerprint.";
 
 impl GatewayArgs {
     /// Serves until a signal.
@@ -48,7 +55,9 @@ impl GatewayArgs {
 /// Lets this program's own commands take `quic://` addresses, through a gateway of their own.
 pub fn lend_to_commands() {
     #[cfg(feature = "gateway")]
-    cli::client::quic::reach_by(|brokers| gateway::local(brokers).map_err(with_quic::failure));
+    cli::client::quic::reach_by(|brokers, tls| {
+        gateway::local(brokers, with_quic::stores(tls)?).map_err(with_quic::failure)
+    });
 }
 
 #[cfg(feature = "gateway")]
@@ -59,19 +68,38 @@ mod with_quic {
     use cli::exit::Exit;
     use cli::failure::{Failure, Outcome};
     use cli::io::Io;
+    use cli::properties::Entry;
     use gateway::{Gateway, Listen, Settings, StartError, Upstream};
+    use transport_quic::tls::{self, Stores, Trusted};
 
     pub(super) fn serve(args: &GatewayArgs, io: &mut Io<'_>) -> Outcome {
         let listen: Listen = args.listen.parse().map_err(|error| Failure::usage(format!("--listen: {error}")))?;
         let upstream =
             gateway::parse_list(&args.upstream).map_err(|error| Failure::usage(format!("--upstream: {error}")))?;
         let brokers: Vec<String> = upstream.iter().map(|Upstream { address, .. }| address.to_string()).collect();
+        let mut client = cli::client::Settings::default();
+        if let Some(path) = &args.command_config {
+            let (_, notices) = client.apply(cli::client::read_file(path)?, &[])?;
+            notices.iter().for_each(|notice| io.notice(format!("{}: {notice}", path.display())));
+        }
+        let mut stores = stores(&client.tls)?;
+        if let Some(path) = &args.ca {
+            let trusted = tls::read_pem(path).and_then(|text| Trusted::from_pem(&text));
+            stores.trusted = Some(trusted.map_err(|why| Failure::usage(format!("--ca {}: {why}", path.display())))?);
+        }
         let system = |what| move |error| Failure::failed(format!("cannot {what}: {error}"));
         // Blocked before any thread starts, so that only this one gets them.
         let signals = Signals::block().map_err(system("block signals"))?;
         // Each client takes one.
         sys::raise_descriptors().map_err(system("ask how many descriptors there may be"))?;
-        let gateway = Gateway::start(Settings { listen, upstream, ca: args.ca.clone() }).map_err(failure)?;
+        let gateway = Gateway::start(Settings { listen, upstream, stores, congestion: args.congestion.into() })
+            .map_err(failure)?;
+        if !gateway.address().ip().is_loopback() {
+            tracing::warn!(
+                "--listen {}: other machines can connect, without login or encryption, and brokers take them for this gateway",
+                args.listen
+            );
+        }
         writeln!(io.out, "ringlog {}\n  {:<11} {}", env!("CARGO_PKG_VERSION"), "brokers", brokers.join(", "))?;
         writeln!(io.out, "ready: Kafka clients can connect to {}", gateway.address())?;
         io.out.flush()?;
@@ -86,6 +114,12 @@ mod with_quic {
         gateway.stop();
         tracing::info!("stopped cleanly");
         Ok(())
+    }
+
+    /// What a client's properties name; later ones count.
+    pub(super) fn stores(entries: &[Entry]) -> Result<Stores, Failure> {
+        let value_of = |key: &str| entries.iter().rfind(|entry| entry.key == key).map(|entry| entry.value.as_str());
+        Stores::read(value_of).map_err(|error| Failure::usage(error.to_string()))
     }
 
     pub(super) fn failure(error: StartError) -> Failure {

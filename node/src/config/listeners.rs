@@ -1,10 +1,12 @@
 //! What `listeners` and its relatives come to: the addresses to open, and what clients are told. They mean what they mean in
 //! Kafka (`SocketServer`, `KafkaConfig`), and so do the keys that files from before Kafka 3.0 have in their place.
 
+use super::tls::Tls;
 use super::{ConfigError, Gathered, Notice, Place};
 use crate::listen;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use transport_quic::tls::ClientAuth;
 
 /// A listener to be opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +17,20 @@ pub struct Listener {
     pub bind: SocketAddr,
     /// Host and port that clients are told, when that differs. An empty host and port 0 are those that the client reached.
     pub advertised: Option<(String, u16)>,
+}
+
+impl Listener {
+    /// `HOST:PORT` as a client names this listener, which is bound to `address`. The host is the word HOST where any will do.
+    pub fn reached_at(&self, address: SocketAddr) -> String {
+        let (host, port) = self.advertised.clone().unwrap_or_default();
+        let port = if port == 0 { address.port() } else { port };
+        match host.as_str() {
+            "" if address.ip().is_unspecified() => format!("HOST:{port}"),
+            "" => SocketAddr::new(address.ip(), port).to_string(),
+            host if host.contains(':') => format!("[{host}]:{port}"),
+            host => format!("{host}:{port}"),
+        }
+    }
 }
 
 const LISTENERS: &str = "listeners";
@@ -83,7 +99,7 @@ struct Endpoint {
 }
 
 /// Decides which listeners to open.
-pub(super) fn plan(from: &Gathered, notices: &mut Vec<Notice>) -> Result<Vec<Listener>, ConfigError> {
+pub(super) fn plan(from: &Gathered) -> Result<Vec<Listener>, ConfigError> {
     let protocols = protocol_map(from)?;
     let controllers: Vec<String> = words(from.value("controller.listener.names").unwrap_or_default());
     let (key, endpoints) = served(from)?;
@@ -112,9 +128,16 @@ pub(super) fn plan(from: &Gathered, notices: &mut Vec<Notice>) -> Result<Vec<Lis
             return Err(from.unfit(ADVERTISED, why));
         }
     }
-    warn_beyond_loopback(from, &listeners, notices);
-    warn_out_of_reach(from, &listeners, notices);
     Ok(listeners)
+}
+
+/// Of listeners that let more clients in than the operator may think, or fewer. `tls` is theirs, if they have any.
+pub(super) fn warn(from: &Gathered, listeners: &[Listener], tls: &[Tls], notices: &mut Vec<Notice>) {
+    let has_login = |at: usize| tls.get(at).is_some_and(|tls| matches!(tls.clients, ClientAuth::Required(_)));
+    if let Some(at) = (0..listeners.len()).find(|at| !listeners[*at].bind.ip().is_loopback() && !has_login(*at)) {
+        warn_beyond_loopback(from, &listeners[at], notices);
+    }
+    warn_out_of_reach(from, listeners, notices);
 }
 
 /// Where to serve, with the key that says so: all addresses where none does, as Kafka.
@@ -175,8 +198,7 @@ fn is_container() -> bool {
     std::env::var_os("RINGLOG_CONTAINER").is_some()
 }
 
-fn warn_beyond_loopback(from: &Gathered, listeners: &[Listener], notices: &mut Vec<Notice>) {
-    let Some(open) = listeners.iter().find(|listener| !listener.bind.ip().is_loopback()) else { return };
+fn warn_beyond_loopback(from: &Gathered, open: &Listener, notices: &mut Vec<Notice>) {
     let port = open.bind.port();
     let everyone =
         if open.bind.ip().is_unspecified() { "all addresses are served" } else { "other machines can connect" };
@@ -186,7 +208,8 @@ fn warn_beyond_loopback(from: &Gathered, listeners: &[Listener], notices: &mut V
         Place::Flag => format!("--listen 127.0.0.1:{port}"),
         place => format!("{}={}://127.0.0.1:{port}", place.spell(LISTENERS), open.name),
     };
-    let text = format!("{everyone}, without login or encryption; {closed} closes it to other machines");
+    let lacking = if from.transports.tcp { "login or encryption" } else { "login" };
+    let text = format!("{everyone}, without {lacking}; {closed} closes it to other machines");
     notices.push(from.warning(LISTENERS, text));
 }
 
@@ -228,6 +251,7 @@ fn protocol_map(from: &Gathered) -> Result<BTreeMap<String, String>, ConfigError
 fn check_protocol(from: &Gathered, map: &BTreeMap<String, String>, name: &str) -> Result<(), ConfigError> {
     match map.get(name).map(String::as_str) {
         Some("PLAINTEXT") => Ok(()),
+        Some("SSL") if !from.transports.tcp => Ok(()),
         Some(protocol) => Err(from.refused(
             LISTENERS,
             format!("{name} speaks {protocol}, which is not there yet; going on in plaintext would remove protection"),

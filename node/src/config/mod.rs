@@ -1,7 +1,7 @@
 //! What a start comes to: flags, then `--override`, then the properties file or, where none is named, variables of the environment,
 //! then defaults. Which keys there are and what becomes of each is a table of the `broker` crate; here they get their file and line.
 //!
-//! Nothing is printed and nothing but the file is touched: notices are returned, an error stops the start.
+//! Nothing is printed and nothing is read but the file and the certificates that it names: notices are returned, an error stops the start.
 
 mod cluster;
 pub mod environment;
@@ -9,6 +9,7 @@ mod expected;
 mod folders;
 pub mod listeners;
 pub mod notice;
+pub mod tls;
 pub use cli::properties;
 pub use environment::Environment;
 pub use folders::read_by_kafka;
@@ -19,11 +20,11 @@ mod images;
 #[cfg(test)]
 mod tests;
 
-use crate::args::StartArgs;
+use crate::args::{StartArgs, Transport};
 use crate::listen;
 use broker::config::Values;
 use broker::config::broker::dynamic::{PER_IP_OVERRIDES, per_ip_overrides};
-use broker::config::broker::{self as table, Standing};
+use broker::config::broker::{self as table, Fate, Standing};
 use broker::config::value::decimal;
 use listeners::Listener;
 use std::collections::{BTreeMap, HashMap};
@@ -114,11 +115,24 @@ pub enum ConfigError {
     },
 }
 
+/// What every listener is served over; at least one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Transports {
+    /// Its TCP port.
+    pub tcp: bool,
+    /// The UDP port of the same number.
+    pub quic: bool,
+}
+
 /// Everything that a start needs to know.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
     /// Where to listen; at least one.
     pub listeners: Vec<Listener>,
+    /// Over what.
+    pub transports: Transports,
+    /// For each listener, where QUIC is served.
+    pub tls: Vec<tls::Tls>,
     /// Data folders, the first is the default; at least one.
     pub data_dirs: Vec<PathBuf>,
     /// A file says who is served, or the environment does: this is a broker that somebody set up.
@@ -191,7 +205,9 @@ impl Config {
         environment: &Environment,
     ) -> Result<Self, ConfigError> {
         let mut notices = Vec::new();
-        let mut from = Gathered::default();
+        let quic = args.transport.contains(&Transport::Quic);
+        let transports = Transports { tcp: !quic || args.transport.contains(&Transport::Tcp), quic };
+        let mut from = Gathered { transports, ..Gathered::default() };
         let mut cluster_id = None;
         if let Some((path, bytes)) = file {
             from.add_file(path, bytes, &mut notices)?;
@@ -213,8 +229,14 @@ impl Config {
             notices.push(from.warning("log.cleaner.enable", text.to_owned()));
         }
         from.add_flags(args)?;
+        let listeners = listeners::plan(&from)?;
+        let tls = listeners.iter().filter(|_| quic).map(|listener| tls::plan(&from, listener, &mut notices));
+        let tls = tls.collect::<Result<Vec<_>, _>>()?;
+        listeners::warn(&from, &listeners, &tls, &mut notices);
         Ok(Self {
-            listeners: listeners::plan(&from, &mut notices)?,
+            listeners,
+            transports,
+            tls,
             data_dirs: folders::data_dirs(&from, &mut notices)?,
             is_set_up,
             is_in_kafkas_place: environment.is_a_brokers(),
@@ -262,6 +284,7 @@ const SAME: [&[&str]; 2] = [&["log.dirs", "log.dir"], &["node.id", "broker.id"]]
 #[derive(Debug, Default)]
 struct Gathered {
     settings: BTreeMap<String, (String, Place)>,
+    transports: Transports,
 }
 
 impl Gathered {
@@ -331,10 +354,19 @@ impl Gathered {
             let mut tell = |level, text: String| {
                 notices.push(Notice { level, place: place.clone(), key: key.clone(), text });
             };
+            let of_tls = table::base(key).filter(|known| known.name.starts_with("ssl."));
             match table::judge(key, value) {
                 Err(refusal) => {
                     let expected = table::find(key).map_or(refusal.allowed, expected::values_of);
                     return Err(self.unexpected(key, expected));
+                }
+                Ok(Standing::Refused(_)) if self.transports.quic && of_tls.is_some() => {
+                    if of_tls.is_some_and(|known| known.fate != Fate::OverQuic) {
+                        tell(
+                            Level::WithoutEffect,
+                            "accepted, without effect: QUIC has TLS 1.3, and reads plain PEM".to_owned(),
+                        );
+                    }
                 }
                 Ok(Standing::Refused(_)) if plaintext && is_of_protected_listeners(key) => {
                     tell(Level::WithoutEffect, "accepted, without effect: every listener is plaintext".to_owned());

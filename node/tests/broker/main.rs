@@ -23,6 +23,7 @@ mod missing_files;
 mod moves;
 mod produce_fetch;
 mod properties;
+mod quic;
 mod refused_uring;
 mod shipped_files;
 mod spread;

@@ -182,7 +182,10 @@ fn wait(child: &mut Child) -> ExitStatus {
 /// The address in a line like `Kafka clients can connect to 127.0.0.1:9092`.
 fn address_in(line: &str) -> SocketAddr {
     let words = line.split(|c: char| c.is_whitespace() || c == ',');
-    words.filter_map(|word| word.parse().ok()).next().unwrap_or_else(|| panic!("no address in {line:?}"))
+    words
+        .filter_map(|word| word.trim_start_matches("quic://").parse().ok())
+        .next()
+        .unwrap_or_else(|| panic!("no address in {line:?}"))
 }
 
 /// A folder that goes with the test.

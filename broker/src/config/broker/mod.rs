@@ -31,6 +31,8 @@ pub enum Scope {
 pub enum Fate {
     /// It has an effect.
     Used,
+    /// It has an effect on listeners over QUIC. Elsewhere it is as [`Fate::Refused`].
+    OverQuic,
     /// It is taken and has no effect; the text says why that is fine.
     Notice(&'static str),
     /// Any value but the default stops the start; the text says what would be lost.
@@ -62,6 +64,7 @@ impl BrokerKey {
         let about = self.about;
         match self.fate {
             Fate::Used => about.to_owned(),
+            Fate::OverQuic => format!("{about} For listeners over QUIC only."),
             Fate::Notice(why) => format!("{about} Without effect here: {why}."),
             Fate::Refused(why) => format!("{about} Only the default is taken: {why}."),
         }
@@ -174,9 +177,12 @@ pub fn judge(name: &str, value: &str) -> Result<Standing, InvalidValue> {
     Ok(match key.fate {
         Fate::Used => Standing::Used,
         Fate::Notice(why) => Standing::Notice(why),
-        Fate::Refused(_) if key.default.is_some_and(|default| value.eq_ignore_ascii_case(default)) => Standing::Used,
+        Fate::Refused(_) | Fate::OverQuic if key.default.is_some_and(|default| value.eq_ignore_ascii_case(default)) => {
+            Standing::Used
+        }
         Fate::Refused(_) if key.kind == Kind::String && value.starts_with("SASL_") => Standing::Refused(why::NO_SASL),
         Fate::Refused(why) => Standing::Refused(why),
+        Fate::OverQuic => Standing::Refused(why::NO_TLS),
     })
 }
 

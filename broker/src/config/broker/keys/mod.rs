@@ -62,6 +62,11 @@ impl Row {
         self.becomes(Fate::Used, about)
     }
 
+    /// It has an effect on listeners over QUIC.
+    const fn over_quic(self, about: &'static str) -> BrokerKey {
+        self.becomes(Fate::OverQuic, about)
+    }
+
     /// It is taken and has no effect, for this reason.
     const fn unused(self, why: &'static str, about: &'static str) -> BrokerKey {
         self.becomes(Fate::Notice(why), about)

@@ -1,0 +1,27 @@
+//! The binary with `--transport quic`, reached through `ringlog gateway` and by our own commands.
+
+mod certificates;
+mod relay;
+mod serving;
+
+use crate::common::Broker;
+use std::process::Command;
+
+const QUIC: [&str; 2] = ["--transport", "quic"];
+
+fn program(args: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    command.args(args).env_remove("RUST_LOG");
+    command
+}
+
+/// A gateway says that it is ready as a broker does.
+fn gateway(upstream: &str, args: &[&str]) -> Broker {
+    Broker::spawn(program(&[&["gateway", "--listen", "127.0.0.1:0", "--upstream", upstream], args].concat()))
+}
+
+/// The addresses with fingerprints that its start printed.
+fn printed(broker: &Broker) -> Vec<String> {
+    let words = broker.started.iter().flat_map(|line| line.split_whitespace());
+    words.filter(|word| word.contains("#sha256:")).map(str::to_owned).collect()
+}

@@ -25,12 +25,15 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 def pytest_addoption(parser):
     parser.addoption("--against", choices=["ringlog", "kafka"], default="ringlog",
                      help="which broker the suite starts; kafka checks the suite itself")
+    parser.addoption("--transport", choices=["tcp", "quic"], default="tcp",
+                     help="quic starts every Ringlog without TCP, behind a gateway")
     parser.addoption("--kills", type=int, default=25, help="how often the crash test kills the broker")
     parser.addoption("--fire-seconds", type=int, default=8, help="how long groups are under fire")
     parser.addoption("--fire-seed", type=int, default=0, help="what happens to them and when; 0 draws one")
 
 
 def pytest_configure(config):
+    servers.Ringlog.transport = config.getoption("--transport")
     config.addinivalue_line("markers", "ours: needs the ringlog process itself (its files, its signals)")
 
 

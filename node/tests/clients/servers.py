@@ -1,4 +1,5 @@
 """Starts a broker for the suite: ours, or Kafka 4.3.1 itself as the oracle that the suite is checked against."""
+import atexit
 import base64
 import collections
 import hashlib
@@ -72,9 +73,11 @@ def write_properties(path, properties):
 
 
 class Ringlog:
-    """One ringlog process on a free port with its own data folder."""
+    """One ringlog process on a free port with its own data folder. Over QUIC, a gateway has the TCP port of the same number."""
 
     name = "ringlog"
+    #: What `--transport` of the suite says.
+    transport = "tcp"
 
     def __init__(self, extra=(), data=None, port=None, io=None, settings=None):
         """With `settings` they are what a file says: the whole of `kafka_properties` and these."""
@@ -85,6 +88,7 @@ class Ringlog:
         self.extra = list(extra)
         self.io = io or os.environ.get("RINGLOG_IO", "auto")
         self.process = None
+        self.gateway = None
         self.config = None
         if settings is not None:
             self.config = self.folder.parent / (self.folder.name + ".properties")
@@ -94,12 +98,27 @@ class Ringlog:
     def start(self):
         self.log = open(self.folder.parent / (self.folder.name + ".log"), "ab")
         where = [str(self.config)] if self.config else ["--listen", f"127.0.0.1:{self.port}", "--data-dir", str(self.folder)]
-        command = [self.binary, "start", *where, "--io", self.io, *self.extra]
+        command = [self.binary, "start", *where, "--io", self.io, "--transport", self.transport, *self.extra]
+        said = self.log_path.stat().st_size
         self.process = subprocess.Popen(command, stdout=self.log, stderr=self.log)
         try:
+            if self.transport == "quic":
+                self.start_gateway(said)
             wait_for_port(self.port, self.process, 20)
         except RuntimeError as error:
             raise RuntimeError(f"{error}; it said:\n{self.log_path.read_text()[-2000:]}") from None
+
+    def start_gateway(self, said):
+        """Once the broker is ready, which its log says behind byte `said`. A gateway outlives kills of its broker."""
+        end = time.monotonic() + 20
+        while b"ready: " not in self.log_path.read_bytes()[said:]:
+            if self.process.poll() is not None or time.monotonic() > end:
+                raise RuntimeError(f"the broker ended with {self.process.poll()} before it listened")
+            time.sleep(0.02)
+        if self.gateway is None:
+            command = [self.binary, "gateway", "--listen", self.address, "--upstream", f"quic://{self.address}"]
+            self.gateway = subprocess.Popen(command, stdout=subprocess.DEVNULL)
+            atexit.register(self.gateway.kill)
 
     @property
     def address(self):
@@ -115,9 +134,18 @@ class Ringlog:
 
     def terminate(self):
         self.process.send_signal(signal.SIGTERM)
-        return self.process.wait(timeout=10)
+        code = self.process.wait(timeout=10)
+        self.stop_gateway()
+        return code
+
+    def stop_gateway(self):
+        if self.gateway:
+            self.gateway.terminate()
+            self.gateway.wait(timeout=10)
+            self.gateway = None
 
     def stop(self):
+        self.stop_gateway()
         if self.process.poll() is None:
             self.terminate()
         self.log.close()

@@ -105,7 +105,7 @@ pub fn to_json(stats: &Stats) -> serde_json::Value {
     inner
 }
 
-fn driver(io: &str) -> Result<Box<dyn Driver>, Error> {
+pub(crate) fn driver(io: &str) -> Result<Box<dyn Driver>, Error> {
     Ok(match io {
         "uring" => Box::new(UringDriver::new()?),
         "posix" => Box::new(PosixDriver::new()?),

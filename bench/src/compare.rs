@@ -39,8 +39,7 @@ pub struct Plan {
 impl Plan {
     /// Who is measured in a scenario, ours first.
     pub fn contenders(&self, scenario: &Scenario) -> Vec<Contender> {
-        let takes_part =
-            |c: &Contender| matches!(c.peer, Peer::Ringlog | Peer::Engine | Peer::Fio) || self.peers.contains(&c.peer);
+        let takes_part = |c: &Contender| !matches!(c.peer, Peer::Kafka | Peer::Nats) || self.peers.contains(&c.peer);
         let others = scenario.rival.iter().chain(&scenario.others).copied().filter(takes_part);
         std::iter::once(scenario.ours).chain(others).collect()
     }

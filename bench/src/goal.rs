@@ -20,6 +20,8 @@ pub const MB_PER_S: Metric = Metric { key: "mb_per_s", title: "throughput", unit
 pub const REQUESTS_PER_S: Metric = Metric { key: "requests_per_s", title: "requests", unit: "/s" };
 /// The broker's CPU time for the payload.
 pub const CPU_PER_GB: Metric = Metric { key: "cpu_s_per_gb", title: "broker CPU", unit: "s/GB" };
+/// The gateway's.
+pub const GATEWAY_CPU_PER_GB: Metric = Metric { key: "gateway_cpu_s_per_gb", title: "gateway CPU", unit: "s/GB" };
 /// The broker's CPU time for a request.
 pub const CPU_PER_REQUEST: Metric = Metric { key: "cpu_us_per_request", title: "broker CPU", unit: "µs/request" };
 /// What the disk was given to write for each byte of payload.
@@ -41,6 +43,8 @@ pub const PER_CONNECTION: Metric = Metric { key: "kib_per_connection", title: "p
 
 /// Making partitions, until all have a leader.
 pub const CREATED: Metric = Metric { key: "created_s", title: "created", unit: "s" };
+/// Until each new partition has a record.
+pub const FIRST_RECORDS: Metric = Metric { key: "first_records_s", title: "first records", unit: "s" };
 /// Resident memory for each partition that nobody uses.
 pub const PER_PARTITION: Metric = Metric { key: "kib_per_partition", title: "per partition", unit: "KiB" };
 /// From a change of membership until a group is at rest.
@@ -62,6 +66,10 @@ pub enum Bound {
     },
     /// Ours, at most, whatever theirs is.
     AtMost(f64),
+    /// Ours, at least.
+    AtLeast(f64),
+    /// Ours minus theirs, at most.
+    MoreMax(f64),
 }
 
 /// One goal of a scenario.
@@ -80,6 +88,8 @@ pub struct Measured {
     pub ours: Option<Estimate>,
     /// Ours divided by theirs, pair by pair.
     pub ratio: Option<Estimate>,
+    /// Ours minus theirs, pair by pair.
+    pub more: Option<Estimate>,
     /// Ours divided by fio, pair by pair.
     pub of_disk: Option<Estimate>,
 }
@@ -107,6 +117,8 @@ impl Goal {
             Bound::RatioMin(min) => at_least(m.ratio, min),
             Bound::RatioMax(max) => at_most(m.ratio, max),
             Bound::AtMost(max) => at_most(m.ours, max),
+            Bound::AtLeast(min) => at_least(m.ours, min),
+            Bound::MoreMax(max) => at_most(m.more, max),
             Bound::RatioMinOrDisk { ratio, disk } => better(at_least(m.ratio, ratio), at_least(m.of_disk, disk)),
         }
     }
@@ -119,12 +131,14 @@ impl Goal {
             Bound::RatioMax(max) => format!("{title} ≤ {max} ×"),
             Bound::RatioMinOrDisk { ratio, disk } => format!("{title} ≥ {ratio} × or {disk} of fio"),
             Bound::AtMost(max) => format!("{title} ≤ {max} {unit}"),
+            Bound::AtLeast(min) => format!("{title} ≥ {min} {unit}"),
+            Bound::MoreMax(max) => format!("{title} ≤ {max} {unit} more"),
         }
     }
 
     /// Whether the goal compares with somebody.
     pub fn is_ratio(&self) -> bool {
-        !matches!(self.bound, Bound::AtMost(_))
+        !matches!(self.bound, Bound::AtMost(_) | Bound::AtLeast(_))
     }
 }
 
@@ -174,7 +188,7 @@ mod tests {
 
     fn check(bound: Bound, ratio: (f64, f64, f64), expect: Verdict) {
         let estimate = Estimate { low: ratio.0, median: ratio.1, high: ratio.2, count: 5 };
-        let measured = Measured { ours: Some(estimate), ratio: Some(estimate), of_disk: None };
+        let measured = Measured { ours: Some(estimate), ratio: Some(estimate), more: Some(estimate), of_disk: None };
         let got = Goal { metric: MB_PER_S, bound }.judge(&measured);
         match (got, expect) {
             (Verdict::Missed(a), Verdict::Missed(b)) => assert!((a - b).abs() < 1e-9, "{a} is not {b}"),
@@ -190,6 +204,8 @@ mod tests {
         check(Bound::RatioMax(0.1), (0.05, 0.08, 0.1), Verdict::Met);
         check(Bound::RatioMax(0.1), (0.05, 0.08, 0.11), Verdict::Unsure);
         check(Bound::RatioMax(0.1), (0.05, 0.15, 0.2), Verdict::Missed(0.5));
+        check(Bound::AtLeast(40.0), (29.0, 30.0, 32.0), Verdict::Missed(0.25));
+        check(Bound::MoreMax(40.0), (30.0, 31.0, 32.0), Verdict::Met);
         check(Bound::AtMost(40.0), (30.0, 31.0, 32.0), Verdict::Met);
         check(Bound::AtMost(20.0), (30.0, 30.0, 32.0), Verdict::Missed(0.5));
     }
@@ -206,7 +222,7 @@ mod tests {
         let ratio = Estimate { low: 3.0, median: 3.0, high: 3.0, count: 5 };
         let disk = |v| Some(Estimate { low: v, median: v, high: v, count: 5 });
         let goal = Goal { metric: MB_PER_S, bound: Bound::RatioMinOrDisk { ratio: 4.0, disk: 0.8 } };
-        let measured = |of_disk| Measured { ours: None, ratio: Some(ratio), of_disk };
+        let measured = |of_disk| Measured { ours: None, ratio: Some(ratio), more: None, of_disk };
         assert_eq!(goal.judge(&measured(disk(0.85))), Verdict::Met);
         assert_eq!(goal.judge(&measured(disk(0.2))), Verdict::Missed(0.25), "the nearer miss is told");
         assert_eq!(goal.judge(&measured(None)), Verdict::Missed(0.25), "without fio the ratio decides");

@@ -145,7 +145,9 @@ pub fn measured(scenario: &Scenario, pairs: &[&Pair], metric: Metric) -> Measure
     let (ours, key) = (scenario.ours.id(), metric.key);
     let ratio = |p: &&Pair| Some(p.figure(ours, key)? / p.figure(scenario.rival?.id(), key)?);
     let of_disk = |p: &&Pair| Some(p.figure(ours, key)? / p.fio_mb_per_s?);
+    let more = |p: &&Pair| Some(p.figure(ours, key)? - p.figure(scenario.rival?.id(), key)?);
     Measured {
+        more: Estimate::of(&pairs.iter().filter_map(more).collect::<Vec<_>>()),
         ours: estimate(pairs, ours, key),
         ratio: Estimate::of(&pairs.iter().filter_map(ratio).collect::<Vec<_>>()),
         of_disk: Estimate::of(&pairs.iter().filter_map(of_disk).collect::<Vec<_>>()),

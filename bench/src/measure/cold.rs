@@ -6,7 +6,7 @@
 use super::drive::{flags, of_side};
 use super::{Job, MeasureError};
 use crate::disk;
-use crate::peers::MemoryGroup;
+use crate::peers::ControlGroup;
 use serde_json::{Value, json};
 
 const COLD: &str = "cold";
@@ -20,7 +20,7 @@ const KAFKA_HEAP_MIB: u64 = 384;
 const RATE: &str = "1250";
 
 pub(super) fn run(job: &Job<'_>) -> Result<Value, MeasureError> {
-    let group = MemoryGroup::new(job.timing().cold_limit).ok();
+    let group = ControlGroup::memory(job.timing().cold_limit).ok();
     let broker = job.start_with(group.as_ref(), KAFKA_HEAP_MIB)?;
     job.topic(&broker, COLD, PARTITIONS, None)?;
     job.topic(&broker, HOT, PARTITIONS, None)?;

@@ -113,6 +113,7 @@ fn with_usage(mut figures: Value, before: &Sample, after: &Sample) -> Value {
     let seconds = figures["seconds"].as_f64().unwrap_or(f64::NAN);
     let cpu_s = after.usage.cpu_s - before.usage.cpu_s;
     figures["cpu_s"] = json!(cpu_s);
+    figures["gateway_cpu_s"] = json!(after.usage.gateway_cpu_s.zip(before.usage.gateway_cpu_s).map(|(a, b)| a - b));
     figures["cpu_share"] = json!(cpu_s / seconds);
     figures["resident_mb"] = json!(after.usage.resident as f64 / 1e6);
     figures["disk_bytes"] = json!(after.disk_bytes.zip(before.disk_bytes).map(|(after, before)| after - before));
@@ -128,6 +129,8 @@ pub(super) fn of_side(mut figures: Value, side: &str) -> Value {
     let per = |key: &str, unit: f64| cpu_s / (inner[key].as_f64().unwrap_or(f64::NAN) / unit);
     figures["cpu_s_per_gb"] = json!(per("bytes", 1e9));
     figures["cpu_us_per_request"] = json!(per("requests", 1e6));
+    let gateway = figures["gateway_cpu_s"].as_f64().zip(inner["bytes"].as_f64());
+    figures["gateway_cpu_s_per_gb"] = json!(gateway.map(|(cpu_s, bytes)| cpu_s / (bytes / 1e9)));
     let written = figures["disk_bytes"].as_f64().zip(inner["bytes"].as_f64());
     figures["disk_bytes_per_byte"] = json!(written.map(|(disk, payload)| disk / payload));
     if let (Some(out), Some(inner)) = (figures.as_object_mut(), inner.as_object_mut()) {

@@ -16,8 +16,9 @@ pub use drive::BEGIN;
 use crate::disk;
 use crate::frames::{self, AnswerError};
 use crate::load::{self, nats};
-use crate::peers::{Broker, BrokerError, Contender, MemoryGroup, Peer, Setup, Tools};
+use crate::peers::{Broker, BrokerError, Contender, ControlGroup, Peer, Setup, Tools};
 use crate::scenario::{Scenario, Timing, Work};
+use crate::streams;
 use serde_json::Value;
 use std::net::TcpStream;
 use std::path::Path;
@@ -95,6 +96,18 @@ pub fn run(context: &Context, scenario: &Scenario, contender: Contender) -> Resu
         Work::Commits { connections, depth } => commits::run(&job, *connections, *depth),
         Work::Settle { members, partitions, protocol } => groups::settle(&job, *members, *partitions, *protocol),
         Work::Groups(count) => groups::live(&job, *count),
+        Work::SlowDisk { load, writes_per_s } => produce::slow_disk(&job, load, *writes_per_s),
+        Work::Streams => {
+            let plan = streams::Plan {
+                warm_up: Duration::from_secs(context.timing.warm_s),
+                duration: Duration::from_secs(context.timing.seconds),
+                io: &context.tools.io,
+                receiver_cpu: context.broker_cpu,
+                sender_cpu: context.load_cpu,
+            };
+            streams::run(&plan)
+                .map_err(|error| MeasureError::Load { program: "streams".into(), reason: error.to_string() })
+        }
         Work::Cold => cold::run(&job),
         Work::Java => java::run(&job),
         Work::RestartLogs => restart::logs(&job),
@@ -125,7 +138,7 @@ impl Job<'_> {
         self.start_with(None, self.context.tools.kafka.heap_mib)
     }
 
-    fn start_with(&self, group: Option<&MemoryGroup>, kafka_heap_mib: u64) -> Result<Broker, MeasureError> {
+    fn start_with(&self, group: Option<&ControlGroup>, kafka_heap_mib: u64) -> Result<Broker, MeasureError> {
         let properties = [
             ("log.retention.check.interval.ms".to_owned(), "1000".to_owned()),
             ("log.initial.task.delay.ms".to_owned(), "1000".to_owned()),
@@ -139,7 +152,11 @@ impl Job<'_> {
             group,
             kafka_heap_mib,
         };
-        Ok(Broker::start(&setup)?)
+        let mut broker = Broker::start(&setup)?;
+        if self.contender.peer == Peer::Gateway {
+            broker.start_gateway(&self.context.tools, self.context.load_cpu)?;
+        }
+        Ok(broker)
     }
 
     /// Makes a topic in the contender's durability class and waits until all of it is led. `retain`: bytes of a partition that

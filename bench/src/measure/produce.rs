@@ -1,9 +1,11 @@
 //! Produce and fetch: a topic, a load, its window.
 
 use super::drive::{flags, of_side};
+use super::restart::a_record_each;
 use super::{Job, MeasureError};
 use crate::disk;
 use crate::load::Pace;
+use crate::peers::ControlGroup;
 use crate::scenario::Produce;
 use serde_json::Value;
 
@@ -12,8 +14,8 @@ const TOPIC: &str = "bench";
 /// What all partitions together keep in steady retention, in bytes.
 const RETAINED: u64 = 2 << 30;
 
-/// What a fetch reads round and round, in bytes: it fits into the memory that ours keeps of recent batches, and any page cache.
-const HOT_BYTES: u64 = 32_000_000;
+/// What a fetch reads round and round, in batches: it fits into the memory that ours keeps of recent batches, and any page cache.
+const HOT_BATCHES: u64 = 2_000;
 
 pub(super) fn produce(job: &Job<'_>, work: &Produce) -> Result<Value, MeasureError> {
     let broker = job.start()?;
@@ -26,6 +28,18 @@ pub(super) fn produce(job: &Job<'_>, work: &Produce) -> Result<Value, MeasureErr
     words.extend(load_flags(work));
     words.extend(job.protocol());
     words.extend(job.window(warm_max, bytes_max));
+    Ok(of_side(job.drive(&broker, &words)?, "writes"))
+}
+
+/// The disk is slow from the start; the partitions' first records, which make their files, come before the window.
+pub(super) fn slow_disk(job: &Job<'_>, work: &Produce, writes_per_s: u64) -> Result<Value, MeasureError> {
+    let what = "slowing the disk, which takes root and the blkio controller of cgroup v1".to_owned();
+    let group =
+        ControlGroup::writes(&job.context.dir, writes_per_s).map_err(|error| MeasureError::Ask { what, error })?;
+    let broker = job.start_with(Some(&group), job.context.tools.kafka.heap_mib)?;
+    job.topic(&broker, TOPIC, work.partitions, None)?;
+    job.drive(&broker, &a_record_each(TOPIC, work.partitions))?;
+    let words = [vec!["produce".to_owned()], load_flags(work), job.window(u64::MAX, u64::MAX)].concat();
     Ok(of_side(job.drive(&broker, &words)?, "writes"))
 }
 
@@ -48,7 +62,8 @@ pub(super) fn load_flags(work: &Produce) -> Vec<String> {
 pub(super) fn fetch(job: &Job<'_>, max_bytes: i32, consumers: usize) -> Result<Value, MeasureError> {
     let broker = job.start()?;
     job.topic(&broker, TOPIC, 1, None)?;
-    job.drive(&broker, &job.fill(TOPIC, 1, 16_000, HOT_BYTES))?;
+    let batch = max_bytes.min(16_000) as usize;
+    job.drive(&broker, &job.fill(TOPIC, 1, batch, HOT_BATCHES * batch as u64))?;
     let mut words = vec!["fetch".to_owned()];
     words.extend(flags(&[
         ("--topic", TOPIC.to_owned()),

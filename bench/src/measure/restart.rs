@@ -89,7 +89,7 @@ pub(super) fn until_led(broker: &Broker, topic: &Topic) -> Result<(), MeasureErr
 }
 
 /// Each partition gets a record or two, so that none is an empty folder.
-fn a_record_each(topic: &str, partitions: i32) -> Vec<String> {
+pub(super) fn a_record_each(topic: &str, partitions: i32) -> Vec<String> {
     let bytes = u64::try_from(partitions).unwrap_or(0) * 2 * 170;
     let mut words = vec!["produce".to_owned()];
     words.extend(flags(&[

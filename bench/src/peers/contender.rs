@@ -5,6 +5,10 @@
 pub enum Peer {
     /// Ours.
     Ringlog,
+    /// Ours over QUIC, through a gateway on the processor of the load.
+    Gateway,
+    /// Our QUIC transport alone, without broker and disk.
+    Transport,
     /// Apache Kafka 4.3.1.
     Kafka,
     /// NATS JetStream.
@@ -37,6 +41,10 @@ pub struct Contender {
 pub const RINGLOG: Contender = Contender { peer: Peer::Ringlog, class: Class::Fsync };
 /// Ours with `durability=none`.
 pub const RINGLOG_NONE: Contender = Contender { peer: Peer::Ringlog, class: Class::NoSync };
+/// Ours over QUIC.
+pub const GATEWAY: Contender = Contender { peer: Peer::Gateway, class: Class::Fsync };
+/// Our QUIC transport in a process of its own.
+pub const TRANSPORT: Contender = Contender { peer: Peer::Transport, class: Class::NoSync };
 /// Kafka as it comes.
 pub const KAFKA: Contender = Contender { peer: Peer::Kafka, class: Class::NoSync };
 /// Kafka with `flush.messages=1` on the topic.
@@ -56,6 +64,8 @@ impl Contender {
             (Peer::Ringlog, Class::NoSync) => "ringlog-none",
             (Peer::Kafka, Class::NoSync) => "kafka",
             (Peer::Kafka, Class::Fsync) => "kafka-fsync",
+            (Peer::Gateway, _) => "gateway",
+            (Peer::Transport, _) => "transport",
             (Peer::Nats, _) => "nats",
             (Peer::Engine, _) => "engine",
             (Peer::Fio, _) => "fio",
@@ -66,6 +76,8 @@ impl Contender {
     pub fn name(self) -> &'static str {
         match self.peer {
             Peer::Ringlog => "Ringlog",
+            Peer::Gateway => "over QUIC",
+            Peer::Transport => "transport alone",
             Peer::Kafka => "Kafka 4.3.1",
             Peer::Nats => "NATS JetStream",
             Peer::Engine => "engine alone",
@@ -76,7 +88,8 @@ impl Contender {
     /// What its acknowledgement means.
     pub fn durability(self) -> &'static str {
         match (self.peer, self.class) {
-            (Peer::Ringlog, Class::Fsync) => "fsync before ack",
+            (Peer::Ringlog, Class::Fsync) | (Peer::Gateway, _) => "fsync before ack",
+            (Peer::Transport, _) => "nothing is written",
             (Peer::Ringlog, Class::NoSync) => "durability=none: written, not synced",
             (Peer::Kafka, Class::NoSync) => "page cache, not synced",
             (Peer::Kafka, Class::Fsync) => "flush.messages=1: fsync before ack",

@@ -1,28 +1,45 @@
-//! A bound on a broker's memory, page cache included: a control group of its own (version 1's `memory`), where we may make
-//! one.
+//! A bound on a broker's memory, page cache included, or on its disk: a control group of its own (version 1), where we may make one.
 
+use nix::sys::stat::{major, minor};
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Where version 1's memory controller is mounted.
-const ROOT: &str = "/sys/fs/cgroup/memory";
+/// Where version 1's controllers are mounted.
+const ROOT: &str = "/sys/fs/cgroup";
 
 /// A group that is removed on drop, when its processes are gone.
 #[derive(Debug)]
-pub struct MemoryGroup {
+pub struct ControlGroup {
     path: PathBuf,
-    /// The bound in bytes.
+    /// The bound: bytes, or writes a second.
     pub limit: u64,
 }
 
-impl MemoryGroup {
-    /// Makes a group. Fails where the controller is not there or we are not root.
-    pub fn new(limit: u64) -> io::Result<MemoryGroup> {
-        let path = Path::new(ROOT).join(format!("ringlog-bench-{}", std::process::id()));
+impl ControlGroup {
+    /// A group with `limit` bytes of memory.
+    pub fn memory(limit: u64) -> io::Result<ControlGroup> {
+        ControlGroup::new("memory", "memory.limit_in_bytes", "", limit)
+    }
+
+    /// A group that may write `limit` times a second to the disk of `dir`.
+    pub fn writes(dir: &Path, limit: u64) -> io::Result<ControlGroup> {
+        let device = fs::metadata(dir)?.dev();
+        ControlGroup::new(
+            "blkio",
+            "blkio.throttle.write_iops_device",
+            &format!("{}:{} ", major(device), minor(device)),
+            limit,
+        )
+    }
+
+    /// Fails where the controller is not there or we are not root.
+    fn new(controller: &str, file: &str, of: &str, limit: u64) -> io::Result<ControlGroup> {
+        let path = Path::new(ROOT).join(controller).join(format!("ringlog-bench-{}", std::process::id()));
         fs::create_dir(&path)?;
-        let group = MemoryGroup { path, limit };
-        fs::write(group.path.join("memory.limit_in_bytes"), limit.to_string())?;
+        let group = ControlGroup { path, limit };
+        fs::write(group.path.join(file), format!("{of}{limit}"))?;
         Ok(group)
     }
 
@@ -32,7 +49,7 @@ impl MemoryGroup {
     }
 }
 
-impl Drop for MemoryGroup {
+impl Drop for ControlGroup {
     fn drop(&mut self) {
         // The kernel lets go of a process a moment after it was reaped.
         for _ in 0..50 {
@@ -50,7 +67,7 @@ mod tests {
 
     #[test]
     fn a_group_binds_and_is_gone_afterwards() {
-        let group = match MemoryGroup::new(256 << 20) {
+        let group = match ControlGroup::memory(256 << 20) {
             Ok(group) => group,
             Err(error) => return eprintln!("skipped: no memory control group can be made here: {error}"),
         };

@@ -9,5 +9,5 @@ pub mod process;
 pub mod ringlog;
 
 pub use contender::{Class, Contender, Peer};
-pub use group::MemoryGroup;
+pub use group::ControlGroup;
 pub use process::{Broker, BrokerError, Setup, Tools, Usage};

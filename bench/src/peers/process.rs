@@ -1,7 +1,7 @@
 //! Broker processes under measurement: started on one core with a fresh folder, asked for their CPU time and memory, killed by
 //! pid, started again on what they left.
 
-use super::{Contender, MemoryGroup, Peer, kafka, nats, ringlog};
+use super::{Contender, ControlGroup, Peer, kafka, nats, ringlog};
 use std::fs;
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -63,8 +63,8 @@ pub struct Setup<'a> {
     pub parent: &'a Path,
     /// Broker settings under Kafka's names; JetStream has none of them.
     pub properties: &'a [(String, String)],
-    /// Where its memory is bounded.
-    pub group: Option<&'a MemoryGroup>,
+    /// Where its memory or its disk is bounded.
+    pub group: Option<&'a ControlGroup>,
     /// Kafka's heap.
     pub kafka_heap_mib: u64,
 }
@@ -110,6 +110,7 @@ impl BrokerError {
 #[derive(Debug)]
 pub struct Broker {
     child: Child,
+    gateway: Option<Child>,
     words: Vec<String>,
     what: &'static str,
     /// Where it listens.
@@ -123,6 +124,8 @@ pub struct Broker {
 pub struct Usage {
     /// User and system time in seconds, all threads.
     pub cpu_s: f64,
+    /// The same of the gateway in front of it.
+    pub gateway_cpu_s: Option<f64>,
     /// Resident memory in bytes.
     pub resident: u64,
 }
@@ -139,14 +142,25 @@ impl Broker {
         let program = match setup.contender.peer {
             Peer::Kafka => kafka::command(setup, folder.path(), address)?,
             Peer::Nats => nats::command(setup, folder.path(), address)?,
-            Peer::Ringlog | Peer::Engine | Peer::Fio => ringlog::command(setup, folder.path(), address),
+            _ => ringlog::command(setup, folder.path(), address),
         };
         let words = confined(program, setup.cpu, setup.group);
         let what = setup.contender.name();
         let child = spawn(&words, &folder.path().join("output.log"), what)?;
-        let mut broker = Broker { child, words, what, address, folder };
+        let mut broker = Broker { child, gateway: None, words, what, address, folder };
         broker.wait_for_port()?;
         Ok(broker)
+    }
+
+    /// Puts a gateway on `cpu` in front of it, whose address is the broker's from now on.
+    pub fn start_gateway(&mut self, tools: &Tools, cpu: usize) -> Result<(), BrokerError> {
+        let upstream = format!("quic://{}", self.address);
+        self.address.set_port(free_port().map_err(|e| BrokerError::file(Path::new("a free port on 127.0.0.1"), e))?);
+        let (program, listen) = (tools.ringlog.display().to_string(), self.address.to_string());
+        let words = [&program, "gateway", "--listen", &listen, "--upstream", &upstream].map(str::to_owned);
+        self.gateway =
+            Some(spawn(&confined(words.into(), cpu, None), &self.folder.path().join("gateway.log"), "the gateway")?);
+        self.wait_for_port()
     }
 
     /// SIGKILL, then at once the same command again. Returns when the new process was started; it does not listen yet.
@@ -182,10 +196,6 @@ impl Broker {
     /// CPU time and memory up to now. Zero once the process is gone.
     pub fn usage(&self) -> Usage {
         let base = PathBuf::from(format!("/proc/{}", self.child.id()));
-        let stat = fs::read_to_string(base.join("stat")).unwrap_or_default();
-        // The command in parentheses may hold blanks; utime and stime are the 12th and 13th field after it.
-        let after: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
-        let ticks = |i: usize| after.get(i).and_then(|t| t.parse::<f64>().ok()).unwrap_or(0.0);
         let status = fs::read_to_string(base.join("status")).unwrap_or_default();
         let resident_kib = status
             .lines()
@@ -193,20 +203,34 @@ impl Broker {
             .and_then(|v| v.split_whitespace().next())
             .and_then(|v| v.parse::<u64>().ok())
             .unwrap_or(0);
-        Usage { cpu_s: (ticks(11) + ticks(12)) / TICKS_PER_S, resident: resident_kib * 1024 }
+        Usage {
+            cpu_s: cpu_s(&self.child),
+            gateway_cpu_s: self.gateway.as_ref().map(cpu_s),
+            resident: resident_kib * 1024,
+        }
     }
+}
+
+fn cpu_s(process: &Child) -> f64 {
+    let stat = fs::read_to_string(format!("/proc/{}/stat", process.id())).unwrap_or_default();
+    // The command in parentheses may hold blanks; utime and stime are the 12th and 13th field after it.
+    let after: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
+    let ticks = |i: usize| after.get(i).and_then(|t| t.parse::<f64>().ok()).unwrap_or(0.0);
+    (ticks(11) + ticks(12)) / TICKS_PER_S
 }
 
 impl Drop for Broker {
     fn drop(&mut self) {
         // The folder goes with it, so there is nothing to shut down gently for.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        for child in self.gateway.iter_mut().chain([&mut self.child]) {
+            let _ = child.kill();
+            let _ = child.wait();
+        }
     }
 }
 
 /// The command on its core, and in its group. Each step replaces the process, so that its id stays the one we know.
-fn confined(program: Vec<String>, cpu: usize, group: Option<&MemoryGroup>) -> Vec<String> {
+fn confined(program: Vec<String>, cpu: usize, group: Option<&ControlGroup>) -> Vec<String> {
     let mut words = Vec::new();
     if let Some(group) = group {
         let enter = format!("echo $$ > '{}' && exec \"$@\"", group.procs().display());

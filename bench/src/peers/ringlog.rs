@@ -1,5 +1,6 @@
 //! How Ringlog is started: one shard, on the core it is given.
 
+use super::Peer;
 use super::process::Setup;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -10,6 +11,9 @@ pub(super) fn command(setup: &Setup<'_>, folder: &Path, address: SocketAddr) -> 
     words.extend(["start", "--io", &setup.tools.io, "--shards", "1"].map(str::to_owned));
     words.extend(["--listen".to_owned(), address.to_string()]);
     words.extend(["--data-dir".to_owned(), folder.join("data").display().to_string()]);
+    if setup.contender.peer == Peer::Gateway {
+        words.extend(["--transport", "tcp,quic"].map(str::to_owned));
+    }
     // Members of its groups say that they are Java's, and hear of a rebalance at once.
     words.extend(["--override", "group.heartbeat.hold.ms=5000"].map(str::to_owned));
     for (key, value) in setup.properties {

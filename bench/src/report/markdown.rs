@@ -1,8 +1,9 @@
 //! The table in `docs/performance.md`. It stands between two marks, and what is around them stays.
 
 use super::number;
-use super::summary::{Row, columns};
+use super::summary::{Judged, Row, columns};
 use super::table::interval;
+use crate::goal::Bound;
 use crate::peers::Contender;
 use std::fmt::Write;
 
@@ -57,12 +58,19 @@ fn table(rows: &[Row<'_>]) -> String {
         if let Some(part) = row.goals.iter().find_map(|judged| judged.of_disk) {
             let _ = write!(ratio, "; {} of fio", number(part.median));
         }
-        let goals: Vec<String> = row.goals.iter().map(|g| format!("{}: {}", g.goal.text(), g.verdict)).collect();
+        let goals: Vec<String> = row.goals.iter().map(verdict).collect();
         let (title, name) = (&row.scenario.title, &row.scenario.name);
         let _ =
             writeln!(out, "| {title} (`{name}`) | {ours} | {} | {ratio} | {} |", others.join("; "), goals.join("; "));
     }
     out
+}
+
+/// With the figure itself where that is no ratio: it need not be among those shown.
+fn verdict(judged: &Judged) -> String {
+    let is_plain = matches!(judged.goal.bound, Bound::AtMost(_) | Bound::AtLeast(_) | Bound::MoreMax(_));
+    let figure = judged.ours.filter(|_| is_plain).map_or_else(String::new, |ours| number(ours.median) + ", ");
+    format!("{}: {figure}{}", judged.goal.text(), judged.verdict)
 }
 
 /// The first figures of a kind of work that say something about a broker.

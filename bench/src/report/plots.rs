@@ -65,7 +65,7 @@ fn bar(row: &Row<'_>, judged: &super::summary::Judged) -> Option<Bar> {
     let (goal, more_is_better) = match bound {
         Bound::RatioMin(v) | Bound::RatioMinOrDisk { ratio: v, .. } => (v, true),
         Bound::RatioMax(v) => (v, false),
-        Bound::AtMost(_) => return None,
+        Bound::AtMost(_) | Bound::AtLeast(_) | Bound::MoreMax(_) => return None,
     };
     Some(Bar {
         label: format!("{} {}: {}", row.scenario.row, row.scenario.name, metric.title),

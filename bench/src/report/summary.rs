@@ -18,7 +18,7 @@ pub struct Judged {
     pub goal: Goal,
     /// The ratio it was judged by, where it is one.
     pub ratio: Option<Estimate>,
-    /// Ours.
+    /// Ours, or by how much it is more where that is the goal.
     pub ours: Option<Estimate>,
     /// Ours in parts of fio's, where that may meet the goal.
     pub of_disk: Option<Estimate>,
@@ -60,7 +60,8 @@ pub(super) fn columns(work: &Work) -> Vec<(&'static str, &'static str)> {
         ("generator_busy", "generator busy"),
     ];
     match work {
-        Work::Produce(_) => produce.to_vec(),
+        Work::Produce(_) | Work::SlowDisk { .. } => produce.to_vec(),
+        Work::Streams => vec![("mb_per_s", "MB/s"), ("cpu_s_per_gb", "CPU s/GB"), ("generator_busy", "generator busy")],
         Work::Commits { .. } => {
             produce.iter().copied().filter(|(k, _)| !matches!(*k, "mb_per_s" | "cpu_s_per_gb")).collect()
         }
@@ -167,7 +168,7 @@ fn judged(scenario: &Scenario, pairs: &[&Pair], goal: Goal) -> Judged {
     Judged {
         goal,
         ratio: m.ratio.filter(|_| goal.is_ratio()),
-        ours: m.ours,
+        ours: if matches!(goal.bound, crate::goal::Bound::MoreMax(_)) { m.more } else { m.ours },
         of_disk: m.of_disk.filter(|_| matches!(goal.bound, crate::goal::Bound::RatioMinOrDisk { .. })),
         verdict: goal.judge(&m),
     }

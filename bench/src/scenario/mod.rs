@@ -37,6 +37,15 @@ pub struct Scenario {
 pub enum Work {
     /// Produce.
     Produce(Produce),
+    /// Produce to a disk that takes few writes.
+    SlowDisk {
+        /// The load.
+        load: Produce,
+        /// What the disk takes.
+        writes_per_s: u64,
+    },
+    /// Frames through the QUIC transport alone.
+    Streams,
     /// Fetch what is in memory, round and round.
     Fetch {
         /// Most bytes of an answer.
@@ -167,7 +176,8 @@ impl Timing {
             Work::CreatePartitions(_) => start + if jvm { 90 } else { 15 },
             Work::Settle { .. } | Work::Groups(_) => start + 10 + warm + self.seconds,
             Work::Idle | Work::Connections(_) => start + 5,
-            Work::Append { .. } => warm + self.seconds,
+            Work::SlowDisk { .. } => start + 15 + warm + self.seconds,
+            Work::Append { .. } | Work::Streams => warm + self.seconds,
         };
         Duration::from_secs(seconds)
     }

@@ -2,12 +2,12 @@
 
 use super::{Produce, Scenario, Work};
 use crate::goal::{
-    Bound, CPU_PER_GB, CPU_PER_REQUEST, CPU_SHARE, CREATED, DISK_PER_BYTE, Goal, MB_PER_S, Metric, P50, P99, P999,
-    PER_CONNECTION, PER_PARTITION, READY, REQUESTS_PER_S, RESIDENT, SETTLES,
+    Bound, CPU_PER_GB, CPU_PER_REQUEST, CPU_SHARE, CREATED, DISK_PER_BYTE, FIRST_RECORDS, GATEWAY_CPU_PER_GB, Goal,
+    MB_PER_S, Metric, P50, P99, P999, PER_CONNECTION, PER_PARTITION, READY, REQUESTS_PER_S, RESIDENT, SETTLES,
 };
 use crate::load::Pace;
 use crate::members::Protocol;
-use crate::peers::contender::{ENGINE, FIO, KAFKA, KAFKA_FSYNC, NATS, RINGLOG, RINGLOG_NONE};
+use crate::peers::contender::{ENGINE, FIO, GATEWAY, KAFKA, KAFKA_FSYNC, NATS, RINGLOG, RINGLOG_NONE, TRANSPORT};
 
 /// The part of fio's throughput that also meets a throughput goal.
 const OF_DISK: f64 = 0.9;
@@ -61,6 +61,7 @@ pub fn all() -> Vec<Scenario> {
     all.push(tax());
     all.push(commits());
     all.extend(groups());
+    all.extend(quic());
     all
 }
 
@@ -102,7 +103,13 @@ fn produce_large() -> Vec<Scenario> {
 fn produce_16k() -> Vec<Scenario> {
     let title = |p: i32| format!("produce 16 KB, 64 connections, {p} partitions");
     let work = |partitions| Produce { partitions, ..CLOSED };
-    let [a, b] = both(3, "16k-4p", &title(4), work(4), &[throughput(4.0), goal(DISK_PER_BYTE, Bound::AtMost(1.1))]);
+    let [a, b] = both(
+        3,
+        "16k-4p",
+        &title(4),
+        work(4),
+        &[throughput(4.0), goal(DISK_PER_BYTE, Bound::AtMost(1.1)), goal(RESIDENT, Bound::AtMost(100.0))],
+    );
     let [c, _] = both(3, "16k-100p", &title(100), work(100), &[throughput(3.0)]);
     let [d, _] = both(3, "16k-1000p", &title(1_000), work(1_000), &[throughput(2.0)]);
     vec![quick(a), b, quick(c), d]
@@ -129,7 +136,16 @@ fn small_and_synced() -> Vec<Scenario> {
     let title = "produce 16 KB, 64 connections, 100 partitions, both synced";
     let goals = vec![goal(REQUESTS_PER_S, Bound::RatioMin(20.0)), goal(P99, Bound::RatioMax(0.1))];
     let synced = quick(beside_nats(scenario(5, "16k-100p-fsync", title, synced, goals)));
-    vec![small, Scenario { rival: Some(KAFKA_FSYNC), ..synced }]
+    let load = Produce { partitions: 100, pace: Pace::Closed { depth: PIPELINE }, batch: 1, record: 100, ..CLOSED };
+    let title = "produce one 100-byte record a request, 64 connections, 5 in flight, 100 partitions, a disk of 200 writes a second";
+    let slow = scenario(
+        5,
+        "slow-disk",
+        title,
+        Work::SlowDisk { load, writes_per_s: 200 },
+        vec![goal(REQUESTS_PER_S, Bound::AtLeast(5_000.0))],
+    );
+    vec![small, Scenario { rival: Some(KAFKA_FSYNC), ..synced }, Scenario { rival: None, ..slow }]
 }
 
 /// Row 6.
@@ -180,6 +196,7 @@ fn restart() -> Vec<Scenario> {
     let many = vec![
         goal(READY, Bound::RatioMax(0.1)),
         goal(READY, Bound::AtMost(1.0)),
+        goal(FIRST_RECORDS, Bound::AtMost(5.0)),
         goal(PER_PARTITION, Bound::AtMost(8.0)),
     ];
     vec![
@@ -268,6 +285,32 @@ fn groups() -> Vec<Scenario> {
     vec![quick(settle(Protocol::Classic)), settle(Protocol::Consumer), quick(live)]
 }
 
+/// Row 17.
+fn quic() -> Vec<Scenario> {
+    let title = "frames of 1 MB through one stream of QUIC into memory, a core a side";
+    let streams = scenario(17, "quic-streams", title, Work::Streams, vec![goal(MB_PER_S, Bound::AtLeast(1_100.0))]);
+    let gateway = |name, what: &str, work, goal| {
+        let title = format!("through the gateway, against plain TCP: {what}");
+        Scenario { ours: GATEWAY, rival: Some(RINGLOG), ..scenario(17, name, title, work, vec![goal]) }
+    };
+    let cpu = goal(GATEWAY_CPU_PER_GB, Bound::AtMost(1.2));
+    let load = Produce {
+        partitions: 1,
+        connections: 1,
+        pace: Pace::Closed { depth: PIPELINE },
+        batch: 1_000_000,
+        record: 10_000,
+        steady: false,
+    };
+    let fetch = |max_bytes| Work::Fetch { max_bytes, consumers: 1 };
+    vec![
+        Scenario { ours: TRANSPORT, rival: None, ..quick(streams) },
+        gateway("quic-produce", "produce 1 MB, 1 connection, 5 in flight", Work::Produce(load), cpu),
+        gateway("quic-fetch", "fetch 1 MB from memory", fetch(1_000_000), cpu),
+        gateway("quic-latency", "fetch 1 KB from memory", fetch(1_000), goal(P50, Bound::MoreMax(150.0))),
+    ]
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -277,7 +320,7 @@ mod tests {
     fn every_row_has_a_goal_and_every_name_is_one() {
         let all = all();
         let rows: BTreeSet<u8> = all.iter().filter(|s| !s.goals.is_empty()).map(|s| s.row).collect();
-        assert_eq!(rows, (1..=16).collect());
+        assert_eq!(rows, (1..=17).collect());
         let names: BTreeSet<&str> = all.iter().map(|s| s.name.as_str()).collect();
         assert_eq!(names.len(), all.len());
         assert!(names.iter().all(|n| n.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')));
@@ -286,7 +329,7 @@ mod tests {
     #[test]
     fn a_quick_run_looks_at_every_row() {
         let rows: BTreeSet<u8> = all().iter().filter(|s| s.quick).map(|s| s.row).collect();
-        assert_eq!(rows, (1..=16).collect());
+        assert_eq!(rows, (1..=17).collect());
     }
 
     #[test]

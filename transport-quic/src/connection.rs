@@ -58,6 +58,10 @@ pub(crate) struct Connection {
     released: (usize, Mono),
     /// The window for all that it may send before we have read it, in bytes.
     window: u64,
+    /// What the peer may still send beyond `window`, because a larger one was promised. It goes as we read.
+    excess_bytes: u64,
+    /// Is in the transport's count of connections that share the memory for windows.
+    pub(crate) is_sharing: bool,
     /// Not before this time is any wire idle or too slow.
     pub(crate) check_at: Option<Mono>,
     /// When its first wire could have come, or the last one went.
@@ -95,6 +99,8 @@ impl Connection {
             pinned_bytes: 0,
             released: (0, shared.now),
             window: WINDOW_MIN,
+            excess_bytes: 0,
+            is_sharing: false,
             check_at: Some(until),
             without_wires_since: shared.now,
             is_touched: false,
@@ -117,6 +123,7 @@ impl Connection {
             }
         }
         self.follow(shared, now);
+        let received_bytes = shared.tally.received_bytes;
         for index in 0..self.wires.len() {
             let Some(stream) = &mut self.wires[index] else { continue };
             match stream.read(&mut self.quic, shared) {
@@ -124,6 +131,12 @@ impl Connection {
                 Err(reason) => self.fail(index, reason, shared),
             }
         }
+        self.excess_bytes = self.excess_bytes.saturating_sub(shared.tally.received_bytes - received_bytes);
+    }
+
+    /// Its handshake is over, and it has not ended.
+    pub(crate) fn is_admitted(&self) -> bool {
+        matches!(self.standing, Standing::Admitted { .. })
     }
 
     /// What the connection and its endpoint have to say to each other.
@@ -361,13 +374,13 @@ impl Connection {
         self.wires.iter().flatten().any(|stream| stream.wants_to_read(shared))
     }
 
-    /// All that there is to send was taken.
-    pub(crate) fn sent(&mut self, shared: &mut Shared) {
+    /// All that there is to send was taken. So many connections are `sharing` the memory for windows.
+    pub(crate) fn sent(&mut self, shared: &mut Shared, sharing: usize) {
         self.account(shared);
         if self.quic.is_closed() {
             self.leave(shared);
-        } else {
-            self.fit_windows(shared);
+        } else if self.is_admitted() {
+            self.fit_windows(shared, sharing);
         }
     }
 
@@ -402,15 +415,18 @@ impl Connection {
 
     /// As much as the way to the peer holds, but no more than the connection's part of half the shard's memory: what lies unread in
     /// connections is theirs, beside what wires hold.
-    fn fit_windows(&mut self, shared: &Shared) {
+    fn fit_windows(&mut self, shared: &Shared, sharing: usize) {
         let way = (self.quic.rtt().as_secs_f64() * WINDOW_BYTES_PER_SECOND as f64) as u64;
-        let part = (shared.limits.budget_bytes / 2 / shared.admitted.max(1)) as u64;
+        let part = (shared.limits.budget_bytes / 2 / sharing.max(1)) as u64;
         // Powers of two, so that little changes change nothing.
-        let window = way.max(WINDOW_USUAL).min(part).max(WINDOW_MIN).next_power_of_two();
-        if window != self.window && matches!(self.standing, Standing::Admitted { .. }) {
+        let (way, part) = (way.next_power_of_two(), 1 << part.max(WINDOW_MIN).ilog2());
+        self.quic.set_send_window(way.min(part).max(SEND_WINDOW_MIN));
+        let window = way.max(WINDOW_USUAL).min(part);
+        // quinn adds each growth to what it has promised: a window that went down and up would promise more every time.
+        if window < self.window || (window > self.window && self.excess_bytes == 0) {
+            self.excess_bytes += self.window.saturating_sub(window);
             self.window = window;
             self.quic.set_receive_window(VarInt::from_u64(window).unwrap_or(VarInt::MAX));
-            self.quic.set_send_window(window.max(SEND_WINDOW_MIN));
         }
     }
 

@@ -32,6 +32,8 @@ pub struct QuicTransport {
     pub(crate) endpoint: Endpoint,
     pub(crate) server: Server,
     pub(crate) sockets: Sockets,
+    /// Connections that were admitted and are still here. Each has an equal part of the memory for windows, however many wires it has.
+    sharing: usize,
     /// Something happened to these, by their slots.
     touched: VecDeque<usize>,
     /// These may have something to send.
@@ -66,6 +68,7 @@ impl QuicTransport {
             endpoint: server.endpoint(steering, seed),
             server: server.clone(),
             sockets: Sockets::default(),
+            sharing: 0,
             touched: VecDeque::new(),
             dirty: VecDeque::new(),
             paused: Vec::new(),
@@ -250,7 +253,11 @@ impl QuicTransport {
         connection.is_touched = false;
         connection.settle(&mut self.endpoint, &mut self.shared, now);
         connection.account(&mut self.shared);
+        if connection.is_admitted() && !std::mem::replace(&mut connection.is_sharing, true) {
+            self.sharing += 1;
+        }
         if connection.quic.is_drained() {
+            self.sharing -= usize::from(connection.is_sharing);
             connection.drained(&mut self.shared);
             if let Some(at) = connection.due {
                 self.timers.remove(&(at, slot));
@@ -278,7 +285,7 @@ impl QuicTransport {
             }
             self.packets.clear();
             let Some(transmit) = connection.quic.poll_transmit(now, SEND_DATAGRAMS, &mut self.packets) else {
-                connection.sent(&mut self.shared);
+                connection.sent(&mut self.shared, self.sharing);
                 break;
             };
             self.sockets.send(connection.socket, &transmit, taken(&mut self.packets));

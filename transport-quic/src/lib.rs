@@ -9,6 +9,7 @@
 
 pub mod congestion;
 pub mod tls;
+pub mod tuning;
 
 mod clock;
 mod close;
@@ -24,7 +25,6 @@ mod sockets;
 mod stalled;
 mod steering;
 mod stream;
-mod tuning;
 mod wire_id;
 
 pub use close::CloseCode;

@@ -36,14 +36,37 @@ pub(crate) const HANDSHAKE_MS: u64 = 10_000;
 /// A connection on which nothing arrives for this long is lost, in milliseconds. A client that waits for longer says so with pings.
 pub(crate) const SILENCE_MS: u32 = 30_000;
 
-/// What one wire may send before we have read it, in bytes.
-pub(crate) const WIRE_WINDOW: u32 = 2 << 20;
+/// As [`SILENCE_MS`], on a client's side: it waits no longer for a broker that has vanished.
+pub(crate) const CLIENT_SILENCE_MS: u32 = 10_000;
 
-/// As [`WIRE_WINDOW`], for all wires of a connection: at first, and where there are very many connections.
+/// A client's packet this often keeps a connection, and the way through address translators, open; in milliseconds.
+pub(crate) const KEEP_ALIVE_MS: u32 = 3_000;
+
+/// Packets that a peer may leave unacknowledged for a while, if it knows how (draft-ietf-quic-ack-frequency): an acknowledgement costs
+/// both sides nearly as much as a packet.
+pub(crate) const ACK_THRESHOLD: u32 = 10;
+
+/// Packets that may be in flight on a path that shows no congestion, at least.
+pub(crate) const FLIGHT_PACKETS_MIN: u64 = 16;
+
+/// Packets that may be in flight on a new path.
+pub(crate) const FLIGHT_PACKETS_FIRST: u64 = 32;
+
+/// What one wire may send before its peer has read it, in bytes. Nothing behind a lost packet can be read: one that is lost three times
+/// holds up four round trips, which are 7 MB at 100 Mbit/s and 100 ms with the queue.
+pub(crate) const WIRE_WINDOW: u32 = 8 << 20;
+
+/// What a server may send on all wires of a client, in bytes: wires that are not read must not hold back the others.
+pub(crate) const CLIENT_WINDOW: u32 = WIRES_MAX as u32 * WIRE_WINDOW;
+
+/// Request bytes that a client keeps until the server has acknowledged them, at most.
+pub(crate) const CLIENT_SEND_WINDOW: u64 = 16 << 20;
+
+/// As [`WIRE_WINDOW`], for all wires towards a server: at first, and where there are very many connections.
 pub(crate) const WINDOW_MIN: u64 = 256 << 10;
 
 /// What a connection gets whatever its round trip is, as long as its share of the shard's memory allows it, in bytes.
-pub(crate) const WINDOW_USUAL: u64 = 4 << 20;
+pub(crate) const WINDOW_USUAL: u64 = 16 << 20;
 
 /// Twice what 1 Gbit/s brings in a second, in bytes: a window of this times the round trip keeps such a way full.
 pub(crate) const WINDOW_BYTES_PER_SECOND: u64 = 250_000_000;
@@ -96,6 +119,9 @@ pub(crate) const RECEIVE_RETRY_MS: u64 = 100;
 /// Most frames of a shard in places of somebody else's at a time: they pin memory that we cannot count.
 pub(crate) const PLACED_MAX: usize = 16;
 
+const _: () = assert!(KEEP_ALIVE_MS * 3 < CLIENT_SILENCE_MS, "two lost pings do not end a connection");
+const _: () = assert!(ACK_THRESHOLD as u64 + 2 < FLIGHT_PACKETS_MIN, "a full window is acknowledged at once");
+const _: () = assert!(2 * WIRE_WINDOW as u64 <= WINDOW_USUAL, "a wire that is not read leaves room for the others");
 const _: () = assert!(SEND_DATAGRAMS * DATAGRAM_BYTES as usize <= DATAGRAM_ROOM, "a send is one call");
 const _: () = assert!(HANDSHAKES_FREE < HANDSHAKES_MAX, "a Retry comes before silence");
 const _: () = assert!(HANDSHAKES_FREE_FROM_IP < HANDSHAKES_FROM_IP_MAX, "also for one address");

@@ -1,23 +1,49 @@
 //! What quinn is told of a connection: windows, times, and how fast it sends.
 
 use crate::congestion::Congestion;
-use crate::limits::{DATAGRAM_BYTES, SEND_WINDOW_MIN, SILENCE_MS, WINDOW_MIN, WIRE_WINDOW, WIRES_MAX};
-use quinn_proto::{MtuDiscoveryConfig, TransportConfig, VarInt};
+use crate::limits::{
+    ACK_THRESHOLD, CLIENT_SEND_WINDOW, CLIENT_SILENCE_MS, CLIENT_WINDOW, DATAGRAM_BYTES, KEEP_ALIVE_MS,
+    SEND_WINDOW_MIN, SILENCE_MS, WINDOW_MIN, WIRE_WINDOW, WIRES_MAX,
+};
+use quinn_proto::{AckFrequencyConfig, MtuDiscoveryConfig, TransportConfig, VarInt};
+use std::time::Duration;
 
-/// Of a server's side.
+/// Of a client's side. It pings every 3 seconds, and gives up a server that is silent for 10.
+pub fn client(congestion: Congestion) -> TransportConfig {
+    let mut config = common(congestion);
+    config
+        // The server never opens a stream.
+        .max_concurrent_bidi_streams(VarInt::from_u32(0))
+        .max_idle_timeout(Some(VarInt::from_u32(CLIENT_SILENCE_MS).into()))
+        .keep_alive_interval(Some(Duration::from_millis(KEEP_ALIVE_MS.into())))
+        .receive_window(VarInt::from_u32(CLIENT_WINDOW))
+        .send_window(CLIENT_SEND_WINDOW);
+    config
+}
+
+/// Of a server's side. A connection fits its windows once it is admitted.
 pub(crate) fn server(congestion: Congestion) -> TransportConfig {
-    let mut search = MtuDiscoveryConfig::default();
-    search.upper_bound(DATAGRAM_BYTES);
-    let mut config = TransportConfig::default();
+    let mut config = common(congestion);
     config
         .max_concurrent_bidi_streams(VarInt::from_u32(WIRES_MAX as u32))
-        .max_concurrent_uni_streams(VarInt::from_u32(0))
         .max_idle_timeout(Some(VarInt::from_u32(SILENCE_MS).into()))
-        .stream_receive_window(VarInt::from_u32(WIRE_WINDOW))
         .receive_window(VarInt::from_u32(WINDOW_MIN as u32))
-        .send_window(SEND_WINDOW_MIN)
+        .send_window(SEND_WINDOW_MIN);
+    config
+}
+
+fn common(congestion: Congestion) -> TransportConfig {
+    let mut search = MtuDiscoveryConfig::default();
+    search.upper_bound(DATAGRAM_BYTES);
+    let mut acks = AckFrequencyConfig::default();
+    acks.ack_eliciting_threshold(VarInt::from_u32(ACK_THRESHOLD));
+    let mut config = TransportConfig::default();
+    config
+        .max_concurrent_uni_streams(VarInt::from_u32(0))
+        .stream_receive_window(VarInt::from_u32(WIRE_WINDOW))
         .datagram_receive_buffer_size(None)
         .mtu_discovery_config(Some(search))
+        .ack_frequency_config(Some(acks))
         .congestion_controller_factory(congestion.factory());
     config
 }

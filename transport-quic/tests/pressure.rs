@@ -20,7 +20,7 @@ fn a_client_that_reads_nothing_gets_no_more_than_its_part() {
     let (deaf, other) = (world.connect(), world.connect());
     world.clients[deaf].is_deaf = true;
     let (wire, quick) = (world.clients[deaf].open(), world.clients[other].open());
-    for _ in 0..60 {
+    for _ in 0..80 {
         world.clients[deaf].send(wire, &framed(&[1; 200_000]));
     }
     world.run_ms(5000);
@@ -31,7 +31,7 @@ fn a_client_that_reads_nothing_gets_no_more_than_its_part() {
     }
     assert!(world.shards[0].spent_max < 4 << 20, "{} bytes", world.shards[0].spent_max);
     world.clients[deaf].is_deaf = false;
-    world.run_until(|world| world.clients[deaf].answers(wire).bytes.len() == 60 * 200_004);
+    world.run_until(|world| world.clients[deaf].answers(wire).bytes.len() == 80 * 200_004);
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn what_is_not_answered_is_not_followed_by_more() {
     let mut world = World::new(Limits { requests_in_flight_max: 10, ..Limits::default() });
     let client = world.connect();
     let wire = world.clients[client].open();
-    let frames: Vec<u8> = (0..100).flat_map(|_| framed(&[1; 50_000])).collect();
+    let frames: Vec<u8> = (0..100).flat_map(|_| framed(&[1; 100_000])).collect();
     world.clients[client].send(wire, &frames);
     world.run_ms(5000);
     assert!(world.frames().len() < 13 && world.clients[client].unsent(wire) > 0, "{} frames", world.frames().len());
@@ -74,6 +74,18 @@ fn what_is_not_answered_is_not_followed_by_more() {
         world.run_ms(50);
     }
     assert_eq!(world.clients[client].answers(wire).bytes.len(), 500);
+}
+
+#[test]
+fn connections_share_half_the_memory_for_unread_bytes_whatever_their_wires() {
+    let mut world = World::new(Limits { requests_in_flight_max: 1, budget_bytes: 6 << 20, ..Limits::default() });
+    let (_, client) = (world.connect(), world.connect());
+    let wires: Vec<_> = (0..64).map(|_| world.clients[client].open()).collect();
+    let frames = framed(&[1; 10_000]).repeat(300);
+    world.clients[client].send(wires[63], &frames);
+    world.run_ms(2000);
+    let taken_bytes = frames.len() - world.clients[client].unsent(wires[63]);
+    assert!((1 << 20..3 << 19).contains(&taken_bytes), "{taken_bytes} bytes");
 }
 
 #[test]

@@ -1,20 +1,24 @@
-//! The model behind quinn's trait: what quinn tells, turned into samples, and the model's answers into a window and a rate.
+//! Model and ceiling behind quinn's trait: what quinn tells becomes samples, and the lower of their answers the window.
 
+use crate::congestion::ceiling::Ceiling;
 use crate::congestion::delivery::Delivery;
 use crate::congestion::model::Model;
+use crate::congestion::stretch::Stretch;
+use crate::limits::FLIGHT_PACKETS_FIRST;
 use quinn_proto::RttEstimator;
-use quinn_proto::congestion::{Controller, ControllerFactory, ControllerMetrics};
+use quinn_proto::congestion::{Controller, ControllerFactory};
 use std::any::Any;
 use std::sync::Arc;
 use std::time::Instant;
 
 /// Makes controllers that send as fast as the path was seen to deliver.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Rate;
+pub(super) struct Rate;
 
 impl ControllerFactory for Rate {
     fn build(self: Arc<Self>, now: Instant, current_mtu: u16) -> Box<dyn Controller> {
-        Box::new(RateController { delivery: Delivery::new(now), model: Model::new(now, current_mtu.into()) })
+        let mtu = current_mtu.into();
+        let (delivery, model, ceiling) = (Delivery::new(now), Model::new(now, mtu), Ceiling::new(now));
+        Box::new(RateController { delivery, model, ceiling, stretch: Stretch::NONE, mtu })
     }
 }
 
@@ -22,41 +26,47 @@ impl ControllerFactory for Rate {
 struct RateController {
     delivery: Delivery,
     model: Model,
+    ceiling: Ceiling,
+    stretch: Stretch,
+    mtu: u64,
 }
 
 impl Controller for RateController {
-    fn on_sent(&mut self, now: Instant, bytes: u64, _last_packet_number: u64) {
-        self.delivery.on_sent(now, bytes);
-    }
-
-    fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, _app_limited: bool, _rtt: &RttEstimator) {
-        self.delivery.on_ack(now, sent, bytes);
+    fn on_ack(&mut self, _now: Instant, sent: Instant, bytes: u64, _app_limited: bool, _rtt: &RttEstimator) {
+        self.delivery.on_ack(sent, bytes);
     }
 
     fn on_end_acks(&mut self, now: Instant, in_flight: u64, app_limited: bool, _largest: Option<u64>) {
-        if let Some(sample) = self.delivery.end_acks(now, in_flight, app_limited) {
-            self.model.on_sample(now, &sample, &self.delivery);
+        if app_limited {
+            self.delivery.on_app_limited(in_flight);
+        }
+        if let Some(sample) = self.delivery.end_acks(now, in_flight) {
+            if !self.model.is_draining() {
+                self.stretch.on_sample(&sample, self.window());
+            }
+            self.model.on_sample(now, &sample, self.stretch.factor, self.mtu);
+            self.ceiling.on_sample(&sample, self.model.window(self.mtu), self.mtu);
         }
     }
 
-    fn on_congestion_event(&mut self, _now: Instant, _sent: Instant, _is_persistent_congestion: bool, lost_bytes: u64) {
-        self.delivery.on_lost(lost_bytes);
-        self.model.on_lost(lost_bytes);
+    fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent_congestion: bool, lost_bytes: u64) {
+        if is_persistent_congestion {
+            // The path that comes back may be another.
+            self.model = Model::new(now, self.mtu);
+            self.ceiling.on_outage(now);
+        } else if lost_bytes == 0 {
+            self.ceiling.on_marked(now, sent, self.window());
+        } else {
+            self.ceiling.on_lost(now, sent, lost_bytes, self.window(), self.mtu);
+        }
     }
 
     fn on_mtu_update(&mut self, new_mtu: u16) {
-        self.model.mtu = new_mtu.into();
+        self.mtu = new_mtu.into();
     }
 
     fn window(&self) -> u64 {
-        self.model.window()
-    }
-
-    fn metrics(&self) -> ControllerMetrics {
-        let mut metrics = ControllerMetrics::default();
-        metrics.congestion_window = self.window();
-        metrics.pacing_rate = self.model.pace().map(|bytes| bytes * 8);
-        metrics
+        self.model.window(self.mtu).min(self.ceiling.bytes(self.mtu))
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {
@@ -64,7 +74,7 @@ impl Controller for RateController {
     }
 
     fn initial_window(&self) -> u64 {
-        self.model.initial_window()
+        FLIGHT_PACKETS_FIRST * self.mtu
     }
 
     fn into_any(self: Box<Self>) -> Box<dyn Any> {

@@ -1,13 +1,15 @@
 //! How fast a connection sends.
+//!
+//! A controller here sets nothing but the window; quinn's own pacer spreads that over the round trip. So it works alike in a shard and
+//! under tokio. `docs/design/congestion.md` has the design and its figures.
 
+mod ceiling;
 mod controller;
 mod delivery;
 mod model;
-mod pacer;
+mod stretch;
 
-pub use controller::Rate;
-pub use pacer::{Pace, Pacer};
-
+use controller::Rate;
 use quinn_proto::congestion::{ControllerFactory, CubicConfig};
 use std::sync::Arc;
 

@@ -1,147 +1,156 @@
-//! What the path is like, and what to send because of it.
+//! What the path is like, and the window that keeps it full. Losses play no part here: they are `ceiling`'s.
 
-use crate::congestion::delivery::{Delivery, Sample};
+use crate::congestion::delivery::Sample;
+use crate::limits::{FLIGHT_PACKETS_FIRST, FLIGHT_PACKETS_MIN};
 use std::time::{Duration, Instant};
 
-/// Round trips that a measured rate counts for.
-const RATE_ROUNDS: usize = 10;
-/// How long a round-trip time counts as the shortest.
+/// The window over what the path holds. The surplus waits in the queue, and finds any rate that becomes free.
+const GAIN: f64 = 1.1;
+/// As [`GAIN`], while the path is unknown.
+const START_GAIN: f64 = 2.0;
+/// So many times the square root of the packets that the path holds come on top. That is relatively more for the slower of two
+/// connections, which so catches up.
+const SHARE_GAIN: f64 = 4.0;
+/// Start-up ends after so many rounds in which the rate has not grown by [`START_GROWTH`].
+const START_ROUNDS: u32 = 3;
+const START_GROWTH: f64 = 1.25;
+
+/// Counts as part of every round trip: both hosts work in batches and wait for their schedulers.
+const HOST_TIME: Duration = Duration::from_millis(4);
+/// The longest pause between acknowledgements that the window bridges.
+const BUNCH_TIME_MAX: Duration = Duration::from_millis(25);
+
+/// Periods that a peak counts for. Each is a round trip, but at least [`PERIOD_MIN`], so that one stall of a host erases nothing.
+const PERIODS: usize = 8;
+const PERIOD_MIN: Duration = Duration::from_millis(10);
+/// How long a round trip counts as the shortest without being seen again.
 const RTT_LIFE: Duration = Duration::from_secs(5);
-/// How long little is sent, so that the queue runs empty and the shortest round trip shows.
-const DRAIN_TIME: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug)]
 pub(super) struct Model {
-    pub(super) mtu: u64,
-    /// The fastest delivery of each of the last rounds, bytes a second.
-    rates: [u64; RATE_ROUNDS],
-    round: usize,
-    limited_round: bool,
-    rtt_min: Option<Duration>,
+    /// Of the last periods, the present one first.
+    peaks: [Peak; PERIODS],
+    period_since: Instant,
+    /// Bytes by which acknowledgements were ahead of the rate at `acked_at`.
+    bunch_bytes: f64,
+    acked_at: Instant,
+    rtt_min: Duration,
     rtt_min_at: Instant,
     phase: Phase,
-    lost: u64,
+    window: u64,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq)]
+/// The most that was seen in some time.
+#[derive(Clone, Copy, Debug, Default)]
+struct Peak {
+    /// Bytes a second.
+    rate: f64,
+    bunch_bytes: f64,
+}
+
+#[derive(Clone, Copy, Debug)]
 enum Phase {
-    /// The path is unknown: double each round.
-    StartUp { best: u64, rounds: u32 },
-    /// Start-up has filled the queue: let it run empty.
-    Drain,
-    /// Sends more than was delivered, to see whether the path can do more.
-    Up { since: Instant },
-    /// Sends less, until the queue that came of it is gone.
-    Down { since: Instant },
-    /// Sends what is delivered.
-    Cruise { until: Instant },
-    /// Sends little.
-    Rtt { until: Option<Instant> },
+    /// The path is unknown; the rate has been near `rate` for so many `rounds`.
+    StartUp { rate: f64, rounds: u32 },
+    /// Keeps the path full.
+    Steady,
+    /// Lets the queue run empty, until no more than `window` is in flight.
+    Drain { window: u64 },
+    /// Waits for a packet that was sent `since` then: it shows the path's own round trip.
+    Measure { window: u64, since: Instant },
 }
 
 impl Model {
     pub(super) fn new(now: Instant, mtu: u64) -> Model {
         Model {
-            mtu,
-            rates: [0; RATE_ROUNDS],
-            round: 0,
-            limited_round: true,
-            rtt_min: None,
+            peaks: [Peak::default(); PERIODS],
+            period_since: now,
+            bunch_bytes: 0.0,
+            acked_at: now,
+            rtt_min: Duration::MAX,
             rtt_min_at: now,
-            phase: Phase::StartUp { best: 0, rounds: 0 },
-            lost: 0,
+            phase: Phase::StartUp { rate: 0.0, rounds: 0 },
+            window: FLIGHT_PACKETS_FIRST * mtu,
         }
     }
 
-    pub(super) fn initial_window(&self) -> u64 {
-        10 * self.mtu
-    }
-
-    pub(super) fn window(&self) -> u64 {
-        let gain = match self.phase {
-            Phase::Rtt { .. } => 0.5,
-            _ => 2.0,
+    /// Bytes that may be in flight.
+    pub(super) fn window(&self, mtu: u64) -> u64 {
+        let window = match self.phase {
+            Phase::StartUp { .. } | Phase::Steady => self.window,
+            Phase::Drain { window } | Phase::Measure { window, .. } => window,
         };
-        let floor = if matches!(self.phase, Phase::StartUp { .. }) { self.initial_window() } else { 4 * self.mtu };
-        ((self.bdp() as f64 * gain) as u64).max(floor)
+        window.max(FLIGHT_PACKETS_MIN * mtu)
     }
 
-    pub(super) fn pace(&self) -> Option<u64> {
-        let gain = match self.phase {
-            Phase::StartUp { .. } => 2.77,
-            Phase::Drain => 0.35,
-            Phase::Up { .. } => 1.25,
-            Phase::Down { .. } => 0.75,
-            Phase::Cruise { .. } | Phase::Rtt { .. } => 1.0,
-        };
-        self.rtt_min?;
-        Some((self.rate() as f64 * gain) as u64)
+    /// The window is small for a moment, so that the queue runs empty.
+    pub(super) fn is_draining(&self) -> bool {
+        matches!(self.phase, Phase::Drain { .. } | Phase::Measure { .. })
     }
 
-    fn rate(&self) -> u64 {
-        let floor = self.rtt_min.map_or(0, |rtt| (self.initial_window() as f64 / rtt.as_secs_f64().max(1e-6)) as u64);
-        let rate = self.rates.iter().copied().max().unwrap_or(0);
-        if matches!(self.phase, Phase::StartUp { .. }) { rate.max(floor) } else { rate }
-    }
-
-    fn bdp(&self) -> u64 {
-        self.rtt_min.map_or(0, |rtt| (self.rate() as f64 * rtt.as_secs_f64()) as u64)
-    }
-
-    pub(super) fn on_lost(&mut self, bytes: u64) {
-        self.lost += bytes;
-    }
-
-    pub(super) fn on_sample(&mut self, now: Instant, sample: &Sample, delivery: &Delivery) {
-        self.learn_rtt(now, sample.rtt);
-        if sample.ends_round && !self.limited_round {
-            self.round = (self.round + 1) % RATE_ROUNDS;
-            self.rates[self.round] = 0;
-            self.limited_round = true;
-        }
-        if self.rtt_min.is_some_and(|min| sample.interval >= min) && (!sample.app_limited || sample.rate > self.rate())
-        {
-            self.rates[self.round] = self.rates[self.round].max(sample.rate);
-            self.limited_round = false;
-        }
-        self.phase = self.next(now, sample, delivery);
-    }
-
-    fn learn_rtt(&mut self, now: Instant, rtt: Duration) {
-        let old = now.saturating_duration_since(self.rtt_min_at) > RTT_LIFE * 2;
-        if self.rtt_min.is_none_or(|min| rtt <= min || old) {
-            (self.rtt_min, self.rtt_min_at) = (Some(rtt), now);
-        } else if self.rtt_min.is_some_and(|min| rtt <= min + min / 16) {
+    /// The window is to be `stretch` times what should be in flight.
+    pub(super) fn on_sample(&mut self, now: Instant, sample: &Sample, stretch: f64, mtu: u64) {
+        self.rtt_min = self.rtt_min.min(sample.rtt);
+        if sample.rtt <= self.rtt_min + self.rtt_min / 16 {
             self.rtt_min_at = now;
         }
+        let peak = self.learn_peak(now, sample);
+        self.advance(now, sample, peak.rate, mtu);
+
+        let held = peak.rate * (self.rtt_min + HOST_TIME).as_secs_f64();
+        let bunch = peak.bunch_bytes.min(peak.rate * BUNCH_TIME_MAX.as_secs_f64());
+        // Hosts that work in batches hold one each. The few packets of a usual acknowledgement are no such batch.
+        let bunches = bunch + (bunch - (FLIGHT_PACKETS_MIN * mtu) as f64).max(0.0);
+        let steady = held * GAIN + SHARE_GAIN * (held * mtu as f64).sqrt() + bunches;
+        let target = match self.phase {
+            Phase::StartUp { .. } => self.window.max(steady.max(held * START_GAIN) as u64),
+            Phase::Steady => (steady * stretch) as u64,
+            Phase::Drain { .. } | Phase::Measure { .. } => self.window,
+        };
+        // Whatever a sample says, the window at most doubles in a round.
+        self.window = target.min(self.window + sample.acked_bytes);
     }
 
-    fn next(&self, now: Instant, sample: &Sample, delivery: &Delivery) -> Phase {
-        let rtt = self.rtt_min.unwrap_or(sample.rtt);
-        let in_flight = delivery.in_flight();
-        let cruise = || Phase::Cruise { until: now + rtt * (4 + (delivery.delivered() / self.mtu % 4) as u32) };
-        match self.phase {
-            Phase::Rtt { until: None } if in_flight <= self.window() => {
-                Phase::Rtt { until: Some(now + DRAIN_TIME.max(rtt)) }
-            }
-            Phase::Rtt { until: Some(until) } if now >= until => cruise(),
-            Phase::Rtt { .. } => self.phase,
-            _ if now.saturating_duration_since(self.rtt_min_at) > RTT_LIFE => Phase::Rtt { until: None },
-            Phase::StartUp { best, .. }
-                if sample.ends_round && !sample.app_limited && self.rate() as f64 > best as f64 * 1.25 =>
-            {
-                Phase::StartUp { best: self.rate(), rounds: 0 }
-            }
-            Phase::StartUp { rounds: 2.., .. } if sample.ends_round && !sample.app_limited => Phase::Drain,
-            Phase::StartUp { best, rounds } if sample.ends_round && !sample.app_limited => {
-                Phase::StartUp { best, rounds: rounds + 1 }
-            }
-            Phase::Drain if in_flight <= self.bdp() => cruise(),
-            Phase::Up { since } if now > since + rtt && in_flight >= self.bdp() * 5 / 4 => Phase::Down { since: now },
-            Phase::Up { since } if now > since + rtt * 3 => Phase::Down { since: now },
-            Phase::Down { since } if in_flight <= self.bdp() || now > since + rtt * 3 => cruise(),
-            Phase::Cruise { until } if now >= until => Phase::Up { since: now },
-            phase => phase,
+    /// Returns the peak of all periods.
+    fn learn_peak(&mut self, now: Instant, sample: &Sample) -> Peak {
+        // Time in which the application sends little says nothing against what the path did before.
+        if sample.ends_round && !sample.is_app_limited && now >= self.period_since + PERIOD_MIN {
+            self.peaks.rotate_right(1);
+            (self.peaks[0], self.period_since) = (Peak::default(), now);
         }
+        self.peaks[0].rate = self.peaks[0].rate.max(sample.rate());
+        let rate = self.peaks.iter().map(|peak| peak.rate).fold(0.0, f64::max);
+        let expected_bytes = rate * now.saturating_duration_since(self.acked_at).as_secs_f64();
+        self.bunch_bytes = (self.bunch_bytes - expected_bytes).max(0.0) + sample.acked_bytes as f64;
+        self.acked_at = now;
+        self.peaks[0].bunch_bytes = self.peaks[0].bunch_bytes.max(self.bunch_bytes);
+        if sample.ends_round {
+            // A lead that lasts longer comes of a rate that has grown.
+            self.bunch_bytes = sample.acked_bytes as f64;
+        }
+        Peak { rate, bunch_bytes: self.peaks.iter().map(|peak| peak.bunch_bytes).fold(0.0, f64::max) }
+    }
+
+    fn advance(&mut self, now: Instant, sample: &Sample, peak_rate: f64, mtu: u64) {
+        self.phase = match self.phase {
+            Phase::StartUp { .. } | Phase::Steady if sample.is_app_limited || !sample.ends_round => return,
+            Phase::StartUp { rate, .. } if peak_rate > rate * START_GROWTH => {
+                Phase::StartUp { rate: peak_rate, rounds: 0 }
+            }
+            Phase::StartUp { rate, rounds } if rounds + 1 < START_ROUNDS => Phase::StartUp { rate, rounds: rounds + 1 },
+            Phase::StartUp { .. } => Phase::Steady,
+            Phase::Steady if now >= self.rtt_min_at + RTT_LIFE => {
+                // By the present rate: half of a peak that the path no longer has may still fill the queue.
+                Phase::Drain { window: (sample.rate() * self.rtt_min.as_secs_f64() / 2.0) as u64 }
+            }
+            Phase::Drain { window } if sample.in_flight_bytes <= self.window(mtu) => {
+                Phase::Measure { window, since: now }
+            }
+            Phase::Measure { since, .. } if sample.sent >= since => {
+                (self.rtt_min, self.rtt_min_at) = (sample.rtt, now);
+                Phase::Steady
+            }
+            Phase::Steady | Phase::Drain { .. } | Phase::Measure { .. } => return,
+        };
     }
 }

@@ -1,9 +1,11 @@
-//! How connections share and fill a path that loses packets.
+//! How connections fill and share a path. If this breaks, a lossy line stays empty, or a congested one is flooded.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on fails")]
-#![allow(dead_code, reason = "the link can do more than these tests ask of it")]
 
+mod client;
 mod link;
 mod net;
-mod node;
+mod paths;
+mod server;
+mod signals;
 mod table;

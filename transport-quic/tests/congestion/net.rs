@@ -1,143 +1,126 @@
-//! Connections of quinn-proto over one shared [`Link`], under a virtual clock.
-//!
-//! Each flow is a sender and a receiver with an endpoint of its own. All senders share the link on the way there, whose queue is the one
-//! bottleneck; answers have a link with the same delay and plenty of room. Make a [`Net`], [`Net::add`] flows, [`Net::run`] it, and
-//! [`Net::measure`] what happened. Nothing sleeps and no socket is opened.
+//! Flows, each a client and a server, over one shared path under a virtual clock. Nothing sleeps and no socket is opened.
 
-use crate::link::{Link, Shape};
-use crate::node::{Node, Source};
+use crate::client::Client;
+use crate::link::{Link, Shape, Tally};
+use crate::server::Server;
+use engine::time::Mono;
 use std::time::{Duration, Instant};
+use transport::Transport;
+use transport_quic::congestion::Congestion;
+use transport_quic::tls::Identity;
 
-/// IPv4 and UDP headers, which the link carries too.
-const HEADERS: usize = 28;
+pub(crate) const CLIENT: ([u8; 4], u16) = ([10, 0, 0, 1], 40_000);
+pub(crate) const SERVER: ([u8; 4], u16) = ([10, 0, 0, 9], 9092);
+pub(crate) const FRAME_BYTES_MAX: usize = 256 << 10;
 
-/// Answers are never the bottleneck here.
-const ANSWERS_RATE: u64 = 10_000_000_000;
-
-/// Senders, receivers, and what lies between them.
-pub(crate) struct Net {
-    start: Instant,
-    now: Instant,
-    there: Link<(usize, Vec<u8>)>,
-    back: Link<(usize, Vec<u8>)>,
-    flows: Vec<(Node, Node)>,
-    seed: u64,
+/// What a client asks for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Load {
+    pub(crate) request_bytes: usize,
+    pub(crate) answer_bytes: usize,
+    /// Requests under way on each busy wire.
+    pub(crate) depth: usize,
+    pub(crate) wires: usize,
+    pub(crate) idle_wires: usize,
 }
 
-/// What flows and link did while it was measured.
+/// All that the path takes, towards the server.
+pub(crate) const PRODUCE: Load =
+    Load { request_bytes: FRAME_BYTES_MAX, answer_bytes: 8, depth: 48, wires: 1, idle_wires: 0 };
+/// All that the path takes, towards the client.
+pub(crate) const FETCH: Load = Load { request_bytes: 8, answer_bytes: FRAME_BYTES_MAX, ..PRODUCE };
+
+pub(crate) struct Net {
+    /// May change between runs.
+    pub(crate) shape: Shape,
+    start: Instant,
+    now: Mono,
+    up: Link,
+    down: Link,
+    flows: Vec<(Client, Server)>,
+    first: usize,
+    seed: u8,
+}
+
+/// What happened in a run.
 #[derive(Debug)]
 pub(crate) struct Measured {
-    /// What each flow's reader got, in order, in megabits a second.
+    /// What both ends of each flow have read, in megabits a second.
     pub(crate) goodput: Vec<f64>,
-    /// How long packets waited in the queue: half of them at most so long.
-    pub(crate) queue_p50: Duration,
-    /// The same for 99 of 100.
-    pub(crate) queue_p99: Duration,
-    /// The part of all sent bytes that was thought lost, and so sent again.
-    pub(crate) resent: f64,
-    /// Packets that found the queue full.
-    pub(crate) dropped: u64,
-}
-
-impl Measured {
-    /// All flows together, in megabits a second.
-    pub(crate) fn total(&self) -> f64 {
-        self.goodput.iter().sum()
-    }
-
-    /// Jain's index: 1 when all flows get the same, 1 over their number when one gets all.
-    pub(crate) fn fairness(&self) -> f64 {
-        self.total().powi(2) / (self.goodput.len() as f64 * self.goodput.iter().map(|x| x * x).sum::<f64>())
-    }
+    /// The mean wait in the queue of the busier direction.
+    pub(crate) queue_ms: f64,
+    /// The part of the packets that found that queue full.
+    pub(crate) dropped: f64,
 }
 
 impl Net {
-    /// A path without flows.
-    pub(crate) fn new(shape: Shape, seed: u64) -> Net {
-        let start = Instant::now();
-        let back = Shape { rate: ANSWERS_RATE, queue_bytes: u64::MAX / 2, loss: crate::link::Loss::Never, ..shape };
-        let (there, back) = (Link::new(start, shape, seed), Link::new(start, back, seed ^ 1));
-        Net { start, now: start, there, back, flows: Vec::new(), seed }
+    /// A path with one flow.
+    pub(crate) fn new(shape: Shape, congestion: Congestion, load: Load, seed: u8) -> Net {
+        let (up, down) = (Link::new(seed.into()), Link::new(!u64::from(seed)));
+        let mut net = Net { shape, start: Instant::now(), now: Mono(0), up, down, flows: Vec::new(), first: 0, seed };
+        net.add(congestion, load);
+        net
     }
 
-    /// Adds a flow that begins now, and returns its number.
-    pub(crate) fn add(&mut self, controller: &str, source: Source) -> usize {
-        let seed = self.seed.wrapping_add(self.flows.len() as u64 * 2);
-        let (sender, receiver) = crate::node::pair(self.now, controller, source, seed);
-        self.flows.push((sender, receiver));
-        self.flows.len() - 1
+    /// Adds a flow that begins now.
+    pub(crate) fn add(&mut self, congestion: Congestion, load: Load) {
+        // These signatures have one length, so that handshakes differ in nothing that a link could see.
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
+        let mut params = rcgen::CertificateParams::new(["localhost".into()]).unwrap();
+        params.serial_number = Some(1.into());
+        let certificate = params.self_signed(&key).unwrap();
+        let identity = Identity::from_pem(certificate.pem().as_bytes(), key.serialize_pem().as_bytes()).unwrap();
+        let client = Client::new(self.instant(), certificate.der().clone(), congestion, load, self.seed);
+        self.flows.push((client, Server::new(identity, congestion, self.seed)));
     }
 
-    /// Since the start.
-    pub(crate) fn elapsed(&self) -> Duration {
-        self.now - self.start
-    }
-
-    /// The link that the flows share.
-    pub(crate) fn link(&self) -> Shape {
-        self.there.shape()
-    }
-
-    /// Changes the link that the flows share, and the answers' delay with it.
-    pub(crate) fn change(&mut self, shape: Shape) {
-        self.there.change(self.now, shape);
-        self.back.change(self.now, Shape { delay: shape.delay, ..self.back.shape() });
-    }
-
-    /// From now on also answers are lost, or no longer.
-    pub(crate) fn lose_answers(&mut self, loss: crate::link::Loss) {
-        self.back.change(self.now, Shape { loss, ..self.back.shape() });
-    }
-
-    /// From now on a flow's application writes like this.
-    pub(crate) fn write(&mut self, flow: usize, source: Source) {
-        self.flows[flow].0.write(self.now, source);
-    }
-
-    /// The sender of a flow.
-    pub(crate) fn sender(&self, flow: usize) -> &Node {
-        &self.flows[flow].0
-    }
-
-    /// Lets time pass, and says what happened in it.
-    pub(crate) fn measure(&mut self, time: Duration) -> Measured {
-        self.there.take_tally();
-        let before: Vec<_> = self.flows.iter().map(|(sender, receiver)| (receiver.read(), sender.sent())).collect();
-        self.run(time);
-        let tally = self.there.take_tally();
-        let after = self.flows.iter().map(|(sender, receiver)| (receiver.read(), sender.sent()));
-        let (mut sent, mut lost, mut goodput) = (0, 0, Vec::new());
-        for ((read, now), (read_before, before)) in after.zip(before) {
-            goodput.push((read - read_before) as f64 * 8e-6 / time.as_secs_f64());
-            sent += now.0 - before.0;
-            lost += now.1 - before.1;
+    /// From now on clients keep so many requests under way.
+    pub(crate) fn ask(&mut self, depth: usize) {
+        for (client, _) in &mut self.flows {
+            client.load.depth = depth;
+            client.read_and_ask();
         }
-        let resent = lost as f64 / sent.max(1) as f64;
-        Measured { goodput, queue_p50: tally.wait(0.5), queue_p99: tally.wait(0.99), resent, dropped: tally.dropped }
     }
 
     /// Lets time pass.
-    pub(crate) fn run(&mut self, time: Duration) {
-        let end = self.now + time;
+    pub(crate) fn run_ms(&mut self, ms: u64) -> Measured {
+        (self.up.tally, self.down.tally) = (Tally::default(), Tally::default());
+        let (before, end): (Vec<u64>, _) = (self.read_bytes().collect(), self.now.plus_millis(ms));
         while self.now < end {
-            self.deliver();
-            for (flow, (sender, receiver)) in self.flows.iter_mut().enumerate() {
-                sender.drive(self.now, |packet| self.there.send(self.now, packet.len() + HEADERS, (flow, packet)));
-                receiver.drive(self.now, |packet| self.back.send(self.now, packet.len() + HEADERS, (flow, packet)));
-            }
-            let wakes = self.flows.iter().flat_map(|(sender, receiver)| [sender.wakes_at(), receiver.wakes_at()]);
-            let next = wakes.chain([self.there.next_arrival(), self.back.next_arrival()]).flatten().min();
-            // A timer that is already due is looked at a little later, or a mistake in one would stop the clock.
-            self.now = next.unwrap_or(end).max(self.now + Duration::from_nanos(100)).min(end);
+            self.turn();
+        }
+        let mbit = |(after, before): (u64, u64)| (after - before) as f64 * 8e-3 / ms as f64;
+        let tally = std::cmp::max_by_key(&self.up.tally, &self.down.tally, |tally| tally.queued);
+        Measured {
+            goodput: self.read_bytes().zip(before).map(mbit).collect(),
+            queue_ms: tally.waited_ns as f64 / 1e6 / tally.queued as f64,
+            dropped: tally.dropped as f64 / (tally.queued + tally.dropped) as f64,
         }
     }
 
-    fn deliver(&mut self) {
-        while let Some((flow, packet)) = self.there.receive(self.now) {
-            self.flows[flow].1.receive(self.now, &packet);
+    fn read_bytes(&self) -> impl Iterator<Item = u64> {
+        self.flows.iter().map(|(client, server)| client.read_bytes + server.transport.tally().received_bytes)
+    }
+
+    fn instant(&self) -> Instant {
+        self.start + Duration::from_nanos(self.now.0)
+    }
+
+    fn turn(&mut self) {
+        let (now, instant) = (self.now, self.instant());
+        while let Some((flow, datagram)) = self.up.receive(now) {
+            self.flows[flow].1.arrived.push(datagram);
         }
-        while let Some((flow, packet)) = self.back.receive(self.now) {
-            self.flows[flow].0.receive(self.now, &packet);
+        while let Some((flow, datagram)) = self.down.receive(now) {
+            self.flows[flow].0.receive(instant, datagram);
         }
+        // Flows take turns at being first: the last one finds the queue fuller.
+        self.first = (self.first + 1) % self.flows.len();
+        for flow in (self.first..self.flows.len()).chain(0..self.first) {
+            let (client, server) = &mut self.flows[flow];
+            client.turn(instant, &mut |datagram| self.up.send(now, &self.shape, flow, datagram));
+            server.turn(now, &mut |datagram| self.down.send(now, &self.shape, flow, datagram));
+        }
+        self.now = now + self.shape.turn;
     }
 }

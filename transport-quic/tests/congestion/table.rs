@@ -1,46 +1,59 @@
-//! The table of both controllers under losses.
+//! A long line that loses packets at random: the rate controller fills it in both directions, and CUBIC does not.
+//!
+//! Every other cell is run, each with a seed of its own. With `RINGLOG_WRITE_DOCS=1` all are, for longer and with five seeds, and the
+//! table goes into the design's page.
 
-use crate::link::{Loss, Shape};
-use crate::net::Net;
-use crate::node::Source;
+use crate::link::Shape;
+use crate::net::{FETCH, Load, Net, PRODUCE};
 use std::time::Duration;
+use transport_quic::congestion::Congestion::{Cubic, Rate};
 
-/// 100 Mbit/s, 100 ms there and back, a queue of one bandwidth-delay product.
-pub(crate) const LONG: Shape =
-    Shape { delay: Duration::from_millis(50), rate: 100_000_000, queue_bytes: 1_250_000, loss: Loss::Never };
+/// With a queue of one bandwidth-delay product, and timers as coarse as tokio's.
+pub(crate) const LONG: Shape = Shape {
+    rtt: Duration::from_millis(100),
+    mbit: 100.0,
+    queue_bytes: 1_250_000,
+    loss: 0.0,
+    turn: Duration::from_millis(1),
+};
+
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/design/congestion.md");
+const MARKERS: [&str; 2] = ["<!-- table: begin -->\n", "<!-- table: end -->"];
+const HEAD: &str = "| loss | goal | produce, 1 wire | produce, 8 wires | fetch, 1 wire | fetch, 8 wires | CUBIC, fetch |\n\
+                    |---|---|---|---|---|---|---|\n";
 
 #[test]
-fn table() {
-    let seconds = std::env::var("SECONDS_EACH").ok().and_then(|text| text.parse().ok()).unwrap_or(5);
-    let names = std::env::var("NAMES").unwrap_or("rate,cubic,rate+".into());
-    println!("controller  loss           Mbit/s  queue p50 ms    p99 ms  resent %  dropped");
-    for controller in names.split(',') {
-        for (name, loss) in losses() {
-            let mut net = Net::new(Shape { loss, ..LONG }, 1);
-            net.add(controller, Source::Greedy);
-            net.run(Duration::from_secs(2));
-            let took = std::time::Instant::now();
-            let m = net.measure(Duration::from_secs(seconds));
-            println!(
-                "{controller:<11} {name:<13} {:7.1} {:13.1} {:9.1} {:9.2} {:8} {:?}",
-                m.total(),
-                m.queue_p50.as_secs_f64() * 1e3,
-                m.queue_p99.as_secs_f64() * 1e3,
-                m.resent * 100.0,
-                m.dropped,
-                took.elapsed()
-            );
+fn random_loss_leaves_the_line_full() {
+    let writes = std::env::var("RINGLOG_WRITE_DOCS").is_ok_and(|value| value == "1");
+    let several = |load| Load { wires: 8, idle_wires: 56, depth: 6, ..load };
+    let columns = [(Rate, PRODUCE), (Rate, several(PRODUCE)), (Rate, FETCH), (Rate, several(FETCH)), (Cubic, FETCH)];
+    let (mut table, mut seeds, mut is_met) = (HEAD.to_owned(), 1.., true);
+    for (row, percent) in [0.0, 0.1, 1.0, 2.0].into_iter().enumerate() {
+        let shape = Shape { loss: percent / 100.0, ..LONG };
+        let goal = 0.9 * (1.0 - shape.loss) * shape.mbit;
+        table += &format!("| {percent} % | {goal:.1} |");
+        for (column, (congestion, load)) in columns.into_iter().enumerate() {
+            if !writes && (row + column).is_multiple_of(2) {
+                table += " |";
+                continue;
+            }
+            let run = |seed| {
+                let mut net = Net::new(shape, congestion, load, seed);
+                net.run_ms(2500);
+                net.run_ms(if writes { 10_000 } else { 5000 }).goodput[0]
+            };
+            let worst = seeds.by_ref().take(if writes { 5 } else { 1 }).map(run).fold(f64::MAX, f64::min);
+            is_met &= (worst >= goal) == (congestion == Rate || percent == 0.0);
+            table += &format!(" {worst:.1} |");
         }
+        table += "\n";
     }
-}
-
-fn losses() -> Vec<(String, Loss)> {
-    let mut rows = vec![("none".into(), Loss::Never)];
-    for percent in [0.1, 1.0, 2.0, 5.0] {
-        rows.push((format!("{percent} %"), Loss::Random { part: percent / 100.0 }));
+    println!("{table}");
+    assert!(is_met, "each cell reaches the goal, except CUBIC's under loss");
+    if writes {
+        let mut page = std::fs::read_to_string(PAGE).unwrap();
+        let [begin, end] = MARKERS.map(|marker| page.find(marker).expect("the page has both markers"));
+        page.replace_range(begin + MARKERS[0].len()..end, &table);
+        std::fs::write(PAGE, page).unwrap();
     }
-    for percent in [1.0, 2.0] {
-        rows.push((format!("{percent} % by 4"), Loss::Bursts { part: percent / 100.0, length: 4.0 }));
-    }
-    rows
 }

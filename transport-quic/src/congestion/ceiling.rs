@@ -1,0 +1,83 @@
+//! The bound that congestion sets to the window: more losses than chance explains, a router's mark, or an outage.
+
+use crate::congestion::delivery::Sample;
+use std::time::Instant;
+
+/// The part of a round's packets that a path may lose without being congested.
+const LOSS_TOLERATED: f64 = 0.04;
+/// Standard deviations that come on top, since few packets say little.
+const LOSS_DEVIATIONS: f64 = 2.0;
+/// The ceiling after losses, as a part of what the path delivered in a round trip.
+const LOSS_CUT: f64 = 0.9;
+/// The same after a mark, which leaves no doubt: as CUBIC cuts.
+const MARK_CUT: f64 = 0.7;
+/// The ceiling rises by this much more in each round than in the one before.
+const RISE_GROWTH: f64 = 1.5;
+/// The lowest ceiling, in packets.
+const PACKETS_MIN: u64 = 4;
+
+#[derive(Clone, Debug)]
+pub(super) struct Ceiling {
+    bytes: u64,
+    /// What the next round adds.
+    rise_packets: f64,
+    /// What becomes of packets that were sent until then has had its answer.
+    cut_at: Instant,
+    /// In this round.
+    lost_bytes: u64,
+    /// In the last round trip.
+    delivered_bytes: u64,
+}
+
+impl Ceiling {
+    /// One that bounds nothing.
+    pub(super) fn new(now: Instant) -> Ceiling {
+        Ceiling { bytes: u64::MAX, rise_packets: 1.0, cut_at: now, lost_bytes: 0, delivered_bytes: 0 }
+    }
+
+    pub(super) fn bytes(&self, mtu: u64) -> u64 {
+        self.bytes.max(PACKETS_MIN * mtu)
+    }
+
+    /// `wanted` is the window without a ceiling: one that is not in the way is not tried, and does not rise.
+    pub(super) fn on_sample(&mut self, sample: &Sample, wanted: u64, mtu: u64) {
+        self.delivered_bytes = sample.delivered_bytes;
+        if !sample.ends_round {
+            return;
+        }
+        self.lost_bytes = 0;
+        if sample.sent > self.cut_at && self.bytes < wanted {
+            self.bytes = self.bytes(mtu) + (self.rise_packets * mtu as f64) as u64;
+            self.rise_packets *= RISE_GROWTH;
+        }
+    }
+
+    /// Packets of so many `bytes` were lost, the newest of them `sent` then.
+    pub(super) fn on_lost(&mut self, now: Instant, sent: Instant, bytes: u64, window: u64, mtu: u64) {
+        if sent <= self.cut_at {
+            return;
+        }
+        self.lost_bytes += bytes;
+        let packets = LOSS_TOLERATED * (window.max(self.delivered_bytes) / mtu) as f64;
+        if self.lost_bytes as f64 > (packets + LOSS_DEVIATIONS * packets.sqrt() + 1.0) * mtu as f64 {
+            self.cut(now, window, LOSS_CUT);
+        }
+    }
+
+    /// A router has marked a packet (ECN).
+    pub(super) fn on_marked(&mut self, now: Instant, sent: Instant, window: u64) {
+        if sent > self.cut_at {
+            self.cut(now, window, MARK_CUT);
+        }
+    }
+
+    /// Nothing arrived for several round trips (persistent congestion, RFC 9002 7.6).
+    pub(super) fn on_outage(&mut self, now: Instant) {
+        *self = Ceiling { bytes: 0, rise_packets: PACKETS_MIN as f64, ..Ceiling::new(now) };
+    }
+
+    fn cut(&mut self, now: Instant, window: u64, part: f64) {
+        self.bytes = (self.delivered_bytes.clamp(window / 2, window) as f64 * part) as u64;
+        (self.rise_packets, self.cut_at, self.lost_bytes) = (1.0, now, 0);
+    }
+}

@@ -10,6 +10,7 @@
 pub mod buffers;
 pub mod congestion;
 pub mod tls;
+pub mod tuning;
 
 mod clock;
 mod close;
@@ -25,7 +26,6 @@ mod sockets;
 mod stalled;
 mod steering;
 mod stream;
-mod tuning;
 mod wire_id;
 
 pub use close::CloseCode;

@@ -259,13 +259,31 @@ pub(in crate::io) fn send(
     is_joined: &mut bool,
     envelope: &mut Envelope,
 ) -> io::Result<usize> {
-    loop {
-        let header = envelope.for_send(datagrams, bufs, sent, *is_joined);
+    let mut send = |is_joined| {
+        let header = envelope.for_send(datagrams, bufs, sent, is_joined);
         // SAFETY: the header points to memory of the envelope and to slices of the op, which live across the call.
-        let rc = unsafe { libc::sendmsg(socket, header, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL) };
-        match check(rc as i64) {
-            Err(error) if *is_joined && error.raw_os_error().is_some_and(is_refusal) => *is_joined = false,
-            result => return result,
+        check(unsafe { libc::sendmsg(socket, header, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL) } as i64)
+    };
+    match send(*is_joined) {
+        // What fails datagram by datagram too, as an answer to port 0 does, says nothing of the socket.
+        Err(error) if *is_joined && error.raw_os_error().is_some_and(is_refusal) => {
+            send(false).inspect(|_| *is_joined = false)
         }
+        result => result,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_that_cannot_be_sent_to_costs_the_others_nothing() {
+        let peer = SocketAddr::from(([127, 0, 0, 1], 0));
+        let (socket, _) = bind(peer, true).unwrap();
+        let (datagrams, mut is_joined) = (Datagrams { peer, local: None, ecn: Ecn::NotCapable, each: 10 }, true);
+        let sent =
+            send(socket.as_raw_fd(), &datagrams, &[Slice::from(vec![0; 20])], 0, &mut is_joined, &mut Envelope::new());
+        assert_eq!((sent.unwrap_err().raw_os_error(), is_joined), (Some(libc::EINVAL), true));
     }
 }

@@ -139,7 +139,8 @@ impl RingSockets {
             Op::UdpRecv { socket, .. } | Op::UdpSend { socket, .. } => {
                 let udp = self.udp(*socket);
                 udp.pending -= 1;
-                udp.is_joined &= flight.is_joined;
+                // What fails datagram by datagram too says nothing of the socket.
+                udp.is_joined &= flight.is_joined || result.is_err();
             }
             _ => {}
         }

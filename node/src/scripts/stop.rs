@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// How long a broker may take for its last flush before the command gives up waiting; the broker goes on.
-const PATIENCE: Duration = Duration::from_secs(90);
+const ENDS_WITHIN: Duration = Duration::from_secs(90);
 /// Pause between two looks.
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -76,8 +76,8 @@ pub(super) fn run(args: &ServerStopArgs, io: &mut Io<'_>) -> Outcome {
     for broker @ Broker { pid, .. } in &brokers {
         let _progress = Progress::begin(signs(io), format!("waiting for the broker, process {pid}, to end"));
         while program_of(*pid).is_some() {
-            if begun.elapsed() > PATIENCE {
-                let text = format!("process {pid} was asked to end and still writes after {} s", PATIENCE.as_secs());
+            if begun.elapsed() > ENDS_WITHIN {
+                let text = format!("process {pid} was asked to end and still writes after {} s", ENDS_WITHIN.as_secs());
                 return Err(Failure::new(Exit::TimedOut, text));
             }
             std::thread::sleep(PAUSE);

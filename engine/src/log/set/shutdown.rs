@@ -41,7 +41,7 @@ pub struct Shutdown {
     /// The disk is taken for stuck if no further step is done until then.
     deadline: Mono,
     /// What each step gives the next one, in nanoseconds.
-    patience: u64,
+    stuck_after_ns: u64,
     /// Steps that were done: ops that completed, tasks that ended and files that were closed.
     steps: Rc<Cell<usize>>,
     /// Those that `deadline` takes into account.
@@ -76,7 +76,7 @@ impl Shutdown {
         self.steps.set(self.steps.get() + outcomes);
         if self.counted != self.steps.get() {
             self.counted = self.steps.get();
-            self.deadline = Mono(now.0.saturating_add(self.patience));
+            self.deadline = Mono(now.0.saturating_add(self.stuck_after_ns));
         }
         if now >= self.deadline {
             return Some(Err(ShutdownError::Stuck));
@@ -122,9 +122,9 @@ impl LogSet {
         for at in 0..self.logs.len() {
             self.mark_dirty(LogId(at as u32));
         }
-        let patience = deadline.0.saturating_sub(self.io.now().0);
+        let stuck_after_ns = deadline.0.saturating_sub(self.io.now().0);
         let (steps, unclosed) = (Rc::default(), Rc::default());
-        Shutdown { set: self, deadline, patience, steps, counted: 0, unclosed, closed: None }
+        Shutdown { set: self, deadline, stuck_after_ns, steps, counted: 0, unclosed, closed: None }
     }
 
     /// Ends the set: turns the shard's loop until it has ended. The completions of other owners go to `other`.

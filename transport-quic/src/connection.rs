@@ -2,7 +2,7 @@
 
 use crate::close::CloseCode;
 use crate::limits::{
-    HANDSHAKE_MS, SEND_WINDOW_MIN, SILENCE_MS, WINDOW_BYTES_PER_SECOND, WINDOW_MIN, WINDOW_USUAL, WIRES_MAX,
+    HANDSHAKE_MS, LINGER_MS, SEND_WINDOW_MIN, SILENCE_MS, WINDOW_BYTES_PER_SECOND, WINDOW_MIN, WINDOW_USUAL, WIRES_MAX,
 };
 use crate::pins::Pins;
 use crate::shared::Shared;
@@ -11,7 +11,7 @@ use crate::wire_id::{index_in, wire_id};
 use bytes::Bytes;
 use engine::time::Mono;
 use quinn_proto::{
-    ConnectionError, ConnectionHandle, Dir, Endpoint, Event as QuicEvent, StreamEvent, StreamId, VarInt,
+    ConnectionError, ConnectionHandle, Dir, Endpoint, EndpointEvent, Event as QuicEvent, StreamEvent, StreamId, VarInt,
 };
 use std::net::SocketAddr;
 use std::time::Instant;
@@ -26,8 +26,8 @@ enum Standing {
     Handshaking { until: Mono },
     /// It has places in the admission: one for each wire, and at least one.
     Admitted { places: usize },
-    /// Nothing counts any more; it answers late datagrams for a while.
-    Gone,
+    /// It answers late datagrams for a while, and counts as a handshake does.
+    Gone { until: Mono },
 }
 
 /// How the server's side of a stream ends.
@@ -112,12 +112,15 @@ impl Connection {
 
     /// Takes in what happened: to the connection, then to its wires, and reads those.
     pub(crate) fn settle(&mut self, endpoint: &mut Endpoint, shared: &mut Shared, now: Instant) {
+        // Ends count behind the requests that arrived with them.
+        let (mut stopped, mut lost) = (Vec::new(), None);
         loop {
             self.exchange(endpoint);
             match self.quic.poll() {
                 None => break,
                 Some(QuicEvent::Connected) => self.connected(shared, now),
-                Some(QuicEvent::ConnectionLost { reason }) => self.lost(&reason, shared),
+                Some(QuicEvent::ConnectionLost { reason }) => lost = Some(reason),
+                Some(QuicEvent::Stream(StreamEvent::Stopped { id, .. })) => stopped.push(id),
                 Some(QuicEvent::Stream(event)) => self.stream_event(&event, shared),
                 Some(QuicEvent::HandshakeDataReady | QuicEvent::DatagramReceived | QuicEvent::DatagramsUnblocked) => {}
             }
@@ -127,11 +130,15 @@ impl Connection {
         for index in 0..self.wires.len() {
             let Some(stream) = &mut self.wires[index] else { continue };
             match stream.read(&mut self.quic, shared) {
+                Ok(()) if stopped.contains(&stream.on) => self.fail(index, CloseReason::PeerClosed, shared),
                 Ok(()) => self.watch(index, shared),
                 Err(reason) => self.fail(index, reason, shared),
             }
         }
         self.excess_bytes = self.excess_bytes.saturating_sub(shared.tally.received_bytes - received_bytes);
+        if let Some(error) = lost {
+            self.lost(&error, shared);
+        }
     }
 
     /// Its handshake is over, and it has not ended.
@@ -149,27 +156,23 @@ impl Connection {
     }
 
     fn connected(&mut self, shared: &mut Shared, now: Instant) {
-        self.end_handshake(shared);
-        match shared.enter(self.peer.ip()) {
-            Ok(()) => self.standing = Standing::Admitted { places: 1 },
-            Err(reason) => {
-                self.close(CloseCode::of(&reason), now);
-                shared.events.push_back(Event::Refused { peer: self.peer, reason });
-            }
+        if let Err(reason) = shared.enter(self.peer.ip()) {
+            self.close(CloseCode::of(&reason), now);
+            return shared.events.push_back(Event::Refused { peer: self.peer, reason });
         }
+        shared.handshakes.end(self.peer.ip());
+        self.standing = Standing::Admitted { places: 1 };
         self.without_wires_since = shared.now;
         self.check_at = shared.limits.idle_ms.map(|ms| shared.now.plus_millis(ms));
     }
 
-    fn end_handshake(&mut self, shared: &mut Shared) {
-        if matches!(self.standing, Standing::Handshaking { .. }) {
-            // Until it is over no address but the first is good.
-            shared.handshakes.end(self.peer.ip());
-            self.standing = Standing::Gone;
-        }
-    }
-
     fn lost(&mut self, error: &ConnectionError, shared: &mut Shared) {
+        if matches!(self.standing, Standing::Handshaking { .. }) {
+            // The peer chooses these words.
+            let words: String = error.to_string().escape_debug().take(200).collect();
+            let reason = CloseReason::Io(std::io::Error::other(words));
+            shared.events.push_back(Event::Refused { peer: self.peer, reason });
+        }
         for index in 0..self.wires.len() {
             let Some(stream) = &self.wires[index] else { continue };
             let reason = match error {
@@ -189,10 +192,16 @@ impl Connection {
 
     /// Gives back its places.
     fn leave(&mut self, shared: &mut Shared) {
-        self.end_handshake(shared);
-        if let Standing::Admitted { places } = std::mem::replace(&mut self.standing, Standing::Gone) {
-            (0..places).for_each(|_| shared.leave(self.peer.ip()));
+        match self.standing {
+            Standing::Gone { .. } => return,
+            Standing::Handshaking { .. } => {}
+            Standing::Admitted { places } => {
+                (0..places).for_each(|_| shared.leave(self.peer.ip()));
+                shared.handshakes.begin(self.peer.ip());
+            }
         }
+        let until = shared.now.plus_millis(LINGER_MS);
+        (self.standing, self.check_at) = (Standing::Gone { until }, Some(until));
     }
 
     /// A client that has moved counts where it is now.
@@ -206,8 +215,8 @@ impl Connection {
         (0..places).for_each(|_| shared.leave(old.ip()));
         for entered in 0..places {
             if let Err(reason) = shared.enter(new.ip()) {
-                (0..entered).for_each(|_| shared.leave(new.ip()));
-                self.standing = Standing::Gone;
+                self.standing = Standing::Admitted { places: entered };
+                self.leave(shared);
                 return self.end_all(&reason, shared, now);
             }
         }
@@ -225,13 +234,8 @@ impl Connection {
                     stream.arrived();
                 }
             }
-            StreamEvent::Stopped { id, .. } => {
-                let is_it = |wire: &Option<Stream>| wire.as_ref().is_some_and(|stream| stream.on == *id);
-                if let Some(index) = self.wires.iter().position(is_it) {
-                    self.fail(index, CloseReason::PeerClosed, shared);
-                }
-            }
-            StreamEvent::Opened { dir: Dir::Uni }
+            StreamEvent::Stopped { .. }
+            | StreamEvent::Opened { dir: Dir::Uni }
             | StreamEvent::Writable { .. }
             | StreamEvent::Finished { .. }
             | StreamEvent::Available { .. } => {}
@@ -342,9 +346,11 @@ impl Connection {
     /// that was left before.
     pub(crate) fn advance(&mut self, shared: &mut Shared, now: Instant) -> bool {
         let mut reads_on = false;
+        let is_awaited = self.wires.iter().flatten().any(Stream::awaits_rest);
         for index in 0..self.wires.len() {
             let Some(stream) = &mut self.wires[index] else { continue };
             stream.end_offer();
+            stream.is_in_the_way = is_awaited && !stream.awaits_rest();
             if let Err(reason) = stream.write(&mut self.quic, &self.pins, shared) {
                 self.fail(index, reason, shared);
                 continue;
@@ -374,13 +380,11 @@ impl Connection {
         self.wires.iter().flatten().any(|stream| stream.wants_to_read(shared))
     }
 
-    /// All that there is to send was taken. So many connections are `sharing` the memory for windows.
-    pub(crate) fn sent(&mut self, shared: &mut Shared, sharing: usize) {
+    /// All that there is to send was taken.
+    pub(crate) fn sent(&mut self, shared: &mut Shared) {
         self.account(shared);
         if self.quic.is_closed() {
             self.leave(shared);
-        } else if self.is_admitted() {
-            self.fit_windows(shared, sharing);
         }
     }
 
@@ -406,16 +410,25 @@ impl Connection {
         self.wires[index].as_ref().is_some_and(|stream| !stream.is_flushed())
     }
 
+    /// It has ended, and need not be kept any longer.
+    pub(crate) fn is_over(&self, now: Mono) -> bool {
+        self.quic.is_drained() || matches!(self.standing, Standing::Gone { until } if until <= now)
+    }
+
     /// Nothing of it is left.
-    pub(crate) fn drained(&mut self, shared: &mut Shared) {
+    pub(crate) fn forget(&mut self, endpoint: &mut Endpoint, shared: &mut Shared) {
+        if !self.quic.is_drained() {
+            endpoint.handle_event(self.handle, EndpointEvent::drained());
+        }
         self.leave(shared);
+        shared.handshakes.end(self.peer.ip());
         shared.budget.account(self.pinned_bytes, 0);
         self.pinned_bytes = 0;
     }
 
     /// As much as the way to the peer holds, but no more than the connection's part of half the shard's memory: what lies unread in
-    /// connections is theirs, beside what wires hold.
-    fn fit_windows(&mut self, shared: &Shared, sharing: usize) {
+    /// connections is theirs, beside what wires hold. So many connections are `sharing` that.
+    pub(crate) fn fit_windows(&mut self, shared: &Shared, sharing: usize) {
         let way = (self.quic.rtt().as_secs_f64() * WINDOW_BYTES_PER_SECOND as f64) as u64;
         let part = (shared.limits.budget_bytes / 2 / sharing.max(1)) as u64;
         // Powers of two, so that little changes change nothing.
@@ -443,8 +456,10 @@ impl Connection {
         self.check_at = None;
         match self.standing {
             Standing::Handshaking { until } if until <= shared.now => return self.close(CloseCode::NoError, now),
-            Standing::Handshaking { until } => self.check_at = Some(until),
-            Standing::Gone => return,
+            Standing::Handshaking { until } | Standing::Gone { until } => {
+                self.check_at = Some(until);
+                return;
+            }
             Standing::Admitted { .. } => {}
         }
         for index in 0..self.wires.len() {

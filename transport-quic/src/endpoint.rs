@@ -256,9 +256,9 @@ impl QuicTransport {
         if connection.is_admitted() && !std::mem::replace(&mut connection.is_sharing, true) {
             self.sharing += 1;
         }
-        if connection.quic.is_drained() {
+        if connection.is_over(self.shared.now) {
             self.sharing -= usize::from(connection.is_sharing);
-            connection.drained(&mut self.shared);
+            connection.forget(&mut self.endpoint, &mut self.shared);
             if let Some(at) = connection.due {
                 self.timers.remove(&(at, slot));
             }
@@ -278,6 +278,9 @@ impl QuicTransport {
             connection.is_paused = true;
             self.paused.push(slot);
         }
+        if connection.is_admitted() {
+            connection.fit_windows(&self.shared, self.sharing);
+        }
         loop {
             if !self.sockets.has_room(connection.socket) {
                 self.blocked.push(slot);
@@ -285,7 +288,7 @@ impl QuicTransport {
             }
             self.packets.clear();
             let Some(transmit) = connection.quic.poll_transmit(now, SEND_DATAGRAMS, &mut self.packets) else {
-                connection.sent(&mut self.shared, self.sharing);
+                connection.sent(&mut self.shared);
                 break;
             };
             self.sockets.send(connection.socket, &transmit, taken(&mut self.packets));

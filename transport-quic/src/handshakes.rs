@@ -1,5 +1,5 @@
 //! How many connections may be on their way to be one. A handshake costs more than any request, and whoever sends the first datagram
-//! may have written any address on it.
+//! may have written any address on it. Connections that have ended count here too until their memory is free.
 
 use crate::limits::{HANDSHAKES_FREE, HANDSHAKES_FREE_FROM_IP, HANDSHAKES_FROM_IP_MAX, HANDSHAKES_MAX};
 use std::collections::HashMap;

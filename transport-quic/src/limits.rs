@@ -33,6 +33,9 @@ pub(crate) const HANDSHAKES_FROM_IP_MAX: usize = HANDSHAKES_MAX / 4;
 /// How long a handshake may take, in milliseconds: ten round trips of the longest way.
 pub(crate) const HANDSHAKE_MS: u64 = 10_000;
 
+/// How long a connection that has ended is kept at most, in milliseconds. QUIC's own time follows from what the peer says of itself.
+pub(crate) const LINGER_MS: u64 = 1_000;
+
 /// A connection on which nothing arrives for this long is lost, in milliseconds. A client that waits for longer says so with pings.
 pub(crate) const SILENCE_MS: u32 = 30_000;
 

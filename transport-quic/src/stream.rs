@@ -42,6 +42,8 @@ pub(crate) struct Stream {
     pub(crate) phase: Phase,
     pub(crate) wire: Wire,
     unread: Unread,
+    /// Another wire waits for the rest of a frame, and what this leaves unread takes the window that they share.
+    pub(crate) is_in_the_way: bool,
     /// Waits until a large frame was placed, or not.
     is_offering: bool,
     /// What the connection has not taken yet of the answers whose turn has come.
@@ -60,6 +62,7 @@ impl Stream {
             phase: Phase::Open,
             wire: Wire::new(Inbound::new(shared.limits.frame_bytes_max), Pace::default()),
             unread: Unread::Something,
+            is_in_the_way: false,
             is_offering: false,
             pieces: Vec::new(),
             cost_bytes: 0,
@@ -99,7 +102,15 @@ impl Stream {
 
     /// Something may be there, and there is room for it.
     pub(crate) fn may_read(&self, shared: &mut Shared) -> bool {
-        self.wants_to_read(shared) && !self.is_offering && shared.budget.may_receive(self.id, &self.wire.inbound)
+        self.wants_to_read(shared)
+            && !self.is_offering
+            && (shared.budget.may_receive(self.id, &self.wire.inbound)
+                || (self.is_in_the_way && shared.budget.may_overdraw(&self.wire.inbound)))
+    }
+
+    /// A frame has begun, and all that arrived of it was read.
+    pub(crate) fn awaits_rest(&self) -> bool {
+        self.phase == Phase::Open && self.unread == Unread::Nothing && self.wire.inbound.is_in_body()
     }
 
     /// Nothing but the memory of the shard can be in the way of reading.

@@ -245,3 +245,23 @@ fn a_client_that_speaks_something_else_is_told_so() {
     world.run_ms(60_000);
     assert_eq!(world.shards[0].transport.next_deadline(), None, "nothing is left of it");
 }
+
+#[test]
+fn requests_count_that_arrive_together_with_an_end() {
+    for closes in [false, true] {
+        let (mut world, client, wire) = connected(Limits::default());
+        world.run_ms(100);
+        let now = world.instant();
+        let client = &mut world.clients[client];
+        client.send(wire, &framed(b"no answer needed").repeat(5));
+        let (from, to, packets) = (client.address, client.server, client.turn(now));
+        if closes {
+            client.connection.close(now, VarInt::from_u32(0), Default::default());
+        } else {
+            client.connection.recv_stream(wire).stop(VarInt::from_u32(0)).expect("it is open");
+        }
+        packets.into_iter().for_each(|bytes| world.send(world::Packet { from, to, bytes }));
+        world.run_ms(100);
+        assert_eq!((world.frames().len(), &*last(&world)), (5, "closed 40000: the peer closed the connection"));
+    }
+}

@@ -153,3 +153,46 @@ fn a_flood_of_first_datagrams_keeps_nobody_out() {
     world.clients[client].send(wire, &framed(b"question"));
     world.run_until(|world| world.frames().len() == 1);
 }
+
+#[test]
+fn handshakes_that_are_given_up_at_once_count_until_their_memory_is_free() {
+    let mut world = World::new(Limits::default());
+    for port in 1..=100 {
+        let (client, now) = (world.add(world.client_config()), world.instant());
+        let mut client = world.clients.remove(client);
+        let mut packets = client.turn(now);
+        client.connection.close(now, 0u32.into(), Default::default());
+        packets.extend(client.turn(now));
+        let (from, to) = (SocketAddr::from(([10, 7, 0, 1], port)), SERVER.into());
+        packets.into_iter().for_each(|bytes| world.send(Packet { from, to, bytes }));
+        world.run_ms(6);
+    }
+    assert_eq!(world.log().len(), 32, "the others are asked for a proof of their address");
+    world.run_ms(1_000);
+    assert_eq!(world.shards[0].transport.next_deadline(), None, "nothing is left of them");
+}
+
+#[test]
+fn wires_that_wait_for_memory_do_not_keep_the_others_from_freeing_it() {
+    let mut world = World::new(Limits { budget_bytes: 4 << 20, ..Limits::default() });
+    let (client, begin) = (world.connect(), world.now);
+    let wires: Vec<_> = (0..12).map(|_| world.clients[client].open()).collect();
+    let frames = framed(&[1; 500_000]).repeat(2);
+    // Eight frames begin and take all memory, four more wires fill the window, then the rest wants to come.
+    for (wires, bytes) in
+        [(&wires[..8], &frames[..50_000]), (&wires[8..], &frames[..]), (&wires[..8], &frames[50_000..])]
+    {
+        wires.iter().for_each(|wire| world.clients[client].send(*wire, bytes));
+        world.run_ms(300);
+    }
+    let mut answered = 0;
+    while answered < 24 {
+        world.run_ms(10);
+        for (conn, seq, _) in world.frames().split_off(answered) {
+            world.reply(conn, seq, b"x");
+            answered += 1;
+        }
+        assert!(world.now < begin.plus_millis(STALLED_MS / 2), "{answered} frames");
+    }
+    assert!(world.shards[0].spent_max < 7 << 20, "{} bytes", world.shards[0].spent_max);
+}

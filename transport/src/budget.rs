@@ -73,6 +73,12 @@ impl Budget {
         self.favoured == Some(wire)
     }
 
+    /// Whether a wire may receive beyond the budget, by half of it at most, because its unread bytes are in the way of another's frame.
+    pub fn may_overdraw(&self, inbound: &Inbound) -> bool {
+        !self.is_pressed
+            && self.spent_bytes + inbound.growth_bytes(true) < self.max_bytes.saturating_add(self.max_bytes / 2)
+    }
+
     /// The frame of `wire` is whole, or never will be: another may be the one that goes on.
     pub fn forget(&mut self, wire: ConnId) {
         self.favoured = self.favoured.filter(|favoured| *favoured != wire);

@@ -123,7 +123,7 @@ async fn send(to: SocketAddr, pem: &[u8]) -> Result<f64, Error> {
         rustls::ClientConfig::builder().with_root_certificates(Trusted::from_pem(pem)?.roots()).with_no_client_auth();
     tls.alpn_protocols = vec![ALPN_CLIENT.to_vec()];
     let mut config = quinn::ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls)?));
-    config.transport_config(Arc::new(quinn::TransportConfig::default()));
+    config.transport_config(Arc::new(transport_quic::tuning::client(Congestion::default())));
     let endpoint = quinn::Endpoint::client((Ipv4Addr::LOCALHOST, 0).into())?;
     let (mut requests, mut answers) = endpoint.connect_with(config, to, "localhost")?.await?.open_bi().await?;
     let frame = Bytes::from([&(FRAME as u32).to_be_bytes()[..], &vec![7; FRAME]].concat());

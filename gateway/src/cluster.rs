@@ -1,6 +1,6 @@
 //! The brokers as the gateway knows them: those of the command line, and those that answers have named.
 
-use crate::limits::{ANSWER_WITHIN, GOODBYE, LEARN_AGAIN, LEARN_AGAIN_MAX};
+use crate::limits::{ANSWER_WITHIN, LEARN_AGAIN, LEARN_AGAIN_MAX};
 use crate::link::{Link, LinkError, Stream};
 use crate::nodes::{NodeError, Nodes};
 use crate::trust::Trust;
@@ -151,7 +151,7 @@ impl Cluster {
     }
 
     /// Ends all connections, and waits a moment until brokers have been told.
-    pub(crate) async fn close(&self) {
+    pub(crate) async fn close(&self, within: std::time::Duration) {
         let links: Vec<Arc<Link>> = self.given.iter().chain(self.nodes().links()).cloned().collect();
         let told = async {
             let mut closed = Vec::new();
@@ -163,7 +163,7 @@ impl Cluster {
             }
         };
         // Who has not heard it by then learns it by hearing nothing.
-        let _ = timeout(GOODBYE, told).await;
+        let _ = timeout(within, told).await;
     }
 
     fn nodes(&self) -> MutexGuard<'_, Nodes> {

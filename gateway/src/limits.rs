@@ -1,4 +1,4 @@
-//! Every bound of the gateway, beside the reason that it is enough.
+//! Every bound of the gateway, beside the reason that it is enough. Windows and times of QUIC are `transport_quic::tuning`'s.
 
 use std::time::Duration;
 
@@ -30,20 +30,8 @@ pub(crate) const NODES_MAX: usize = 900;
 /// are a million apart, and get different ports all the same.
 pub(crate) const NODE_PORTS: u16 = 997;
 
-/// What a broker may send on one stream before the client has taken it.
-pub(crate) const STREAM_WINDOW: u32 = 2 << 20;
-/// Streams that a broker allows on a connection.
-pub(crate) const WIRES: u32 = 64;
-/// What a broker may send on all streams of a connection: clients that do not read must not hold back the others.
-pub(crate) const CONNECTION_WINDOW: u32 = WIRES * STREAM_WINDOW;
-/// What may be on its way to a broker, or wait for an acknowledgement.
-pub(crate) const SEND_WINDOW: u64 = 8 << 20;
 /// The kernel's buffers of a UDP socket: what arrives while this thread is busy.
 pub(crate) const SOCKET_BUFFER: usize = 8 << 20;
-
-/// A broker that knows how (draft-ietf-quic-ack-frequency) acknowledges once for so many packets: each acknowledgement costs both sides
-/// nearly as much as a packet.
-pub(crate) const ACK_EVERY: u32 = 10;
 
 /// Connections to one broker; a new one is made when the broker allows no more streams on the others.
 pub(crate) const CONNECTIONS_MAX: usize = 256;
@@ -52,15 +40,13 @@ pub(crate) const ADDRESSES_MAX: usize = 8;
 
 /// How long a broker has for the handshake.
 pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// After this long without a packet a connection is lost. Clients wait no longer for a broker that has vanished.
-pub(crate) const IDLE: Duration = Duration::from_secs(10);
-/// A packet this often keeps a connection, and the way through address translators, open.
-pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(3);
 
 /// At a stop, answers that are on their way have this long.
 pub(crate) const DRAIN: Duration = Duration::from_millis(700);
 /// At a stop, brokers are told within this time.
 pub(crate) const GOODBYE: Duration = Duration::from_millis(100);
+/// The same at the end of a command, whose user waits: enough to say it once.
+pub(crate) const GOODBYE_OWN: Duration = Duration::from_millis(5);
 
 /// Pause after the system has refused a connection, which it does when there are no descriptors left.
 pub(crate) const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
@@ -71,5 +57,4 @@ pub(crate) const LEARN_AGAIN_MAX: Duration = Duration::from_secs(30);
 
 const _: () = assert!(FETCH_HELD_MAX < HELD_MAX);
 const _: () = assert!(READ_MAX >= PRODUCE_FRONT_MAX, "a front that is waited for must fit what is read");
-const _: () = assert!(KEEP_ALIVE.as_secs() * 3 < IDLE.as_secs(), "two lost packets do not end a connection");
 const _: () = assert!(NODES_MAX < NODE_PORTS as usize, "each finds a port, and some may be taken");

@@ -2,16 +2,13 @@
 //!
 //! A loss is said once, and so is that a broker cannot be reached, however many clients try.
 
-use crate::limits::{
-    ACK_EVERY, ADDRESSES_MAX, ANSWER_WITHIN, CONNECTION_WINDOW, CONNECTIONS_MAX, IDLE, KEEP_ALIVE, SEND_WINDOW,
-    SOCKET_BUFFER, STREAM_WINDOW,
-};
+use crate::limits::{ADDRESSES_MAX, ANSWER_WITHIN, CONNECTIONS_MAX, SOCKET_BUFFER};
 use crate::trust::Trust;
 use crate::upstream::Address;
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{
-    AckFrequencyConfig, ClientConfig, ConnectionError, Endpoint, EndpointConfig, IdleTimeout, RecvStream, SendStream,
-    TokioRuntime, TransportConfig, TransportErrorCode, VarInt,
+    ClientConfig, ConnectionError, Endpoint, EndpointConfig, RecvStream, SendStream, TokioRuntime, TransportErrorCode,
+    VarInt,
 };
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
@@ -22,7 +19,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use transport_quic::congestion::Congestion;
-use transport_quic::{ALPN_CLIENT, CloseCode};
+use transport_quic::{ALPN_CLIENT, CloseCode, tuning};
 
 /// TLS's alert of a server that does not speak what was asked for (RFC 7301).
 const NO_APPLICATION_PROTOCOL: u8 = 120;
@@ -313,26 +310,7 @@ impl Config {
         let proof = trust.proof(address, ALPN_CLIENT).map_err(|error| LinkError::Here(error.to_string()))?;
         let tls = QuicClientConfig::try_from(proof.tls).map_err(|error| LinkError::Here(error.to_string()))?;
         let mut quic = ClientConfig::new(Arc::new(tls));
-        quic.transport_config(Arc::new(transport(congestion)));
+        quic.transport_config(Arc::new(tuning::client(congestion)));
         Ok(Config { quic, is_only_local: proof.is_only_local })
     }
-}
-
-fn transport(congestion: Congestion) -> TransportConfig {
-    let mut acks = AckFrequencyConfig::default();
-    acks.ack_eliciting_threshold(VarInt::from_u32(ACK_EVERY));
-    let mut transport = TransportConfig::default();
-    transport
-        .max_idle_timeout(IdleTimeout::try_from(IDLE).ok())
-        .keep_alive_interval(Some(KEEP_ALIVE))
-        .stream_receive_window(VarInt::from_u32(STREAM_WINDOW))
-        .receive_window(VarInt::from_u32(CONNECTION_WINDOW))
-        .send_window(SEND_WINDOW)
-        .congestion_controller_factory(congestion.factory())
-        // The server never opens a stream.
-        .max_concurrent_bidi_streams(VarInt::from_u32(0))
-        .max_concurrent_uni_streams(VarInt::from_u32(0))
-        .datagram_receive_buffer_size(None)
-        .ack_frequency_config(Some(acks));
-    transport
 }

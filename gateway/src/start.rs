@@ -1,7 +1,7 @@
 //! A gateway from its settings to its end. It runs in a thread of its own, so that a program can be one, or have one.
 
 use crate::cluster::{Cluster, Target};
-use crate::limits::{ACCEPT_AGAIN, DRAIN};
+use crate::limits::{ACCEPT_AGAIN, DRAIN, GOODBYE, GOODBYE_OWN};
 use crate::link::LinkError;
 use crate::trust::{Trust, TrustError};
 use crate::upstream::{DEFAULT_PORT, Upstream, UpstreamError, parse_list, split};
@@ -100,12 +100,13 @@ pub enum StartError {
     },
 }
 
-/// Whether what happens is logged.
+/// Whose clients a gateway has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Log {
-    Shown,
-    /// The program tells its user in its own words.
-    Silent,
+enum Clients {
+    /// Of other processes: what happens is logged, and a stop waits for their answers.
+    Others,
+    /// Of this program, which tells its user in its own words, and wants nothing more when it ends the gateway.
+    Own,
 }
 
 /// A gateway that runs. It ends when this is dropped.
@@ -119,11 +120,14 @@ pub struct Gateway {
 impl Gateway {
     /// Listens; clients are served from now on. Brokers are connected to meanwhile, and what goes wrong there is logged.
     pub fn start(settings: Settings) -> Result<Gateway, StartError> {
-        Ok(Gateway::begin(settings, Log::Shown)?.0)
+        Ok(Gateway::begin(settings, Clients::Others)?.0)
     }
 
     /// The same. The second part tells how the first try to connect to a broker ended.
-    fn begin(settings: Settings, log: Log) -> Result<(Gateway, oneshot::Receiver<Result<(), LinkError>>), StartError> {
+    fn begin(
+        settings: Settings,
+        clients: Clients,
+    ) -> Result<(Gateway, oneshot::Receiver<Result<(), LinkError>>), StartError> {
         let Settings { listen, upstream, stores, congestion } = settings;
         let trust = Trust::new(&upstream, stores)?;
         let refused = |error| StartError::Listen { listen: listen.clone(), error };
@@ -140,11 +144,15 @@ impl Gateway {
         let (first, connected) = oneshot::channel();
         let learning = Arc::clone(&cluster);
         let serve = move || {
-            let _silence = (log == Log::Silent).then(|| tracing::subscriber::set_default(NoSubscriber::default()));
+            let _silence = (clients == Clients::Own).then(|| tracing::subscriber::set_default(NoSubscriber::default()));
             runtime.block_on(async {
                 let learning = tokio::spawn(async move { learning.learn(first).await });
-                serve(cluster, listen, listeners, stopping).await;
+                let mut served = serve(Arc::clone(&cluster), listen, listeners, stopping).await;
                 learning.abort();
+                if clients == Clients::Others {
+                    let _ = timeout(DRAIN, served.recv()).await;
+                }
+                cluster.close(if clients == Clients::Others { GOODBYE } else { GOODBYE_OWN }).await;
             });
         };
         let thread = std::thread::Builder::new().name("gateway".to_owned()).spawn(serve);
@@ -177,33 +185,30 @@ impl Drop for Gateway {
     }
 }
 
-/// Runs a gateway for this process, for as long as it lives, on a loopback port that the system chooses; nothing is logged. `upstream`
+/// Runs a gateway for this process on a loopback port that the system chooses; nothing is logged. `upstream`
 /// is a list such as `quic://HOST:PORT#sha256:<64 hex digits>`.
 ///
 /// # Errors
 /// Also if no broker can be reached.
-pub fn local(upstream: &str, stores: Stores) -> Result<SocketAddr, StartError> {
+pub fn local(upstream: &str, stores: Stores) -> Result<Gateway, StartError> {
     let listen = Listen { host: "127.0.0.1".to_owned(), ip: Ipv4Addr::LOCALHOST.into(), port: 0 };
     let settings = Settings { listen, upstream: parse_list(upstream)?, stores, congestion: Congestion::default() };
-    let (gateway, connected) = Gateway::begin(settings, Log::Silent)?;
+    let (gateway, connected) = Gateway::begin(settings, Clients::Own)?;
     // Without an answer the thread has ended, which a client sees as well.
     connected.blocking_recv().unwrap_or(Ok(()))?;
-    let address = gateway.address();
-    // Dropped, it would end.
-    std::mem::forget(gateway);
-    Ok(address)
+    Ok(gateway)
 }
 
-/// Accepts clients on every listener until the stop.
+/// Accepts clients on every listener until the stop. The channel that it returns ends with the last of them.
 async fn serve(
     cluster: Arc<Cluster>,
     listen: Listen,
     mut listeners: mpsc::UnboundedReceiver<(TcpListener, Target)>,
     stopping: watch::Receiver<bool>,
-) {
+) -> mpsc::Receiver<()> {
     let mut stop = stopping.clone();
     // Each client holds a clone; when all are gone, the other end says so.
-    let (alive, mut clients) = mpsc::channel::<()>(1);
+    let (alive, clients) = mpsc::channel::<()>(1);
     let mut accepting = tokio::task::JoinSet::new();
     loop {
         tokio::select! {
@@ -216,9 +221,7 @@ async fn serve(
         }
     }
     accepting.shutdown().await;
-    drop(alive);
-    let _ = timeout(DRAIN, clients.recv()).await;
-    cluster.close().await;
+    clients
 }
 
 /// One listener, with what its clients need.

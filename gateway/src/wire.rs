@@ -4,7 +4,8 @@
 //! |---|---|
 //! | the client says that it will send no more | FIN; answers still come |
 //! | the broker says so | half-close; requests still go |
-//! | the client resets the connection, or sends what is no request | RESET_STREAM, STOP_SENDING |
+//! | the client resets the connection | FIN, because what it sent before counts; answers are dropped |
+//! | the client sends what is no request | RESET_STREAM, STOP_SENDING |
 //! | the broker resets the stream | reset |
 //! | the connection to the broker is lost | close |
 
@@ -28,8 +29,6 @@ use transport_quic::CloseCode;
 /// Why a client's connection ended other than by both sides having said all.
 #[derive(Debug, thiserror::Error)]
 enum End {
-    #[error("the client's connection broke: {0}")]
-    Client(io::Error),
     #[error("the client sent {0}")]
     Refused(#[from] Refused),
     #[error("the broker has ended the stream")]
@@ -92,7 +91,6 @@ pub(crate) async fn serve(
             let _ = tcp.set_zero_linger();
             CloseCode::NoError
         }
-        End::Client(_) => CloseCode::NoError,
         End::Refused(_) => CloseCode::RequestRefused,
         End::Broken(why) => {
             tracing::warn!("{target:?} sent {why}; its client is closed, so that no address leads past the gateway");
@@ -122,7 +120,8 @@ async fn requests(
         waiting.reserve(room);
         let is_between = requests.is_between() && waiting.is_empty();
         let got = tokio::select! {
-            got = client.read_buf(&mut waiting) => got.map_err(End::Client)?,
+            biased;
+            got = client.read_buf(&mut waiting) => got.unwrap_or(0),
             () = asked_to_stop(&mut stopping), if is_between => 0,
         };
         if got == 0 {
@@ -141,6 +140,9 @@ async fn requests(
             return stopped(error, client, shared).await;
         }
         while shared.state().asked.len() >= ASKED_MAX {
+            if shared.state().is_finished {
+                return Err(End::Broker);
+            }
             shared.room.notified().await;
         }
     }
@@ -160,7 +162,7 @@ async fn stopped(error: WriteError, mut client: ReadHalf<'_>, shared: &Shared) -
         }
     }
     let mut dropped = [0; 1024];
-    while client.read(&mut dropped).await.map_err(End::Client)? > 0 {}
+    while client.read(&mut dropped).await.is_ok_and(|got| got > 0) {}
     Ok(())
 }
 
@@ -189,9 +191,12 @@ async fn answers(
                 shared.room.notify_one();
             }
         }
-        write_all(&mut client, &mut out).await.map_err(End::Client)?;
+        // A client that is gone needs no answers.
+        let _ = write_all(&mut client, &mut out).await;
+        out.clear();
     }
-    client.shutdown().await.map_err(End::Client)?;
+    let _ = client.shutdown().await;
+    shared.room.notify_one();
     let mut state = shared.state();
     state.is_finished = true;
     if state.is_stopped { Err(End::Broker) } else { Ok(()) }
@@ -204,8 +209,8 @@ fn unread(error: ReadError) -> End {
     }
 }
 
-/// Writes all pieces, many in one system call, and leaves `out` empty.
-async fn write_all(client: &mut WriteHalf<'_>, out: &mut Vec<Bytes>) -> io::Result<()> {
+/// Writes all pieces, many in one system call.
+async fn write_all(client: &mut WriteHalf<'_>, out: &mut [Bytes]) -> io::Result<()> {
     let mut first = 0;
     while first < out.len() {
         let mut slices = [IoSlice::new(&[]); PIECES];
@@ -221,6 +226,5 @@ async fn write_all(client: &mut WriteHalf<'_>, out: &mut Vec<Bytes>) -> io::Resu
             piece.advance(written);
         }
     }
-    out.clear();
     Ok(())
 }

@@ -15,7 +15,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     end_on_panic();
-    gateway::lend_to_commands();
+    let _gateways = gateway::lend_to_commands();
     let args: Vec<OsString> = std::env::args_os().collect();
     if let Some(ended) = cli::applet::run_as_called(&args).or_else(|| cli::elsewhere::answer(&args)) {
         return ended;

@@ -72,10 +72,10 @@ impl Client {
     /// # Errors
     /// [`Error::Unreachable`] with the cause for every address.
     pub fn connect(mut settings: Settings) -> Result<Client, Error> {
-        if let Some(brokers) = settings.quic.take() {
-            settings.bootstrap = vec![quic::local(&brokers, &std::mem::take(&mut settings.tls))?];
+        match &settings.quic {
+            Some(brokers) => settings.bootstrap = vec![quic::local(brokers, &settings.tls)?],
+            None => settings.check_plaintext().map_err(|error| Error::Quic(error.into()))?,
         }
-        settings.check_plaintext().map_err(|error| Error::Quic(error.into()))?;
         let connection = connect::first(&settings.bootstrap, &settings.client_id, settings.connect_timeout)?;
         let home = connection.address().clone();
         let connections = HashMap::from([(home.clone(), connection)]);

@@ -63,7 +63,8 @@ fn a_programs_own_gateway_fails(silent: &str) {
 #[test]
 fn a_program_can_have_a_gateway_of_its_own() {
     let broker = Plan::new(1).start();
-    let address = gateway::local(&broker.pinned(), Default::default()).unwrap();
+    let gateway = gateway::local(&broker.pinned(), Default::default()).unwrap();
+    let address = gateway.address();
     assert!(address.ip().is_loopback());
     assert_eq!(Client::to(address).cluster().0, 1);
     assert!(matches!(gateway::local("127.0.0.1:9092", Default::default()), Err(StartError::Upstream(_))));

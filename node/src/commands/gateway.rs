@@ -53,11 +53,22 @@ impl GatewayArgs {
 }
 
 /// Lets this program's own commands take `quic://` addresses, through a gateway of their own.
-pub fn lend_to_commands() {
+pub fn lend_to_commands() -> Lent {
     #[cfg(feature = "gateway")]
-    cli::client::quic::reach_by(|brokers, tls| {
-        gateway::local(brokers, with_quic::stores(tls)?).map_err(with_quic::failure)
-    });
+    cli::client::quic::reach_by(with_quic::lend);
+    Lent
+}
+
+/// Ends those gateways when it is dropped. No kernel closes a connection of QUIC for a process that ends: the broker would count
+/// it until it has been silent for long.
+#[must_use]
+pub struct Lent;
+
+impl Drop for Lent {
+    fn drop(&mut self) {
+        #[cfg(feature = "gateway")]
+        with_quic::lent().clear();
+    }
 }
 
 #[cfg(feature = "gateway")]
@@ -70,6 +81,8 @@ mod with_quic {
     use cli::io::Io;
     use cli::properties::Entry;
     use gateway::{Gateway, Listen, Settings, StartError, Upstream};
+    use std::net::SocketAddr;
+    use std::sync::{Mutex, MutexGuard, PoisonError};
     use transport_quic::tls::{self, Stores, Trusted};
 
     pub(super) fn serve(args: &GatewayArgs, io: &mut Io<'_>) -> Outcome {
@@ -116,13 +129,25 @@ mod with_quic {
         Ok(())
     }
 
+    pub(super) fn lend(brokers: &str, tls: &[Entry]) -> Result<SocketAddr, Failure> {
+        let gateway = gateway::local(brokers, stores(tls)?).map_err(failure)?;
+        let address = gateway.address();
+        lent().push(gateway);
+        Ok(address)
+    }
+
+    pub(super) fn lent() -> MutexGuard<'static, Vec<Gateway>> {
+        static LENT: Mutex<Vec<Gateway>> = Mutex::new(Vec::new());
+        LENT.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// What a client's properties name; later ones count.
-    pub(super) fn stores(entries: &[Entry]) -> Result<Stores, Failure> {
+    fn stores(entries: &[Entry]) -> Result<Stores, Failure> {
         let value_of = |key: &str| entries.iter().rfind(|entry| entry.key == key).map(|entry| entry.value.as_str());
         Stores::read(value_of).map_err(|error| Failure::usage(error.to_string()))
     }
 
-    pub(super) fn failure(error: StartError) -> Failure {
+    fn failure(error: StartError) -> Failure {
         let exit = match error {
             StartError::Upstream(_) | StartError::Trust(_) => Exit::Usage,
             StartError::Link(_) => Exit::Unreachable,

@@ -230,8 +230,7 @@ impl Config {
         }
         from.add_flags(args)?;
         let listeners = listeners::plan(&from)?;
-        let tls = listeners.iter().filter(|_| quic).map(|listener| tls::plan(&from, listener, &mut notices));
-        let tls = tls.collect::<Result<Vec<_>, _>>()?;
+        let tls = if quic { tls::plan(&from, &listeners, &mut notices)? } else { Vec::new() };
         listeners::warn(&from, &listeners, &tls, &mut notices);
         Ok(Self {
             listeners,

@@ -13,11 +13,34 @@ pub struct Tls {
     pub clients: ClientAuth,
 }
 
-/// Reads the stores of `listener`.
-pub(super) fn plan(from: &Gathered, listener: &Listener, notices: &mut Vec<Notice>) -> Result<Tls, ConfigError> {
+/// Reads the stores of each listener.
+pub(super) fn plan(
+    from: &Gathered,
+    listeners: &[Listener],
+    notices: &mut Vec<Notice>,
+) -> Result<Vec<Tls>, ConfigError> {
+    let controllers = from.value("controller.listener.names").unwrap_or_default().split(',').map(str::trim);
+    let names: Vec<&str> = listeners.iter().map(|listener| listener.name.as_str()).chain(controllers).collect();
+    for key in from.settings.keys() {
+        let Some((name, _)) = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once(".ssl.")) else {
+            continue;
+        };
+        if !names.iter().any(|known| known.eq_ignore_ascii_case(name)) {
+            let why = format!(
+                "no listener is called {name}, so it would protect nothing; name one that is served, such as {}",
+                names[0]
+            );
+            return Err(from.refused(key, why));
+        }
+    }
+    listeners.iter().map(|listener| of_listener(from, listener, notices)).collect()
+}
+
+fn of_listener(from: &Gathered, listener: &Listener, notices: &mut Vec<Notice>) -> Result<Tls, ConfigError> {
+    // Kafka passes over a name that is not in lower case, and leaves the listener open.
     let key_of = |key: &str| {
-        let own = format!("listener.name.{}.{key}", listener.name.to_ascii_lowercase());
-        if from.value(&own).is_some() { own } else { key.to_owned() }
+        let own = format!("listener.name.{}.{key}", listener.name);
+        from.settings.keys().rfind(|set| set.eq_ignore_ascii_case(&own)).map_or_else(|| key.to_owned(), String::clone)
     };
     let Stores { identity, trusted } = Stores::read(|key| from.value(&key_of(key)))
         .map_err(|StoreError { key, why }| from.unfit(&key_of(key), why.to_string()))?;

@@ -96,7 +96,11 @@ pub(crate) struct Producer {
 
 impl Producer {
     /// Looks for the topic. One that is missing is not made before there is something to write: see [`prepare`](Self::prepare).
-    pub(crate) fn start(mut client: Client, settings: ProducerSettings) -> Result<Self, Failure> {
+    pub(crate) fn start(mut client: Client, mut settings: ProducerSettings) -> Result<Self, Failure> {
+        // No kernel goes on sending over QUIC once this process has ended: only an answer says that records have left.
+        if settings.acks == 0 && client.settings().quic.is_some() {
+            settings.acks = 1;
+        }
         let name = settings.topic.clone();
         let cluster = client.metadata(Topics::Named(&[&name]))?;
         let is_missing = cluster.is_missing(&name);

@@ -79,7 +79,7 @@ fn each_listener_has_its_certificate_and_lets_in_its_clients() {
     let (ca, own) = (write(dir, "ca.pem", &ours.pem), ours.sign("127.0.0.1", 2200).trim().replace('\n', " \\\n  "));
     let text = format!(
         "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0\nlog.dirs={}/data\nssl.keystore.type=PEM\nssl.truststore.location={ca}\n\
-         listener.name.ssl.ssl.client.auth=required\nlistener.name.ssl.ssl.keystore.key={own}\n\
+         listener.name.SSL.ssl.client.auth=required\nlistener.name.ssl.ssl.keystore.key={own}\n\
          listener.name.ssl.ssl.keystore.certificate.chain={own}\n",
         dir.display()
     );
@@ -106,6 +106,7 @@ fn what_cannot_be_followed_stops_the_start() {
         ("quic", keystore("a.pem", b""), "no certificate in it"),
         ("quic", "ssl.keystore.key=hunter2".to_owned(), "ssl.keystore.key=(secret): it needs"),
         ("quic", "ssl.client.auth=required".to_owned(), "ssl.truststore.location"),
+        ("quic", "listener.name.typo.ssl.client.auth=required".to_owned(), "no listener is called typo"),
         ("tcp,quic", "ssl.client.auth=required".to_owned(), "would let every client in over TCP"),
     ] {
         let data = files.path().join("data");

@@ -2,9 +2,12 @@
 
 use super::relay::Relay;
 use super::{QUIC, gateway, printed, program};
-use crate::common::{Broker, Client, EVERY_DRIVER, folder, refused};
+use crate::common::{Broker, Client, EVERY_DRIVER, PATIENCE, folder, refused};
+use protocol::batch::BatchBuilder;
 use protocol::messages::MetadataRequest;
+use std::io::Write;
 use std::net::SocketAddr;
+use std::time::Instant;
 
 #[test]
 fn both_transports_serve_the_same_records_on_every_driver() {
@@ -84,4 +87,38 @@ fn cores_with_ports_of_their_own_are_each_reached() {
     let reach =
         |port: i32| broker.shard_of(&mut Client::connect(SocketAddr::new(gateway.address.ip(), port as u16)), 2);
     assert_eq!(answer.read().brokers.iter().map(|core| reach(core.port)).collect::<Vec<_>>(), [0, 1]);
+}
+
+#[test]
+fn a_command_ends_behind_its_records_and_gives_its_connections_back() {
+    let (data, files) = (folder(), folder());
+    let broker = Broker::start(data.path(), &["--transport", "tcp,quic", "--override", "max.connections.per.ip=6"]);
+    let lines = files.path().join("lines");
+    std::fs::write(&lines, "record\n".repeat(1_000)).unwrap();
+    for _ in 0..7 {
+        let mut produce = program(&["produce", "t", "--acks", "0", "-b", &printed(&broker)[0]]);
+        let output = produce.stdin(std::fs::File::open(&lines).unwrap()).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+    assert_eq!(broker.client().list_offset("t", 0, -1), (0, 7_000));
+}
+
+#[test]
+fn what_a_client_sent_before_it_reset_its_connection_counts() {
+    let data = folder();
+    let broker = Broker::start(data.path(), &QUIC);
+    let gateway = gateway(&printed(&broker)[0], &[]);
+    let (mut hasty, mut batch) = (gateway.client(), BatchBuilder::new());
+    assert_eq!(hasty.create_topic("t", 1), 0);
+    batch.append(1_700_000_000_000, None, Some(b"record"), &[]);
+    let frame = hasty.produce_frame(9, "t", 0, &batch.build());
+    // A socket that is closed with an unread answer resets.
+    hasty.stream.write_all(&frame).unwrap();
+    hasty.stream.peek(&mut [0]).unwrap();
+    hasty.stream.write_all(&frame.repeat(49)).unwrap();
+    drop(hasty);
+    let (mut client, begin) = (gateway.client(), Instant::now());
+    while client.list_offset("t", 0, -1) != (0, 50) {
+        assert!(begin.elapsed() < PATIENCE, "{:?}", client.list_offset("t", 0, -1));
+    }
 }

@@ -2,7 +2,8 @@
 
 use crate::close::CloseCode;
 use crate::limits::{
-    HANDSHAKE_MS, LINGER_MS, SEND_WINDOW_MIN, SILENCE_MS, WINDOW_BYTES_PER_SECOND, WINDOW_MIN, WINDOW_USUAL, WIRES_MAX,
+    BRIEF_BYTES, HANDSHAKE_MS, LINGER_MS, SEND_WINDOW_MIN, SILENCE_MS, WINDOW_BYTES_PER_SECOND, WINDOW_MIN,
+    WINDOW_USUAL, WIRES_MAX,
 };
 use crate::pins::Pins;
 use crate::shared::Shared;
@@ -51,6 +52,8 @@ pub(crate) struct Connection {
     peer: SocketAddr,
     standing: Standing,
     pub(crate) wires: Vec<Option<Stream>>,
+    /// The wire that may write first: the one behind the last that did, so that all take turns at a full send window.
+    next_writer: usize,
     pins: Pins,
     /// What of it the budget was last told.
     pinned_bytes: usize,
@@ -95,6 +98,7 @@ impl Connection {
             peer,
             standing: Standing::Handshaking { until },
             wires: Vec::new(),
+            next_writer: 0,
             pins: Pins::default(),
             pinned_bytes: 0,
             released: (0, shared.now),
@@ -347,13 +351,24 @@ impl Connection {
     pub(crate) fn advance(&mut self, shared: &mut Shared, now: Instant) -> bool {
         let mut reads_on = false;
         let is_awaited = self.wires.iter().flatten().any(Stream::awaits_rest);
-        for index in 0..self.wires.len() {
+        let in_turn = (self.next_writer..self.wires.len()).chain(0..self.next_writer);
+        // Heartbeats and acknowledgements of records do not queue behind fetches.
+        let is_brief =
+            |index: &usize| self.wires[*index].as_ref().is_none_or(|stream| stream.wire.unsent_bytes() <= BRIEF_BYTES);
+        let (brief, long): (Vec<usize>, Vec<usize>) = in_turn.partition(is_brief);
+        for index in brief.into_iter().chain(long) {
             let Some(stream) = &mut self.wires[index] else { continue };
             stream.end_offer();
             stream.is_in_the_way = is_awaited && !stream.awaits_rest();
+            let sent_bytes = shared.tally.sent_bytes;
             if let Err(reason) = stream.write(&mut self.quic, &self.pins, shared) {
                 self.fail(index, reason, shared);
                 continue;
+            }
+            if shared.tally.sent_bytes > sent_bytes
+                && (!stream.is_flushed() || shared.tally.sent_bytes - sent_bytes > BRIEF_BYTES as u64)
+            {
+                self.next_writer = index + 1;
             }
             let (going, finished) = (CloseCode::GoingAway, Side::Finished);
             match stream.phase {

@@ -36,6 +36,10 @@ pub(crate) const HANDSHAKE_MS: u64 = 10_000;
 /// How long a connection that has ended is kept at most, in milliseconds. QUIC's own time follows from what the peer says of itself.
 pub(crate) const LINGER_MS: u64 = 1_000;
 
+/// How long a wire whose client asks no more waits for its next answer, in milliseconds. A gateway cannot tell whether that client is
+/// still there, and a fetch may wait for days.
+pub(crate) const LAST_ANSWER_MS: u64 = 10_000;
+
 /// A connection on which nothing arrives for this long is lost, in milliseconds. A client that waits for longer says so with pings.
 pub(crate) const SILENCE_MS: u32 = 30_000;
 
@@ -79,6 +83,9 @@ pub(crate) const SEND_WINDOW_MIN: u64 = 8 << 20;
 
 /// Answers are given to the connection in pieces of this many bytes, so that it gives them back little by little.
 pub(crate) const PIECE_BYTES: usize = 64 << 10;
+
+/// A wire with no more answer bytes than these writes before those with more.
+pub(crate) const BRIEF_BYTES: usize = 4 << 10;
 
 /// Most pieces that wait to be taken by a connection, for each of its wires.
 pub(crate) const PIECES_MAX: usize = 64;

@@ -2,7 +2,7 @@
 //! them. What its end means for the peer is `crate::connection`'s.
 
 use crate::close::CloseCode;
-use crate::limits::{PIECES_MAX, READ_BYTES_MAX, SEND_BYTES_SOFT, SPARSE_MAX};
+use crate::limits::{LAST_ANSWER_MS, PIECES_MAX, READ_BYTES_MAX, SEND_BYTES_SOFT, SPARSE_MAX};
 use crate::pins::Pins;
 use crate::shared::Shared;
 use bytes::Bytes;
@@ -131,7 +131,7 @@ impl Stream {
             match chunks.next(READ_BYTES_MAX) {
                 Ok(Some(chunk)) => self.take(&chunk.bytes, shared)?,
                 Ok(None) if self.wire.inbound.is_begun() => return Err(self.wire.inbound.at_end()),
-                Ok(None) => self.phase = Phase::Asked,
+                Ok(None) => (self.phase, self.moved_at) = (Phase::Asked, shared.now),
                 Err(ReadError::Reset(_)) => return Err(self.wire.inbound.at_end()),
                 Err(ReadError::Blocked) => {
                     self.unread = Unread::Nothing;
@@ -252,9 +252,12 @@ impl Stream {
             let waits_for_us = self.is_open() && self.wire.waiting() > 0 && self.is_flushed();
             (ms, if waits_for_us { now } else { self.moved_at }.plus_millis(ms))
         });
+        let last = (self.phase == Phase::Asked)
+            .then(|| if self.is_flushed() { self.moved_at } else { now }.plus_millis(LAST_ANSWER_MS));
         match idle {
+            _ if last.is_some_and(|at| at <= now) => Err(CloseReason::PeerClosed),
             Some((ms, at)) if at <= now => Err(CloseReason::Idle { ms }),
-            _ => Ok([pace.map(|(_, at)| at), idle.map(|(_, at)| at)].into_iter().flatten().min()),
+            _ => Ok([pace.map(|(_, at)| at), idle.map(|(_, at)| at), last].into_iter().flatten().min()),
         }
     }
 

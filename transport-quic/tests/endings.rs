@@ -265,3 +265,14 @@ fn requests_count_that_arrive_together_with_an_end() {
         assert_eq!((world.frames().len(), &*last(&world)), (5, "closed 40000: the peer closed the connection"));
     }
 }
+
+#[test]
+fn a_client_that_asks_no_more_is_not_kept_for_a_long_wait() {
+    let (mut world, client, wire) = connected(Limits::default());
+    world.clients[client].send(wire, &framed(b"wait for days"));
+    world.clients[client].finish(wire);
+    world.run_ms(9_000);
+    assert_eq!(last(&world), "opened 40000");
+    world.run_ms(2_000);
+    assert_eq!(answers(&world, client, wire).reset, code(CloseCode::NoError));
+}

@@ -196,3 +196,18 @@ fn wires_that_wait_for_memory_do_not_keep_the_others_from_freeing_it() {
     }
     assert!(world.shards[0].spent_max < 7 << 20, "{} bytes", world.shards[0].spent_max);
 }
+
+#[test]
+fn a_small_answer_does_not_wait_for_the_large_ones_of_older_wires() {
+    let mut world = World::new(Limits::default());
+    let client = world.connect();
+    let wires: Vec<_> = (0..30).map(|_| world.clients[client].open()).collect();
+    wires.iter().for_each(|wire| world.clients[client].send(*wire, &framed(b"?")));
+    world.run_until(|world| world.frames().len() == 30);
+    for (at, (conn, seq, _)) in world.frames().into_iter().enumerate() {
+        world.reply(conn, seq, &vec![1; if at < 29 { 1 << 20 } else { 1 }]);
+    }
+    world.run_until(|world| !world.clients[client].answers(wires[29]).bytes.is_empty());
+    let before: usize = wires.iter().map(|wire| world.clients[client].answers(*wire).bytes.len()).sum();
+    assert!(before < 2 << 20, "{before} bytes came before it");
+}

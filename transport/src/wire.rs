@@ -137,6 +137,11 @@ impl Wire {
         bytes
     }
 
+    /// Bytes of answers whose turn has come and that the peer has not taken.
+    pub fn unsent_bytes(&self) -> usize {
+        self.unsent_bytes
+    }
+
     /// Requests without an answer.
     pub fn waiting(&self) -> usize {
         self.replies.waiting()

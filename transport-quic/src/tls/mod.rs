@@ -34,6 +34,11 @@ pub enum TlsError {
          certificate with `openssl x509 -inform der -in FILE -out FILE.pem`"
     )]
     Der,
+    /// What OpenSSL makes where it is given no extension.
+    #[error(
+        "its certificate is no valid X.509 of version 3; `openssl x509 -req` makes one if -extfile names a file with subjectAltName=DNS:HOST"
+    )]
+    NotVersion3,
     /// Another key says the same.
     #[error("{0} is set too; keep one of them")]
     Twice(&'static str),
@@ -95,6 +100,7 @@ impl Identity {
         match CertifiedKey::from_der(chain.clone(), key.clone_key(), &default_provider()) {
             Ok(_) => Ok(Identity { chain, key: Arc::new(key) }),
             Err(rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => Err(TlsError::Mismatch),
+            Err(rustls::Error::InvalidCertificate(_)) => Err(TlsError::NotVersion3),
             Err(error) => Err(error.into()),
         }
     }
@@ -135,6 +141,7 @@ pub fn untimely(error: &CertificateError) -> Option<String> {
     };
     match error {
         CertificateError::ExpiredContext { time, not_after } => Some(format!("expired {} ago", span(time, not_after))),
+        CertificateError::Expired => Some("expired before it began".to_owned()),
         CertificateError::NotValidYetContext { time, not_before } => {
             Some(format!("is valid only in {}", span(time, not_before)))
         }

@@ -92,6 +92,6 @@ fn shown(broker: &Broker, answer: &ApiVersionsResponse<'_>) -> String {
     };
     let lines: Vec<String> = keys.into_iter().map(line).collect();
     let (address, id, rack) = (&broker.address, broker.id, broker.rack.as_deref().unwrap_or("null"));
-    let at = format!("{}:{} (id: {id} rack: {rack} isFenced: false)", address.host, address.port);
+    let at = format!("{}:{} (id: {id} rack: {rack} isFenced: false)", address.shown().host, address.shown().port);
     format!("{at} -> (\n{}\n)\n", lines.join(",\n"))
 }

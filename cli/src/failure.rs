@@ -116,7 +116,7 @@ impl From<Error> for Failure {
                 "the cluster says that a broker is there (its advertised.listeners): the address must work from this machine",
             ),
             Error::Unreachable(_) => {
-                failure.hint("is the broker running, and is this its address? see --bootstrap-server")
+                failure.hint("is the broker running, and is this its address? see --bootstrap-server, and quic:// for one with --transport quic")
             }
             Error::NotServed { .. } => failure.hint("the broker is older than this tool, or cannot do this yet"),
             _ => failure,

@@ -1,9 +1,8 @@
 //! The brokers as the gateway knows them: those of the command line, and those that answers have named.
 
-use crate::limits::{ANSWER_WITHIN, LEARN_AGAIN, LEARN_AGAIN_MAX};
-use crate::link::{Link, LinkError, Stream};
+use crate::limits::{LEARN_AGAIN, LEARN_AGAIN_MAX};
+use crate::link::{Dialer, Link, LinkError, Stream};
 use crate::nodes::{NodeError, Nodes};
-use crate::trust::Trust;
 use crate::upstream::{Address, Upstream};
 use protocol::ApiKey;
 use protocol::client::{Answer, InFlight};
@@ -12,9 +11,7 @@ use std::net::{IpAddr, TcpListener};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::mpsc::UnboundedSender;
-use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
-use transport_quic::congestion::Congestion;
 
 /// The answer to a question about brokers is a few dozen bytes for each.
 const BROKERS_BYTES_MAX: usize = 1 << 20;
@@ -31,8 +28,7 @@ pub(crate) enum Target {
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    trust: Trust,
-    congestion: Congestion,
+    dialer: Dialer,
     given: Vec<Arc<Link>>,
     /// The given broker that answered last.
     best: AtomicUsize,
@@ -45,22 +41,13 @@ impl Cluster {
     /// Nothing is connected yet. Brokers will have listeners at `ip`, on ports behind `port`.
     pub(crate) fn new(
         given: &[Upstream],
-        trust: Trust,
-        congestion: Congestion,
+        dialer: Dialer,
         ip: IpAddr,
         port: u16,
         listeners: UnboundedSender<(TcpListener, Target)>,
     ) -> Cluster {
-        let given =
-            given.iter().map(|upstream| Arc::new(Link::new(upstream.address.clone(), &trust, congestion))).collect();
-        Cluster {
-            trust,
-            congestion,
-            given,
-            best: AtomicUsize::new(0),
-            nodes: Mutex::new(Nodes::new(ip, port)),
-            listeners,
-        }
+        let given = given.iter().map(|upstream| Arc::new(Link::new(upstream.address.clone(), &dialer))).collect();
+        Cluster { dialer, given, best: AtomicUsize::new(0), nodes: Mutex::new(Nodes::new(ip, port)), listeners }
     }
 
     /// A stream to whom the client wants.
@@ -87,18 +74,27 @@ impl Cluster {
         last
     }
 
+    /// The given broker that answered last.
+    pub(crate) fn best(&self) -> Option<Address> {
+        self.given.get(self.best.load(Ordering::Relaxed)).map(|link| link.address.clone())
+    }
+
+    /// The broker that has `port` here.
+    pub(crate) fn broker_at(&self, port: u16) -> Option<Address> {
+        self.nodes().at(port).map(|link| link.address.clone())
+    }
+
     /// The port here for a broker that an answer names. It is open when this returns.
     pub(crate) fn port_of(&self, id: i32, host: &str, port: i32) -> Result<u16, NodeError> {
         // A port that is none leads nowhere, which shows when a client wants to go there.
         let address = Address { host: host.to_owned(), port: u16::try_from(port).unwrap_or(0) };
         let link = |address: Address| {
             let given = self.given.iter().find(|link| link.leads_to(&address));
-            given.map_or_else(|| Arc::new(Link::new(address, &self.trust, self.congestion)), Arc::clone)
+            given.map_or_else(|| Arc::new(Link::new(address, &self.dialer)), Arc::clone)
         };
-        let address_port = address.port;
-        let (port, listener) = self.nodes().meet(id, address, link)?;
+        let (port, listener) = self.nodes().meet(id, address.clone(), link)?;
         if let Some(listener) = listener {
-            tracing::info!("broker {id} ({host}:{address_port}) has port {port} here");
+            tracing::info!("broker {id} ({}) has port {port} here", address.to_string().trim_start_matches("quic://"));
             // Nobody takes it when the gateway stops.
             let _ = self.listeners.send((listener, Target::Node(id)));
         }
@@ -106,27 +102,21 @@ impl Cluster {
     }
 
     /// Connects, and asks for the brokers: clients that know their addresses from an earlier run of the gateway may come there first.
-    /// `first` gets the outcome of the first try to connect.
-    pub(crate) async fn learn(&self, first: oneshot::Sender<Result<(), LinkError>>) {
-        let (mut first, mut pause) = (Some(first), LEARN_AGAIN);
-        loop {
-            let learned = self.learn_once().await;
-            if let Some(first) = first.take() {
-                // Only who waits for it hears it.
-                let _ = first.send(learned.clone());
-            }
-            if learned.is_ok() {
-                return;
-            }
+    pub(crate) async fn learn(self: Arc<Self>) {
+        let mut pause = LEARN_AGAIN;
+        while self.learn_once().await.is_err() {
             sleep(pause).await;
             pause = (2 * pause).min(LEARN_AGAIN_MAX);
         }
     }
 
-    async fn learn_once(&self) -> Result<(), LinkError> {
+    /// One try of [`Cluster::learn`].
+    pub(crate) async fn learn_once(&self) -> Result<(), LinkError> {
         let mut stream = self.open(Target::Any).await?;
         // A broker that wants to know first who asks says nothing; then the first client's question names the brokers.
-        if let Err(why) = timeout(ANSWER_WITHIN, self.ask_for_brokers(&mut stream)).await.unwrap_or(Ok(())) {
+        if let Err(why) =
+            timeout(self.dialer.connect_timeout, self.ask_for_brokers(&mut stream)).await.unwrap_or(Ok(()))
+        {
             tracing::debug!("the cluster's brokers are not known yet: {why}");
         }
         stream.refusal().inspect(|error| tracing::warn!("{error}")).map_or(Ok(()), Err)

@@ -23,6 +23,6 @@ mod upstream;
 mod wire;
 
 pub use link::LinkError;
-pub use start::{Gateway, Listen, ListenError, Settings, StartError, local};
+pub use start::{Gateway, Listen, ListenError, Settings, StartError};
 pub use trust::TrustError;
 pub use upstream::{Address, DEFAULT_PORT, Fingerprint, Upstream, UpstreamError, parse_list};

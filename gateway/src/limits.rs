@@ -38,11 +38,11 @@ pub(crate) const CONNECTIONS_MAX: usize = 256;
 /// Addresses of one name that are tried.
 pub(crate) const ADDRESSES_MAX: usize = 8;
 
-/// How long a broker has for the handshake.
-pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// How long a broker has for the handshake where nothing else is said.
+pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
-/// At a stop, answers that are on their way have this long.
-pub(crate) const DRAIN: Duration = Duration::from_millis(700);
+/// At a stop, requests and answers that are on their way have this long.
+pub(crate) const DRAIN: Duration = Duration::from_secs(5);
 /// At a stop, brokers are told within this time.
 pub(crate) const GOODBYE: Duration = Duration::from_millis(100);
 /// The same at the end of a command, whose user waits: enough to say it once.

@@ -2,7 +2,7 @@
 //!
 //! A loss is said once, and so is that a broker cannot be reached, however many clients try.
 
-use crate::limits::{ADDRESSES_MAX, ANSWER_WITHIN, CONNECTIONS_MAX, SOCKET_BUFFER};
+use crate::limits::{ADDRESSES_MAX, CONNECTIONS_MAX, SOCKET_BUFFER};
 use crate::trust::Trust;
 use crate::upstream::Address;
 use quinn::crypto::rustls::QuicClientConfig;
@@ -12,12 +12,13 @@ use quinn::{
 };
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
+use std::mem::discriminant;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Once, PoisonError};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Duration, Instant, timeout};
 use transport_quic::congestion::Congestion;
 use transport_quic::{ALPN_CLIENT, CloseCode, tuning};
 
@@ -40,10 +41,13 @@ pub enum LinkError {
     },
     /// Nothing came back.
     #[error(
-        "{address} has not answered within {} s. Either a firewall keeps back UDP, or no broker with `--transport quic` runs there",
-        ANSWER_WITHIN.as_secs()
+        "{address} has not answered within {} s (--connect-timeout). Either UDP does not get there, or no broker with `--transport \
+         quic` listens at that address",
+        .within.as_secs_f64()
     )]
     NoAnswer {
+        /// How long it was waited for.
+        within: Duration,
         /// The broker.
         address: Address,
     },
@@ -72,10 +76,18 @@ pub enum LinkError {
     },
 }
 
+/// How connections to any broker are made.
+#[derive(Debug)]
+pub(crate) struct Dialer {
+    pub(crate) trust: Trust,
+    pub(crate) congestion: Congestion,
+    pub(crate) connect_timeout: Duration,
+}
+
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct Link {
-    address: Address,
+    pub(crate) address: Address,
     config: Result<Config, LinkError>,
     lines: Mutex<Lines>,
     /// Where its name led last.
@@ -86,6 +98,7 @@ pub(crate) struct Link {
 struct Config {
     quic: ClientConfig,
     is_only_local: bool,
+    within: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -134,8 +147,8 @@ impl Stream {
 
 impl Link {
     /// Connects when the first client comes.
-    pub(crate) fn new(address: Address, trust: &Trust, congestion: Congestion) -> Link {
-        let config = Config::new(&address, trust, congestion);
+    pub(crate) fn new(address: Address, dialer: &Dialer) -> Link {
+        let config = Config::new(&address, dialer);
         Link { address, config, lines: Mutex::default(), reached: std::sync::Mutex::default() }
     }
 
@@ -177,13 +190,14 @@ impl Link {
     fn tell(&self, lines: &mut MutexGuard<'_, Lines>, made: &Result<Line, LinkError>) {
         match made {
             Ok(line) => {
-                if lines.failed.take().is_some() {
+                // One that refused our certificate may be about to do so again.
+                if lines.failed.take().is_some_and(|(_, error)| !matches!(error, LinkError::Refused { .. })) {
                     tracing::info!("{} can be reached again", self.address);
                 }
                 tracing::debug!(rtt = ?line.connection.rtt(), "connected to {}", self.address);
             }
             Err(error) => {
-                if lines.failed.is_none() {
+                if lines.failed.as_ref().is_none_or(|(_, last)| discriminant(last) != discriminant(error)) {
                     tracing::warn!("{error}");
                 }
                 lines.failed = Some((Instant::now(), error.clone()));
@@ -193,9 +207,9 @@ impl Link {
 
     /// The first address of the name that answers.
     async fn connect(&self) -> Result<Line, LinkError> {
-        let Config { quic, is_only_local } = self.config.clone()?;
+        let Config { quic, is_only_local, within } = self.config.clone()?;
         let Address { host, port } = &self.address;
-        let mut error = LinkError::NoAnswer { address: self.address.clone() };
+        let mut error = LinkError::NoAnswer { within, address: self.address.clone() };
         let mut tries = JoinSet::new();
         let first = async {
             let found = tokio::net::lookup_host((host.as_str(), *port)).await;
@@ -212,7 +226,7 @@ impl Link {
             }
             Err(error.clone())
         };
-        match timeout(ANSWER_WITHIN, first).await {
+        match timeout(within, first).await {
             Ok(made) => made,
             Err(_) => Err(error),
         }
@@ -256,9 +270,12 @@ async fn handshake(config: ClientConfig, peer: SocketAddr, address: Address) -> 
     let endpoint = Endpoint::new(EndpointConfig::default(), None, socket, Arc::new(TokioRuntime)).map_err(here)?;
     let refused = |why: String| LinkError::Refused { address: address.clone(), why };
     let connecting = endpoint.connect_with(config, peer, &address.host).map_err(|error| refused(error.to_string()))?;
+    let begin = Instant::now();
     match connecting.await {
         Ok(connection) => Ok(Line { connection, endpoint, is_told: AtomicBool::new(false) }),
-        Err(ConnectionError::TimedOut) => Err(LinkError::NoAnswer { address }),
+        Err(ConnectionError::TimedOut) => {
+            Err(LinkError::NoAnswer { address, within: Duration::from_secs(begin.elapsed().as_secs()) })
+        }
         Err(error) => Err(refused(why_refused(&error))),
     }
 }
@@ -306,11 +323,11 @@ fn why_refused(error: &ConnectionError) -> String {
 }
 
 impl Config {
-    fn new(address: &Address, trust: &Trust, congestion: Congestion) -> Result<Config, LinkError> {
-        let proof = trust.proof(address, ALPN_CLIENT).map_err(|error| LinkError::Here(error.to_string()))?;
+    fn new(address: &Address, dialer: &Dialer) -> Result<Config, LinkError> {
+        let proof = dialer.trust.proof(address, ALPN_CLIENT).map_err(|error| LinkError::Here(error.to_string()))?;
         let tls = QuicClientConfig::try_from(proof.tls).map_err(|error| LinkError::Here(error.to_string()))?;
         let mut quic = ClientConfig::new(Arc::new(tls));
-        quic.transport_config(Arc::new(tuning::client(congestion)));
-        Ok(Config { quic, is_only_local: proof.is_only_local })
+        quic.transport_config(Arc::new(tuning::client(dialer.congestion)));
+        Ok(Config { quic, is_only_local: proof.is_only_local, within: dialer.connect_timeout })
     }
 }

@@ -44,6 +44,11 @@ impl Nodes {
         self.known.get(&id).map(|node| Arc::clone(&node.link))
     }
 
+    /// The way behind a port.
+    pub(crate) fn at(&self, port: u16) -> Option<&Link> {
+        self.known.values().find(|node| node.port == port).map(|node| &*node.link)
+    }
+
     /// All ways.
     pub(crate) fn links(&self) -> impl Iterator<Item = &Arc<Link>> {
         self.known.values().map(|node| &node.link)

@@ -58,6 +58,11 @@ impl Requests {
             let now = self.left.min(bytes.len() - at);
             self.left -= now;
             at += now;
+            if let Some(len) = bytes[at..].first_chunk().map(|prefix| u32::from_be_bytes(*prefix))
+                && !((FRONT - 4) as u32..=i32::MAX.cast_unsigned()).contains(&len)
+            {
+                return Err(Refused::Length(len));
+            }
             if bytes.len() - at < self.wanted.max(FRONT) {
                 return Ok(at);
             }
@@ -88,9 +93,6 @@ impl Front {
         let mut reader = Reader::new(bytes);
         let len = reader.i32()?.cast_unsigned();
         let mut asked = Asked { key: reader.i16()?, version: reader.i16()?, correlation_id: reader.i32()? };
-        if len < (FRONT - 4) as u32 || len > i32::MAX.cast_unsigned() {
-            return Err(Refused::Length(len));
-        }
         let frame_bytes = 4 + len as usize;
         let whole = |due| Ok(Front::Whole { frame_bytes, due });
         let Ok(key) = ApiKey::try_from(asked.key) else { return whole(Some(asked)) };

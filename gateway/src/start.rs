@@ -1,10 +1,10 @@
 //! A gateway from its settings to its end. It runs in a thread of its own, so that a program can be one, or have one.
 
 use crate::cluster::{Cluster, Target};
-use crate::limits::{ACCEPT_AGAIN, DRAIN, GOODBYE, GOODBYE_OWN};
-use crate::link::LinkError;
+use crate::limits::{ACCEPT_AGAIN, ANSWER_WITHIN, DRAIN, GOODBYE, GOODBYE_OWN};
+use crate::link::{Dialer, LinkError};
 use crate::trust::{Trust, TrustError};
-use crate::upstream::{DEFAULT_PORT, Upstream, UpstreamError, parse_list, split};
+use crate::upstream::{Address, DEFAULT_PORT, Upstream, UpstreamError, split};
 use crate::wire;
 use std::fmt;
 use std::io;
@@ -12,8 +12,10 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::str::FromStr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
+use tracing::instrument::WithSubscriber;
 use tracing::subscriber::NoSubscriber;
 use transport_quic::congestion::Congestion;
 use transport_quic::tls::Stores;
@@ -68,6 +70,22 @@ pub struct Settings {
     pub stores: Stores,
     /// How fast requests are sent.
     pub congestion: Congestion,
+    /// How long a broker has for the handshake.
+    pub connect_timeout: Duration,
+}
+
+impl Settings {
+    /// On a loopback port that the system chooses.
+    pub fn new(upstream: Vec<Upstream>) -> Settings {
+        let listen = Listen { host: "127.0.0.1".to_owned(), ip: Ipv4Addr::LOCALHOST.into(), port: 0 };
+        Settings {
+            listen,
+            upstream,
+            stores: Stores::default(),
+            congestion: Congestion::default(),
+            connect_timeout: ANSWER_WITHIN,
+        }
+    }
 }
 
 /// Why there is no gateway.
@@ -87,7 +105,7 @@ pub enum StartError {
         /// The system's answer.
         error: io::Error,
     },
-    /// No broker can be reached. Only [`local`] waits to see that.
+    /// No broker can be reached. Only [`Gateway::start_own`] waits to see that.
     #[error(transparent)]
     Link(#[from] LinkError),
     /// Something else that the system refuses.
@@ -101,18 +119,19 @@ pub enum StartError {
 }
 
 /// Whose clients a gateway has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 enum Clients {
     /// Of other processes: what happens is logged, and a stop waits for their answers.
     Others,
-    /// Of this program, which tells its user in its own words, and wants nothing more when it ends the gateway.
-    Own,
+    /// Of this program, which tells its user how the start went, and wants nothing more when it ends the gateway.
+    Own(fn(SocketAddr) -> bool),
 }
 
 /// A gateway that runs. It ends when this is dropped.
 #[derive(Debug)]
 pub struct Gateway {
     address: SocketAddr,
+    cluster: Arc<Cluster>,
     stop: watch::Sender<bool>,
     thread: Option<JoinHandle<()>>,
 }
@@ -123,13 +142,22 @@ impl Gateway {
         Ok(Gateway::begin(settings, Clients::Others)?.0)
     }
 
-    /// The same. The second part tells how the first try to connect to a broker ended.
+    /// A gateway for this program alone: `is_own` is asked about each connection that has sent something. Waits for a broker, and
+    /// fails if none can be reached.
+    pub fn start_own(settings: Settings, is_own: fn(SocketAddr) -> bool) -> Result<Gateway, StartError> {
+        let (gateway, connected) = Gateway::begin(settings, Clients::Own(is_own))?;
+        // Without an answer the thread has ended, which a client sees as well.
+        connected.blocking_recv().unwrap_or(Ok(()))?;
+        Ok(gateway)
+    }
+
+    /// The second part tells how the first try to connect to a broker ended.
     fn begin(
         settings: Settings,
         clients: Clients,
     ) -> Result<(Gateway, oneshot::Receiver<Result<(), LinkError>>), StartError> {
-        let Settings { listen, upstream, stores, congestion } = settings;
-        let trust = Trust::new(&upstream, stores)?;
+        let Settings { listen, upstream, stores, congestion, connect_timeout } = settings;
+        let dialer = Dialer { trust: Trust::new(&upstream, stores)?, congestion, connect_timeout };
         let refused = |error| StartError::Listen { listen: listen.clone(), error };
         let listener = TcpListener::bind((listen.ip, listen.port)).map_err(refused)?;
         let address = listener.local_addr().map_err(refused)?;
@@ -138,31 +166,42 @@ impl Gateway {
         let runtime = runtime.map_err(system("start"))?;
         let (stop, stopping) = watch::channel(false);
         let (opened, listeners) = mpsc::unbounded_channel();
-        let cluster = Arc::new(Cluster::new(&upstream, trust, congestion, listen.ip, listen.port, opened.clone()));
+        let cluster = Arc::new(Cluster::new(&upstream, dialer, listen.ip, listen.port, opened.clone()));
         // It is taken as soon as the thread runs.
         let _ = opened.send((listener, Target::Any));
         let (first, connected) = oneshot::channel();
-        let learning = Arc::clone(&cluster);
-        let serve = move || {
-            let _silence = (clients == Clients::Own).then(|| tracing::subscriber::set_default(NoSubscriber::default()));
-            runtime.block_on(async {
-                let learning = tokio::spawn(async move { learning.learn(first).await });
-                let mut served = serve(Arc::clone(&cluster), listen, listeners, stopping).await;
+        let shared = Arc::clone(&cluster);
+        let work = async move {
+            if matches!(clients, Clients::Others) {
+                let learning = tokio::spawn(Arc::clone(&shared).learn());
+                let mut served = serve(Arc::clone(&shared), listen, clients, listeners, stopping).await;
                 learning.abort();
-                if clients == Clients::Others {
-                    let _ = timeout(DRAIN, served.recv()).await;
+                if timeout(DRAIN, served.recv()).await.is_err() {
+                    tracing::warn!(
+                        "clients are cut off after {DRAIN:?}: what they sent and have no answer to may be lost"
+                    );
                 }
-                cluster.close(if clients == Clients::Others { GOODBYE } else { GOODBYE_OWN }).await;
-            });
+                shared.close(GOODBYE).await;
+            } else {
+                let _ = first.send(shared.learn_once().with_subscriber(NoSubscriber::default()).await);
+                serve(Arc::clone(&shared), listen, clients, listeners, stopping).await;
+                shared.close(GOODBYE_OWN).await;
+            }
         };
+        let serve = move || runtime.block_on(work);
         let thread = std::thread::Builder::new().name("gateway".to_owned()).spawn(serve);
         let thread = thread.map_err(system("start a thread"))?;
-        Ok((Gateway { address, stop, thread: Some(thread) }, connected))
+        Ok((Gateway { address, cluster, stop, thread: Some(thread) }, connected))
     }
 
     /// Where clients connect.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// The broker that clients of `port` reach.
+    pub fn broker_at(&self, port: u16) -> Option<Address> {
+        if port == self.address.port() { self.cluster.best() } else { self.cluster.broker_at(port) }
     }
 
     /// Ends it: requests that are on their way are answered, brokers are told.
@@ -185,49 +224,37 @@ impl Drop for Gateway {
     }
 }
 
-/// Runs a gateway for this process on a loopback port that the system chooses; nothing is logged. `upstream`
-/// is a list such as `quic://HOST:PORT#sha256:<64 hex digits>`.
-///
-/// # Errors
-/// Also if no broker can be reached.
-pub fn local(upstream: &str, stores: Stores) -> Result<Gateway, StartError> {
-    let listen = Listen { host: "127.0.0.1".to_owned(), ip: Ipv4Addr::LOCALHOST.into(), port: 0 };
-    let settings = Settings { listen, upstream: parse_list(upstream)?, stores, congestion: Congestion::default() };
-    let (gateway, connected) = Gateway::begin(settings, Clients::Own)?;
-    // Without an answer the thread has ended, which a client sees as well.
-    connected.blocking_recv().unwrap_or(Ok(()))?;
-    Ok(gateway)
-}
-
 /// Accepts clients on every listener until the stop. The channel that it returns ends with the last of them.
 async fn serve(
     cluster: Arc<Cluster>,
     listen: Listen,
+    clients: Clients,
     mut listeners: mpsc::UnboundedReceiver<(TcpListener, Target)>,
     stopping: watch::Receiver<bool>,
 ) -> mpsc::Receiver<()> {
     let mut stop = stopping.clone();
     // Each client holds a clone; when all are gone, the other end says so.
-    let (alive, clients) = mpsc::channel::<()>(1);
+    let (alive, served) = mpsc::channel::<()>(1);
     let mut accepting = tokio::task::JoinSet::new();
     loop {
         tokio::select! {
             () = wire::asked_to_stop(&mut stop) => break,
             Some((listener, target)) = listeners.recv() => {
                 let (cluster, stopping, alive) = (Arc::clone(&cluster), stopping.clone(), alive.clone());
-                let door = Door { target, listen: listen.clone(), cluster, stopping, alive };
+                let door = Door { target, clients, listen: listen.clone(), cluster, stopping, alive };
                 accepting.spawn(door.accept(listener));
             }
         }
     }
     accepting.shutdown().await;
-    clients
+    served
 }
 
 /// One listener, with what its clients need.
 #[derive(Clone)]
 struct Door {
     target: Target,
+    clients: Clients,
     listen: Listen,
     cluster: Arc<Cluster>,
     stopping: watch::Receiver<bool>,
@@ -259,6 +286,11 @@ impl Door {
     }
 
     async fn serve(self, tcp: tokio::net::TcpStream) {
+        if let Clients::Own(is_own) = self.clients
+            && !(tcp.peek(&mut [0]).await.is_ok() && tcp.peer_addr().is_ok_and(is_own))
+        {
+            return;
+        }
         // Answers are small and waited for.
         let _ = tcp.set_nodelay(true);
         let host = match tcp.local_addr() {

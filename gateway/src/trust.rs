@@ -16,7 +16,7 @@ use transport_quic::tls::{self, Identity, Stores, Trusted};
 pub enum TrustError {
     /// A broker elsewhere that anybody could pretend to be.
     #[error(
-        "{address} is another machine, and nothing says how its broker is known. Add the fingerprint that its start prints, as in \
+        "{address} is not a loopback address, and nothing says how its broker is known. Add the fingerprint that its start prints, as in \
          {address}#sha256:<64 hex digits>, or name the authority that signed its certificate: --ca FILE for a gateway, \
          ssl.truststore.location in --command-config for other commands"
     )]
@@ -135,8 +135,9 @@ fn explain(error: Error, got: Fingerprint) -> Error {
             "{error}; the address, and the broker's advertised.listeners, must have a host that is among the certificate's subject \
              alternative names"
         ),
+        (_, CertificateError::InvalidPurposeContext { .. }) => error.to_string(),
         _ => format!(
-            "its certificate does not come from a trusted authority ({error}); name the one that signed it, or add #{got} to the \
+            "its certificate does not come from a trusted authority; name the one that signed it, or add #{got} to the \
              address if that is what the broker's start prints"
         ),
     })

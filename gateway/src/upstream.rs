@@ -121,7 +121,10 @@ impl FromStr for Upstream {
 
     fn from_str(text: &str) -> Result<Self, UpstreamError> {
         let got = || text.to_owned();
-        let rest = text.strip_prefix(SCHEME).ok_or_else(|| UpstreamError::Scheme { got: got() })?;
+        let rest = text
+            .split_at_checked(SCHEME.len())
+            .and_then(|(scheme, rest)| scheme.eq_ignore_ascii_case(SCHEME).then_some(rest))
+            .ok_or_else(|| UpstreamError::Scheme { got: got() })?;
         let (place, fingerprint) = match rest.split_once('#') {
             None => (rest, None),
             Some((place, hash)) => (place, Some(hash.parse().map_err(|()| UpstreamError::Fingerprint { got: got() })?)),

@@ -68,8 +68,13 @@ impl Report<'_> {
 
     /// The last line.
     pub fn ready(&self, contents: Contents) -> String {
-        let (way, scheme) = if self.transports.tcp { ("", "") } else { (" through `ringlog gateway`", "quic://") };
-        let addresses: Vec<String> = self.listeners.iter().map(|(_, address)| format!("{scheme}{address}")).collect();
+        let way = if self.transports.tcp { "" } else { " through `ringlog gateway`" };
+        let named = |address: &SocketAddr| match self.transports.tcp {
+            true => address.to_string(),
+            false if address.ip().is_unspecified() => format!("quic://127.0.0.1:{}", address.port()),
+            false => format!("quic://{address}"),
+        };
+        let addresses: Vec<String> = self.listeners.iter().map(|(_, address)| named(address)).collect();
         let (topics, partitions) = (counted(contents.topics, "topic"), counted(contents.partitions, "partition"));
         format!("ready: Kafka clients can connect{way} to {} ({topics}, {partitions})", addresses.join(", "))
     }

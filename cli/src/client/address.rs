@@ -21,15 +21,18 @@ impl Address {
     pub fn new(host: impl Into<String>, port: u16) -> Self {
         Address { host: host.into(), port }
     }
+
+    /// As the user knows it: the broker's own, where this is the address of a gateway within the program.
+    #[must_use]
+    pub fn shown(&self) -> Address {
+        super::quic::behind(self).unwrap_or_else(|| self.clone())
+    }
 }
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.host.contains(':') {
-            write!(f, "[{}]:{}", self.host, self.port)
-        } else {
-            write!(f, "{}:{}", self.host, self.port)
-        }
+        let Address { host, port } = self.shown();
+        if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
     }
 }
 

@@ -46,7 +46,10 @@ fn open(address: &Address, end: Instant, within: Duration) -> Result<TcpStream, 
     for socket in resolve(address, within)? {
         let left = end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
         match TcpStream::connect_timeout(&socket, left) {
-            Ok(stream) => return Ok(stream),
+            Ok(stream) => {
+                super::quic::note_own(&stream);
+                return Ok(stream);
+            }
             Err(error) => last = cause(error, within),
         }
     }

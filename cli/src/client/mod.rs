@@ -73,7 +73,7 @@ impl Client {
     /// [`Error::Unreachable`] with the cause for every address.
     pub fn connect(mut settings: Settings) -> Result<Client, Error> {
         match &settings.quic {
-            Some(brokers) => settings.bootstrap = vec![quic::local(brokers, &settings.tls)?],
+            Some(brokers) => settings.bootstrap = vec![quic::local(brokers, &settings)?],
             None => settings.check_plaintext().map_err(|error| Error::Quic(error.into()))?,
         }
         let connection = connect::first(&settings.bootstrap, &settings.client_id, settings.connect_timeout)?;

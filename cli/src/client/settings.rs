@@ -83,7 +83,7 @@ pub enum SettingsError {
     },
     /// Following the rest without this would send in the clear what was meant to be protected.
     #[error(
-        "{key}={value} asks for security that this client does not have yet; only security.protocol=PLAINTEXT works"
+        "{key}={value} asks for security that this client does not have yet; only security.protocol=PLAINTEXT works, and TLS with quic:// addresses"
     )]
     Security {
         /// The key.

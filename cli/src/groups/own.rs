@@ -175,7 +175,12 @@ fn print_group(group: &Group, rows: &[lag::Row], io: &mut Io<'_>) -> Outcome {
     writeln!(
         io.out,
         "group {}: {}, {:?}, {assignor}, {members}, coordinator {} ({}:{})",
-        group.id, group.state, group.kind, at.id, at.address.host, at.address.port
+        group.id,
+        group.state,
+        group.kind,
+        at.id,
+        at.address.shown().host,
+        at.address.shown().port
     )?;
     if !rows.is_empty() {
         let mut table = Table::new(&["TOPIC", "PARTITION", "OFFSET", "END", "LAG", "MEMBER", "CLIENT", "HOST"]);

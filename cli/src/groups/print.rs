@@ -177,7 +177,7 @@ fn assignment(places: &[Place]) -> String {
 pub(crate) fn state(group: &Group, verbose: bool, io: &mut Io<'_>) -> io::Result<()> {
     announce(group, io)?;
     let at = &group.coordinator;
-    let coordinator = format!("{}:{}  ({})", at.address.host, at.address.port, at.id);
+    let coordinator = format!("{}:{}  ({})", at.address.shown().host, at.address.shown().port, at.id);
     let mut columns = vec![("GROUP", Some(15)), ("COORDINATOR (ID)", Some(25)), ("ASSIGNMENT-STRATEGY", Some(20))];
     columns.push(("STATE", Some(20)));
     if verbose {

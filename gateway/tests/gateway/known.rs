@@ -26,13 +26,9 @@ fn an_authority_answers_for_names() {
         let broker = Plan { name, ..Plan::new(1) }.start();
         let upstream = gateway::parse_list(&format!("quic://{}", broker.address)).unwrap();
         let stores = Stores { identity: None, trusted: Some(Trusted::from_pem(broker.pem.as_bytes()).unwrap()) };
-        let gateway = Gateway::start(Settings {
-            listen: "localhost:0".parse().unwrap(),
-            upstream,
-            stores,
-            congestion: Default::default(),
-        })
-        .unwrap();
+        let gateway =
+            Gateway::start(Settings { listen: "localhost:0".parse().unwrap(), stores, ..Settings::new(upstream) })
+                .unwrap();
         let mut client = Client::to(gateway.address());
         if is_meant {
             // Clients are told the host that was given.

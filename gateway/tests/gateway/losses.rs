@@ -23,7 +23,7 @@ fn a_lost_connection_is_said_once_and_made_again() {
     drop(again);
 }
 
-/// Who waits for a broker that does not answer waits for two seconds, so all of them wait at once.
+/// Who waits for a broker that does not answer waits for five seconds, so all of them wait at once.
 #[test]
 fn a_broker_that_does_not_answer() {
     std::thread::scope(|scope| {
@@ -43,10 +43,10 @@ fn clients_are_closed_and_the_causes_named(silent: &str) {
     let gateway = started(silent).unwrap();
     let mut clients: Vec<Client> = (0..10).map(|_| Client::to(gateway.address())).collect();
     clients.iter_mut().for_each(|client| client.end().unwrap());
-    assert!(start.elapsed() < Duration::from_secs(8), "{:?}", start.elapsed());
+    assert!(start.elapsed() < Duration::from_secs(20), "{:?}", start.elapsed());
     let lines = log::lines(silent);
     assert_eq!(lines.len(), 1, "{lines:?}");
-    assert!(lines[0].contains("within 2 s") && lines[0].contains("--transport quic"), "{lines:?}");
+    assert!(lines[0].contains("within 5 s") && lines[0].contains("--transport quic"), "{lines:?}");
 }
 
 fn another_given_broker_will_do(silent: &str) {
@@ -56,16 +56,24 @@ fn another_given_broker_will_do(silent: &str) {
 }
 
 fn a_programs_own_gateway_fails(silent: &str) {
-    let error = gateway::local(silent, Default::default()).unwrap_err();
+    let error = own(silent, |_| true).unwrap_err();
     assert!(matches!(error, StartError::Link(LinkError::NoAnswer { .. })), "{error}");
 }
 
 #[test]
 fn a_program_can_have_a_gateway_of_its_own() {
     let broker = Plan::new(1).start();
-    let gateway = gateway::local(&broker.pinned(), Default::default()).unwrap();
+    let gateway = own(&broker.pinned(), |_| true).unwrap();
     let address = gateway.address();
     assert!(address.ip().is_loopback());
     assert_eq!(Client::to(address).cluster().0, 1);
-    assert!(matches!(gateway::local("127.0.0.1:9092", Default::default()), Err(StartError::Upstream(_))));
+    assert_eq!(gateway.broker_at(address.port()).unwrap().port, broker.address.port());
+    let closed = own(&broker.pinned(), |_| false).unwrap();
+    let mut stranger = Client::to(closed.address());
+    stranger.send(&protocol::messages::MetadataRequest::default(), 1);
+    assert!(stranger.receive().is_err());
+}
+
+fn own(upstream: &str, is_own: fn(std::net::SocketAddr) -> bool) -> Result<gateway::Gateway, StartError> {
+    gateway::Gateway::start_own(gateway::Settings::new(gateway::parse_list(upstream)?), is_own)
 }

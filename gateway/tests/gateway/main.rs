@@ -24,10 +24,5 @@ fn gateway(brokers: &[&Broker]) -> Gateway {
 fn started(upstream: &str) -> Result<Gateway, gateway::StartError> {
     log::keep();
     let upstream = gateway::parse_list(upstream)?;
-    Gateway::start(Settings {
-        listen: "127.0.0.1:0".parse().expect("an address"),
-        upstream,
-        stores: Default::default(),
-        congestion: Default::default(),
-    })
+    Gateway::start(Settings::new(upstream))
 }

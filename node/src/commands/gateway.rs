@@ -24,6 +24,9 @@ pub struct GatewayArgs {
     /// A Kafka client's properties: ssl.keystore.* for brokers that ask for a certificate, ssl.truststore.* in place of --ca.
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
+    /// Milliseconds that a broker has for the handshake.
+    #[arg(long, value_name = "MS", default_value_t = 5_000, value_parser = clap::value_parser!(u64).range(1..))]
+    connect_timeout: u64,
     /// How fast requests are sent.
     #[arg(long, value_enum, default_value_t)]
     congestion: CongestionChoice,
@@ -53,22 +56,11 @@ impl GatewayArgs {
 }
 
 /// Lets this program's own commands take `quic://` addresses, through a gateway of their own.
-pub fn lend_to_commands() -> Lent {
+pub fn lend_to_commands() -> Option<cli::client::quic::Gateways> {
     #[cfg(feature = "gateway")]
-    cli::client::quic::reach_by(with_quic::lend);
-    Lent
-}
-
-/// Ends those gateways when it is dropped. No kernel closes a connection of QUIC for a process that ends: the broker would count
-/// it until it has been silent for long.
-#[must_use]
-pub struct Lent;
-
-impl Drop for Lent {
-    fn drop(&mut self) {
-        #[cfg(feature = "gateway")]
-        with_quic::lent().clear();
-    }
+    return Some(cli::client::quic::reach_by(with_quic::lend));
+    #[cfg(not(feature = "gateway"))]
+    None
 }
 
 #[cfg(feature = "gateway")]
@@ -76,13 +68,14 @@ mod with_quic {
     use super::GatewayArgs;
     use crate::service::{self, State};
     use crate::sys::{self, Signal, Signals};
+    use cli::client::{Address, quic};
     use cli::exit::Exit;
     use cli::failure::{Failure, Outcome};
     use cli::io::Io;
     use cli::properties::Entry;
     use gateway::{Gateway, Listen, Settings, StartError, Upstream};
     use std::net::SocketAddr;
-    use std::sync::{Mutex, MutexGuard, PoisonError};
+    use std::time::Duration;
     use transport_quic::tls::{self, Stores, Trusted};
 
     pub(super) fn serve(args: &GatewayArgs, io: &mut Io<'_>) -> Outcome {
@@ -105,8 +98,14 @@ mod with_quic {
         let signals = Signals::block().map_err(system("block signals"))?;
         // Each client takes one.
         sys::raise_descriptors().map_err(system("ask how many descriptors there may be"))?;
-        let gateway = Gateway::start(Settings { listen, upstream, stores, congestion: args.congestion.into() })
-            .map_err(failure)?;
+        let gateway = Gateway::start(Settings {
+            listen,
+            upstream,
+            stores,
+            congestion: args.congestion.into(),
+            connect_timeout: Duration::from_millis(args.connect_timeout),
+        })
+        .map_err(failure)?;
         if !gateway.address().ip().is_loopback() {
             tracing::warn!(
                 "--listen {}: other machines can connect, without login or encryption, and brokers take them for this gateway",
@@ -129,20 +128,42 @@ mod with_quic {
         Ok(())
     }
 
-    pub(super) fn lend(brokers: &str, tls: &[Entry]) -> Result<SocketAddr, Failure> {
-        let gateway = gateway::local(brokers, stores(tls)?).map_err(failure)?;
-        let address = gateway.address();
-        lent().push(gateway);
-        Ok(address)
+    pub(super) fn lend(brokers: &str, client: &cli::client::Settings) -> Result<Box<dyn quic::Gateway>, Failure> {
+        let upstream = gateway::parse_list(brokers).map_err(|error| failure(error.into()))?;
+        let settings = Settings {
+            stores: stores(&client.tls)?,
+            connect_timeout: client.connect_timeout,
+            ..Settings::new(upstream)
+        };
+        Ok(Box::new(Lent(Gateway::start_own(settings, quic::is_own).map_err(failure)?)))
     }
 
-    pub(super) fn lent() -> MutexGuard<'static, Vec<Gateway>> {
-        static LENT: Mutex<Vec<Gateway>> = Mutex::new(Vec::new());
-        LENT.lock().unwrap_or_else(PoisonError::into_inner)
+    struct Lent(Gateway);
+
+    impl quic::Gateway for Lent {
+        fn address(&self) -> SocketAddr {
+            self.0.address()
+        }
+
+        fn broker_at(&self, port: u16) -> Option<Address> {
+            self.0.broker_at(port).map(|broker| Address::new(broker.host, broker.port))
+        }
     }
 
     /// What a client's properties name; later ones count.
     fn stores(entries: &[Entry]) -> Result<Stores, Failure> {
+        let is_of_librdkafka = |entry: &&Entry| {
+            ["ssl.ca.", "ssl.certificate.", "ssl.key.location", "ssl.key.pem"]
+                .iter()
+                .any(|key| entry.key.starts_with(key))
+        };
+        if let Some(Entry { key, .. }) = entries.iter().find(is_of_librdkafka) {
+            let hint = "name the authority in ssl.truststore.location, and one file with key and certificate in ssl.keystore.location";
+            return Err(Failure::usage(format!(
+                "{key} is librdkafka's, and the keys of Kafka's Java client count here"
+            ))
+            .hint(hint));
+        }
         let value_of = |key: &str| entries.iter().rfind(|entry| entry.key == key).map(|entry| entry.value.as_str());
         Stores::read(value_of).map_err(|error| Failure::usage(error.to_string()))
     }

@@ -252,6 +252,7 @@ fn check_protocol(from: &Gathered, map: &BTreeMap<String, String>, name: &str) -
     match map.get(name).map(String::as_str) {
         Some("PLAINTEXT") => Ok(()),
         Some("SSL") if !from.transports.tcp => Ok(()),
+Some("SSL") => Err(from.refused(LISTENERS, format!("{name} speaks SSL, which is not there yet; going on in plaintext would remove protection. Only --transport quic has TLS"))),
         Some(protocol) => Err(from.refused(
             LISTENERS,
             format!("{name} speaks {protocol}, which is not there yet; going on in plaintext would remove protection"),

@@ -228,7 +228,7 @@ impl Config {
                 "compacted topics keep every record and grow for ever; only those of the broker itself are compacted";
             notices.push(from.warning("log.cleaner.enable", text.to_owned()));
         }
-        from.add_flags(args)?;
+        from.add_flags(args, &mut notices)?;
         let listeners = listeners::plan(&from)?;
         let tls = if quic { tls::plan(&from, &listeners, &mut notices)? } else { Vec::new() };
         listeners::warn(&from, &listeners, &tls, &mut notices);
@@ -334,8 +334,13 @@ impl Gathered {
     }
 
     /// Flags of their own are stronger than everything; `--listen` also replaces what clients were to be told.
-    fn add_flags(&mut self, args: &StartArgs) -> Result<(), ConfigError> {
+    fn add_flags(&mut self, args: &StartArgs, notices: &mut Vec<Notice>) -> Result<(), ConfigError> {
         if let Some(listen) = &args.listen {
+            if self.place("advertised.listeners") == Place::Override {
+                let text =
+                    "--listen replaces it; say --override listeners=PLAINTEXT://HOST:PORT in its place to keep both";
+                notices.push(self.warning("advertised.listeners", text.to_owned()));
+            }
             listeners::forget(self);
             let listener = listeners::from_flag(listen).ok_or_else(|| ConfigError::Listen(listen.clone()))?;
             self.settings.insert("listeners".to_owned(), (listener, Place::Flag));

@@ -122,3 +122,12 @@ fn what_a_client_sent_before_it_reset_its_connection_counts() {
         assert!(begin.elapsed() < PATIENCE, "{:?}", client.list_offset("t", 0, -1));
     }
 }
+
+#[test]
+fn commands_name_the_broker_and_not_their_own_gateway() {
+    let data = folder();
+    let broker = Broker::start(data.path(), &QUIC);
+    let address = format!("QUIC://{}", broker.address);
+    let output = program(&["kafka-broker-api-versions", "--bootstrap-server", &address]).output().unwrap();
+    assert!(output.stdout.starts_with(format!("{} (id: ", broker.address).as_bytes()), "{output:?}");
+}

@@ -43,10 +43,11 @@ impl Server {
         self.shards
     }
 
-    /// The endpoint of one shard. The socket sends no fragments. `seed` is for all that need not be secret.
+    /// The endpoint of one shard. The socket sends no fragments. With a `seed` it repeats itself, its ids included: no two starts with
+    /// one secret may have the same.
     pub(crate) fn endpoint(&self, steering: Steering, seed: Option<[u8; 32]>) -> Endpoint {
         let mut config = self.endpoint.clone();
-        config.cid_generator(move || Box::new(Ids::new(steering)));
+        config.cid_generator(move || Box::new(Ids::new(steering, seed)));
         Endpoint::new(Arc::new(config), self.config_of(0), true, seed)
     }
 

@@ -7,6 +7,7 @@
 //! ```
 
 use crate::limits::{ID_BYTES, SHARDS_MAX};
+use aws_lc_rs::hmac;
 use engine::io::SteeringByte;
 use quinn_proto::{ConnectionId, ConnectionIdGenerator, InvalidCid, RandomConnectionIdGenerator};
 use std::time::Duration;
@@ -45,18 +46,39 @@ impl Steering {
 /// Issues the ids of one shard: random, so that an observer learns no more than the shard.
 pub(crate) struct Ids {
     steering: Steering,
-    random: RandomConnectionIdGenerator,
+    source: Source,
+}
+
+/// Where the bytes of ids come from.
+enum Source {
+    System(RandomConnectionIdGenerator),
+    /// The same seed gives the same ids; without it, one id says nothing of the next.
+    Seed {
+        seed: [u8; 32],
+        issued: u64,
+    },
 }
 
 impl Ids {
-    pub(crate) fn new(steering: Steering) -> Ids {
-        Ids { steering, random: RandomConnectionIdGenerator::new(ID_BYTES) }
+    pub(crate) fn new(steering: Steering, seed: Option<[u8; 32]>) -> Ids {
+        let source = match seed {
+            Some(seed) => Source::Seed { seed, issued: 0 },
+            None => Source::System(RandomConnectionIdGenerator::new(ID_BYTES)),
+        };
+        Ids { steering, source }
     }
 }
 
 impl ConnectionIdGenerator for Ids {
     fn generate_cid(&mut self) -> ConnectionId {
-        let mut id = self.random.generate_cid();
+        let mut id = match &mut self.source {
+            Source::System(random) => random.generate_cid(),
+            Source::Seed { seed, issued } => {
+                *issued += 1;
+                let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, seed), &issued.to_be_bytes());
+                ConnectionId::new(&tag.as_ref()[..ID_BYTES])
+            }
+        };
         id[0] = self.steering.first_byte(id[0]);
         id
     }
@@ -86,7 +108,7 @@ mod tests {
                 let steering = Steering::new(me, shards);
                 let firsts = (0..=255).map(|random| steering.first_byte(random));
                 assert!(firsts.into_iter().all(|first| usize::from(first) % shards == me), "{me} of {shards}");
-                let mut ids = Ids::new(steering);
+                let mut ids = Ids::new(steering, None);
                 let id = ids.generate_cid();
                 assert!(ids.validate(&id).is_ok() && id.len() == ids.cid_len());
                 let short = [&[0x41][..], &id].concat();
@@ -94,6 +116,17 @@ mod tests {
                 assert_eq!([steering.owner_of(&short), steering.owner_of(&long)], [Some(me); 2]);
             }
         }
+    }
+
+    #[test]
+    fn a_seed_repeats_its_ids() {
+        let two = |seed| {
+            let mut ids = Ids::new(Steering::new(1, 3), seed);
+            [ids.generate_cid(), ids.generate_cid()]
+        };
+        let ids = two(Some([1; 32]));
+        assert_eq!(ids, two(Some([1; 32])));
+        assert!(ids[0] != ids[1] && ids != two(Some([2; 32])) && two(None) != two(None));
     }
 
     #[test]

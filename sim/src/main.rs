@@ -38,6 +38,9 @@ struct Options {
     /// Writes what --minutes ran as lines of seed and trace hash. Two such files are equal when a change kept behaviour.
     #[arg(long, value_name = "FILE", requires = "minutes")]
     traces: Option<PathBuf>,
+    /// Adds features to the seed, e.g. --with quic,bad-datagrams.
+    #[arg(long, value_delimiter = ',', value_name = "FEATURE", conflicts_with = "minutes")]
+    with: Vec<Feature>,
     /// Leaves features of the seed out, e.g. --without kill,slow-disk.
     #[arg(long, value_delimiter = ',', value_name = "FEATURE")]
     without: Vec<Feature>,
@@ -85,6 +88,7 @@ fn one(options: &Options) -> bool {
         return one_of_logs(options);
     }
     let mut plan = Plan::draw(options.seed);
+    plan.features.extend(&options.with);
     options.without.iter().for_each(|feature| plan = plan.without(*feature));
     plan.seconds = options.seconds.unwrap_or(plan.seconds);
     plan.clients = options.clients.unwrap_or(plan.clients);

@@ -27,6 +27,10 @@ pub const MARKS: &[&str] = &[
     "node: a read met a segment that was replaced",
     "node: a full log healed",
     "node: damaged records were refused",
+    "quic: a request came",
+    "quic: a large batch was received in place",
+    "quic: datagrams came by way of another shard",
+    "quic: a client changed its address",
 ];
 
 /// Marks that nothing has reached in this process.
@@ -40,7 +44,9 @@ pub fn missing() -> Vec<&'static str> {
 pub(crate) fn literals(prefix: &str) -> std::collections::BTreeSet<String> {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate lies in the workspace");
     let mut queue: Vec<_> =
-        ["engine/src", "broker/src", "node/src", "transport/src", "transport-tcp/src"].map(|dir| root.join(dir)).into();
+        ["engine/src", "broker/src", "node/src", "transport/src", "transport-tcp/src", "transport-quic/src"]
+            .map(|dir| root.join(dir))
+            .into();
     let mut found = std::collections::BTreeSet::new();
     while let Some(path) = queue.pop() {
         if path.is_dir() {

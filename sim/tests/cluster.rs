@@ -38,3 +38,37 @@ fn a_run_without_faults_does_work() {
     assert!(done.acknowledged > 100 && done.read > done.acknowledged, "{done:?}");
     assert_eq!((done.kills, done.power_cuts), (0, 0));
 }
+
+/// Few clients, of which all come over QUIC to several shards, and no other faults than `faults`.
+fn over_quic(faults: &[Feature]) -> Plan {
+    let load = [Feature::Idempotent, Feature::Consumers, Feature::Quic];
+    Plan { seed: 1, features: load.iter().chain(faults).copied().collect(), seconds: 10, clients: 3, shards: 3 }
+}
+
+#[test]
+fn quic_keeps_its_connections_through_bad_datagrams_and_new_addresses() {
+    let done = run(&over_quic(&[Feature::BadDatagrams, Feature::AddressChanges]), &mut |_| ()).expect("no finding");
+    let has = |fault| done.faults.contains_key(fault);
+    assert!(done.acknowledged > 100 && has("CutDatagram") && has("AddressChange") && !has("QuicTimeout"), "{done:?}");
+    for mark in
+        ["quic: a request came", "quic: datagrams came by way of another shard", "quic: a client changed its address"]
+    {
+        assert!(marks::reached().contains(&mark), "never reached: {mark}");
+    }
+}
+
+#[test]
+fn quic_is_reset_after_a_crash_and_runs_the_same_way_twice() {
+    let plan = over_quic(&[Feature::BadDatagrams, Feature::AddressChanges, Feature::Kill]);
+    let [once, again] = [(); 2].map(|()| run(&plan, &mut |_| ()).expect("no finding"));
+    assert!(once.kills > 0 && once.faults.contains_key("QuicReset"), "{once:?}");
+    assert_eq!(once, again);
+}
+
+#[test]
+fn the_first_seeds_have_both_transports() {
+    let all = [Feature::Quic, Feature::BadDatagrams, Feature::AddressChanges];
+    let plans: Vec<Plan> = (1..=12).map(Plan::draw).collect();
+    assert!(plans.iter().any(|plan| plan.shards > 1 && all.iter().all(|feature| plan.has(*feature))));
+    assert!(plans.iter().any(|plan| !plan.has(Feature::Quic)));
+}

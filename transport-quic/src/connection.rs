@@ -190,6 +190,7 @@ impl Connection {
         if old.ip() == new.ip() {
             return;
         }
+        marks::reached!("quic: a client changed its address");
         (0..places).for_each(|_| shared.leave(old.ip()));
         for entered in 0..places {
             if let Err(reason) = shared.enter(new.ip()) {

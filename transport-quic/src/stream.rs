@@ -161,10 +161,12 @@ impl Stream {
         }
         let conn = self.id;
         while let Some((seq, whole)) = self.wire.next_frame(&shared.limits) {
+            marks::reached!("quic: a request came");
             shared.budget.asked();
             shared.events.push_back(match whole {
                 Whole::Frame(frame) => Event::Frame { conn, seq, frame },
                 Whole::Placed { head, rest } => {
+                    marks::reached!("quic: a large batch was received in place");
                     shared.placed -= 1;
                     Event::Placed { conn, seq, head, rest }
                 }

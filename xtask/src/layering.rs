@@ -15,7 +15,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("broker", &["protocol", "marks"]),
     ("transport", &["engine"]),
     ("transport-tcp", &["engine", "transport", "marks"]),
-    ("transport-quic", &["engine", "transport"]),
+    ("transport-quic", &["engine", "transport", "marks"]),
     ("gateway", &["protocol", "transport-quic"]),
     (
         "node",

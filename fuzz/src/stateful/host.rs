@@ -54,7 +54,7 @@ static SETUP: LazyLock<Setup> = LazyLock::new(|| {
     let statics = Values::from(statics.map(|(key, value)| (key.to_owned(), value.to_owned())));
     let mut broker = BrokerSettings::new(1, listeners, statics);
     broker.cluster_id = Some("a simulated cluster 00".to_owned());
-    Setup { shards: 1, folders: 1, log_limits, network_bytes: 4 << 20, broker }
+    Setup { shards: 1, folders: 1, log_limits, network_bytes: 4 << 20, quic: None, broker }
 });
 
 impl Host {

@@ -30,6 +30,7 @@ impl Shard {
     /// Before this shard listens they are lost, and their client sends them again.
     pub(super) fn take_stray(&mut self, stray: Stray, now: Mono) {
         if let Some(quic) = &mut self.transports.quic {
+            marks::reached!("quic: datagrams came by way of another shard");
             quic.take_stray(stray, now);
         }
     }

@@ -6,13 +6,15 @@
 //! faults have stopped, everything must be answered.
 //!
 //! Reading order: `plan` is what a seed comes to, `truth` what must be true, `run` the loop; `process` brings the node up,
-//! `producer`, `consumer`, `admin`, `operator`, `auditor` and `heir` are its clients. N is one node until there are clusters.
+//! `producer`, `consumer`, `admin`, `operator`, `auditor` and `heir` are its clients, `gateways` their way over QUIC.
+//! N is one node until there are clusters.
 
 mod admin;
 mod auditor;
 mod client;
 mod configs;
 mod consumer;
+mod gateways;
 mod groups;
 mod heir;
 mod holders;
@@ -21,6 +23,7 @@ mod member;
 mod nemesis;
 mod old;
 mod operator;
+mod peer;
 mod plan;
 pub mod process;
 mod producer;

@@ -3,7 +3,7 @@
 
 use super::admin::Duties;
 use super::operator::Operation;
-use super::process::Setup;
+use super::process::{PORT, Setup};
 use broker::BrokerSettings;
 use broker::config::Values;
 use broker::settings::ListenerSettings;
@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
+use transport_quic::congestion::Congestion;
 
 /// Everything that a run may have or not have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,6 +50,12 @@ pub enum Feature {
     Migration,
     /// Clients that Kafka 4.0 turned away, among those of today.
     OldClients,
+    /// The node serves QUIC too, and some or all wires are streams of a few connections.
+    Quic,
+    /// QUIC's datagrams are lost, repeated, reordered and cut.
+    BadDatagrams,
+    /// QUIC's clients get another port or another host in mid-stream.
+    AddressChanges,
     /// The process is killed, also while it starts.
     Kill,
     /// The power fails, also while the node starts.
@@ -88,7 +95,7 @@ pub enum Feature {
 
 impl Feature {
     /// All of them.
-    pub const ALL: [Feature; 33] = [
+    pub const ALL: [Feature; 36] = [
         Feature::Plain,
         Feature::Idempotent,
         Feature::Consumers,
@@ -122,6 +129,9 @@ impl Feature {
         Feature::Migration,
         Feature::OldClients,
         Feature::Hands,
+        Feature::Quic,
+        Feature::BadDatagrams,
+        Feature::AddressChanges,
     ];
 
     /// How many in a hundred seeds have it.
@@ -132,7 +142,8 @@ impl Feature {
             Feature::Wipe => 4,
             Feature::Operator => 60,
             Feature::DiskDamage | Feature::Rot => 15,
-            Feature::Hands => 20,
+            Feature::Hands | Feature::Quic => 20,
+            Feature::BadDatagrams | Feature::AddressChanges => 70,
             Feature::DiskErrors | Feature::FullDisk | Feature::StuckDisk => 25,
             _ => 40,
         }
@@ -214,6 +225,9 @@ impl Plan {
             (Feature::Migration, "migration"),
             (Feature::OldClients, "old clients"),
             (Feature::Hands, "hands"),
+            (Feature::Quic, "quic"),
+            (Feature::BadDatagrams, "bad datagrams"),
+            (Feature::AddressChanges, "address changes"),
         ];
         let drawn = Feature::ALL.into_iter().filter(|feature| later.iter().all(|(other, _)| other != feature));
         let mut features: BTreeSet<Feature> = drawn.filter(|feature| rng.below(100) < feature.odds()).collect();
@@ -224,6 +238,9 @@ impl Plan {
         }
         if !features.contains(&Feature::Plain) {
             features.insert(Feature::Idempotent);
+        }
+        if !features.contains(&Feature::Quic) {
+            features.retain(|feature| !matches!(feature, Feature::BadDatagrams | Feature::AddressChanges));
         }
         let seconds = 20 + rng.below(100);
         let clients = 6 + rng.below(11) as usize;
@@ -265,7 +282,7 @@ impl Plan {
             relocate_bytes_per_s: pick(&mut stream(self.seed, "relocation"), &[1 << 20, 8 << 20, u64::MAX]),
             ..compaction(self.seed, journal(self.seed))
         };
-        let bind = SocketAddr::from(([127, 0, 0, 1], 9092));
+        let bind = SocketAddr::from(([127, 0, 0, 1], PORT));
         let listeners = vec![ListenerSettings { name: "PLAINTEXT".to_owned(), bind, advertised: None }];
         let mut statics = Values::new();
         for (key, value) in [
@@ -297,7 +314,13 @@ impl Plan {
         let mut broker = BrokerSettings::new(1, listeners, statics);
         broker.cluster_id = Some("a simulated cluster 00".to_owned());
         let network_bytes = pick(&mut rng, &[4 << 20, 64 << 20]) as usize;
-        Setup { shards: self.shards, log_limits, folders: self.folders(), network_bytes, broker }
+        let quic = self.has(Feature::Quic).then(|| self.congestion());
+        Setup { shards: self.shards, log_limits, folders: self.folders(), network_bytes, quic, broker }
+    }
+
+    /// How fast both sides of QUIC send.
+    pub(crate) fn congestion(&self) -> Congestion {
+        if stream(self.seed, "congestion").coin() { Congestion::Rate } else { Congestion::Cubic }
     }
 
     fn folders(&self) -> usize {

@@ -6,10 +6,12 @@
 //! A shard gets a turn when its driver says that there is something to do, or its time has come, and sleeps otherwise:
 //! a wake-up that gets lost here is lost as it would be on a machine.
 
+use crate::quic::plain::Plain;
+use crate::quic::random_bytes;
 use broker::log_dirs::LogDir;
 use broker::{Broker, BrokerSettings, ShardId};
-use engine::io::ListenerId;
 use engine::io::sim::{Rng, SimDriver, SimWorld};
+use engine::io::{Driver, ListenerId, Op, Owner, Token, UdpId};
 use engine::log::LogLimits;
 use engine::mailbox::Parking;
 use engine::shard::Io;
@@ -29,10 +31,18 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use transport::{Admission, Limits};
+use transport_quic::congestion::Congestion;
+use transport_quic::{QuicTransport, Server};
 use transport_tcp::TcpTransport;
 
 /// The data folders; most worlds have the first only.
 pub const DATA: [&str; 3] = ["/data", "/data2", "/data3"];
+
+/// Of both transports.
+pub(crate) const PORT: u16 = 9092;
+
+/// The same for every start, so that a process resets the QUIC connections of those before it.
+const SECRET: &[u8] = b"a simulated node";
 
 /// What a process is started with.
 #[derive(Clone, Debug)]
@@ -45,6 +55,8 @@ pub struct Setup {
     pub folders: usize,
     /// Bytes that a shard's connections may hold.
     pub network_bytes: usize,
+    /// It serves QUIC too, with this controller.
+    pub quic: Option<Congestion>,
     /// What the broker is told; each start gets an incarnation of its own.
     pub broker: BrokerSettings,
 }
@@ -95,6 +107,8 @@ pub struct Process {
     producer_id: Option<i64>,
     /// Where clients may connect, one a shard. Bound from the start: who comes early waits.
     pub listeners: Vec<ListenerId>,
+    /// One for each shard, until clients are let in; none without QUIC.
+    quic: Vec<QuicTransport>,
     failure: Option<String>,
     /// Keeps every other turn of a random shard back for a while.
     rng: Rng,
@@ -106,9 +120,10 @@ impl Process {
         let seed = rng.next_u64();
         let settings = settings(setup, seed);
         let links = links::mesh(setup.shards);
-        let address = SocketAddr::from(([127, 0, 0, 1], 9092));
+        let address = SocketAddr::from(([127, 0, 0, 1], PORT));
         let mut drivers: Vec<SimDriver> = links.iter().map(|_| world.driver()).collect();
         let listeners = drivers.iter_mut().map(|driver| driver.listen(address)).collect();
+        let quic = setup.quic.and_then(|congestion| bind_quic(&mut drivers, &settings, congestion)).unwrap_or_default();
         let members: Vec<Member> = drivers.into_iter().zip(links).map(|(d, links)| Member::new(d, links)).collect();
         let wakers: Vec<_> = members.iter().map(|member| member.io.with_driver(|driver| driver.waker())).collect();
         for member in &members {
@@ -130,6 +145,7 @@ impl Process {
             taken_over: Vec::new(),
             producer_id: None,
             listeners,
+            quic,
             failure: None,
             rng,
         }
@@ -267,6 +283,8 @@ impl Process {
                 shard.listen(*listener);
             }
         }
+        let shards = self.members.iter_mut().filter_map(|member| member.shard.as_mut());
+        shards.zip(self.quic.drain(..)).for_each(|(shard, quic)| shard.listen_quic(quic));
         self.wake_all();
         self.phase = Phase::Serving;
     }
@@ -317,6 +335,32 @@ impl Drop for Member {
     fn drop(&mut self) {
         self.io.abandon_tasks();
     }
+}
+
+/// A transport for each shard, all at one port; `None` if the process ended meanwhile.
+fn bind_quic(
+    drivers: &mut [SimDriver],
+    settings: &ShardSettings,
+    congestion: Congestion,
+) -> Option<Vec<QuicTransport>> {
+    let server = Server::new(&[Arc::new(Plain)], drivers.len(), congestion, SECRET);
+    let mut rng = Rng::new(settings.broker.incarnation);
+    let transports = drivers.iter_mut().enumerate().map(|(me, driver)| {
+        let (admission, seed) = (Arc::clone(&settings.live.admission), Some(random_bytes(&mut rng)));
+        let mut quic = QuicTransport::new(settings.limits.clone(), admission, &server, me, seed);
+        let address = SocketAddr::new(driver.world().address(), PORT);
+        quic.listen(bind(driver, address)?, address);
+        Some(quic)
+    });
+    transports.collect()
+}
+
+/// A datagram socket of a driver that has nothing under way; `None` if its process has ended.
+pub(crate) fn bind(driver: &mut SimDriver, address: SocketAddr) -> Option<UdpId> {
+    driver.submit(Token::new(Owner::Node, 0), Op::UdpBind { address });
+    let mut dones = Vec::new();
+    driver.reap(&mut dones);
+    dones.pop()?.result.ok().map(UdpId)
 }
 
 fn settings(setup: &Setup, incarnation: u64) -> ShardSettings {

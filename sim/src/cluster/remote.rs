@@ -1,5 +1,7 @@
 //! What all clients share: a connection that comes and goes, and what a client may look at while it acts.
 
+use super::gateways::Gateways;
+use super::peer::Peer;
 use super::process::NEVER;
 use super::truth::Truth;
 use super::violation::{Violation, name_of};
@@ -16,6 +18,7 @@ const PATIENCE_MS: u64 = 30_000;
 pub(crate) struct Ctx<'a> {
     pub(crate) world: &'a SimWorld,
     pub(crate) listeners: &'a [ListenerId],
+    pub(crate) gateways: &'a Gateways,
     pub(crate) truth: &'a mut Truth,
     pub(crate) now: Mono,
     pub(crate) wall_ms: i64,
@@ -42,6 +45,8 @@ pub(crate) struct Remote {
     pub(crate) who: String,
     pub(crate) rng: Rng,
     link: Option<Link>,
+    /// The gateway that it waits for, to try it again.
+    gateway: Option<usize>,
     retry_at: Mono,
     /// Nothing arrives at the node, or comes from it, before.
     held: (Mono, Mono),
@@ -50,7 +55,7 @@ pub(crate) struct Remote {
 
 impl Remote {
     pub(crate) fn new(who: String, rng: Rng) -> Remote {
-        Remote { who, rng, link: None, retry_at: Mono(0), held: (Mono(0), Mono(0)), calm_since: Mono(0) }
+        Remote { who, rng, link: None, gateway: None, retry_at: Mono(0), held: (Mono(0), Mono(0)), calm_since: Mono(0) }
     }
 
     pub(crate) fn conn(&self) -> Option<ConnId> {
@@ -82,13 +87,17 @@ impl Remote {
         if ctx.now < self.retry_at || ctx.listeners.is_empty() {
             return false;
         }
-        let listener = ctx.listeners[self.rng.below(ctx.listeners.len() as u64) as usize];
-        match ctx.world.connect(listener) {
-            Ok(peer) => {
-                peer.hold(self.held.0, self.held.1);
-                self.link = Some(Link::new(peer));
+        let gateway = self.gateway.take().or_else(|| ctx.gateways.choose(&mut self.rng));
+        let peer = match gateway {
+            Some(gateway) => ctx.gateways.open(gateway).map(Peer::Quic),
+            None => {
+                let listener = ctx.listeners[self.rng.below(ctx.listeners.len() as u64) as usize];
+                ctx.world.connect(listener).ok().inspect(|peer| peer.hold(self.held.0, self.held.1)).map(Peer::Tcp)
             }
-            Err(_) => self.retry_at = ctx.now.plus_millis(20 + self.rng.below(100)),
+        };
+        match peer {
+            Some(peer) => self.link = Some(Link::new(peer)),
+            None => (self.gateway, self.retry_at) = (gateway, ctx.now.plus_millis(20 + self.rng.below(100))),
         }
         self.link.is_some()
     }

@@ -8,6 +8,7 @@ mod strike;
 
 use super::admin::Admin;
 use super::client::Client;
+use super::gateways::Gateways;
 use super::nemesis::Nemesis;
 use super::plan::Plan;
 use super::process::{DATA, NEVER, Phase, Process, Setup};
@@ -83,6 +84,7 @@ struct Run {
     truth: Truth,
     admin: Admin,
     clients: Vec<Client>,
+    gateways: Gateways,
     nemesis: Nemesis,
     rng: Rng,
     /// Counts clients, which gives each its own stream.
@@ -118,6 +120,7 @@ impl Run {
             truth: Truth::default(),
             admin: Admin::new(Remote::new("the administrator".to_owned(), plan.rng("admin")), plan.duties()),
             clients: Vec::new(),
+            gateways: Gateways::new(plan, &world),
             nemesis: Nemesis::new(plan),
             rng,
             made: 0,
@@ -163,6 +166,7 @@ impl Run {
         for (chance, count) in self.world.struck() {
             faults.insert(format!("{chance:?}"), count);
         }
+        self.gateways.count(&mut faults);
         Summary {
             time: Duration::from_nanos(self.world.now().0),
             answers: self.truth.answered,
@@ -204,7 +208,8 @@ impl Run {
 
     /// Lets everybody act who hears something or whose time has come; true if anybody did.
     fn clients_act(&mut self) -> Result<bool, Violation> {
-        let touched = self.world.take_touched();
+        let mut touched = self.world.take_touched();
+        self.gateways.turn(&mut touched)?;
         let now = self.world.now();
         let heard = |remote: &Remote| remote.conn().is_some_and(|conn| touched.contains(&conn));
         let mut acted = false;
@@ -214,6 +219,7 @@ impl Run {
         let mut ctx = Ctx {
             world,
             listeners,
+            gateways: &self.gateways,
             truth,
             now,
             wall_ms: world.wall_ms(),
@@ -248,7 +254,7 @@ impl Run {
 
     fn next_client_due(&self) -> Mono {
         let clients = self.clients.iter().map(Client::due);
-        clients.chain([self.admin.due()]).min().unwrap_or(NEVER)
+        clients.chain([self.admin.due(), self.gateways.due()]).min().unwrap_or(NEVER)
     }
 }
 

@@ -1,8 +1,8 @@
 //! A client's connection: Kafka frames over a simulated peer, answers in the order of the requests.
 
+use super::peer::Peer;
 use super::violation::Violation;
 use engine::io::ConnId;
-use engine::io::sim::SimPeer;
 use engine::time::Mono;
 use protocol::client::{AnswerError, Api, InFlight, Incoming};
 use protocol::{ApiKey, DecodeError, Reader};
@@ -33,7 +33,7 @@ impl Answer {
 
 /// One connection of one client.
 pub(crate) struct Link {
-    peer: SimPeer,
+    peer: Peer,
     incoming: Incoming,
     /// Answers that have come and were not looked at.
     frames: VecDeque<Vec<u8>>,
@@ -43,7 +43,7 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    pub(crate) fn new(peer: SimPeer) -> Link {
+    pub(crate) fn new(peer: Peer) -> Link {
         Link { peer, incoming: Incoming::default(), frames: VecDeque::new(), next: 0, pending: VecDeque::new() }
     }
 
@@ -51,7 +51,7 @@ impl Link {
         self.peer.id()
     }
 
-    pub(crate) fn peer(&self) -> &SimPeer {
+    pub(crate) fn peer(&self) -> &Peer {
         &self.peer
     }
 
@@ -89,7 +89,7 @@ impl Link {
     /// The next answer, if all of it is there.
     pub(crate) fn poll(&mut self, who: &str) -> Result<Option<Answer>, Violation> {
         let bad = |what: &'static str, error: String| Violation::Answer { who: who.to_owned(), what, error };
-        let new = self.peer.read(usize::MAX);
+        let new = self.peer.read();
         let mut rest = &new[..];
         while let Some(frame) = self.incoming.take(&mut rest).map_err(|error| bad("a frame", error.to_string()))? {
             self.frames.push_back(frame);

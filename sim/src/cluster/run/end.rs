@@ -26,6 +26,7 @@ impl Run {
         self.world.drift_wall(0);
         let now = self.world.now();
         self.clients.iter_mut().for_each(|client| client.remote_mut().hold(now, now));
+        self.gateways.calm();
         let was_troubled = self.nemesis.is_troubled;
         self.nemesis.end();
         self.look_after_process(tell)?;
@@ -94,6 +95,7 @@ impl Run {
         let ctx = Ctx {
             world: &self.world,
             listeners: &[],
+            gateways: &self.gateways,
             truth: &mut self.truth,
             now: self.world.now(),
             wall_ms: 0,

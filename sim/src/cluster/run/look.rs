@@ -49,11 +49,13 @@ impl Run {
             let now = self.world.now();
             let none = Vec::new();
             let listeners = self.process.as_ref().map_or(&none, |process| &process.listeners);
-            let touched = self.world.take_touched();
+            let mut touched = self.world.take_touched();
+            self.gateways.turn(&mut touched)?;
             let heard = client.remote().conn().is_some_and(|conn| touched.contains(&conn));
             let mut ctx = Ctx {
                 world: &self.world,
                 listeners,
+                gateways: &self.gateways,
                 truth: &mut self.truth,
                 now,
                 wall_ms: self.world.wall_ms(),
@@ -76,7 +78,8 @@ impl Run {
                 return Err(Violation::Stuck { who: client.plight(&ctx), seconds: bound });
             }
             if !ran && !acts {
-                let next = self.world.next_time().map_or(client.due(), |at| at.min(client.due()));
+                let due = client.due().min(self.gateways.due());
+                let next = self.world.next_time().map_or(due, |at| at.min(due));
                 self.world.advance_to(next.max(Mono(now.0 + 1)));
             }
         }

@@ -1,0 +1,255 @@
+//! A client's connection with its wires, without sockets and without a clock. What happens to its datagrams is up to its owner.
+
+use super::plain::Plain;
+use super::random_bytes;
+use bytes::{Buf, Bytes, BytesMut};
+use engine::io::sim::Rng;
+use engine::time::Mono;
+use quinn_proto::{
+    ClientConfig, Connection, ConnectionError, ConnectionHandle, ConnectionId, ConnectionIdGenerator, DatagramEvent,
+    Dir, Endpoint, EndpointConfig, Event, ReadError, StreamEvent, StreamId, TransportConfig, VarInt, WriteError,
+};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use transport_quic::CloseCode;
+use transport_quic::congestion::Congestion;
+
+const ID_BYTES: usize = 8;
+
+/// Pings in the time for which a connection may be silent.
+const PINGS: u64 = 5;
+
+/// In what clients differ.
+#[derive(Clone, Copy, Debug)]
+pub struct Tuning {
+    /// How fast it sends.
+    pub congestion: Congestion,
+    /// What the server may send on a wire before the client has read it.
+    pub window_bytes: u32,
+    /// After so long without a packet the connection is lost.
+    pub silence_ms: u32,
+}
+
+/// One connection; the owner gives each wire a number.
+///
+/// Calling order: [`Client::receive`] and commands at any time, [`Client::turn`] when [`Client::due`] has come.
+pub struct Client {
+    endpoint: Endpoint,
+    handle: ConnectionHandle,
+    quic: Connection,
+    /// Stands for the start of the simulated clock; only differences count.
+    zero: Instant,
+    due: Option<Mono>,
+    wires: BTreeMap<u32, Wire>,
+    touched: Vec<u32>,
+    loss: Option<ConnectionError>,
+}
+
+struct Wire {
+    on: StreamId,
+    unsent: BytesMut,
+    /// Its end is to follow what is unsent.
+    is_finishing: bool,
+    arrived: Vec<u8>,
+    /// Nothing more will arrive.
+    is_closed: bool,
+}
+
+impl Client {
+    /// Begins the handshake with `server`, which has a host and a port.
+    pub fn connect(server: SocketAddr, tuning: Tuning, seed: u64, now: Mono) -> Client {
+        let mut rng = Rng::new(seed);
+        let (first_id, seed) = (ConnectionId::new(&random_bytes::<ID_BYTES>(&mut rng)), random_bytes(&mut rng));
+        let mut config = EndpointConfig::default();
+        config.cid_generator(move || Box::new(Ids(rng.clone())));
+        let mut endpoint = Endpoint::new(Arc::new(config), None, true, Some(seed));
+        let mut transport = TransportConfig::default();
+        transport
+            .max_concurrent_bidi_streams(VarInt::from_u32(0))
+            .max_concurrent_uni_streams(VarInt::from_u32(0))
+            .stream_receive_window(tuning.window_bytes.into())
+            .max_idle_timeout(Some(VarInt::from_u32(tuning.silence_ms).into()))
+            .keep_alive_interval(Some(Duration::from_millis(u64::from(tuning.silence_ms) / PINGS)))
+            .congestion_controller_factory(tuning.congestion.factory());
+        let mut config = ClientConfig::new(Arc::new(Plain));
+        config.transport_config(Arc::new(transport)).initial_dst_cid_provider(Arc::new(move || first_id));
+        let zero = Instant::now();
+        let connecting = endpoint.connect(zero + Duration::from_nanos(now.0), config, server, "node");
+        #[expect(clippy::expect_used, reason = "a new endpoint has ids, and the stand-in refuses nothing")]
+        let (handle, quic) = connecting.expect("the address has a host and a port");
+        Client { endpoint, handle, quic, zero, due: Some(now), wires: BTreeMap::new(), touched: Vec::new(), loss: None }
+    }
+
+    /// When it needs a turn.
+    pub fn due(&self) -> Option<Mono> {
+        self.due
+    }
+
+    /// Why the connection is over, if it is.
+    pub fn loss(&self) -> Option<&ConnectionError> {
+        self.loss.as_ref()
+    }
+
+    /// True once nothing more will arrive on a wire.
+    pub fn is_closed(&self, wire: u32) -> bool {
+        self.loss.is_some() || self.wires.get(&wire).is_none_or(|wire| wire.is_closed)
+    }
+
+    /// Opens the wire of this number unless it is there; false without a connection, or while the server allows no further one.
+    pub fn open(&mut self, wire: u32) -> bool {
+        if !self.wires.contains_key(&wire)
+            && !self.quic.is_handshaking()
+            && let Some(on) = self.quic.streams().open(Dir::Bi)
+        {
+            let (unsent, arrived) = (BytesMut::new(), Vec::new());
+            self.wires.insert(wire, Wire { on, unsent, is_finishing: false, arrived, is_closed: false });
+        }
+        self.wires.contains_key(&wire)
+    }
+
+    /// Sends bytes, as soon as the server has room.
+    pub fn write(&mut self, wire: u32, bytes: &[u8]) {
+        self.wires.entry(wire).and_modify(|wire| wire.unsent.extend_from_slice(bytes));
+        self.wake();
+    }
+
+    /// Takes all that has arrived on a wire.
+    pub fn read(&mut self, wire: u32) -> Vec<u8> {
+        self.wires.get_mut(&wire).map(|wire| std::mem::take(&mut wire.arrived)).unwrap_or_default()
+    }
+
+    /// Sends no more than what was written.
+    pub fn finish(&mut self, wire: u32) {
+        self.wires.entry(wire).and_modify(|wire| wire.is_finishing = true);
+        self.wake();
+    }
+
+    /// Breaks a wire in both directions, and forgets it.
+    pub fn reset(&mut self, wire: u32) {
+        let Some(wire) = self.wires.remove(&wire) else { return };
+        // Either fails where that half has ended already.
+        let _ = self.quic.send_stream(wire.on).reset(CloseCode::NoError.into());
+        let _ = self.quic.recv_stream(wire.on).stop(CloseCode::NoError.into());
+        self.wake();
+    }
+
+    /// Ends the connection with all its wires; the next turn tells the server.
+    pub fn close(&mut self, now: Mono) {
+        self.quic.close(self.instant(now), CloseCode::NoError.into(), Bytes::new());
+        self.lose(ConnectionError::LocallyClosed);
+        self.wake();
+    }
+
+    /// It knows that it has another address: it takes another id, and sends something.
+    pub fn moved(&mut self) {
+        if !self.quic.is_handshaking() {
+            self.quic.local_address_changed();
+            self.wake();
+        }
+    }
+
+    /// Takes a datagram of the server.
+    pub fn receive(&mut self, datagram: &[u8], now: Mono) {
+        let (now, server) = (self.instant(now), self.quic.remote_address());
+        let event = self.endpoint.handle(now, server, None, None, datagram.into(), &mut Vec::new());
+        if let Some(DatagramEvent::ConnectionEvent(_, event)) = event {
+            self.quic.handle_event(event);
+            self.wake();
+        }
+    }
+
+    /// Does all that is due, and returns the datagrams to send.
+    pub fn turn(&mut self, now: Mono) -> Vec<Vec<u8>> {
+        let now = self.instant(now);
+        self.quic.handle_timeout(now);
+        while let Some(event) = self.quic.poll_endpoint_events() {
+            if let Some(answer) = self.endpoint.handle_event(self.handle, event) {
+                self.quic.handle_event(answer);
+            }
+        }
+        while let Some(event) = self.quic.poll() {
+            match event {
+                Event::ConnectionLost { reason } => self.lose(reason),
+                Event::Stream(StreamEvent::Readable { id }) => {
+                    if let Some((number, wire)) = self.wires.iter_mut().find(|(_, wire)| wire.on == id) {
+                        wire.receive(&mut self.quic);
+                        self.touched.push(*number);
+                    }
+                }
+                _ => {}
+            }
+        }
+        self.wires.values_mut().for_each(|wire| wire.send(&mut self.quic));
+        let (mut datagrams, mut next) = (Vec::new(), Vec::new());
+        while self.quic.poll_transmit(now, 1, &mut next).is_some() {
+            datagrams.push(std::mem::take(&mut next));
+        }
+        self.due = self.quic.poll_timeout().map(|at| Mono(0) + at.saturating_duration_since(self.zero));
+        datagrams
+    }
+
+    /// Wires that got bytes or their end since the last call.
+    pub fn take_touched(&mut self) -> Vec<u32> {
+        std::mem::take(&mut self.touched)
+    }
+
+    fn lose(&mut self, reason: ConnectionError) {
+        self.loss.get_or_insert(reason);
+        self.touched.extend(self.wires.keys());
+    }
+
+    fn wake(&mut self) {
+        self.due = Some(Mono(0));
+    }
+
+    fn instant(&self, at: Mono) -> Instant {
+        self.zero + Duration::from_nanos(at.0)
+    }
+}
+
+impl Wire {
+    fn receive(&mut self, quic: &mut Connection) {
+        let mut stream = quic.recv_stream(self.on);
+        let Ok(mut chunks) = stream.read(true) else { return };
+        while !self.is_closed {
+            match chunks.next(usize::MAX) {
+                Ok(Some(chunk)) => self.arrived.extend_from_slice(&chunk.bytes),
+                Ok(None) | Err(ReadError::Reset(_)) => self.is_closed = true,
+                Err(ReadError::Blocked) => break,
+            }
+        }
+    }
+
+    fn send(&mut self, quic: &mut Connection) {
+        while !self.unsent.is_empty() {
+            match quic.send_stream(self.on).write(&self.unsent) {
+                Ok(count) => self.unsent.advance(count),
+                Err(WriteError::Blocked) => return,
+                // The last answers may still come.
+                Err(WriteError::Stopped(_) | WriteError::ClosedStream) => self.unsent.clear(),
+            }
+        }
+        if std::mem::take(&mut self.is_finishing) {
+            // It fails where the server reads no more.
+            let _ = quic.send_stream(self.on).finish();
+        }
+    }
+}
+
+struct Ids(Rng);
+
+impl ConnectionIdGenerator for Ids {
+    fn generate_cid(&mut self) -> ConnectionId {
+        ConnectionId::new(&random_bytes::<ID_BYTES>(&mut self.0))
+    }
+
+    fn cid_len(&self) -> usize {
+        ID_BYTES
+    }
+
+    fn cid_lifetime(&self) -> Option<Duration> {
+        None
+    }
+}

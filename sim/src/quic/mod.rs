@@ -1,0 +1,14 @@
+//! QUIC that a seed repeats: a [`Client`] without I/O, and a [`plain`] stand-in for TLS on both sides. The simulated cluster and the
+//! fuzzer share them. Real TLS is left to the tests of `transport-quic`.
+
+mod client;
+pub mod plain;
+
+pub use client::{Client, Tuning};
+
+use engine::io::sim::Rng;
+
+/// Bytes for a seed or an id.
+pub(crate) fn random_bytes<const N: usize>(rng: &mut Rng) -> [u8; N] {
+    std::array::from_fn(|_| rng.next_u64() as u8)
+}

@@ -6,7 +6,8 @@ use sim::cluster::{Feature, Plan, run};
 
 /// Short enough for a debug build.
 fn brief(seed: u64) -> Plan {
-    Plan { seconds: 12, ..Plan::draw(seed) }
+    let plan = Plan::draw(seed);
+    Plan { seconds: if plan.has(Feature::Quic) { 6 } else { 12 }, ..plan }
 }
 
 #[test]
@@ -42,7 +43,7 @@ fn a_run_without_faults_does_work() {
 /// Few clients, of which all come over QUIC to several shards, and no other faults than `faults`.
 fn over_quic(faults: &[Feature]) -> Plan {
     let load = [Feature::Idempotent, Feature::Consumers, Feature::Quic];
-    Plan { seed: 1, features: load.iter().chain(faults).copied().collect(), seconds: 10, clients: 3, shards: 3 }
+    Plan { seed: 1, features: load.iter().chain(faults).copied().collect(), seconds: 6, clients: 3, shards: 3 }
 }
 
 #[test]

@@ -142,8 +142,9 @@ impl Feature {
             Feature::Wipe => 4,
             Feature::Operator => 60,
             Feature::DiskDamage | Feature::Rot => 15,
-            Feature::Hands | Feature::Quic => 20,
-            Feature::BadDatagrams | Feature::AddressChanges => 70,
+            Feature::Hands => 20,
+            Feature::Quic => 12,
+            Feature::BadDatagrams | Feature::AddressChanges => 80,
             Feature::DiskErrors | Feature::FullDisk | Feature::StuckDisk => 25,
             _ => 40,
         }
@@ -242,7 +243,8 @@ impl Plan {
         if !features.contains(&Feature::Quic) {
             features.retain(|feature| !matches!(feature, Feature::BadDatagrams | Feature::AddressChanges));
         }
-        let seconds = 20 + rng.below(100);
+        // A second with packets takes up to three times as long to simulate.
+        let seconds = (20 + rng.below(100)) / if features.contains(&Feature::Quic) { 2 } else { 1 };
         let clients = 6 + rng.below(11) as usize;
         let shards = 1 + rng.below(4) as usize;
         Plan { seed, features, seconds, clients, shards }

@@ -6,7 +6,7 @@ use engine::time::Mono;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use transport::inbound::{Inbound, Whole};
-use transport::{Transport, Admission, CloseReason, Event, Limits};
+use transport::{Admission, CloseReason, Event, Limits, Transport};
 use transport_tcp::TcpTransport;
 
 /// Largest frame that is allowed here.

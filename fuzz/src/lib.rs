@@ -15,6 +15,7 @@ pub mod disk;
 pub mod frames;
 pub mod message_sets;
 pub mod messages;
+pub mod quic;
 pub mod recovery;
 pub mod requests;
 pub mod seeds;
@@ -86,6 +87,7 @@ const IMAGE: Memory = Memory::PerByte(cluster::IMAGE_BYTES_PER_BYTE);
 const GROUPS: Memory = Memory::Fixed(cluster::GROUPS_BYTES_MAX);
 const CONFIG: Memory = Memory::PerByte(settings::CONFIG_BYTES_PER_BYTE);
 const NODE: Memory = Memory::Fixed(stateful::MEMORY_BYTES_MAX);
+const QUIC: Memory = Memory::Fixed(quic::MEMORY_BYTES_MAX);
 const INPUT: Memory = Memory::Input;
 
 /// Every target. To add one, add its line.
@@ -135,6 +137,8 @@ pub const TARGETS: &[Target] = &[
     // Each unknown key is compared with all known ones. The file is the operator's, so that this need not be cheap.
     Target::new("config_file", settings::config, settings::files, CONFIG).within(2_000),
     Target::new("meta_properties", settings::meta, settings::metas, INPUT),
+    // A whole transport.
+    Target::new("quic", quic::script, quic::scripts, QUIC).within(1_000),
     // A whole node.
     Target::new("node", stateful::script, stateful::scripts, NODE).within(1_000),
 ];

@@ -1,0 +1,105 @@
+//! A client at an address, and what is done to its datagrams before the host gets them.
+
+use super::host::{ADDRESS, Host};
+use engine::time::Mono;
+use sim::quic::plain::Packet;
+use sim::quic::{Client, Tuning};
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use transport_quic::STEERING_BYTE;
+use transport_quic::congestion::Congestion;
+
+const TUNING: Tuning = Tuning { congestion: Congestion::Cubic, window_bytes: 32 << 10, silence_ms: 30_000 };
+
+/// Datagrams that can be repeated.
+const KEPT_MAX: usize = 32;
+
+/// What is done to one datagram. All but a cut leave its last packet with a good tag.
+pub(super) enum Damage {
+    Inject(Vec<u8>),
+    Payload(usize, Vec<u8>),
+    Header(usize, Vec<u8>),
+    Cut(usize),
+}
+
+pub(super) struct Caller {
+    pub(super) client: Client,
+    pub(super) address: SocketAddr,
+    pub(super) is_deaf: bool,
+    /// In this order, each after it has spared so many datagrams.
+    pub(super) damage: VecDeque<(u8, Damage)>,
+    /// The newest first, without damage.
+    sent: VecDeque<Vec<u8>>,
+    /// Of its present connection; no other has it, or its ids.
+    seed: u64,
+}
+
+impl Caller {
+    /// No two begin at the same port.
+    pub(super) fn new(address: SocketAddr, now: Mono) -> Caller {
+        let seed = u64::from(address.port()) << 32;
+        let client = Client::connect(ADDRESS, TUNING, seed, now);
+        Caller { client, address, is_deaf: false, damage: VecDeque::new(), sent: VecDeque::new(), seed }
+    }
+
+    pub(super) fn connect(&mut self, now: Mono) {
+        self.seed += 1;
+        self.client = Client::connect(ADDRESS, TUNING, self.seed, now);
+    }
+
+    pub(super) fn write(&mut self, wire: u32, bytes: &[u8]) {
+        if self.client.open(wire) {
+            self.client.write(wire, bytes);
+        }
+    }
+
+    pub(super) fn earlier(&self, back: usize) -> &[u8] {
+        &self.sent[back % self.sent.len()]
+    }
+
+    pub(super) fn hear(&mut self, to: SocketAddr, datagram: &[u8], now: Mono) {
+        if to == self.address && !self.is_deaf {
+            self.client.receive(datagram, now);
+        }
+    }
+
+    pub(super) fn send(&mut self, host: &mut Host, now: Mono) {
+        if self.client.due().is_none_or(|at| now < at) {
+            return;
+        }
+        for datagram in self.client.turn(now) {
+            let damaged = match self.damage.front_mut() {
+                Some((spared @ 1.., _)) => {
+                    *spared -= 1;
+                    None
+                }
+                _ => self.damage.pop_front().map(|(_, damage)| damage.done_to(&datagram)),
+            };
+            host.receive(self.address, damaged.as_ref().unwrap_or(&datagram), now);
+            self.sent.push_front(datagram);
+            self.sent.truncate(KEPT_MAX);
+        }
+    }
+}
+
+impl Damage {
+    fn done_to(self, datagram: &[u8]) -> Vec<u8> {
+        let mut packets = Packet::all_of(datagram).expect("the client has sealed them");
+        let last = packets.last_mut().expect("a datagram has a packet");
+        let is_long = last.header[0] & STEERING_BYTE.flag != 0;
+        match self {
+            // A long header states the length, which must stay.
+            Damage::Inject(frames) if is_long => overwrite(&mut last.payload, 0, &frames),
+            Damage::Inject(frames) => last.payload = [&frames[..], &last.payload].concat(),
+            Damage::Payload(at, bytes) => overwrite(&mut last.payload, at, &bytes),
+            Damage::Header(at, bytes) => overwrite(&mut last.header, at, &bytes),
+            Damage::Cut(len) => return datagram[..len.min(datagram.len())].to_vec(),
+        }
+        packets.iter().flat_map(Packet::sealed).collect()
+    }
+}
+
+fn overwrite(part: &mut [u8], at: usize, bytes: &[u8]) {
+    let at = at % part.len().max(1);
+    part[at..].iter_mut().zip(bytes).for_each(|(old, new)| *old = *new);
+}

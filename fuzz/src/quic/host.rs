@@ -1,0 +1,161 @@
+//! The transports under test, with a few lines in the place of their drivers and of the broker. A frame's first byte says how it is
+//! answered.
+
+use engine::io::{Datagrams, Done, Ecn, Op, Token, UdpId};
+use engine::mem::Slice;
+use engine::time::Mono;
+use sim::quic::plain::Plain;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use transport::{Admission, Event, Limits, Transport};
+use transport_quic::congestion::Congestion;
+use transport_quic::{QuicTransport, Server};
+
+/// Only a name: no socket is opened.
+pub(super) const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)), 9092);
+
+/// Is answered with itself, as is every frame that is none of the others.
+pub(super) const ECHO: u8 = 0;
+/// Is answered with [`LARGE_BYTES`].
+pub(super) const LARGE: u8 = 1;
+/// Gets no answer.
+pub(super) const SILENT: u8 = 2;
+/// Ends its wire.
+pub(super) const REFUSE: u8 = 3;
+
+/// More than a client's window.
+const LARGE_BYTES: usize = 40 << 10;
+
+/// Large answers of a shard in all, which bounds the time of a script; later asks are echoed.
+const LARGE_MAX: usize = 64;
+
+/// Of a shard: so little that a script can spend it.
+const BUDGET_BYTES: usize = 512 << 10;
+
+const SHARDS: usize = 2;
+
+/// Turns at one moment before a transport counts as spinning.
+const TURNS_MAX: usize = 100_000;
+
+/// Time after a stop in which the last connection is forgotten, however long its round trip seemed.
+const DRAIN_MS: u64 = 86_400_000;
+
+type Sent = Vec<(SocketAddr, Vec<u8>)>;
+
+pub(super) struct Host {
+    shards: [Shard; SHARDS],
+    admission: Arc<Admission>,
+    sent: Sent,
+}
+
+struct Shard {
+    transport: QuicTransport,
+    receives: Vec<(Token, Op)>,
+    /// Open wires, with the number of their next frame.
+    wires: BTreeMap<u64, u64>,
+    large_answers: usize,
+}
+
+impl Host {
+    pub(super) fn new(congestion: Congestion) -> Host {
+        let server = Server::new(&[Arc::new(Plain)], SHARDS, congestion, b"secret");
+        let admission = Arc::new(Admission::unlimited());
+        let is_large_ask = |frame: &[u8]| frame.first() == Some(&LARGE);
+        let limits = Limits { budget_bytes: BUDGET_BYTES, is_large_ask, idle_ms: None, ..Limits::default() };
+        let shards = std::array::from_fn(|me| {
+            let seed = Some([me as u8; 32]);
+            let mut transport = QuicTransport::new(limits.clone(), Arc::clone(&admission), &server, me, seed);
+            transport.listen(UdpId(0), ADDRESS);
+            Shard { transport, receives: Vec::new(), wires: BTreeMap::new(), large_answers: 0 }
+        });
+        Host { shards, admission, sent: Vec::new() }
+    }
+
+    /// The sender's port says which shard gets it first.
+    pub(super) fn receive(&mut self, peer: SocketAddr, datagram: &[u8], now: Mono) {
+        let at = usize::from(peer.port()) % SHARDS;
+        let shard = &mut self.shards[at];
+        if shard.receives.is_empty() {
+            shard.turn(now, &mut self.sent);
+        }
+        let Some((token, Op::UdpRecv { socket, mut buf, .. })) = shard.receives.pop() else {
+            panic!("a shard receives no more")
+        };
+        buf.extend_from_slice(datagram);
+        let datagrams = Datagrams { peer, local: Some(ADDRESS.ip()), ecn: Ecn::NotCapable, each: datagram.len() };
+        let op = Op::UdpRecv { socket, buf, datagrams: Some(Box::new(datagrams)) };
+        shard.transport.handle(Done { token, result: Ok(datagram.len() as u32), op }, now);
+        while let Some((owner, stray)) = self.shards[at].transport.poll_stray() {
+            self.shards[owner].transport.take_stray(stray, now);
+        }
+    }
+
+    /// Does what is due; returns all datagrams that were sent since the last call.
+    pub(super) fn turn(&mut self, now: Mono) -> Sent {
+        self.shards.iter_mut().for_each(|shard| shard.turn(now, &mut self.sent));
+        std::mem::take(&mut self.sent)
+    }
+
+    /// Ends all connections, after which nothing may be left.
+    pub(super) fn stop(mut self, now: Mono) {
+        for shard in &mut self.shards {
+            shard.transport.stop();
+            shard.transport.close_all();
+            shard.turn(now, &mut self.sent);
+            assert_eq!((shard.wires.len(), shard.transport.connection_count()), (0, 0), "wires and places");
+            shard.turn(now.plus_millis(DRAIN_MS), &mut self.sent);
+            assert_eq!(shard.transport.spent_bytes(), 0, "bytes are counted without a connection");
+        }
+        assert_eq!(self.admission.open(), 0, "places are taken without a connection");
+    }
+}
+
+impl Shard {
+    fn turn(&mut self, now: Mono, sent: &mut Sent) {
+        for _ in 0..TURNS_MAX {
+            self.transport.tick(now);
+            while let Some(event) = self.transport.poll_event() {
+                self.take(event);
+            }
+            while let Some((token, op)) = self.transport.poll_op() {
+                let Op::UdpSend { datagrams, bufs, .. } = &op else {
+                    self.receives.push((token, op));
+                    continue;
+                };
+                let bytes = bufs.iter().map(|buf| &buf[..]).collect::<Vec<_>>().concat();
+                sent.extend(bytes.chunks(datagrams.each).map(|datagram| (datagrams.peer, datagram.to_vec())));
+                self.transport.handle(Done { token, result: Ok(bytes.len() as u32), op }, now);
+            }
+            if self.transport.next_deadline().is_none_or(|at| now < at) {
+                return;
+            }
+        }
+        panic!("a transport turns without end");
+    }
+
+    fn take(&mut self, event: Event) {
+        match event {
+            Event::Opened { conn, .. } => assert!(self.wires.insert(conn.0, 0).is_none(), "opened twice"),
+            Event::Closed { conn, .. } => assert!(self.wires.remove(&conn.0).is_some(), "closed twice"),
+            Event::Frame { conn, seq, frame } => {
+                assert_eq!(self.wires.insert(conn.0, seq + 1), Some(seq), "frames come in order, on open wires");
+                match frame[0] {
+                    SILENT => self.transport.no_reply(conn, seq),
+                    REFUSE => self.transport.close(conn, seq, "refused".to_owned()),
+                    LARGE if self.large_answers < LARGE_MAX => {
+                        self.large_answers += 1;
+                        self.transport.reply(conn, seq, vec![Slice::from(framed(&[0; LARGE_BYTES]))]);
+                    }
+                    _ => self.transport.reply(conn, seq, vec![Slice::from(framed(&frame))]),
+                }
+            }
+            Event::Refused { .. } => {}
+            Event::Placed { .. } | Event::AcceptFailed(_) => panic!("{event:?}"),
+        }
+    }
+}
+
+pub(super) fn framed(body: &[u8]) -> Vec<u8> {
+    [&(body.len() as u32).to_be_bytes(), body].concat()
+}

@@ -84,7 +84,7 @@ impl Client {
         let who = &self.remote().who;
         match self {
             Client::Consumer(consumer) => format!("{who}, {}", consumer.plight(ctx)),
-            Client::Member(member) => format!("{who}, {}", member.plight()),
+            Client::Member(member) => format!("{who}, {}", member.plight(ctx)),
             Client::Producer(producer) => format!("{who}, {}", producer.plight()),
             Client::Operator(operator) => format!("{who}, {}", operator.plight()),
             Client::Auditor(_) | Client::Heir(_) => who.clone(),

@@ -78,6 +78,8 @@ pub(crate) struct Member {
     is_java: bool,
     /// The connection on which it said so.
     introduced_on: Option<ConnId>,
+    /// How many partitions it shared out, as the leader of a classic generation.
+    dealt: Option<usize>,
     /// Set for one of the consumer protocol.
     modern: Option<Modern>,
 }
@@ -106,6 +108,7 @@ impl Member {
             is_old: false,
             is_java: false,
             introduced_on: None,
+            dealt: None,
             modern: None,
         }
     }
@@ -150,8 +153,11 @@ impl Member {
     }
 
     /// How far it is.
-    pub(crate) fn plight(&self) -> String {
-        format!("{:?} in generation {} with {:?}", self.state, self.generation, self.share)
+    pub(crate) fn plight(&self, ctx: &Ctx<'_>) -> String {
+        let ends: Vec<i64> =
+            ctx.truth.topics[self.topic].partitions.iter().map(|partition| partition.promised).collect();
+        let protocol = if self.modern.is_some() { "consumer" } else { "classic" };
+        format!("{:?} in generation {} ({protocol}) with {:?} of {ends:?}", self.state, self.generation, self.share)
     }
 
     pub(crate) fn act(&mut self, ctx: &mut Ctx<'_>) -> Result<(), Violation> {
@@ -175,6 +181,7 @@ impl Member {
         if !ctx.is_calm && self.misbehaves(ctx) {
             return Ok(());
         }
+        self.follow_growth(ctx);
         self.remember(ctx);
         match self.state.clone() {
             State::Seeking => self.ask_coordinator(ctx),

@@ -19,6 +19,15 @@ impl Member {
         }
     }
 
+    /// A leader that sees new partitions begins a new generation: in the classic protocol the broker does not. Only mixed groups are
+    /// held to having a member for every partition.
+    pub(super) fn follow_growth(&mut self, ctx: &mut Ctx<'_>) {
+        let has_grown = self.dealt.is_some_and(|dealt| dealt < ctx.truth.topics[self.topic].partitions.len());
+        if has_grown && self.mixes && self.modern.is_none() && self.state == State::Working {
+            self.rejoins(ctx);
+        }
+    }
+
     pub(super) fn ask_join(&mut self, ctx: &Ctx<'_>) {
         let metadata = embedded::subscription(&ctx.truth.topics[self.topic].name);
         let protocols = vec![JoinGroupRequestProtocol { name: "range".into(), metadata: metadata.into() }];
@@ -39,6 +48,7 @@ impl Member {
 
     pub(super) fn ask_sync(&mut self, ctx: &Ctx<'_>, members: Option<&[String]>) {
         self.sent = ctx.now;
+        self.dealt = members.map(|_| ctx.truth.topics[self.topic].partitions.len());
         let members = members.unwrap_or_default();
         let (topic, partitions) = (&ctx.truth.topics[self.topic].name, ctx.truth.topics[self.topic].partitions.len());
         let assignments = members.iter().enumerate().map(|(at, member)| {

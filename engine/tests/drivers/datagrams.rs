@@ -12,6 +12,7 @@ crate::on_every_driver!(
     many_leave_in_one_op,
     more_than_one_call_takes,
     several_receives_wait,
+    a_socket_that_has_received_sends_as_before,
     an_empty_one_is_one,
     a_cancelled_receive_of_datagrams_gives_its_buffer_back,
     both_families_at_one_socket,
@@ -241,4 +242,17 @@ fn a_byte_says_which_of_them_gets_a_datagram(rig: &mut Rig) {
     }
     close(rig, &[client]);
     close(rig, &sockets);
+}
+
+/// Over loopback, what the kernel was given in one piece arrives in one. The simulated network joins by chance.
+fn a_socket_that_has_received_sends_as_before(rig: &mut Rig) {
+    let ((a, a_at), (b, b_at)) = (bind(rig, ANYWHERE), bind(rig, ANYWHERE));
+    let [fresh, used] = [(a, b, b_at), (b, a, a_at)].map(|(from, socket, address)| {
+        send(rig, from, to(address, 1200), &[&numbered(30)]);
+        let together = recv(rig, socket).0.len();
+        recv_all(rig, socket, 30 - together);
+        together
+    });
+    assert!(fresh < 30 || used > 1, "{fresh} together, then {used}");
+    close(rig, &[a, b]);
 }

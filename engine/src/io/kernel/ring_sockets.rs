@@ -53,9 +53,10 @@ impl RingSockets {
         self.conns.insert(Conn { socket, receiving: false, sending: false, zero_copy: None })
     }
 
-    /// Whether the kernel cuts the datagrams of `op` out of one.
-    pub(in crate::io) fn is_joined(&mut self, op: &Op) -> bool {
-        matches!(op, Op::UdpSend { socket, .. } if self.udp(*socket).is_joined)
+    /// Whether the kernel cuts the datagrams of a send out of one. Where it does not, sends are for [`RingSockets::perform`]: in the
+    /// ring the datagrams of several would take turns, and the peer would take so much disorder for loss.
+    pub(in crate::io) fn is_joined(&mut self, socket: UdpId) -> bool {
+        self.udp(socket).is_joined
     }
 
     /// Whether large sends on `conn` go from where the bytes lie, once that is known.
@@ -83,6 +84,17 @@ impl RingSockets {
                 let (socket, bound) = datagrams::bind(*address, false)?;
                 *address = bound;
                 return Ok(self.adopt_datagrams(socket).0);
+            }
+            Op::UdpSend { socket, datagrams: what, bufs } => {
+                let (fd, mut envelope, mut sent) =
+                    (self.udp(*socket).socket.as_raw_fd(), datagrams::Envelope::new(), 0);
+                loop {
+                    // What finds no room is lost, as in any full queue on the way.
+                    sent += datagrams::send(fd, what, bufs, sent, &mut false, &mut envelope)?;
+                    if sent == super::vectors::total(bufs) {
+                        return Ok(sent as u32);
+                    }
+                }
             }
             Op::UdpClose { socket } => {
                 let idle = self.udp.remove(socket.0).is_some_and(|udp| udp.pending == 0);
@@ -169,5 +181,30 @@ impl RingSockets {
     pub(in crate::io) fn adopt_listener(&mut self, listener: TcpListener) -> io::Result<ListenerId> {
         listener.set_nonblocking(false)?;
         Ok(ListenerId(self.listeners.insert(listener)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::io::{Datagrams, Ecn};
+    use crate::mem::Slice;
+    use std::net::UdpSocket;
+
+    #[test]
+    fn datagrams_that_the_kernel_does_not_cut_leave_in_order() {
+        let (mut sockets, peer) = (RingSockets::new(), UdpSocket::bind("127.0.0.1:0").unwrap());
+        let socket = sockets.adopt_datagrams(UdpSocket::bind("127.0.0.1:0").unwrap().into());
+        let datagrams =
+            Box::new(Datagrams { peer: peer.local_addr().unwrap(), local: None, ecn: Ecn::NotCapable, each: 2 });
+        assert_eq!(
+            sockets.perform(&mut Op::UdpSend { socket, datagrams, bufs: vec![Slice::copy_of(b"aabbc")] }).unwrap(),
+            5
+        );
+        for expected in ["aa", "bb", "c"] {
+            let mut room = [0; 8];
+            let len = peer.recv(&mut room).unwrap();
+            assert_eq!(&room[..len], expected.as_bytes());
+        }
     }
 }

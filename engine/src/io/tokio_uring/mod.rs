@@ -90,7 +90,6 @@ impl TokioUringDriver {
     fn fly(&mut self, token: Token, op: Op, fd: RawFd) {
         let mut flight = self.flight(token, op, fd);
         flight.flush = Flush::of(&flight.op, &self.files);
-        flight.is_joined = self.sockets.is_joined(&flight.op);
         self.in_flight.queue(Box::new(flight));
     }
 
@@ -203,9 +202,13 @@ impl KernelDriver for TokioUringDriver {
         &mut self.common
     }
 
-    fn start(&mut self, token: Token, op: Op) {
+    fn start(&mut self, token: Token, mut op: Op) {
         self.went_round = false;
         match op {
+            Op::UdpSend { socket, .. } if !self.sockets.is_joined(socket) => {
+                let result = self.sockets.perform(&mut op);
+                self.common.complete(token, result, op);
+            }
             Op::Accept { .. } | Op::Recv { .. } | Op::Send { .. } | Op::UdpRecv { .. } | Op::UdpSend { .. } => {
                 let fd = self.sockets.begin(&op);
                 self.fly(token, op, fd);

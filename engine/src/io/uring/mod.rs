@@ -148,7 +148,6 @@ impl UringDriver {
     fn fly_as(&mut self, token: Token, op: Op, fd: RawFd, zero_copy: bool) {
         let mut flight = self.flight(token, op, fd);
         (flight.zero_copy, flight.flush) = (zero_copy, Flush::of(&flight.op, &self.files));
-        flight.is_joined = self.sockets.is_joined(&flight.op);
         self.take_off(flight);
     }
 
@@ -296,11 +295,15 @@ impl KernelDriver for UringDriver {
         &mut self.common
     }
 
-    fn start(&mut self, token: Token, op: Op) {
+    fn start(&mut self, token: Token, mut op: Op) {
         match op {
             Op::Recv { conn, into: RecvInto::Any } if self.bufring.is_none() => {
                 let into = RecvInto::Buf(Buf::with_capacity(ANY_BYTES));
                 self.start(token, Op::Recv { conn, into });
+            }
+            Op::UdpSend { socket, .. } if !self.sockets.is_joined(socket) => {
+                let result = self.sockets.perform(&mut op);
+                self.common.complete(token, result, op);
             }
             Op::Accept { .. } | Op::Recv { .. } | Op::UdpRecv { .. } | Op::UdpSend { .. } => {
                 let fd = self.sockets.begin(&op);

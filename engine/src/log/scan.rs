@@ -211,7 +211,8 @@ pub(super) async fn scan_segment(
                 let (begun, behind) = split_at_end(buf.as_slice(), at, end);
                 let carry = if begun.is_empty() { read_begun(io, file, end).await? } else { begun.to_vec() };
                 let is_all_seen = at + buf.len() as u64 >= file.len && file.len.is_multiple_of(BLOCK_BYTES);
-                let is_clear_behind = is_all_seen && behind.iter().all(|&byte| byte == 0);
+                // Without an early end, many bytes are looked at in one step.
+                let is_clear_behind = is_all_seen && behind.iter().fold(0, |any, byte| any | byte) == 0;
                 return Ok(Scanned { index: scan.index, carry, stop, damage: scan.damage, is_clear_behind });
             }
         }

@@ -57,6 +57,9 @@ pub(super) const JOURNAL_BYTES_MIN: u64 = 128 << 10;
 /// Most bytes of one block of a journal.
 pub(super) const JOURNAL_BLOCK_MAX: u64 = 1 << 20;
 
+/// Writes of zeros in flight while a journal is made. On the disk that needs one most, each round waits behind a flush of every log.
+pub(super) const JOURNAL_ZEROS_AT_ONCE: usize = 32;
+
 /// Blocks of a journal that are written side by side.
 pub(super) const JOURNAL_IN_FLIGHT: usize = 2;
 

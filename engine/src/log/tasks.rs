@@ -388,9 +388,15 @@ pub(super) async fn make_private(io: &Io, data: &Path) -> io::Result<()> {
     sync_dir(io, data).await
 }
 
-/// Writes zeros over the first `len` bytes of a new file, so that later writes need no new extents. One write in
-/// flight, and everybody else goes first. Gives up and removes the file once `goes_on` says no.
-pub(super) async fn write_zeros(io: &Io, path: &Path, len: u64, mut goes_on: impl FnMut() -> bool) -> io::Result<()> {
+/// Writes zeros over the first `len` bytes of a new file, so that later writes need no new extents. With `at_once` writes
+/// in flight. Gives up and removes the file once `goes_on` says no.
+pub(super) async fn write_zeros(
+    io: &Io,
+    path: &Path,
+    len: u64,
+    at_once: usize,
+    mut goes_on: impl FnMut() -> bool,
+) -> io::Result<()> {
     let file = OpenFile::open(io, path, write_mode(io)).await?;
     allocate(io, &file, len).await?;
     let mut zeros = crate::mem::Buf::with_capacity(super::limits::ZERO_BYTES);
@@ -403,10 +409,14 @@ pub(super) async fn write_zeros(io: &Io, path: &Path, len: u64, mut goes_on: imp
             unlink(io, path).await?;
             return Err(io::ErrorKind::Interrupted.into());
         }
-        let count = (len - at).min(zeros.len() as u64) as usize;
-        let bufs = vec![zeros.slice(0..count)];
-        io.call(Op::WriteV { file: file.id, at, bufs }).await.result?;
-        at += count as u64;
+        let end = len.min(at + (at_once * zeros.len()) as u64);
+        let write = |at: u64| {
+            io.call(Op::WriteV { file: file.id, at, bufs: vec![zeros.slice(0..zeros.len().min((end - at) as usize))] })
+        };
+        for done in crate::shard::side_by_side(at_once, (at..end).step_by(zeros.len()).map(write)).await {
+            done.result?;
+        }
+        at = end;
         io.yield_now().await;
     }
     sync_data(io, &file).await

@@ -16,7 +16,7 @@ use crate::log::files::{OpenFile, write_mode};
 use crate::log::journal::{Block, Demand, Landed, PLACE_LEN, Place, Ring, Room, Stretch, Way, Ways};
 use crate::log::limits::{
     BLOCK_BYTES, JOURNAL_BLOCK_MAX, JOURNAL_BYPASS, JOURNAL_BYTES_MIN, JOURNAL_DRAINS, JOURNAL_IN_FLIGHT,
-    JOURNAL_REGIONS, JOURNAL_RETRY_MS,
+    JOURNAL_REGIONS, JOURNAL_RETRY_MS, JOURNAL_ZEROS_AT_ONCE,
 };
 use crate::log::shortage::Shortage;
 use crate::log::state::{Health, Log};
@@ -521,7 +521,7 @@ async fn make(io: &Io, data: &Path, path: PathBuf, bytes: u64, closing: &std::ce
     let temporary = names::temporary(&path);
     tasks::unlink(io, &temporary).await?;
     // A shutdown does not wait for what it removes.
-    tasks::write_zeros(io, &temporary, bytes, || !closing.get()).await?;
+    tasks::write_zeros(io, &temporary, bytes, JOURNAL_ZEROS_AT_ONCE, || !closing.get()).await?;
     tasks::rename(io, &temporary, &path).await?;
     tasks::sync_dir(io, &names::private(data)).await?;
     let file = OpenFile::open(io, &path, write_mode(io)).await?;

@@ -304,7 +304,7 @@ impl LogSet {
                 io.sleep_until(before.0.plus_millis(SAMPLE_MS)).await;
                 let mut headroom = Headroom::new(before, (io.now(), written.get()));
                 let goes_on = || !closing.get() && headroom.is_left(io.now(), written.get());
-                tasks::write_zeros(&io, &path, len, goes_on).await
+                tasks::write_zeros(&io, &path, len, 1, goes_on).await
             };
             Result::Spare(made.await.map(|()| (path, len)))
         });

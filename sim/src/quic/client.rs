@@ -7,7 +7,7 @@ use engine::io::sim::Rng;
 use engine::time::Mono;
 use quinn_proto::{
     ClientConfig, Connection, ConnectionError, ConnectionHandle, ConnectionId, ConnectionIdGenerator, DatagramEvent,
-    Dir, Endpoint, EndpointConfig, Event, ReadError, StreamEvent, StreamId, TransportConfig, VarInt, WriteError,
+    Dir, Endpoint, EndpointConfig, Event, ReadError, StreamEvent, StreamId, VarInt, WriteError,
 };
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -65,14 +65,11 @@ impl Client {
         let mut config = EndpointConfig::default();
         config.cid_generator(move || Box::new(Ids(rng.clone())));
         let mut endpoint = Endpoint::new(Arc::new(config), None, true, Some(seed));
-        let mut transport = TransportConfig::default();
+        let mut transport = transport_quic::tuning::client(tuning.congestion);
         transport
-            .max_concurrent_bidi_streams(VarInt::from_u32(0))
-            .max_concurrent_uni_streams(VarInt::from_u32(0))
             .stream_receive_window(tuning.window_bytes.into())
             .max_idle_timeout(Some(VarInt::from_u32(tuning.silence_ms).into()))
-            .keep_alive_interval(Some(Duration::from_millis(u64::from(tuning.silence_ms) / PINGS)))
-            .congestion_controller_factory(tuning.congestion.factory());
+            .keep_alive_interval(Some(Duration::from_millis(u64::from(tuning.silence_ms) / PINGS)));
         let mut config = ClientConfig::new(Arc::new(Plain));
         config.transport_config(Arc::new(transport)).initial_dst_cid_provider(Arc::new(move || first_id));
         let zero = Instant::now();

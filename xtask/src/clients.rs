@@ -23,6 +23,12 @@ pub(crate) fn all(root: &Path) -> Result<(), String> {
     pytest(root, &["-n", AT_ONCE, "--dist", "loadgroup", "--no-loadscope-reorder", "--durations", "25"])
 }
 
+/// Every client once, groups and a few kills, through a gateway. The whole suite a second time would take too long.
+pub(crate) fn over_quic(root: &Path) -> Result<(), String> {
+    let chosen = "(test_matrix.py and lz4) or test_everyday.py or test_groups.py or test_crash.py";
+    pytest(root, &["--transport", "quic", "--kills", "5", "-n", "2", "--durations", "5", "-k", chosen])
+}
+
 fn pytest(root: &Path, args: &[&str]) -> Result<(), String> {
     let binary = test::program(root, "ringlog");
     let python = root.join(".cache/venv/bin/python").display().to_string();

@@ -15,6 +15,12 @@ const PARTS: &[Part] = &[
     Part { name: "build broker", needs: &[], work: Work::Computes, run: programs::build_broker },
     Part { name: "clients", needs: &["install clients", "build broker"], work: Work::Waits, run: clients::all },
     Part {
+        name: "clients over QUIC",
+        needs: &["install clients", "build broker"],
+        work: Work::Waits,
+        run: clients::over_quic,
+    },
+    Part {
         name: "schema",
         needs: &["install clients"],
         work: Work::Waits,

@@ -119,12 +119,14 @@ fn receive(plan: &Plan<'_>, mut bound: SharedDatagrams, pem: &[u8]) -> Result<Va
 
 /// Until the receiver ends it; returns the share of that time in which this thread worked.
 async fn send(to: SocketAddr, pem: &[u8]) -> Result<f64, Error> {
-    let mut tls =
-        rustls::ClientConfig::builder().with_root_certificates(Trusted::from_pem(pem)?.roots()).with_no_client_auth();
+    let mut tls = rustls::ClientConfig::builder_with_provider(tls::provider())
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(Trusted::from_pem(pem)?.roots())
+        .with_no_client_auth();
     tls.alpn_protocols = vec![ALPN_CLIENT.to_vec()];
     let mut config = quinn::ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls)?));
     config.transport_config(Arc::new(transport_quic::tuning::client(Congestion::default())));
-    let endpoint = quinn::Endpoint::client((Ipv4Addr::LOCALHOST, 0).into())?;
+    let endpoint = gateway::endpoint_to(to)?;
     let (mut requests, mut answers) = endpoint.connect_with(config, to, "localhost")?.await?.open_bi().await?;
     let frame = Bytes::from([&(FRAME as u32).to_be_bytes()[..], &vec![7; FRAME]].concat());
     let (begin, before) = (Instant::now(), cpu_time());

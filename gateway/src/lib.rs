@@ -17,12 +17,14 @@ mod link;
 mod nodes;
 mod requests;
 mod rewrite;
+mod socket;
 mod start;
 mod trust;
 mod upstream;
 mod wire;
 
 pub use link::LinkError;
+pub use socket::endpoint_to;
 pub use start::{Gateway, Listen, ListenError, Settings, StartError};
 pub use trust::TrustError;
 pub use upstream::{Address, DEFAULT_PORT, Fingerprint, Upstream, UpstreamError, parse_list};

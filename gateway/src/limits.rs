@@ -33,6 +33,11 @@ pub(crate) const NODE_PORTS: u16 = 997;
 /// The kernel's buffers of a UDP socket: what arrives while this thread is busy.
 pub(crate) const SOCKET_BUFFER: usize = 8 << 20;
 
+/// Most datagrams that quinn puts into one send.
+pub(crate) const QUINN_DATAGRAMS: usize = 10;
+/// Most bytes of sends that are joined: an IP packet holds them, and they are fewer than the kernel's 64 datagrams.
+pub(crate) const JOINED_BYTES_MAX: usize = 60_000;
+
 /// Connections to one broker; a new one is made when the broker allows no more streams on the others.
 pub(crate) const CONNECTIONS_MAX: usize = 256;
 /// Addresses of one name that are tried.

@@ -2,20 +2,17 @@
 //!
 //! A loss is said once, and so is that a broker cannot be reached, however many clients try.
 
-use crate::limits::{ADDRESSES_MAX, CONNECTIONS_MAX, SOCKET_BUFFER};
+use crate::limits::{ADDRESSES_MAX, CONNECTIONS_MAX};
+use crate::socket::endpoint_to;
 use crate::trust::Trust;
 use crate::upstream::Address;
 use quinn::crypto::rustls::QuicClientConfig;
-use quinn::{
-    ClientConfig, ConnectionError, Endpoint, EndpointConfig, RecvStream, SendStream, TokioRuntime, TransportErrorCode,
-    VarInt,
-};
-use socket2::{Domain, Protocol, Socket, Type};
+use quinn::{ClientConfig, ConnectionError, Endpoint, RecvStream, SendStream, TransportErrorCode, VarInt};
 use std::io;
 use std::mem::discriminant;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Once, PoisonError};
+use std::sync::{Arc, PoisonError};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, timeout};
@@ -266,8 +263,7 @@ impl Line {
 
 async fn handshake(config: ClientConfig, peer: SocketAddr, address: Address) -> Result<Line, LinkError> {
     let here = |error: io::Error| LinkError::Here(format!("cannot open a UDP socket: {error}"));
-    let socket = socket_to(peer).map_err(here)?;
-    let endpoint = Endpoint::new(EndpointConfig::default(), None, socket, Arc::new(TokioRuntime)).map_err(here)?;
+    let endpoint = endpoint_to(peer).map_err(here)?;
     let refused = |why: String| LinkError::Refused { address: address.clone(), why };
     let connecting = endpoint.connect_with(config, peer, &address.host).map_err(|error| refused(error.to_string()))?;
     let begin = Instant::now();
@@ -278,23 +274,6 @@ async fn handshake(config: ClientConfig, peer: SocketAddr, address: Address) -> 
         }
         Err(error) => Err(refused(why_refused(&error))),
     }
-}
-
-/// Only what is on this machine hears a socket for a broker on this machine.
-fn socket_to(peer: SocketAddr) -> io::Result<UdpSocket> {
-    let any = if peer.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let from = if peer.ip().is_loopback() { peer.ip() } else { any };
-    let socket = Socket::new(Domain::for_address(peer), Type::DGRAM, Some(Protocol::UDP))?;
-    // The system may give less, which costs speed only.
-    let _ = socket.set_recv_buffer_size(SOCKET_BUFFER);
-    let _ = socket.set_send_buffer_size(SOCKET_BUFFER);
-    socket.bind(&SocketAddr::new(from, 0).into())?;
-    let socket = socket.into();
-    if let Some(advice) = transport_quic::buffers::shortage(&socket) {
-        static TOLD: Once = Once::new();
-        TOLD.call_once(|| tracing::info!("{advice}"));
-    }
-    Ok(socket)
 }
 
 fn why_refused(error: &ConnectionError) -> String {

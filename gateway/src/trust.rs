@@ -4,7 +4,7 @@
 use crate::upstream::{Address, Fingerprint, Upstream};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
@@ -51,7 +51,7 @@ pub(crate) struct Proof {
 impl Trust {
     /// Checks that every given broker can be known.
     pub(crate) fn new(given: &[Upstream], stores: Stores) -> Result<Trust, TrustError> {
-        let provider = Arc::new(aws_lc_rs::default_provider());
+        let provider = tls::provider();
         let authorities = stores.trusted.map(|trusted| Authorities::new(trusted, &provider)).transpose()?;
         let trust = Trust { provider, given: given.to_vec(), authorities, identity: stores.identity };
         given.iter().try_for_each(|upstream| trust.verifier(&upstream.address).map(drop))?;

@@ -23,7 +23,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("sim", &["protocol", "engine", "broker", "transport", "transport-tcp", "transport-quic", "node", "marks"]),
     ("rigs", &["protocol"]),
-    ("bench", &["protocol", "engine", "transport", "transport-quic"]),
+    ("bench", &["protocol", "gateway", "engine", "transport", "transport-quic"]),
     ("loom-tests", &["engine"]),
     ("xtask", &[]),
 ];

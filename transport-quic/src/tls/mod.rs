@@ -181,6 +181,13 @@ impl Trusted {
     }
 }
 
+/// The ciphers, with AES-128 first as in browsers: it has ten rounds where AES-256 has fourteen. The client's order counts.
+pub fn provider() -> Arc<rustls::crypto::CryptoProvider> {
+    let mut provider = default_provider();
+    provider.cipher_suites.sort_by_key(|suite| suite.suite() != rustls::CipherSuite::TLS13_AES_128_GCM_SHA256);
+    Arc::new(provider)
+}
+
 /// A new key and a certificate for `names`, signed by itself, as one text of PEM. Clients know it by its fingerprint.
 pub fn self_signed(names: &[String]) -> Result<String, TlsError> {
     let made = rcgen::generate_simple_self_signed(names)?;
@@ -205,7 +212,7 @@ pub fn server_config(identity: Identity, clients: ClientAuth) -> Result<Handshak
 }
 
 fn tls_config(identity: Identity, clients: ClientAuth) -> Result<Arc<ServerConfig>, TlsError> {
-    let provider = Arc::new(default_provider());
+    let provider = provider();
     let verifier =
         |trusted: Trusted| WebPkiClientVerifier::builder_with_provider(trusted.roots(), Arc::clone(&provider));
     let config = ServerConfig::builder_with_provider(Arc::clone(&provider))

@@ -16,7 +16,7 @@ const PARTS: &[Part] = &[
     Part { name: "clients", needs: &["install clients", "build broker"], work: Work::Waits, run: clients::all },
     Part {
         name: "clients over QUIC",
-        needs: &["install clients", "build broker"],
+        needs: &["install clients", "build tests"],
         work: Work::Waits,
         run: clients::over_quic,
     },

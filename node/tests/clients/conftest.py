@@ -27,6 +27,7 @@ def pytest_addoption(parser):
                      help="which broker the suite starts; kafka checks the suite itself")
     parser.addoption("--transport", choices=["tcp", "quic"], default="tcp",
                      help="quic starts every Ringlog without TCP, behind a gateway")
+    parser.addoption("--list-failed", metavar="FILE", help="where the tests that failed are written, one a line")
     parser.addoption("--kills", type=int, default=25, help="how often the crash test kills the broker")
     parser.addoption("--fire-seconds", type=int, default=8, help="how long groups are under fire")
     parser.addoption("--fire-seed", type=int, default=0, help="what happens to them and when; 0 draws one")
@@ -35,6 +36,14 @@ def pytest_addoption(parser):
 def pytest_configure(config):
     servers.Ringlog.transport = config.getoption("--transport")
     config.addinivalue_line("markers", "ours: needs the ringlog process itself (its files, its signals)")
+
+
+def pytest_terminal_summary(terminalreporter, exitstatus, config):
+    if exitstatus == pytest.ExitCode.TESTS_FAILED and config.getoption("--list-failed") and not hasattr(config, "workerinput"):
+        reports = terminalreporter.stats.get("failed", []) + terminalreporter.stats.get("error", [])
+        with open(config.getoption("--list-failed"), "w") as file:
+            # Without the name of their group.
+            file.writelines(sorted({report.nodeid.split("@test_")[0] + "\n" for report in reports}))
 
 
 #: Files whose tests take longest, which begin first: else everybody waits for them in the end.
@@ -82,3 +91,17 @@ def make_topic(broker, name, partitions, configs=None):
         admin.create_topics([NewTopic(name, partitions, 1, topic_configs=configs or {})])
     finally:
         admin.close()
+
+
+def commit_offsets(consumer, offsets):
+    """With a consumer of confluent-kafka, which gives up after two tries: a fresh Kafka takes longer to load its coordinator."""
+    from confluent_kafka import KafkaError, KafkaException
+    loading = (KafkaError.COORDINATOR_LOAD_IN_PROGRESS, KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.NOT_COORDINATOR)
+    end = time.monotonic() + 60
+    while True:
+        try:
+            return consumer.commit(offsets=offsets, asynchronous=False)
+        except KafkaException as error:
+            if error.args[0].code() not in loading or time.monotonic() > end:
+                raise
+            time.sleep(0.3)

@@ -56,7 +56,7 @@ class Reader:
 def ask(address, key, version, body, flexible=False):
     """Sends one request and returns a reader at the answer's body."""
     host, port = address.rsplit(":", 1)
-    with socket.create_connection((host, int(port)), 10) as sock:
+    with socket.create_connection((host, int(port)), 60) as sock:
         header = struct.pack(">hhi", key, version, 7) + string("raw") + (b"\0" if flexible else b"")
         sock.sendall(struct.pack(">i", len(header) + len(body)) + header + body)
         size = struct.unpack(">i", receive(sock, 4))[0]

@@ -90,6 +90,8 @@ def test_root_stops_the_brokers_of_other_users(bin_folder):
         broker = subprocess.Popen(line, user=65534, group=65534, extra_groups=[], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=folder)
         try:
             servers.wait_for_port(port, broker, 20)
+            # The port is open before the start is over.
+            run(program, "topics", "list", "-b", f"127.0.0.1:{port}", "--connect-timeout", "30000")
             said = run(program, "kafka-server-stop").stderr
             assert f"process {broker.pid} of nobody ({program} --listen" in said, said
             assert broker.wait(timeout=10) == 0

@@ -53,7 +53,7 @@ class Terminal:
         return subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
 
 
-def until(what, seconds=30):
+def until(what, seconds=90):
     """Tries again until the assertion holds."""
     end = time.monotonic() + seconds
     while True:

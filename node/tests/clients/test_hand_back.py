@@ -12,6 +12,7 @@ from kafka.record.util import calc_crc32c
 
 import raw
 import servers
+from conftest import commit_offsets
 from adapters import STAMP
 from ours import ours
 from servers import java
@@ -51,7 +52,7 @@ def configure(address, name, key, value):
 def commit(address, offsets):
     from confluent_kafka import Consumer, TopicPartition
     c = Consumer({"bootstrap.servers": address, "group.id": GROUP, "enable.auto.commit": False})
-    c.commit(offsets=[TopicPartition(t, p, o) for (t, p), o in offsets.items()], asynchronous=False)
+    commit_offsets(c, [TopicPartition(t, p, o) for (t, p), o in offsets.items()])
     c.close()
 
 

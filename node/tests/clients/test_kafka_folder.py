@@ -12,7 +12,7 @@ import pytest
 
 import servers
 from adapters import CODECS, STAMP
-from conftest import make_topic
+from conftest import commit_offsets, make_topic
 from servers import java
 
 pytestmark = pytest.mark.ours
@@ -90,7 +90,7 @@ def consumer(address):
 def commit(address, offsets):
     from confluent_kafka import TopicPartition
     c = consumer(address)
-    c.commit(offsets=[TopicPartition(t, p, o, metadata=f"at {o}") for (t, p), o in offsets.items()], asynchronous=False)
+    commit_offsets(c, [TopicPartition(t, p, o, metadata=f"at {o}") for (t, p), o in offsets.items()])
     c.close()
 
 

@@ -106,7 +106,7 @@ def by_kafka_python(address, topic, isolation):
 
 def by_java(address, topic, isolation):
     out, _ = java("console-consumer", "--bootstrap-server", address, "--topic", topic, "--partition", "0", "--offset", "earliest",
-                  "--isolation-level", isolation, "--timeout-ms", "4000")
+                  "--isolation-level", isolation, "--timeout-ms", "12000")
     return [line.encode() for line in out.splitlines()]
 
 

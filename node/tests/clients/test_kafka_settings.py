@@ -8,7 +8,7 @@ import shutil
 import pytest
 
 import servers
-from conftest import make_topic
+from conftest import commit_offsets, make_topic
 from servers import java
 
 pytestmark = pytest.mark.ours
@@ -89,7 +89,7 @@ def use(kafka):
             producer.produce(topic, key=b"%d" % (n % 3), value=b"%s %d" % (topic.encode(), n))
     assert producer.flush(30) == 0
     consumer = Consumer({"bootstrap.servers": kafka.address, "group.id": GROUP})
-    consumer.commit(offsets=[TopicPartition("orders", 0, 3)], asynchronous=False)
+    commit_offsets(consumer, [TopicPartition("orders", 0, 3)])
     consumer.close()
 
 

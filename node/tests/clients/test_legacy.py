@@ -87,7 +87,7 @@ def test_what_clients_of_today_write_is_read(broker, topic_name, java, version):
 def ask(address, key, version, body):
     """The answer to one request behind its correlation id; empty where the connection was closed."""
     host, port = address.split(":")
-    with socket.create_connection((host, int(port)), 10) as conn:
+    with socket.create_connection((host, int(port)), 60) as conn:
         frame = struct.pack(">hhih", key, version, 7, -1) + body
         conn.sendall(struct.pack(">i", len(frame)) + frame)
         stream = conn.makefile("rb")

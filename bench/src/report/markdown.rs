@@ -56,7 +56,8 @@ fn table(rows: &[Row<'_>]) -> String {
         let mut ratio =
             keys.first().and_then(|(key, _)| row.ratio(key)).map_or_else(String::new, |r| interval(r) + " ×");
         if let Some(part) = row.goals.iter().find_map(|judged| judged.of_disk) {
-            let _ = write!(ratio, "; {} of fio", number(part.median));
+            let apart = if ratio.is_empty() { "" } else { "; " };
+            let _ = write!(ratio, "{apart}{} of fio", number(part.median));
         }
         let goals: Vec<String> = row.goals.iter().map(verdict).collect();
         let (title, name) = (&row.scenario.title, &row.scenario.name);

@@ -63,7 +63,7 @@ impl Plain {
             Self::Integer => bytes.try_into().ok().map(|bytes| i32::from_be_bytes(bytes).to_string()),
             Self::Long => bytes.try_into().ok().map(|bytes| i64::from_be_bytes(bytes).to_string()),
         };
-        number.unwrap_or_else(|| String::from_utf8_lossy(bytes).into_owned())
+        number.unwrap_or_else(|| super::text::as_in_java(bytes).into_owned())
     }
 }
 

@@ -6,6 +6,7 @@ mod findings;
 mod index;
 mod json;
 mod segment;
+mod text;
 
 use crate::dump::{self, Outcome};
 use clap::Args;

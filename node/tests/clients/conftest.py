@@ -91,6 +91,18 @@ def make_topic(broker, name, partitions, configs=None):
         admin.create_topics([NewTopic(name, partitions, 1, topic_configs=configs or {})])
     finally:
         admin.close()
+    if isinstance(broker, servers.Kafka):
+        wait_until_served(broker.address, name, partitions)
+
+
+def wait_until_served(address, topic, partitions):
+    """Kafka answers when its controller has the topic. Its broker hears of it later, after all that was changed before."""
+    from kafka import KafkaConsumer, TopicPartition
+    consumer = KafkaConsumer(bootstrap_servers=address, request_timeout_ms=60_000, allow_auto_create_topics=False)
+    try:
+        consumer.end_offsets([TopicPartition(topic, partition) for partition in range(partitions)])
+    finally:
+        consumer.close()
 
 
 def commit_offsets(consumer, offsets):

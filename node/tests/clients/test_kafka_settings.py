@@ -22,15 +22,13 @@ def kafka():
     kafka = servers.Kafka(["offsets.topic.num.partitions=3"])
     try:
         use(kafka)
-        kafka.said = {entity: settings(kafka.address, entity) for entity in ["topics", "brokers", "groups"]}
         # Killed between the deletion and the new name of the folder, Kafka leaves this behind.
         deleted = kafka.folder / "deleted"
         shutil.copytree(kafka.folder / "data" / "gone-0", deleted)
         client = admin(kafka.address)
         client.delete_topics(["gone"])["gone"].result()
         make_topic(kafka, "never-written", 2, {"retention.ms": "7200000"})
-        kafka.said["topics"].update(settings(kafka.address, "topics"))
-        del kafka.said["topics"]["gone"]
+        kafka.said = {entity: settings(kafka.address, entity) for entity in ["topics", "brokers", "groups"]}
         kafka.terminate()
         data = kafka.folder / "data"
         shutil.move(deleted, data / "gone-0")

@@ -87,4 +87,5 @@ done
 failed=
 for pid in "${pids[@]}"; do wait "$pid" || failed=yes; done
 [ -z "$failed" ] || { echo "install.sh: not everything could be installed, see above" >&2; exit 1; }
+[ -f "$cache/kafka/classes.jsa" ] || python3 -B "$here/class_archive.py" || echo "install.sh: no archive of classes; JVMs start slower" >&2
 echo "clients ready in $cache"

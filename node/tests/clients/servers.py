@@ -20,6 +20,9 @@ ROOT = HERE.parents[2]
 CACHE = pathlib.Path(os.environ.get("RINGLOG_CACHE", ROOT / ".cache"))
 KAFKA_LIBS = CACHE / "kafka" / "libs"
 ECOSYSTEM_LIBS = CACHE / "ecosystem" / "libs"
+CLASS_ARCHIVE = CACHE / "kafka" / "classes.jsa"
+#: A JVM that starts cheaply. The archive counts only where Kafka's jars come first on the class path.
+JAVA = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xlog:disable", f"-XX:SharedArchiveFile={CLASS_ARCHIVE}"]
 
 
 # Below those that the kernel gives to clients: a client's own end of a connection could have such a port when the broker that was
@@ -212,10 +215,9 @@ class Kafka:
 
 
 def java_command(main, *args, classes=()):
-    """The command that runs a class of Kafka's jars, or of `classes` (folders and jars) before them."""
-    path = ":".join([*map(str, classes), f"{KAFKA_LIBS}/*"])
-    return ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dlog4j2.level=WARN",
-            "-cp", path, main, *map(str, args)]
+    """The command that runs a class of Kafka's jars, or of `classes` (folders and jars)."""
+    path = ":".join([f"{KAFKA_LIBS}/*", *map(str, classes)])
+    return [*JAVA, "-Dlog4j2.level=WARN", "-cp", path, main, *map(str, args)]
 
 
 def compiled(into, *names, jars=()):
@@ -226,7 +228,7 @@ def compiled(into, *names, jars=()):
     essence = hashlib.sha256(path.encode() + b"".join(source.read_bytes() for source in sources)).hexdigest()
     kept = CACHE / "classes" / essence[:20]
     if not kept.exists():
-        done = subprocess.run(["javac", "-d", str(into), "-cp", path, *map(str, sources)], capture_output=True, text=True, timeout=120)
+        done = subprocess.run(["javac", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-d", str(into), "-cp", path, *map(str, sources)], capture_output=True, text=True, timeout=120)
         if done.returncode != 0:
             raise AssertionError(f"javac {' '.join(names)} ended with {done.returncode}\n{done.stdout}\n{done.stderr}")
         kept.parent.mkdir(exist_ok=True)
@@ -264,8 +266,7 @@ class ToolHost:
     """One JVM that runs Kafka's tools one after the other: alone, each costs a second of processor to start."""
 
     def __init__(self):
-        command = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dlog4j2.level=OFF",
-                   "-cp", f"{KAFKA_LIBS}/*", str(HERE / "ToolHost.java")]
+        command = [*JAVA, "-Dlog4j2.level=OFF", "-cp", f"{KAFKA_LIBS}/*", str(HERE / "ToolHost.java")]
         self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
 
     def run(self, tool, *args, timeout=90):

@@ -21,12 +21,15 @@ pub(crate) struct Variant {
 
 /// Has the bugs that the simulator and the rigs must notice. One of them is there when it is switched on, never by itself.
 pub(crate) const PLANTED: Variant = Variant { name: "planted", flags: "--cfg planted" };
+/// The same for a node that lives for seconds. Like those below it is not optimized, which would take longer than it runs.
+pub(crate) const PLANTED_NODE: Variant = Variant { name: "planted", flags: "--cfg planted -Copt-level=0" };
 /// Atomics, cells and counts are loom's.
-pub(crate) const LOOM: Variant = Variant { name: "loom", flags: "--cfg loom" };
+pub(crate) const LOOM: Variant = Variant { name: "loom", flags: "--cfg loom -Copt-level=0" };
 /// They are shuttle's.
-pub(crate) const SHUTTLE: Variant = Variant { name: "shuttle", flags: "--cfg shuttle" };
+pub(crate) const SHUTTLE: Variant = Variant { name: "shuttle", flags: "--cfg shuttle -Copt-level=0" };
 /// Every access of our crates to memory is checked.
-pub(crate) const ADDRESS: Variant = Variant { name: "address-sanitizer", flags: "-Zsanitizer=address --cfg asan" };
+pub(crate) const ADDRESS: Variant =
+    Variant { name: "address-sanitizer", flags: "-Zsanitizer=address --cfg asan -Copt-level=0" };
 
 impl Variant {
     /// The environment with which cargo builds it.

@@ -10,16 +10,20 @@ const AT_ONCE: &str = "4";
 
 /// Files whose tests wait for JVMs, heartbeats and terminals within limits of time, by the beginning of their names. As in
 /// `programs.rs`, tests of what is stored are not among them.
-const OF_THE_MACHINE: [&str; 9] = [
+const OF_THE_MACHINE: [&str; 13] = [
     "test_burrow",
     "test_cli",
     "test_configs",
     "test_connect",
     "test_consumer_protocol",
+    "test_differential",
     "test_everyday",
     "test_groups",
     "test_heartbeats",
+    "test_offsets.py::test_offsets_end_a_minute",
     "test_tools",
+    "test_topic_configs",
+    "test_unserved",
 ];
 
 const SUITE: &str = "node/tests/clients";
@@ -27,6 +31,11 @@ const SUITE: &str = "node/tests/clients";
 /// Installs the clients into `.cache/`.
 pub(crate) fn install(root: &Path) -> Result<(), String> {
     run(root, "bash", &["node/tests/clients/install.sh"], &[])
+}
+
+/// Lints the Python files that `ruff.toml` does not leave out.
+pub(crate) fn lint(root: &Path) -> Result<(), String> {
+    run(root, &root.join(".cache/venv/bin/ruff").display().to_string(), &["check", "--no-cache"], &[])
 }
 
 /// Builds the broker and runs the suite with `args` for pytest; all of it beside each other where nothing else is said.

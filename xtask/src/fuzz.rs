@@ -13,31 +13,15 @@ pub(crate) fn brief(root: &Path, seconds: &str) -> Result<(), String> {
     run(root, &["all", "--seconds", seconds])
 }
 
-/// Builds what CI runs.
-pub(crate) fn build_short(root: &Path) -> Result<(), String> {
-    let host = host()?;
-    let build = build(&host);
-    finish(lightly(cargo(root).args(["test", "--quiet", "--no-run"]).args(build)))?;
-    finish(lightly(cargo(root).args(["build", "--quiet"]).args(build)))
-}
-
-/// What CI runs: the runner's own tests with inputs that once broke something, and every target for a moment.
+/// What CI runs: every seed, and every target for a moment, by the runner that was built with the tests. It has no counters: in one
+/// second they steer little, and all code would be built once more.
 pub(crate) fn short(root: &Path) -> Result<(), String> {
-    let host = host()?;
-    let build = build(&host);
-    finish(lightly(cargo(root).args(["test", "--quiet"]).args(build)))?;
-    let each = ["--", "all", "--seconds", "1", "--slower", SLOWER];
-    finish(lightly(cargo(root).args(["run", "--quiet"]).args(build).args(each)))
+    let each = ["all", "--seconds", "1", "--slower", SLOWER];
+    finish(Command::new(crate::test::program(root, "fuzz")).args(each).current_dir(root))
 }
 
-/// How much longer an input may take in that build, beside another part of CI: what the limits are there to find, cost that
-/// grows faster than the input, takes a hundred times as long.
-const SLOWER: &str = "10";
-
-/// For a few seconds of each target, the best code takes longer to make than it saves.
-fn lightly(command: &mut Command) -> &mut Command {
-    command.envs([("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1"), ("CARGO_PROFILE_RELEASE_DEBUG", "0")])
-}
+/// How much longer an input may take in that build, which is not optimized, beside another part of CI.
+const SLOWER: &str = "100";
 
 /// All targets in turns of equal time until `executions` inputs were run in all; `rest` may hold `--seed N`.
 pub(crate) fn long(root: &Path, executions: &str, rest: &[&str]) -> Result<(), String> {
@@ -45,23 +29,14 @@ pub(crate) fn long(root: &Path, executions: &str, rest: &[&str]) -> Result<(), S
 }
 
 fn run(root: &Path, args: &[&str]) -> Result<(), String> {
-    finish(cargo(root).args(["run", "--quiet"]).args(build(&host()?)).arg("--").args(args))
-}
-
-/// Where and how; the same for tests and runs, so that nothing is built twice. With a target named, the flags do not reach
-/// build scripts and macros, which nobody would give counters.
-fn build(host: &str) -> [&str; 5] {
-    ["--release", "--manifest-path", "fuzz/Cargo.toml", "--target", host]
-}
-
-fn cargo(root: &Path) -> Command {
     let mut cargo = Command::new("cargo");
-    cargo.current_dir(root).env("CARGO_TARGET_DIR", root.join("target/fuzz")).env("RUSTFLAGS", COUNTERS);
-    cargo
+    cargo.current_dir(root).env("RUSTFLAGS", COUNTERS);
+    // With a target named, the flags do not reach build scripts and macros, which nobody would give counters.
+    finish(cargo.args(["run", "--quiet", "-p", "fuzz", "--profile", "fuzz", "--target", &host()?, "--"]).args(args))
 }
 
 fn finish(command: &mut Command) -> Result<(), String> {
-    let status = command.status().map_err(|error| format!("cargo: {error}; is it installed?"))?;
+    let status = command.status().map_err(|error| format!("the fuzz targets: {error}"))?;
     if status.success() { Ok(()) } else { Err(format!("the fuzz targets ended with {status}")) }
 }
 

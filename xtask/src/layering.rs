@@ -25,6 +25,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("rigs", &["protocol"]),
     ("bench", &["protocol", "gateway", "engine", "transport", "transport-quic"]),
     ("loom-tests", &["engine"]),
+    ("fuzz", &["protocol", "engine", "broker", "transport", "transport-tcp", "transport-quic", "node", "sim"]),
     ("xtask", &[]),
 ];
 

@@ -22,6 +22,8 @@ pub(crate) enum Work {
     /// Keeps every core busy: one after the other, in the order of the table, and behind all who wait for something, so that
     /// no test misses its own deadline because of a build.
     Computes,
+    /// Computes without cargo, behind all others: it takes the core that a build leaves idle while it waits for one crate.
+    Fills,
     /// Mostly waits, and begins as soon as it can.
     Waits,
 }
@@ -94,7 +96,7 @@ pub(crate) fn run(root: &Path, parts: &[&Part]) -> Result<(), String> {
 fn next(parts: &[&Part], now: &[State]) -> Option<usize> {
     let computes = parts.iter().zip(now).any(|(part, s)| part.work == Work::Computes && matches!(s, State::Running));
     (0..parts.len()).find(|&at| {
-        let is_free = parts[at].work == Work::Waits || !computes;
+        let is_free = parts[at].work != Work::Computes || !computes;
         let has_all = needs(parts[at], parts).all(|need| matches!(now[need], State::Ended(_)));
         matches!(now[at], State::Pending) && is_free && has_all
     })
@@ -132,9 +134,9 @@ fn start(part: &Part, log: &Path) -> std::io::Result<Child> {
     let me = std::env::current_exe()?;
     let mut process = match part.work {
         Work::Waits => Command::new(me),
-        Work::Computes => {
+        Work::Computes | Work::Fills => {
             let mut nice = Command::new("nice");
-            nice.args(["-n", "15"]).arg(me);
+            nice.args(["-n", if part.work == Work::Fills { "19" } else { "15" }]).arg(me);
             nice
         }
     };

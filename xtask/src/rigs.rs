@@ -2,7 +2,7 @@
 //!
 //! What the faults are and what is checked after them is in `sim/rigs`.
 
-use crate::cargo::{CI, PLANTED, Variant, binaries};
+use crate::cargo::{CI, PLANTED_NODE, Variant, binaries};
 use crate::check::{run, step};
 use crate::programs;
 use std::path::Path;
@@ -48,7 +48,7 @@ pub(crate) fn controls(root: &Path) -> Result<(), String> {
 
 /// The node with planted bugs, in a folder of its own.
 pub(crate) fn build_planted(root: &Path) -> Result<(), String> {
-    let env = PLANTED.env(root)?;
+    let env = PLANTED_NODE.env(root)?;
     let env: Vec<_> = env.iter().map(|(name, value)| (*name, value.as_str())).collect();
     programs::build_some(root, &["disks"], &env)
 }
@@ -73,7 +73,7 @@ impl Rigs<'_> {
         let control = |what: &[&str], bug: &str| {
             let expect = ["--times", CONTROL_TIMES, "--planted", bug, "--expect-loss"];
             let args = [what, &expect].concat();
-            step(&format!("negative control, {}, {bug}", what.join(" ")), || self.start(Some(PLANTED), &args))
+            step(&format!("negative control, {}, {bug}", what.join(" ")), || self.start(Some(PLANTED_NODE), &args))
         };
         control(&["kill"], EARLY)?;
         for fs in FILE_SYSTEMS {

@@ -10,9 +10,9 @@ use std::process::Command;
 /// What `cargo test` is to run: buffers, mailboxes and executor; the conformance of the kernel's drivers; the
 /// mailbox under load.
 const TESTS: &[&[&str]] = &[
-    &["-p", "engine", "--lib", "--", "mem::", "mailbox::", "shard::", "log::chunk"],
-    &["-p", "engine", "--test", "drivers", "--", "--skip", "::sim::"],
-    &["-p", "loom-tests", "--test", "stress", "--test", "scripts"],
+    &["--lib", "--", "mem::", "mailbox::", "shard::", "log::chunk"],
+    &["--test", "drivers", "--", "--skip", "::sim::"],
+    &["--test", "stress", "--test", "scripts"],
 ];
 
 /// What miri runs of it: it has no io_uring, and is some hundred times slower.
@@ -56,7 +56,9 @@ fn thread(root: &Path) -> Result<(), String> {
 }
 
 fn under(root: &Path, how: &[&str], env: &[(&str, &str)]) -> Result<(), String> {
-    TESTS.iter().try_for_each(|tests| run(root, "cargo", &[&["test", "--quiet"], how, tests].concat(), env))
+    // Always both: for one of them cargo would choose other features, and build the engine again.
+    let test = ["test", "--quiet", "-p", "engine", "-p", "loom-tests"];
+    TESTS.iter().try_for_each(|tests| run(root, "cargo", &[&test, how, tests].concat(), env))
 }
 
 /// Buffers and mailboxes in an interpreter that knows the language's rules: provenance, initialisation, races.

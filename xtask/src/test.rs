@@ -12,6 +12,7 @@ use std::path::Path;
 const PARTS: &[Part] = &[
     Part { name: "install clients", needs: &[], work: Work::Waits, run: clients::install },
     Part { name: "text", needs: &[], work: Work::Waits, run: check::text },
+    Part { name: "ruff", needs: &["install clients"], work: Work::Waits, run: clients::lint },
     Part { name: "build broker", needs: &[], work: Work::Computes, run: programs::build_broker },
     Part { name: "clients", needs: &["install clients", "build broker"], work: Work::Waits, run: clients::all },
     Part {
@@ -36,14 +37,13 @@ const PARTS: &[Part] = &[
         work: Work::Waits,
         run: rigs::controls,
     },
-    Part { name: "build fuzz targets", needs: &[], work: Work::Computes, run: fuzz::build_short },
-    Part { name: "fuzz", needs: &["build fuzz targets"], work: Work::Waits, run: fuzz::short },
-    Part { name: "simulator", needs: &["build tests"], work: Work::Computes, run: simulate::brief },
+    Part { name: "fuzz", needs: &["build tests"], work: Work::Fills, run: fuzz::short },
+    Part { name: "simulator", needs: &["build tests"], work: Work::Fills, run: simulate::brief },
     Part { name: "packages", needs: &["build tests"], work: Work::Computes, run: packages::install_and_use },
     Part { name: "clippy", needs: &[], work: Work::Computes, run: |root| check::clippy(root, CI) },
     Part { name: "examples", needs: &[], work: Work::Computes, run: examples },
     Part { name: "loom", needs: &[], work: Work::Computes, run: models::loom },
-    Part { name: "shuttle", needs: &[], work: Work::Computes, run: |root| models::shuttle(root, None) },
+    Part { name: "shuttle", needs: &[], work: Work::Computes, run: |root| models::shuttle(root, Some("500")) },
     Part { name: "address sanitizer", needs: &[], work: Work::Computes, run: sanitize::address },
 ];
 

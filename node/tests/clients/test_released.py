@@ -38,7 +38,7 @@ def test_its_data_folder_opens_whole(archive, tmp_path):
     with tarfile.open(RELEASED / archive) as packed:
         packed.extractall(tmp_path, filter="data")
     expected = json.loads((tmp_path / "expected.json").read_text())
-    if "killed" not in archive:
+    if not archive.endswith(("killed.tar.xz", "configured.tar.xz")):
         ours("verify", tmp_path / "data")
     for _ in range(2):
         broker = servers.Ringlog(FOREVER, data=tmp_path / "data")

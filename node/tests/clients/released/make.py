@@ -1,8 +1,8 @@
 """Makes a released version's data folders, which every later version must open (`test_released.py`).
 
-usage: RINGLOG_BIN=PATH .cache/venv/bin/python node/tests/clients/released/make.py VERSION
+usage: RINGLOG_BIN=PATH .cache/venv/bin/python node/tests/clients/released/make.py VERSION [END…]
 
-For VERSION it writes VERSION-stopped.tar.xz, VERSION-killed.tar.xz and VERSION-from-kafka.tar.xz beside this file. Each has the data
+For VERSION it writes VERSION-END.tar.xz beside this file, for each of ENDS. Each has the data
 folder, and in `expected/` what that version said of it: records, settings and committed offsets, as JSON.
 """
 import json
@@ -18,6 +18,8 @@ sys.path.insert(0, str(HERE.parent))
 import servers  # noqa: E402
 from ours import ours  # noqa: E402
 
+#: "configured" has every kind of metadata record, some in a snapshot and some behind it, and was killed.
+ENDS = ["stopped", "killed", "from-kafka", "configured"]
 #: Small, so that there are sealed segments, snapshots and indexes of many kinds in few bytes.
 SMALL = ["segment.bytes=1048576", "index.interval.bytes=1024"]
 TOPICS = {
@@ -42,6 +44,19 @@ def use(broker, rounds):
     ours("consume", "orders", "-g", "billing", "-s", "start", "-n", "100", *at)
     ours("configs", "set", "topic", "lazy", "max.message.bytes=123456", *at)
     ours("topics", "delete", "gone", *at)
+
+
+def configure(broker):
+    def alter(*how):
+        servers.java("configs", "--bootstrap-server", broker.address, "--alter", "--entity-type", *how)
+    alter("brokers", "--entity-name", 1, "--add-config", "max.connections.per.ip=5000")
+    alter("brokers", "--entity-default", "--add-config", "message.max.bytes=2000000,log.retention.ms=999999999")
+    broker.terminate()
+    broker.start()
+    alter("brokers", "--entity-default", "--delete-config", "log.retention.ms")
+    alter("groups", "--entity-name", "billing", "--add-config", "consumer.session.timeout.ms=50000")
+    alter("client-metrics", "--entity-name", "all", "--add-config", "interval.ms=70000")
+    servers.java("topics", "--bootstrap-server", broker.address, "--alter", "--topic", "orders", "--partitions", 4)
 
 
 def ask(broker):
@@ -81,20 +96,23 @@ def take_over(folder):
     return servers.Ringlog(data=folder)
 
 
-def main(version):
-    for end in ["stopped", "killed", "from-kafka"]:
+def main(version, *ends):
+    for end in ends or ENDS:
         with tempfile.TemporaryDirectory() as beside:
             folder = pathlib.Path(beside) / "data"
             broker = take_over(folder) if end == "from-kafka" else servers.Ringlog(data=folder)
             try:
-                if end != "from-kafka":
+                if end == "configured":
+                    use(broker, 2)
+                    configure(broker)
+                elif end != "from-kafka":
                     use(broker, 10)
                 said = ask(broker)
             finally:
-                broker.kill() if end == "killed" else broker.terminate()
+                broker.kill() if end in ["killed", "configured"] else broker.terminate()
             keep(f"{version}-{end}", folder, said)
     print(subprocess.run(["du", "-h", *HERE.glob("*.xz")], capture_output=True, text=True).stdout)
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    main(*sys.argv[1:])

@@ -17,7 +17,7 @@ pub mod connections;
 pub mod controller;
 pub mod cores;
 pub mod group;
-pub mod kafka;
+pub mod hand_back;
 pub mod log_dirs;
 pub mod loggers;
 pub mod metadata;

@@ -3,12 +3,11 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
+use broker::ConnId;
 use broker::controller::plan::{FoundTopic, TakeOver};
-use broker::metadata::snapshot;
 use broker::partition::METADATA_LOG;
 use broker::settings::BrokerSettings;
 use broker::testing::{Call, World};
-use broker::{ConnId, Store};
 use protocol::Uuid;
 use protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
 use protocol::messages::delete_topics::DeleteTopicsRequest;
@@ -99,27 +98,6 @@ fn a_deletion_is_remembered_as_long_as_it_is_needed() {
     world.brokers[0].store_mut().lose_below(log, upto);
     world.restart_from_metadata(SHARDS);
     assert_eq!(logs(&world), 0);
-}
-
-/// Snapshots of the first version do not say which topics were deleted; the log does.
-#[test]
-fn an_old_snapshot_costs_one_long_replay() {
-    let (mut world, conn) = started(2);
-    make(&mut world, conn, "a");
-    make(&mut world, conn, "b");
-    world.brokers.iter_mut().for_each(|broker| broker.store_mut().keeps_names = true);
-    let request =
-        DeleteTopicsRequest { topic_names: vec!["a".to_owned().into()], timeout_ms: 1000, ..Default::default() };
-    world.ask(conn, Call::new(ApiKey::DeleteTopics, 5).frame(|writer, version| request.encode(writer, version)));
-    let image = world.brokers[0].image().clone();
-    let records = image.records().into_iter().map(|record| record.encode());
-    let old: Vec<u8> =
-        records.flat_map(|record| [&(record.len() as u32).to_be_bytes()[..], &record].concat()).collect();
-    assert!(!snapshot::knows_deletions(&old) && snapshot::knows_deletions(&snapshot::encode(&image)));
-    let log = world.brokers[0].store().log_of(METADATA_LOG.topic.0, METADATA_LOG.index).unwrap();
-    world.brokers[0].store_mut().put_snapshot(log, image.version(), old);
-    world.restart_from_metadata(SHARDS);
-    assert_eq!(logs(&world), 5, "those of b");
 }
 
 /// A log whose topic id the metadata never knew is nobody's to remove; one that is in the way of another topic is put aside.

@@ -140,7 +140,7 @@ fn an_error_ends_the_wait_and_so_does_the_end_of_the_topic() {
         assert_eq!(call.read(&outcome).2[1], failed(1, ErrorCode::OffsetOutOfRange));
         let seq = world.send(conn, call.frame(&[("t", Uuid::ZERO, 0, 0)]));
         world.run();
-        world.change(&[broker::metadata::record::Record::RemoveTopic { id }]);
+        world.change(&[broker::metadata::record::remove_topic(id)]);
         let parts = call.read(world.outcome(conn, seq).unwrap()).2;
         assert_eq!(parts, [failed(0, ErrorCode::UnknownTopicOrPartition)]);
     }

@@ -447,7 +447,7 @@ fn a_deleted_topic_takes_its_offsets_along() {
         let id = world.topic("t", 1, &[]);
         let conn = world.connect(0);
         commit(&mut world, conn, 8, commit_request("g", ("t", id), 0, 5));
-        world.change(&[broker::metadata::record::Record::RemoveTopic { id }]);
+        world.change(&[broker::metadata::record::remove_topic(id)]);
         world.topic("t", 1, &[]);
         assert_eq!(committed(&mut world, conn, "g", ("t", Uuid::ZERO), 8), -1);
     }

@@ -7,7 +7,10 @@
 #![expect(clippy::expect_used, reason = "the helpers of this test, too, end it")]
 
 use broker::config::Values;
-use broker::kafka::{KafkaImage, KafkaLog, Owner};
+use broker::config::resource::ResourceType;
+use broker::controller::plan::{TakeOver, first_image};
+use broker::metadata::replay::Replay;
+use broker::metadata::{MetadataImage, first_segment, record, snapshot};
 use protocol::Writer;
 use protocol::batch::{Limits, iter_batches};
 use protocol::metadata_record::{MetadataRecord, QuorumRecord};
@@ -41,35 +44,118 @@ fn every_record_there_and_back() {
     assert!(kinds.len() > 12, "{kinds:?}");
 }
 
-fn replayed(checkpoint: Option<&[u8]>) -> KafkaImage {
-    let mut log = KafkaLog::default();
+fn replayed(checkpoint: Option<&[u8]>) -> Replay {
+    let mut log = Replay::default();
     if let Some(checkpoint) = checkpoint {
         log.restore(97, checkpoint).expect("whole");
     }
-    assert_eq!(log.replay(LOG).expect("sound"), LOG.len());
-    log.finish()
+    assert_eq!(log.batches(LOG).expect("sound"), LOG.len());
+    log
 }
 
 #[test]
 fn a_checkpoint_and_what_follows_is_the_whole_log() {
-    assert_eq!(replayed(Some(CHECKPOINT)), replayed(None));
+    assert_eq!(
+        contents(&snapshot::encode(replayed(Some(CHECKPOINT)).image())),
+        contents(&snapshot::encode(replayed(None).image()))
+    );
 }
 
 #[test]
 fn what_was_done_on_that_kafka() {
-    let image = replayed(None);
-    let topics: Vec<_> = image.topics().map(|(name, topic)| (name, topic.partitions.len())).collect();
+    let image = replayed(None).finish().expect("all is known");
+    let topics: Vec<_> = image.topics().map(|topic| (&*topic.name, topic.partitions.len())).collect();
     assert_eq!(topics, [("__consumer_offsets", 5), ("again", 2), ("orders", 3), ("plain", 2), ("state", 2)]);
     let said = |owner, name: &str, pairs: &[(&str, &str)]| {
         let expect: Values = pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        assert_eq!(image.configs(owner, name), expect, "{name}");
+        assert_eq!(image.configs(owner, name).cloned().unwrap_or_default(), expect, "{name}");
     };
-    said(Owner::Topic, "orders", &[("max.message.bytes", "2000000"), ("retention.ms", "86400000")]);
-    said(Owner::Topic, "state", &[("cleanup.policy", "compact"), ("segment.bytes", "2097152")]);
-    said(Owner::Topic, "again", &[]);
-    said(Owner::Topic, "plain", &[]);
-    said(Owner::Broker, "1", &[("log.cleaner.threads", "2")]);
-    said(Owner::Group, "billing", &[("consumer.session.timeout.ms", "50000")]);
-    assert_eq!((image.acls.len(), image.quotas.len(), image.credentials.len()), (1, 1, 1));
-    assert_eq!((image.features["metadata.version"], image.unknown_records), (30, 0));
+    said(ResourceType::Topic, "orders", &[("max.message.bytes", "2000000"), ("retention.ms", "86400000")]);
+    said(ResourceType::Topic, "state", &[("cleanup.policy", "compact"), ("segment.bytes", "2097152")]);
+    said(ResourceType::Topic, "again", &[]);
+    said(ResourceType::Topic, "plain", &[]);
+    said(ResourceType::Broker, "1", &[("log.cleaner.threads", "2")]);
+    said(ResourceType::Group, "billing", &[("consumer.session.timeout.ms", "50000")]);
+    assert_eq!((image.kept().acl_count(), image.kept().quota_count(), image.kept().login_count()), (1, 1, 1));
+    assert_eq!(image.metadata_version(), 30);
+}
+
+/// The records of a snapshot with their versions, without the order that Kafka's hash tables give them.
+fn contents(snapshot: &[u8]) -> Vec<String> {
+    let mut all = Vec::new();
+    for batch in iter_batches(snapshot).flatten().filter(|batch| !batch.is_control()) {
+        for record in &batch.records(&Limits::default()).expect("sound") {
+            let value = record.expect("sound").value.expect("all have one");
+            let mut record = MetadataRecord::decode(value).expect("known");
+            match &mut record {
+                MetadataRecord::RegisterBroker(broker) => broker.features.sort_by_key(|of| of.name.clone()),
+                MetadataRecord::RegisterController(controller) => controller.features.sort_by_key(|of| of.name.clone()),
+                _ => {}
+            }
+            all.push(format!("{record:?} in version {}", value[2]));
+        }
+    }
+    all.sort();
+    all
+}
+
+#[test]
+fn our_snapshot_of_its_log_has_the_records_of_its_own() {
+    let mut log = Replay::default();
+    for batch in iter_batches(LOG).flatten().take_while(|batch| batch.next_offset() <= 97) {
+        log.batch(&batch).expect("sound");
+    }
+    let (ours, kafkas) = (contents(&snapshot::encode(log.image())), contents(CHECKPOINT));
+    ours.iter().zip(&kafkas).for_each(|(ours, kafkas)| assert_eq!(ours, kafkas));
+    assert_eq!(ours.len(), kafkas.len());
+}
+
+/// Wherever Kafka stopped, within a transaction too.
+#[test]
+fn our_first_segment_leads_from_any_end_of_its_log_to_what_is_served() {
+    let found = TakeOver { kafka: Some(replayed(None).image().clone().into()), ..TakeOver::default() };
+    let taken = first_image(MetadataImage::default(), &found, &mut || 7);
+    let id = |name| taken.topic(name).expect("it was taken").id;
+    let changes = [
+        record::remove_topic(id("orders")),
+        record::topic("orders", protocol::Uuid([1; 16])),
+        record::config(ResourceType::Topic, "orders", "retention.ms", Some("86400000")),
+        record::remove_topic(id("plain")),
+        record::topic("plain", id("plain")),
+        record::partition(id("plain"), 0, vec![1], 3),
+        record::config(ResourceType::Topic, "state", "segment.bytes", None),
+    ];
+    let target = taken.with(&changes, 0).expect("they fit");
+    let served = |image: &MetadataImage| -> Vec<String> {
+        let text = |record| match record {
+            MetadataRecord::Partition(of) => {
+                Some(format!("{:?}", (of.partition_id, of.leader, of.leader_epoch, of.isr)))
+            }
+            MetadataRecord::Topic(_)
+            | MetadataRecord::Config(_)
+            | MetadataRecord::ProducerIds(_)
+            | MetadataRecord::Note(_) => Some(format!("{record:?}")),
+            _ => None,
+        };
+        image.records().into_iter().chain(image.note()).filter_map(text).collect()
+    };
+    let mut kafka = Replay::default();
+    for batch in iter_batches(LOG).flatten() {
+        kafka.batch(&batch).expect("sound");
+        let mut begun = protocol::batch::BatchBuilder::new().position(kafka.next_offset(), 1);
+        for record in
+            [MetadataRecord::BeginTransaction(Default::default()), record::topic("half", protocol::Uuid([2; 16]))]
+        {
+            begun.append(0, None, Some(&record::encode(&record, 0)), &[]);
+        }
+        for more in [Vec::new(), begun.build()] {
+            let mut log = kafka.clone();
+            log.batches(&more).expect("sound");
+            log.batches(&first_segment::encode(&log, &target)).expect("it fits");
+            let image = log.finish().expect("all is known");
+            assert_eq!(served(&image), served(&target), "behind {}", batch.last_offset());
+            assert_eq!((image.quorum().epoch, image.kept()), (batch.leader_epoch() + 1, kafka.image().kept()));
+        }
+    }
+    assert!(first_segment::may_go_on(&kafka, 1) && !first_segment::may_go_on(&kafka, 2));
 }

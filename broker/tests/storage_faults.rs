@@ -60,7 +60,7 @@ fn deleting_a_topic_ends_its_appends() {
         world.flushes = false;
         let seq = world.send(conn, produce_frame(9, -1, &[("t", Uuid::ZERO, 0, &records(NOW_MS, &["a"]))]));
         world.run();
-        world.change(&[broker::metadata::record::Record::RemoveTopic { id }]);
+        world.change(&[broker::metadata::record::remove_topic(id)]);
         let outcome = world.outcome(conn, seq).unwrap();
         assert_eq!(produced(outcome, 9), [Produced::failed(ErrorCode::UnknownTopicOrPartition)]);
         assert!(world.brokers[shard].store().settings_of(log).1, "its log is deleted");
@@ -73,11 +73,12 @@ fn settings_reach_the_log() {
         let id = world.topic("t", 1, &[("retention.ms", "1234")]);
         let (shard, log) = world.log_of(id, 0);
         assert_eq!(world.brokers[shard].store().settings_of(log).0.retention_ms, 1234);
-        world.change(&[broker::metadata::record::Record::Config {
-            resource: broker::metadata::record::Resource::Topic(id),
-            key: "retention.ms".to_owned(),
-            value: Some("99".to_owned()),
-        }]);
+        world.change(&[broker::metadata::record::config(
+            broker::config::resource::ResourceType::Topic,
+            "t",
+            "retention.ms",
+            Some("99"),
+        )]);
         assert_eq!(world.brokers[shard].store().settings_of(log).0.retention_ms, 99);
         world.restart(2);
         let (shard, log) = world.log_of(id, 0);

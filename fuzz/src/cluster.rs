@@ -1,51 +1,57 @@
 //! What the broker keeps in logs and snapshots: metadata, idempotent producers, groups and their offsets, subscriptions.
 
 use broker::BrokerSettings;
-use broker::metadata::record::{PartitionRecord, Record, Resource};
-use broker::metadata::snapshot;
+use broker::config::resource::ResourceType;
+use broker::metadata::record::{self, Record};
+use broker::metadata::replay::Replay;
 use broker::metadata::{MetadataImage, diff};
+use broker::metadata::{released, snapshot};
 use broker::partition::snapshot as producers;
 use broker::testing::parsers;
+use protocol::batch::{BatchBuilder, Limits, iter_batches};
 use protocol::messages::{ConsumerProtocolSubscription, GroupMetadataValue, OffsetCommitValue};
+use protocol::metadata_record::{MetadataRecord, Note};
 use protocol::{Reader, Uuid};
 use std::sync::{Arc, LazyLock};
 
 use crate::messages::sample;
 use crate::meter::unmeasured;
 
-/// Memory of a metadata image: the shortest record of a topic is 27 bytes, and a topic's settings and places in the
+/// Memory of a metadata image: the shortest record of a topic is 21 bytes, and a topic's settings and places in the
 /// image's maps take about a kilobyte.
-pub const IMAGE_BYTES_PER_BYTE: usize = 96;
+pub const IMAGE_BYTES_PER_BYTE: usize = 128;
 
 /// Memory of a coordinator with the groups of one input.
 pub const GROUPS_BYTES_MAX: usize = 8 << 20;
 
 static SETTINGS: LazyLock<Arc<BrokerSettings>> = LazyLock::new(Arc::default);
 
-/// One record of the metadata log.
-pub fn metadata_record(data: &[u8]) {
-    let Ok(record) = Record::decode(data) else { return };
-    unmeasured(|| {
-        let again = record.encode();
-        assert_eq!(Record::decode(&again).as_ref(), Ok(&record));
-        // The third byte is the minor version: a later one may have more fields than we write.
-        if data[2] == again[2] {
-            assert_eq!(again, data);
+/// Records of the metadata log, each behind its length: their image has a snapshot that says the same.
+pub fn metadata_log(mut data: &[u8]) {
+    let mut replay = Replay::new(MetadataImage::new(Arc::clone(&SETTINGS)));
+    while let Some(value) = part(&mut data) {
+        let mut batch = BatchBuilder::new().position(replay.next_offset(), 1);
+        batch.append(0, None, Some(value), &[]);
+        if replay.batches(&batch.build()).is_err() {
+            return;
         }
-    });
+    }
+    unmeasured(|| comes_back(replay.image()));
 }
 
-/// A snapshot of the metadata: an image that says the same in its own words.
-pub fn metadata_snapshot(data: &[u8]) {
+/// A snapshot of the first release's metadata, and what it is converted to.
+pub fn released_metadata(data: &[u8]) {
+    if let Ok(image) = released::restore(MetadataImage::new(Arc::clone(&SETTINGS)), 7, data) {
+        unmeasured(|| comes_back(&image));
+    }
+}
+
+fn comes_back(image: &MetadataImage) {
     let empty = MetadataImage::new(Arc::clone(&SETTINGS));
-    let Ok(image) = snapshot::decode(empty.clone(), 7, data) else { return };
-    unmeasured(|| {
-        let bytes = snapshot::encode(&image);
-        let again = snapshot::decode(empty.clone(), 7, &bytes).expect("what was read can be written");
-        assert_eq!(snapshot::encode(&again), bytes);
-        assert!(diff(&image, &again).is_empty());
-        assert_eq!(diff(&empty, &image).len(), image.partition_count());
-    });
+    let (bytes, mut again) = (snapshot::encode(image), Replay::new(empty.clone()));
+    again.restore(7, &bytes).expect("what was read can be written");
+    assert_eq!(snapshot::encode(again.image()), bytes);
+    assert_eq!(diff(&empty, again.image()).len(), image.partition_count());
 }
 
 /// A snapshot of a partition's idempotent producers.
@@ -120,45 +126,41 @@ pub fn config(data: &[u8]) {
 
 const ID: Uuid = Uuid([9; 16]);
 
-fn records() -> Vec<Record> {
-    let config = |resource: Resource, value: Option<&str>| Record::Config {
-        resource,
-        key: "retention.ms".to_owned(),
-        value: value.map(str::to_owned),
-    };
-    let partition = |partition| {
-        let (topic, leader, leader_epoch) = (ID, 1, 7);
-        Record::Partition(PartitionRecord { topic, partition, leader, leader_epoch, replicas: vec![1], isr: vec![1] })
-    };
-    vec![
-        Record::ClusterId("MkU3OEVBNTcwNTJENDM2Qg".to_owned()),
-        Record::Topic { name: "orders".to_owned(), id: ID },
-        partition(0),
-        partition(1),
-        config(Resource::Topic(ID), Some("1")),
-        config(Resource::Broker(1), Some("5")),
-        config(Resource::DefaultBroker, Some("9")),
-        config(Resource::DefaultBroker, None),
-        Record::ProducerIds { next: 1 << 40 },
-        Record::RemoveTopic { id: ID },
-    ]
+/// A short log of ours, and one that Kafka wrote.
+#[must_use]
+pub fn metadata_logs() -> Vec<Vec<u8>> {
+    let ours: [Record; 7] = [
+        MetadataRecord::Note(Note { cluster_id: "c".to_owned(), deleted_topics: vec![ID] }),
+        record::topic("orders", ID),
+        record::partition(ID, 0, vec![1], 7),
+        record::config(ResourceType::Topic, "orders", "retention.ms", Some("1")),
+        record::config(ResourceType::Broker, "", "log.retention.ms", Some("9")),
+        record::producer_ids(1 << 40),
+        record::remove_topic(ID),
+    ];
+    let mut kafkas = Vec::new();
+    let log = include_bytes!("../../broker/tests/kafka_metadata/00000000000000000000.log");
+    for batch in iter_batches(log).flatten().filter(|batch| !batch.is_control()) {
+        for record in batch.records(&Limits::default()).expect("sound").iter().flatten() {
+            kafkas.extend(keyed(record.value.unwrap_or_default(), &[]));
+        }
+    }
+    vec![ours.iter().flat_map(|one| keyed(&record::encode(one, 30), &[])).collect(), kafkas]
 }
 
-/// Every kind of record.
+/// Every kind of record, with and without the removal of what they made.
 #[must_use]
-pub fn metadata_records() -> Vec<Vec<u8>> {
-    records().iter().map(Record::encode).collect()
-}
-
-/// Snapshots with and without the removal of what they made.
-#[must_use]
-pub fn metadata_snapshots() -> Vec<Vec<u8>> {
-    let framed = |record: &Record| {
-        let bytes = record.encode();
-        [&(bytes.len() as u32).to_be_bytes()[..], &bytes].concat()
-    };
-    let records = records();
-    [1, 4, 7, 9, 10].map(|count| records[..count].iter().flat_map(framed).collect()).into()
+pub fn released_snapshots() -> Vec<Vec<u8>> {
+    let sized = |bytes: &[u8]| [&(bytes.len() as u32).to_be_bytes(), bytes].concat();
+    let records = [
+        [&[1, 1, 0][..], &sized(b"c")].concat(),
+        [&[1, 2, 0][..], &sized(b"orders"), &ID.0].concat(),
+        [&[1, 3, 0][..], &ID.0, &[0, 1, 7, 1, 1, 1, 1].map(i32::to_be_bytes).concat()].concat(),
+        [&[1, 5, 0, 3][..], &ID.0, &sized(b"retention.ms"), &[1], &sized(b"1")].concat(),
+        [&[1, 6, 0][..], &1000_i64.to_be_bytes()].concat(),
+        [&[1, 4, 0][..], &ID.0].concat(),
+    ];
+    [3, 5, 6].map(|count| records[..count].iter().flat_map(|record| sized(record)).collect()).into()
 }
 
 /// Producers with one batch and with five.

@@ -116,8 +116,8 @@ pub const TARGETS: &[Target] = &[
     Target::new("subscription", cluster::subscription, cluster::subscriptions, INPUT),
     Target::new("config_value", cluster::config, cluster::configs, INPUT),
     // From logs and snapshots.
-    Target::new("metadata_record", cluster::metadata_record, cluster::metadata_records, INPUT),
-    Target::new("metadata_snapshot", cluster::metadata_snapshot, cluster::metadata_snapshots, IMAGE),
+    Target::new("metadata_log", cluster::metadata_log, cluster::metadata_logs, IMAGE),
+    Target::new("released_metadata", cluster::released_metadata, cluster::released_snapshots, IMAGE),
     Target::new("producer_snapshot", cluster::producer_snapshot, cluster::producer_snapshots, INPUT),
     Target::new("offset_record", cluster::offset_record, cluster::offset_records, INPUT),
     Target::new("group_log", cluster::group_log, cluster::group_logs, GROUPS),

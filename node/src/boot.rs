@@ -8,11 +8,11 @@ use crate::data_dir::{self, NOT_BY_FIRST};
 use crate::driver::{self, Choice, OpenError};
 use crate::endpoints::{self, Bound, EndpointError};
 use crate::identity::{self, Identity, IdentityError};
-use crate::kafka_folder;
 use crate::live::Live;
 use crate::log_dirs::{LogDirsError, Places};
 use crate::logging;
 use crate::machine::Machine;
+use crate::metadata_log;
 use crate::output;
 use crate::quic::{Quic, QuicError};
 use crate::report::Report;
@@ -164,7 +164,7 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
 
 /// Whether Kafka's topics there were taken over with Kafka's settings: the first release gave them limits of their own.
 fn is_from_kafka(data: &Path) -> bool {
-    data.join(kafka_folder::FOLDER).is_dir() && data.join(NOT_BY_FIRST).exists()
+    metadata_log::has_kafkas(data) && data.join(NOT_BY_FIRST).exists()
 }
 
 fn settings(

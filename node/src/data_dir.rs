@@ -102,8 +102,8 @@ pub enum DataDirError {
     },
     /// Our logs are there, and what we know of them is not.
     #[error(
-        "data folder {path}: {log} was written by ringlog, as the mark in it says, but {path}/{PRIVATE} is missing, which has the \
-         topics, their settings and what was acknowledged. Copying with `cp -r OLD/* NEW/` leaves it out: copy the folder whole, with \
+        "data folder {path}: {log} was written by ringlog, as the mark in it says, but {path}/{PRIVATE} is missing, which says \
+         what was acknowledged. Copying with `cp -r OLD/* NEW/` leaves it out: copy the folder whole, with \
          `cp -a OLD/. NEW/`. If Kafka has served this folder since, start it there and stop it cleanly first; its logs are then taken \
          over"
     )]

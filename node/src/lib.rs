@@ -23,6 +23,7 @@ pub mod live;
 pub mod log_dirs;
 pub mod logging;
 pub mod machine;
+pub mod metadata_log;
 pub mod output;
 pub mod peer_log;
 pub mod place;

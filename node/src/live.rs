@@ -56,7 +56,8 @@ impl Live {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use broker::metadata::record::{Record, Resource};
+    use broker::config::resource::ResourceType;
+    use broker::metadata::record;
     use std::collections::HashMap;
     use std::net::IpAddr;
 
@@ -64,11 +65,7 @@ mod tests {
     fn bounds_of_connections_follow_the_configuration() {
         let admission = Arc::new(Admission::new(10, 10, HashMap::new()));
         let live = Live { admission: Arc::clone(&admission), descriptors: 1_000 };
-        let config = |key: &str, value: &str| Record::Config {
-            resource: Resource::DefaultBroker,
-            key: key.to_owned(),
-            value: Some(value.to_owned()),
-        };
+        let config = |key: &str, value: &str| record::config(ResourceType::Broker, "", key, Some(value));
         let records = [
             config("max.connections", "100"),
             config("max.connections.per.ip", "5"),

@@ -22,8 +22,8 @@ use std::path::{Path, PathBuf};
 
 /// What every folder remembers of all of them.
 const RECORD: &str = ".ringlog/log-dirs";
-/// The metadata log's home in one of them.
-const METADATA: &str = ".ringlog/cluster";
+/// Only the folder with the metadata log has this.
+const METADATA: &str = crate::metadata_log::released::HOME;
 
 /// One folder of `log.dirs`.
 #[derive(Debug)]

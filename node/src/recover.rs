@@ -1,26 +1,22 @@
 //! What a shard does before it serves: find the logs in the data folders, open its share of them, hand them to its broker.
 
 use crate::budget::CleanerShare;
-use crate::kafka_folder::{self, KAFKA_METADATA, Kafka};
+use crate::kafka_folder::{self, Kafka};
+use crate::metadata_log::{self, MetadataLog, MetadataLogError, begin, released, snapshots};
 use crate::shards::ShardSettings;
 use crate::store::{self, EngineStore, Folder};
-use broker::controller::plan::{FoundTopic, TakeOver};
+use broker::controller::plan::{FoundTopic, TakeOver, first_image};
 use broker::log_dirs::LogDir;
-use broker::metadata::shard_of;
+use broker::metadata::{MetadataImage, shard_of};
 use broker::partition::METADATA_LOG;
 use broker::transaction_state::{Committed, TRANSACTIONS_TOPIC};
 use broker::{Broker, ShardId};
 use engine::io::Op;
-use engine::log::{self, Ending, FoundLog, LogSet, OpenTransaction, Promised, ShardDir};
+use engine::log::{self, Ending, FoundLog, LogSet, OpenTransaction, Promised, RecoverHints, ShardDir};
 use engine::shard::{Io, side_by_side};
 use protocol::Uuid;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-
-/// Where the metadata log lies inside the first data folder: private, because Kafka would take it for a partition.
-const METADATA_HOME: &str = ".ringlog/cluster";
-/// Its folder there.
-const METADATA_FOLDER: &str = "metadata-0";
 
 /// Ids of topics that the metadata is about to get, one a line, in the first data folder.
 const TAKE_OVER: &str = ".ringlog/take-over";
@@ -43,7 +39,10 @@ pub enum RecoverError {
     /// One log.
     #[error("cannot open a partition: {0}")]
     Log(#[from] log::RecoverError),
-    /// The home of the metadata log.
+    /// The metadata log.
+    #[error("the metadata cannot be used: {0}")]
+    Metadata(#[from] MetadataLogError),
+    /// A file or folder that a start has to write.
     #[error("{path}: {error}")]
     Home {
         /// The folder.
@@ -78,9 +77,14 @@ pub enum RecoverError {
 /// What the data folders hold.
 #[derive(Clone, Debug)]
 pub struct Found {
-    /// All folders that logs may lie in, the metadata log's home last.
+    /// All folders that logs may lie in.
     dirs: Vec<ShardDir>,
+    /// Those of partitions.
     logs: Vec<FoundLog>,
+    /// The metadata log, which is shard 0's, and what is known of it.
+    metadata: Option<(MetadataLog, RecoverHints)>,
+    /// It began with this start, and with all that is taken over.
+    is_begun_now: bool,
     /// Logs that were being moved, by topic id and partition, and the folder that they were on their way to.
     moves: Vec<([u8; 16], i32, PathBuf)>,
     /// What checkpoints promise of logs without a folder: most are of deleted topics.
@@ -99,7 +103,7 @@ impl Found {
     /// What the controller is to take over.
     pub fn take_over(&self) -> TakeOver {
         let Kafka { ref image, was_told, .. } = self.kafka;
-        TakeOver { topics: self.topics.clone(), kafka: image.clone(), was_told }
+        TakeOver { topics: self.topics.clone(), kafka: image.clone(), was_told: was_told || self.is_begun_now }
     }
 
     /// What each shard opens. The number of shards may change at any start: nothing on disk names one.
@@ -118,10 +122,7 @@ impl Found {
 
 fn owner(uid: Option<[u8; 16]>, partition: i32, shards: usize) -> usize {
     let count = u16::try_from(shards).unwrap_or(u16::MAX);
-    match uid {
-        Some(uid) if uid != METADATA_LOG.topic.0 => usize::from(shard_of(Uuid(uid), partition, count).0),
-        _ => 0,
-    }
+    uid.map_or(0, |uid| usize::from(shard_of(Uuid(uid), partition, count).0))
 }
 
 /// What was promised of logs that lie in none of the folders. Of several promises the highest counts: a log that was moved left one
@@ -140,30 +141,34 @@ fn not_found(dirs: &[log::DataDir]) -> Vec<Promised> {
     missing.into_values().cloned().collect()
 }
 
-fn metadata_home(data_dirs: &[PathBuf]) -> PathBuf {
-    #[expect(clippy::indexing_slicing, reason = "settings always name a data folder")]
-    data_dirs[0].join(METADATA_HOME)
-}
-
 /// Lists the data folders. Takes their clean marks: a crash from here on is one.
 pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverError> {
     let data_dirs = &settings.data_dirs[..];
-    let home = metadata_home(data_dirs);
-    make_home(io, &data_dirs[0], &home).await?;
+    let data = &data_dirs[0];
+    make_home(io, data, &data.join(released::HOME)).await?;
     let mut dirs = Vec::new();
-    for path in data_dirs.iter().chain([&home]) {
+    for path in data_dirs {
         dirs.push(log::scan_data_dir(io, path).await?);
     }
     log::settle_moves(io, &mut dirs).await?;
     let metadata_dir = settings.broker.statics.get("metadata.log.dir").map(Path::new);
-    let kafka = kafka_folder::look(io, &mut dirs, &home, metadata_dir).await?;
-    let is_first = dirs.iter().all(|dir| dir.path != home || dir.logs.is_empty());
+    let ours = MetadataLog::find(io, data).await?;
+    let mut known = MetadataImage::new(settings.broker.clone());
+    match &ours {
+        Some(ours) => begin::finish(io, ours).await?,
+        None => known = released::open(io, data, known).await?,
+    }
+    let kafka = kafka_folder::look(io, &mut dirs, ours.as_ref(), metadata_dir).await?;
+    let is_first = ours.is_none() && known.version() == 0;
+    let hints = metadata_hints(&dirs[0]);
     if let Some(image) = kafka.image.as_deref().filter(|_| is_first) {
         kafka_folder::refuse_missing(io, &dirs, image, settings.broker.node_id).await?;
     }
     let mut found = Found {
         dirs: Vec::new(),
         logs: Vec::new(),
+        metadata: None,
+        is_begun_now: false,
         moves: Vec::new(),
         promised: not_found(&dirs),
         nameless: BTreeMap::new(),
@@ -174,7 +179,8 @@ pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverErr
     for dir in dirs {
         found.moves.extend(dir.futures.iter().map(|&(uid, partition)| (uid, partition, dir.path.clone())));
         found.dirs.push(ShardDir { path: dir.path.clone(), incarnation: dir.incarnation });
-        let (known, foreign): (Vec<_>, Vec<_>) = dir.logs.into_iter().partition(|log| is_served(log, &home));
+        let (known, foreign): (Vec<_>, Vec<_>) =
+            dir.logs.into_iter().filter(|log| log.topic != metadata_log::TOPIC).partition(|log| log.uid.is_some());
         foreign.iter().for_each(note_foreign);
         let nameless = foreign.into_iter().filter(|log| log.uid.is_none());
         found.nameless.extend(nameless.map(|log| (log.name.dir, log.unreadable.is_some())));
@@ -182,14 +188,34 @@ pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverErr
     }
     let transactions = found.logs.iter().filter(|log| log.topic == TRANSACTIONS_TOPIC);
     found.transactions = transactions.map(|log| log.name.dir.clone()).collect();
-    let pending = pending_take_over(io, &data_dirs[0]).await;
-    found.topics = never_served(io, &found.logs, &home, &pending).await;
+    let pending = pending_take_over(io, data).await;
+    found.topics = never_served(io, &found.logs, &pending).await;
     let offline = settings.broker.log_dirs.iter().find(|dir| dir.is_offline);
     if let Some(dir) = offline.filter(|_| is_first && !found.topics.is_empty()) {
         return Err(RecoverError::Partial { path: dir.path.clone() });
     }
-    note_take_over(io, &data_dirs[0], &found.topics).await?;
+    note_take_over(io, data, &found.topics).await?;
+    let ours = match ours {
+        Some(ours) => ours,
+        None => {
+            let image = first_image(known, &found.take_over(), &mut || kafka_folder::random_id(io));
+            found.is_begun_now = true;
+            begin::begin(io, data_dirs, &image).await?
+        }
+    };
+    found.metadata = Some((ours.clone(), hints));
+    if ours.home != *data {
+        let apart = log::scan_data_dir(io, &ours.home).await?;
+        found.metadata = Some((ours, metadata_hints(&apart)));
+        found.dirs.push(ShardDir { path: apart.path, incarnation: apart.incarnation });
+    }
     Ok(found)
+}
+
+/// What is known of the metadata log in a data folder.
+pub(crate) fn metadata_hints(dir: &log::DataDir) -> RecoverHints {
+    let found = dir.logs.iter().find(|log| log.name.dir.ends_with(metadata_log::FOLDER));
+    found.map(|log| RecoverHints { closed_by_kafka: false, ..log.hints }).unwrap_or_default()
 }
 
 /// Topics of an earlier start that ended before the metadata had them: checkpoints may know their logs by now.
@@ -231,13 +257,13 @@ async fn make_home(io: &Io, data_dir: &Path, home: &Path) -> Result<(), RecoverE
 }
 
 /// Topics of logs without a durable-offset checkpoint of ours: another broker wrote them. And those whose ids are `pending`.
-async fn never_served(io: &Io, logs: &[FoundLog], home: &Path, pending: &str) -> Vec<FoundTopic> {
+async fn never_served(io: &Io, logs: &[FoundLog], pending: &str) -> Vec<FoundTopic> {
     let mut topics: BTreeMap<(&str, [u8; 16]), Vec<Option<i32>>> = BTreeMap::new();
     let is_pending = |log: &FoundLog| {
         !pending.is_empty() && log.uid.is_some_and(|uid| pending.lines().any(|id| id == Uuid(uid).to_string()))
     };
     let is_foreign = |log: &FoundLog| log.hints.recovery_point.is_none() || is_pending(log);
-    let foreign: Vec<_> = logs.iter().filter(|log| log.name.data_dir() != home && is_foreign(log)).collect();
+    let foreign: Vec<_> = logs.iter().filter(|log| is_foreign(log)).collect();
     let epochs = foreign.iter().map(|log| next_leader_epoch(io, &log.name.dir));
     let next_epochs = side_by_side(OPENING_AT_ONCE, epochs).await;
     for (log, next_epoch) in foreign.into_iter().zip(next_epochs) {
@@ -268,15 +294,9 @@ async fn next_leader_epoch(io: &Io, dir: &Path) -> i32 {
     last.map_or(0, |epoch| epoch.saturating_add(1))
 }
 
-fn is_served(log: &FoundLog, home: &Path) -> bool {
-    log.name.data_dir() == home || (log.topic != KAFKA_METADATA && log.uid.is_some())
-}
-
 fn note_foreign(log: &FoundLog) {
     let folder = log.name.dir.display();
-    if log.topic == KAFKA_METADATA {
-        // It was read, and stays.
-    } else if let Some(reason) = &log.unreadable {
+    if let Some(reason) = &log.unreadable {
         tracing::error!(
             "{reason}: whose log {folder} is cannot be said, so the partition is out of service until a start that can"
         );
@@ -293,14 +313,16 @@ pub async fn open(
     found: Found,
 ) -> Result<Broker<EngineStore>, RecoverError> {
     let limits = settings.log_limits.clone();
-    let metadata_dir = metadata_home(&settings.data_dirs).join(METADATA_FOLDER);
     let logs = LogSet::new(io.clone(), limits, me.0, found.dirs);
     let share = CleanerShare::new(settings.shards, settings.log_limits.tail_cache_bytes);
-    let mut store = EngineStore::new(logs, me.0, folders(settings), metadata_dir, share);
+    let mut store = EngineStore::new(logs, me.0, folders(settings), share);
     store.miss(found.promised, found.nameless);
     let shards = u16::try_from(settings.shards).unwrap_or(u16::MAX);
     let mut broker = Broker::new(store, me, shards, settings.broker.clone());
-    let home = metadata_home(&settings.data_dirs);
+    // Nothing can be served without the metadata; without one partition, all others can.
+    if let Some((ours, hints)) = found.metadata.filter(|_| me == ShardId(0)) {
+        open_metadata(io, &mut broker, ours, hints).await?;
+    }
     let mut committed = None;
     for (log, recovered) in open_logs(io, found.logs).await {
         match recovered {
@@ -310,12 +332,52 @@ pub async fn open(
                 }
                 adopt(&mut broker, log.topic, recovered, &found.moves);
             }
-            // Nothing can be served without the metadata; without one partition, all others can.
-            Err(error) if log.name.data_dir() == home => return Err(error.into()),
             Err(error) => adopt_unreadable(&mut broker, &log, &error),
         }
     }
     Ok(broker)
+}
+
+async fn open_metadata(
+    io: &Io,
+    broker: &mut Broker<EngineStore>,
+    ours: MetadataLog,
+    hints: RecoverHints,
+) -> Result<(), RecoverError> {
+    let recovered = ours.recover(io, hints).await?;
+    let newest = snapshots::newest(io, &ours, recovered.end).await?;
+    if newest.usable.as_ref().is_none_or(|(end, _)| *end <= ours.from) {
+        // Nothing else shows that our first segment is whole.
+        ours.read(io, MetadataImage::default()).await?;
+    }
+    for path in newest.useless.iter().filter(|_| !recovered.read_only) {
+        // Other records would reach the offset of one that is ahead.
+        log::unlink(io, path).await.map_err(|error| RecoverError::Home { path: path.clone(), error })?;
+    }
+    // For that, and for the name of a first segment whose process was killed before it flushed the folder.
+    let synced = io.call(Op::SyncDir { path: ours.dir() }).await.result;
+    synced.map_err(|error| RecoverError::Home { path: ours.dir(), error })?;
+    for (file, damage) in &recovered.damage {
+        tracing::error!(
+            "{}: byte {}: {}; the metadata cannot be changed (docs/data-folders.md)",
+            file.display(),
+            damage.position,
+            damage.reason
+        );
+    }
+    let store = broker.store_mut();
+    let log = store::broker_id(store.logs.adopt(recovered, log::LogConfig::unknown()));
+    store.metadata = Some((log, snapshots::Writer::new(io, ours)));
+    let (topic, topic_id, partition) = (metadata_log::TOPIC.to_owned(), METADATA_LOG.topic, METADATA_LOG.index);
+    broker.adopt(&broker::RecoveredLog {
+        log,
+        topic,
+        topic_id,
+        partition,
+        snapshot: newest.usable,
+        headers: Vec::new(),
+    });
+    Ok(())
 }
 
 /// The folders of `log.dirs` as the store knows them.

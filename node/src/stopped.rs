@@ -2,35 +2,33 @@
 //! promise of partitions whose folders are not there. For commands that work on files.
 
 use crate::log_dirs;
+use crate::metadata_log::{self, released};
 use broker::metadata::MetadataImage;
-use broker::metadata::replay::image_of;
+use engine::io::posix::PosixDriver;
 use engine::log::{Advice, Finding, Promised, base64_url};
+use engine::shard::Io;
 use protocol::Uuid;
-use protocol::batch::iter_batches;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The metadata log in the data folder that has it.
-const METADATA_LOG: &str = ".ringlog/cluster/metadata-0";
-/// Where batches of it may be that no segment has yet.
+/// Where the first release may have left batches of its metadata log that no segment has yet.
 const METADATA_PRIVATE: &str = ".ringlog/cluster/.ringlog";
 
 /// The metadata of the broker that `data` is a folder of. `None` where it is not there whole: then nothing can be concluded from it.
 pub fn metadata(data: &Path) -> Option<MetadataImage> {
     let known = log_dirs::remembered(data);
     let homes = std::iter::once(data.to_owned()).chain(known);
-    let home = homes.into_iter().find(|dir| dir.join(METADATA_LOG).is_dir())?;
+    let home = homes.into_iter().find(|dir| dir.join(released::HOME).is_dir())?;
     let is_journal = |path: &PathBuf| path.extension().is_some_and(|kind| kind == "rjnl");
     if entries(&home.join(METADATA_PRIVATE)).iter().any(is_journal) {
         return None;
     }
-    let mut segments = entries(&home.join(METADATA_LOG));
-    segments.retain(|path| path.extension().is_some_and(|kind| kind == "log"));
-    segments.sort();
-    let files: Vec<Vec<u8>> = segments.iter().map(fs::read).collect::<Result<_, _>>().ok()?;
-    // Space behind the last batch looks like none.
-    let batches = files.iter().flat_map(|file| iter_batches(file).map_while(Result::ok));
-    image_of(MetadataImage::default(), None, batches).ok()
+    let io = Io::new(Box::new(PosixDriver::new().ok()?));
+    let task_io = io.clone();
+    let image =
+        io.block_on(async move { metadata_log::read_at_rest(&task_io, &home, MetadataImage::default()).await }, |_| {});
+    io.abandon_tasks();
+    image.ok()
 }
 
 fn entries(dir: &Path) -> Vec<PathBuf> {

@@ -1,10 +1,10 @@
 //! The broker's [`Store`] over the engine's logs: two vocabularies side by side, and which data folder a new log gets.
 
 use crate::budget::CleanerShare;
+use crate::metadata_log::snapshots;
 use broker::config::CleanerSettings;
 use broker::io::ReadFault;
 use broker::log_dirs::DirId;
-use broker::partition::METADATA_LOG;
 use broker::store::{
     AbortedTransaction, Append, AppendRefused, BatchFacts, Chunk, Durability, Future, Home, LogId, LogOffsets,
     LogPlace, LogSettings, LogSpec, MoveRefused, ReadRange, Store, StoreEvent, StoreRead,
@@ -17,6 +17,7 @@ use engine::shard::Io;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, Range};
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::sync::Arc;
 
 /// Shared bytes of the engine, as the broker knows them.
@@ -95,8 +96,8 @@ pub struct EngineStore {
     promised: Vec<Promised>,
     /// Folders that have a partition's name and do not say whose they are, and those among them that cannot be read.
     nameless: BTreeMap<PathBuf, bool>,
-    /// Folder of the metadata log.
-    metadata_dir: PathBuf,
+    /// On shard 0: the metadata log, and who writes its snapshots.
+    pub metadata: Option<(LogId, Rc<snapshots::Writer>)>,
     /// Bytes of record sets that were appended as they came, ever.
     produced_bytes: u64,
     /// What was rebuilt for old clients and somebody still holds.
@@ -118,8 +119,8 @@ pub struct Folder {
 }
 
 impl EngineStore {
-    /// A store that puts new logs into `dirs`, the first of which can be used, and the metadata log in its own.
-    pub fn new(logs: LogSet, shard: u16, dirs: Vec<Folder>, metadata_dir: PathBuf, share: CleanerShare) -> EngineStore {
+    /// A store that puts new logs into `dirs`, the first of which can be used.
+    pub fn new(logs: LogSet, shard: u16, dirs: Vec<Folder>, share: CleanerShare) -> EngineStore {
         assert!(dirs.first().is_some_and(|dir| dir.is_online), "a broker has a data folder");
         let first_dir = usize::from(shard) % dirs.len();
         let (hidden, promised, rebuilt) = (BTreeSet::new(), Vec::new(), Gauge::default());
@@ -131,7 +132,7 @@ impl EngineStore {
             hidden,
             promised,
             nameless,
-            metadata_dir,
+            metadata: None,
             produced_bytes: 0,
             rebuilt,
             share,
@@ -208,10 +209,7 @@ impl EngineStore {
         let is_it = |lost: &Promised| lost.uid == spec.topic_id && lost.partition == spec.partition;
         let Promised { data, uid, partition, offsets } =
             self.promised.iter().position(is_it).map(|at| self.promised.swap_remove(at))?;
-        let name = match spec.topic_id == METADATA_LOG.topic.0 {
-            true => LogName { dir: self.metadata_dir.clone() },
-            false => LogName { dir: data.join(format!("{}-{}", spec.topic, spec.partition)) },
-        };
+        let name = LogName { dir: data.join(format!("{}-{}", spec.topic, spec.partition)) };
         self.count(&data);
         if offsets.is_empty() {
             return Some(broker_id(self.logs.create(name, uid, partition, config(&spec.settings), offsets.end)));
@@ -283,7 +281,6 @@ impl Store for EngineStore {
         }
         let folder = format!("{}-{}", spec.topic, spec.partition);
         let dir = match spec.home {
-            _ if spec.topic_id == METADATA_LOG.topic.0 => self.metadata_dir.clone(),
             Home::Offline => {
                 // No file of that name is touched: the log takes no appends.
                 let name = LogName { dir: self.dirs[0].path.join(folder) };
@@ -306,7 +303,9 @@ impl Store for EngineStore {
     }
 
     fn configure(&mut self, log: LogId, settings: &LogSettings) {
-        self.logs.set_config(engine_id(log), config(settings));
+        // Kafka's tools, and ours on a folder that was killed, read the metadata from its segments.
+        let may_journal = self.metadata.as_ref().is_none_or(|(metadata, _)| *metadata != log);
+        self.logs.set_config(engine_id(log), LogConfig { may_journal, ..config(settings) });
     }
 
     fn delete(&mut self, log: LogId) {
@@ -419,7 +418,10 @@ impl Store for EngineStore {
     }
 
     fn put_snapshot(&mut self, log: LogId, upto: i64, state: Vec<u8>) {
-        self.logs.put_snapshot(engine_id(log), upto, state);
+        match &self.metadata {
+            Some((metadata, writer)) if *metadata == log => writer.put(upto, state),
+            _ => self.logs.put_snapshot(engine_id(log), upto, state),
+        }
     }
 }
 
@@ -477,6 +479,7 @@ pub fn config(settings: &LogSettings) -> LogConfig {
         file_delete_delay_ms: settings.file_delete_delay_ms,
         segment_index_bytes: settings.segment_index_bytes,
         preallocate: settings.preallocate,
+        may_journal: true,
     }
 }
 

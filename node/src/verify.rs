@@ -4,6 +4,7 @@
 
 use crate::data_dir;
 use crate::dump::Outcome;
+use crate::metadata_log;
 use crate::stopped::{metadata, missing_folders};
 use crate::sys;
 use cli::progress::{Progress, Signs};
@@ -44,9 +45,19 @@ fn verify_one(dir: &Path) -> Result<Outcome, String> {
     let driver = PosixDriver::new().map_err(|error| error.to_string())?;
     let (io, path) = (Io::new(Box::new(driver)), dir.to_owned());
     let task_io = io.clone();
-    let verified = io.block_on(async move { verify(&task_io, &path).await }, |_| {});
+    let (verified, of_metadata) = io
+        .block_on(async move { (verify(&task_io, &path).await, metadata_log::verify(&task_io, &path).await) }, |_| {});
     io.abandon_tasks();
     let mut verified = verified.map_err(|error| format!("cannot be listed: {error}"))?;
+    // `accept-loss` is no way on for these.
+    let is_metadata =
+        |finding: &&mut Finding| finding.file.parent().is_some_and(|dir| dir.ends_with(metadata_log::FOLDER));
+    for finding in
+        verified.findings.iter_mut().filter(is_metadata).filter(|finding| finding.advice == Advice::RestoreMissing)
+    {
+        finding.advice = Advice::RestoreFile;
+    }
+    verified.findings.extend(of_metadata);
     verified.findings.extend(missing_folders(dir, &verified.unclaimed));
     let orphans = data_dir::orphans(dir).map_err(|error| format!("cannot be listed: {error}"))?;
     if let Some(log) = orphans.first() {
@@ -54,9 +65,7 @@ fn verify_one(dir: &Path) -> Result<Outcome, String> {
             file: dir.join(".ringlog"),
             position: 0,
             offsets: None,
-            what: format!(
-                "missing, and {log} was written by ringlog: topics, settings and what was acknowledged are in it"
-            ),
+            what: format!("missing, and {log} was written by ringlog: what was acknowledged is in it"),
             advice: Advice::RestoreFile,
         });
     }
@@ -88,6 +97,9 @@ fn accept_one(folder: &Path) -> Result<(), String> {
     let Some((topic, partition)) = log_of_folder(&name) else {
         return Err("not the folder of a partition; expected DATA-FOLDER/TOPIC-PARTITION".to_owned());
     };
+    if topic == metadata_log::TOPIC {
+        return Err("the metadata log cannot do without any of its records: put its files back".to_owned());
+    }
     let data = folder.parent().unwrap_or(Path::new("/"));
     let _held = hold(data)?.ok_or_else(|| format!("{} is no data folder: it has no {LOCK}", data.display()))?;
     let sealed = ["ringlog.origin", "ringlog.adopted"].iter().find_map(|name| std::fs::read(folder.join(name)).ok());

@@ -98,7 +98,7 @@ fn a_start_that_cannot_write_its_metadata_ends_with_words() {
     for (kind, errno) in [(OpKind::Create, EIO), (OpKind::Sync, EIO), (OpKind::Create, EMFILE), (OpKind::Write, ENOSPC)]
     {
         let Some(disk) = FaultyDisk::mount() else { return };
-        disk.faults.inject(kind, "data/.ringlog/cluster/metadata-0/*", Fault::Fails(errno));
+        disk.faults.inject(kind, "data/__cluster_metadata-0/*", Fault::Fails(errno));
         let text = refused(ringlog(&disk.data(), &["--io", "posix"]));
         assert!(text.contains("the metadata cannot be used"), "{kind:?}, errno {errno}: {text}");
         disk.faults.lift_all();

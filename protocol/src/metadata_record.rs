@@ -11,6 +11,7 @@
 use crate::error::{DecodeError, EncodeError};
 use crate::messages::*;
 use crate::reader::Reader;
+use crate::uuid::Uuid;
 use crate::version::VersionRange;
 use crate::writer::{Sink, Wire, Writer};
 
@@ -26,6 +27,47 @@ pub struct UnknownRecord<'a> {
     pub version: u32,
     /// The fields.
     pub body: &'a [u8],
+}
+
+/// What Ringlog keeps in the log and Kafka has no record for. It rides in a tagged field of a NoOpRecord, which Kafka passes over.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Note {
+    /// The cluster's id.
+    pub cluster_id: String,
+    /// All deleted topics of which a folder may be left, in place of those that records before it removed.
+    pub deleted_topics: Vec<Uuid>,
+}
+
+impl Note {
+    /// Far above any that Kafka will use.
+    const TAG: u32 = 7000;
+
+    /// Reads the fields of a NoOpRecord.
+    fn decode(r: &mut Reader<'_>) -> Result<Option<Note>, DecodeError> {
+        let mut note = None;
+        r.tags(|r, tag| {
+            if tag == Note::TAG {
+                let cluster_id = r.string(true)?.into_owned();
+                let deleted_topics = (1..r.varint()?).map(|_| r.uuid()).collect::<Result<_, _>>()?;
+                r.skip_tags()?;
+                note = Some(Note { cluster_id, deleted_topics });
+            }
+            Ok(tag == Note::TAG)
+        })?;
+        Ok(note)
+    }
+}
+
+impl Wire for Note {
+    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+        s.varint(1);
+        let start = s.begin_tag(Note::TAG);
+        s.string(&self.cluster_id, true)?;
+        s.length(self.deleted_topics.len(), true)?;
+        self.deleted_topics.iter().for_each(|id| s.uuid(*id));
+        s.varint(0);
+        s.end_tag(start)
+    }
 }
 
 /// A message behind its frame.
@@ -46,6 +88,8 @@ macro_rules! metadata_records {
         #[derive(Clone, Debug, PartialEq)]
         pub enum MetadataRecord<'a> {
             $(#[doc = concat!("`", stringify!($name), "`.")] $name($message),)*
+            /// A `NoOp` that carries something of ours.
+            Note(Note),
             /// Of a newer Kafka, or of a kind that was given up.
             Unknown(UnknownRecord<'a>),
         }
@@ -68,6 +112,7 @@ macro_rules! metadata_records {
                 let (record_type, version) = (r.varint()?, r.varint()?);
                 let (kind, known) = (i16::try_from(record_type), i16::try_from(version));
                 let record = match (kind, known) {
+                    (Ok(NoOpRecord::RECORD_TYPE), Ok(0)) => Note::decode(&mut r)?.map_or(NoOpRecord {}.into(), Self::Note),
                     $((Ok(<$message>::RECORD_TYPE), Ok(version)) if <$message>::VERSIONS.contains(version) => {
                         Self::$name(<$message>::decode(&mut r, version)?)
                     })*
@@ -88,6 +133,7 @@ macro_rules! metadata_records {
                         }
                         w.message(&Framed(message, <$message>::RECORD_TYPE), version)
                     })*
+                    Self::Note(note) => w.message(&Framed(note, NoOpRecord::RECORD_TYPE), 0),
                     Self::Unknown(record) => w.message(record, version),
                 }
             }
@@ -97,6 +143,7 @@ macro_rules! metadata_records {
             pub fn versions(&self) -> Option<VersionRange> {
                 match self {
                     $(Self::$name(_) => Some(<$message>::VERSIONS),)*
+                    Self::Note(_) => Some(NoOpRecord::VERSIONS),
                     Self::Unknown(_) => None,
                 }
             }
@@ -209,7 +256,6 @@ quorum_records! {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::uuid::Uuid;
 
     fn bytes(record: &MetadataRecord<'_>, version: i16) -> Vec<u8> {
         let mut w = Writer::new();
@@ -224,6 +270,10 @@ mod tests {
         let expect = [&[1, 2, 0, 3, b'a', b'b'][..], &[9; 16], &[0]].concat();
         assert_eq!(bytes(&topic, 0), expect);
         assert_eq!(MetadataRecord::decode(&expect), Ok(topic));
+        let note = MetadataRecord::Note(Note { cluster_id: "c".into(), deleted_topics: vec![Uuid([9; 16])] });
+        let expect = [&[1, 20, 0, 1, 0xd8, 0x36, 20, 2, b'c', 2][..], &[9; 16], &[0]].concat();
+        assert_eq!(bytes(&note, 0), expect);
+        assert_eq!(MetadataRecord::decode(&expect), Ok(note));
     }
 
     #[test]

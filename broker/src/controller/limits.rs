@@ -19,9 +19,6 @@ pub const SEGMENT_BYTES: u64 = 16 << 20;
 /// Bytes of one configuration value, as in Kafka: what a single request writes down stays small.
 pub const CONFIG_VALUE_BYTES_MAX: usize = i16::MAX as usize;
 
-/// Metadata records carry no time: replay must not depend on a clock.
-pub(crate) const NO_TIMESTAMP: i64 = -1;
-
 /// Partitions in one answer to DescribeTopicPartitions, whatever the client would take (Kafka's
 /// `max.request.partition.size.limit` lowers or raises it).
 pub const DESCRIBE_PARTITIONS_DEFAULT: i32 = 2_000;

@@ -10,11 +10,11 @@ pub mod producer_ids;
 pub mod random;
 
 use crate::io::ShardId;
-use crate::metadata::record::Record;
-use crate::metadata::replay::{ReplayError, replay_batch};
-use crate::metadata::{MetadataImage, cluster_id, snapshot};
+use crate::metadata::MetadataImage;
+use crate::metadata::batches::NO_TIMESTAMP;
+use crate::metadata::record::{self, Record};
 use plan::Plan;
-use protocol::batch::{BatchBuilder, BatchView};
+use protocol::batch::BatchBuilder;
 use protocol::{ErrorCode, Uuid};
 use random::Random;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -60,7 +60,7 @@ struct Staged {
 
 /// The controller.
 ///
-/// Calling order: [`Controller::new`], [`Controller::restore`] if there is a snapshot, [`Controller::replay`] for each batch of the log, [`Controller::start`]; then a
+/// Calling order: [`Controller::new`] with what the log comes to, [`Controller::start`]; then a
 /// [`Plan`] from [`Controller::plan`] is handed to [`Controller::stage`], and after every call [`Controller::poll`] is
 /// asked until it is `None`. Changes may overlap: each is planned on top of those staged before it.
 #[derive(Debug)]
@@ -82,7 +82,7 @@ pub struct Controller {
 }
 
 impl Controller {
-    /// A controller for `shards` shards with nothing replayed. `image` is the empty image over the static configuration.
+    /// A controller for `shards` shards. `image` is what its log comes to.
     pub fn new(image: Arc<MetadataImage>, shards: u16, seed: u64) -> Self {
         Self {
             random: Random::new(seed),
@@ -96,30 +96,15 @@ impl Controller {
         }
     }
 
-    /// Takes up a snapshot, before anything is replayed; what follows it begins at offset `upto`. Bytes that are no snapshot
-    /// change nothing.
-    pub fn restore(&mut self, upto: i64, bytes: &[u8]) -> Result<(), ReplayError> {
-        let image = snapshot::decode(MetadataImage::clone(&self.newest), upto, bytes)?;
-        self.newest = Arc::new(image);
-        Ok(())
-    }
-
-    /// Applies one batch of the log. Batches that the image contains already are passed over.
-    pub fn replay(&mut self, batch: &BatchView<'_>) -> Result<(), ReplayError> {
-        replay_batch(Arc::make_mut(&mut self.newest), batch)
-    }
-
-    /// Begins to serve after the last batch. A log without a cluster id is given one.
+    /// Begins to serve. A log without a cluster id is given one, and partitions without a leader theirs.
     pub fn start(&mut self) {
-        self.durable = Arc::clone(&self.newest);
         self.outputs.push_back(ControllerOutput::Publish(Arc::clone(&self.durable)));
+        let mut plan = self.plan();
         if self.newest.cluster_id().is_none() {
-            let mut plan = self.plan();
-            let known = self.newest.settings().cluster_id.clone();
-            let id = known.unwrap_or_else(|| cluster_id(&mut || self.random.draw()));
-            plan.push(Record::ClusterId(id));
-            self.stage(plan);
+            plan.name_cluster(&mut || self.random.draw());
         }
+        plan.lead_own_partitions();
+        self.stage(plan);
     }
 
     /// The newest metadata, with changes that are not durable yet: what the next change is checked against.
@@ -148,7 +133,7 @@ impl Controller {
         let (records, image) = plan.finish()?;
         let ticket = ChangeTicket(self.next_ticket);
         self.next_ticket += 1;
-        let batch = encode_batch(self.newest.version(), &records);
+        let batch = encode_batch(&self.newest, &records);
         self.newest = Arc::new(image);
         self.in_flight.push_back(Staged { ticket, image: Arc::clone(&self.newest), batch });
         if self.in_flight.len() == 1 {
@@ -209,10 +194,11 @@ impl Controller {
     }
 }
 
-fn encode_batch(base_offset: i64, records: &[Record]) -> Vec<u8> {
-    let mut builder = BatchBuilder::new().position(base_offset, 0);
+/// The batch behind what `image` has.
+fn encode_batch(image: &MetadataImage, records: &[Record]) -> Vec<u8> {
+    let mut builder = BatchBuilder::new().position(image.version(), image.quorum().epoch);
     for record in records {
-        builder.append(limits::NO_TIMESTAMP, None, Some(&record.encode()), &[]);
+        builder.append(NO_TIMESTAMP, None, Some(&record::encode(record, image.metadata_version())), &[]);
     }
     builder.build()
 }

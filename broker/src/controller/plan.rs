@@ -10,14 +10,17 @@ mod takeover;
 
 pub use configs::{How, Target};
 pub(crate) use inherited::passed_over;
-pub use takeover::{FoundTopic, TakeOver, listed};
+pub use takeover::{FoundTopic, TakeOver, first_image, listed};
 
 use super::limits::PARTITIONS_PER_REQUEST_MAX;
 use super::names;
 use super::random::Random;
+use crate::config::resource::ResourceType;
 use crate::config::{InvalidValue, Values};
-use crate::metadata::record::{PartitionRecord, Record, Resource};
-use crate::metadata::{INTERNAL_TOPICS, MetadataImage, TopicImage, random_uuid};
+use crate::metadata::record::{self, Record};
+use crate::metadata::{INTERNAL_TOPICS, MetadataImage, TopicImage, cluster_id, random_uuid};
+use protocol::messages::PartitionChangeRecord;
+use protocol::metadata_record::Note;
 use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
 
@@ -110,6 +113,30 @@ impl Plan {
         self.records.push(record);
     }
 
+    /// Gives a cluster without an id that of its data folders, or a new one.
+    pub(super) fn name_cluster(&mut self, random: &mut impl FnMut() -> u128) {
+        let cluster_id = self.image.settings().cluster_id.clone().unwrap_or_else(|| cluster_id(random));
+        self.push(Record::Note(Note { cluster_id, deleted_topics: Vec::new() }));
+    }
+
+    /// Makes this node the leader where it has the only replica. A Kafka that is started on the data folder by mistake gets as far as
+    /// taking the leaders away, before it refuses the folder.
+    pub(super) fn lead_own_partitions(&mut self) {
+        let (image, leader) = (self.image.clone(), self.image.settings().node_id);
+        let partitions = image.topics().flat_map(|topic| &topic.partitions);
+        for own in partitions.filter(|partition| partition.replicas == [leader] && partition.leader != leader) {
+            self.push(Record::PartitionChange(PartitionChangeRecord {
+                topic_id: own.topic_id,
+                partition_id: own.partition_id,
+                leader,
+                isr: Some(vec![leader]),
+                eligible_leader_replicas: own.eligible_leader_replicas.as_ref().map(|_| Vec::new()),
+                last_known_elr: own.last_known_elr.as_ref().map(|_| Vec::new()),
+                ..PartitionChangeRecord::default()
+            }));
+        }
+    }
+
     /// Plans a new topic.
     pub fn create_topic(&mut self, new: &NewTopic, random: &mut Random) -> Result<Arc<TopicImage>, Rejection> {
         self.check_new_name(&new.name)?;
@@ -122,9 +149,9 @@ impl Plan {
         let assignments = self.assign(&new.layout)?;
         self.check_size(assignments.len())?;
         let id = self.fresh_id(random);
-        self.push(Record::Topic { name: new.name.clone(), id });
+        self.push(record::topic(&new.name, id));
         self.push_partitions(id, 0, assignments);
-        self.push_configs(&Resource::Topic(id), &Values::new(), &configs);
+        self.push_configs(ResourceType::Topic, &new.name, &Values::new(), &configs);
         Ok(self.existing(id))
     }
 
@@ -134,7 +161,7 @@ impl Plan {
             let message = format!("The topic '{}' belongs to the broker itself and cannot be deleted", topic.name);
             return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
         }
-        self.push(Record::RemoveTopic { id: topic.id });
+        self.push(record::remove_topic(topic.id));
         Ok(())
     }
 
@@ -264,14 +291,7 @@ impl Plan {
 
     fn push_partitions(&mut self, topic: Uuid, first: usize, assignments: Vec<Vec<i32>>) {
         for (index, replicas) in (first..).zip(assignments) {
-            self.push(Record::Partition(PartitionRecord {
-                topic,
-                partition: i32::try_from(index).unwrap_or(i32::MAX),
-                leader: replicas.first().copied().unwrap_or(-1),
-                leader_epoch: 0,
-                isr: replicas.clone(),
-                replicas,
-            }));
+            self.push(record::partition(topic, i32::try_from(index).unwrap_or(i32::MAX), replicas, 0));
         }
     }
 

@@ -3,7 +3,7 @@
 
 use super::limits::PRODUCER_IDS_PER_BLOCK;
 use super::plan::Plan;
-use crate::metadata::record::Record;
+use crate::metadata::record;
 
 /// Ids that one shard may hand out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,7 +31,7 @@ impl Block {
 pub fn reserve(plan: &mut Plan) -> i64 {
     let first = plan.image().next_producer_id();
     let given = if marks::planted!("broker: give a block of producer ids again") { 0 } else { PRODUCER_IDS_PER_BLOCK };
-    plan.push(Record::ProducerIds { next: first + given });
+    plan.push(record::producer_ids(first + given));
     first
 }
 
@@ -43,7 +43,7 @@ pub fn pass(plan: &mut Plan, used: i64) {
     let next = block.checked_add(1).and_then(|block| block.checked_mul(PRODUCER_IDS_PER_BLOCK));
     let next = next.filter(|next| *next < i64::MAX / 2);
     if let Some(next) = next.filter(|next| *next > plan.image().next_producer_id()) {
-        plan.push(Record::ProducerIds { next });
+        plan.push(record::producer_ids(next));
     }
 }
 

@@ -2,13 +2,25 @@
 
 use super::plan::{Layout, NewTopic, auto_topic};
 use super::*;
-use crate::metadata::record::RecordError;
-use crate::metadata::replay::image_of;
+use crate::metadata::replay::{Replay, ReplayError};
+use crate::metadata::snapshot;
 use crate::settings::BrokerSettings;
 use crate::store::Durability;
+use protocol::batch::BatchView;
 
 fn empty() -> MetadataImage {
     MetadataImage::new(Arc::new(BrokerSettings::default()))
+}
+
+fn image_of<'a>(
+    image: MetadataImage,
+    snapshot: Option<(i64, &[u8])>,
+    log: impl IntoIterator<Item = BatchView<'a>>,
+) -> Result<MetadataImage, ReplayError> {
+    let mut replay = Replay::new(image);
+    snapshot.map_or(Ok(()), |(end, bytes)| replay.restore(end, bytes))?;
+    log.into_iter().try_for_each(|batch| replay.batch(&batch))?;
+    replay.finish()
 }
 
 fn started(shards: u16) -> Controller {
@@ -65,9 +77,8 @@ fn the_first_start_names_the_cluster_and_later_ones_keep_it() {
     let (_, log) = settle(&mut controller, 1);
     let id = controller.newest().cluster_id().expect("named").to_owned();
     assert_eq!(id.len(), 22);
-    let mut again = Controller::new(Arc::new(empty()), 1, 8);
     let (batch, _) = BatchView::parse(&log[0]).expect("a batch");
-    again.replay(&batch).expect("it fits");
+    let mut again = Controller::new(Arc::new(image_of(empty(), None, [batch]).expect("it fits")), 1, 8);
     again.start();
     assert_eq!(settle(&mut again, 1).1, Vec::<Vec<u8>>::new(), "nothing to write");
     assert_eq!(again.newest().cluster_id(), Some(&*id));
@@ -132,19 +143,13 @@ fn replay_makes_the_same_image_with_and_without_a_snapshot() {
     let gap = image_of(empty(), None, views().skip(1)).expect_err("the first batch is missing");
     assert_eq!(gap, ReplayError::Gap { expected: 0, got: 1 });
     for cut in 0..middle.1.len() {
-        let _ = image_of(empty(), Some((middle.0, &middle.1[..cut])), []);
+        assert!(snapshot::check(&middle.1[..cut]).is_err(), "cut at {cut}");
+        for bit in 0..8 {
+            let mut flipped = middle.1.clone();
+            flipped[cut] ^= 1 << bit;
+            assert!(snapshot::check(&flipped).is_err(), "bit {bit} of byte {cut}");
+        }
     }
-}
-
-#[test]
-fn a_log_of_a_newer_version_is_refused() {
-    let mut builder = BatchBuilder::new();
-    builder.append(-1, None, Some(&[1, 99, 0]), &[]);
-    let bytes = builder.build();
-    let (batch, _) = BatchView::parse(&bytes).expect("a batch");
-    let error = image_of(empty(), None, [batch]).expect_err("an unknown record");
-    assert_eq!(error, ReplayError::Record { offset: 0, error: RecordError::UnknownType { got: 99 } });
-    assert!(error.to_string().contains("newer version"));
 }
 
 #[test]
@@ -226,7 +231,7 @@ fn producer_ids_survive_a_restart_without_repeating() {
     controller.stage(plan);
     let (_, log) = settle(&mut controller, 1);
     let (batch, _) = BatchView::parse(&log[0]).expect("a batch");
-    let image = empty().with(&[Record::ClusterId("x".to_owned())], 1).expect("fits");
+    let image = empty().with(&[], 1).expect("fits");
     let again = image_of(image, None, [batch]).expect("replays");
     assert_eq!(producer_ids::reserve(&mut Plan::new(again)), 1000);
 }

@@ -1,13 +1,19 @@
 //! The metadata of the cluster as one immutable value: what every shard holds and every request reads.
 //!
-//! It changes only by [`Record`]s, which the [controller](crate::controller) alone writes; a shard that is given a newer
+//! It changes only by records, which the [controller](crate::controller) alone writes; a shard that is given a newer
 //! image learns with [`diff`] which of its logs to make, configure or delete. Cloning shares everything; applying a
 //! record copies the maps it touches, once, and only while somebody else still holds them.
 
 mod apply;
 mod diff;
 mod id;
+mod kept;
+mod members;
+mod records;
 
+use super::quorum::QuorumState;
+use super::record::METADATA_VERSION;
+use crate::config::resource::ResourceType;
 use crate::config::{Layers, TopicSettings, Values, group};
 use crate::io::ShardId;
 use crate::settings::BrokerSettings;
@@ -19,6 +25,8 @@ use std::sync::Arc;
 pub use apply::ApplyError;
 pub use diff::{Change, PartitionChange, diff};
 pub use id::{cluster_id, random_uuid};
+pub use kept::Kept;
+pub use members::Members;
 
 /// Identifies one incarnation of a topic.
 pub type TopicId = Uuid;
@@ -29,18 +37,11 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// Topics that the broker writes for itself.
 pub const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, "__transaction_state", "__share_group_state"];
 
-/// Where one partition lives.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PartitionImage {
-    /// The broker that leads it; -1 when none does.
-    pub leader: i32,
-    /// Raised with every change of the leader.
-    pub leader_epoch: i32,
-    /// Brokers that hold a replica, the preferred leader first.
-    pub replicas: Vec<i32>,
-    /// Those of them that are in sync.
-    pub isr: Vec<i32>,
-}
+/// Where one partition lives: its record, with every change since.
+pub type PartitionImage = protocol::messages::PartitionRecord;
+
+/// Of a resource for which nothing is set.
+static NO_VALUES: Values = Values::new();
 
 /// One topic.
 #[derive(Clone, Debug, PartialEq)]
@@ -78,12 +79,15 @@ pub struct MetadataImage {
     ids: Arc<HashMap<Uuid, Arc<str>>>,
     /// Topics that were deleted, as long as a folder of theirs may be left somewhere.
     deleted: Arc<BTreeSet<Uuid>>,
-    broker_configs: Arc<Values>,
-    default_configs: Arc<Values>,
-    /// By name of the group. None without a value.
-    group_configs: Arc<BTreeMap<String, Values>>,
-    /// By name of the subscription. None without a value.
-    client_metrics: Arc<BTreeMap<String, Values>>,
+    /// By kind and name; none without a value. A topic that exists has its own.
+    configs: BTreeMap<ResourceType, Arc<BTreeMap<String, Arc<Values>>>>,
+    /// This broker's name among them.
+    node_name: Arc<str>,
+    /// Levels above 0, by feature.
+    features: Arc<BTreeMap<String, i16>>,
+    members: Arc<Members>,
+    quorum: Arc<QuorumState>,
+    kept: Arc<Kept>,
     next_producer_id: i64,
 }
 
@@ -99,14 +103,16 @@ impl MetadataImage {
         Self {
             version: 0,
             cluster_id: None,
+            node_name: settings.node_id.to_string().into(),
             settings,
             topics: Arc::default(),
             ids: Arc::default(),
             deleted: Arc::default(),
-            broker_configs: Arc::default(),
-            default_configs: Arc::default(),
-            group_configs: Arc::default(),
-            client_metrics: Arc::default(),
+            configs: BTreeMap::new(),
+            features: Arc::default(),
+            members: Arc::default(),
+            quorum: Arc::default(),
+            kept: Arc::default(),
             next_producer_id: 0,
         }
     }
@@ -116,7 +122,7 @@ impl MetadataImage {
         self.version
     }
 
-    /// The cluster's id; `None` only before the very first start has recorded one.
+    /// The cluster's id; `None` before the log is replayed, and in a log that Kafka alone has written.
     pub fn cluster_id(&self) -> Option<&str> {
         self.cluster_id.as_deref()
     }
@@ -129,6 +135,35 @@ impl MetadataImage {
     /// Ids of all brokers. One, until there is a cluster.
     pub fn brokers(&self) -> Vec<i32> {
         vec![self.settings.node_id]
+    }
+
+    /// The levels of all features that are switched on.
+    pub fn features(&self) -> &BTreeMap<String, i16> {
+        &self.features
+    }
+
+    /// The level of `metadata.version`; 0 where no record has set it.
+    pub fn metadata_version(&self) -> i16 {
+        self.features.get(METADATA_VERSION).copied().unwrap_or(0)
+    }
+
+    /// The brokers and controllers that have registered.
+    pub fn members(&self) -> &Members {
+        &self.members
+    }
+
+    /// What the log says of its voters.
+    pub fn quorum(&self) -> &QuorumState {
+        &self.quorum
+    }
+
+    pub(super) fn quorum_mut(&mut self) -> &mut QuorumState {
+        Arc::make_mut(&mut self.quorum)
+    }
+
+    /// Quotas, credentials, tokens and access rules.
+    pub fn kept(&self) -> &Kept {
+        &self.kept
     }
 
     /// The topic of that name.
@@ -180,12 +215,30 @@ impl MetadataImage {
 
     /// The layers of broker configuration.
     pub fn layers(&self) -> Layers<'_> {
-        Layers { broker: &self.broker_configs, cluster: &self.default_configs, statics: &self.settings.statics }
+        let of = |name| self.configs(ResourceType::Broker, name).unwrap_or(&NO_VALUES);
+        Layers { broker: of(&self.node_name), cluster: of(""), statics: &self.settings.statics }
+    }
+
+    /// What was set for a resource, by key. A broker's name is its id, or empty for all brokers.
+    pub fn configs(&self, kind: ResourceType, name: &str) -> Option<&Values> {
+        if kind == ResourceType::Topic
+            && let Some(topic) = self.topic(name)
+        {
+            return Some(&*topic.overrides).filter(|values| !values.is_empty());
+        }
+        self.configs.get(&kind)?.get(name).map(|values| &**values)
+    }
+
+    /// The names of the resources of that kind for which something was set.
+    pub fn configured(&self, kind: ResourceType) -> impl Iterator<Item = &str> {
+        let topics = self.topics().take_while(move |_| kind == ResourceType::Topic);
+        let topics = topics.filter(|topic| !topic.overrides.is_empty()).map(|topic| &*topic.name);
+        topics.chain(self.configs.get(&kind).into_iter().flat_map(|named| named.keys().map(String::as_str)))
     }
 
     /// What was set for a group, by key.
     pub fn group_configs(&self, group: &str) -> Option<&Values> {
-        self.group_configs.get(group)
+        self.configs(ResourceType::Group, group)
     }
 
     /// The value of a group's configuration key (see [`group::KEYS`]) that counts: the group's own, or the broker's. `None` for a
@@ -202,22 +255,23 @@ impl MetadataImage {
 
     /// All groups for which something was set, by name.
     pub fn configured_groups(&self) -> impl Iterator<Item = &str> {
-        self.group_configs.keys().map(String::as_str)
+        self.configured(ResourceType::Group)
     }
 
     /// What was set for a subscription to metrics of clients, by key.
     pub fn client_metrics(&self, name: &str) -> Option<&Values> {
-        self.client_metrics.get(name)
+        self.configs(ResourceType::ClientMetrics, name)
     }
 
     /// All subscriptions to metrics of clients, by name.
     pub fn client_metrics_names(&self) -> impl Iterator<Item = &str> {
-        self.client_metrics.keys().map(String::as_str)
+        self.configured(ResourceType::ClientMetrics)
     }
 
     /// Whether brokers are configured as in `other`.
     pub fn has_same_broker_configs(&self, other: &Self) -> bool {
-        self.broker_configs == other.broker_configs && self.default_configs == other.default_configs
+        let (own, others) = (self.layers(), other.layers());
+        own.broker == others.broker && own.cluster == others.cluster
     }
 
     /// The first producer id that no block was handed out for.
@@ -244,120 +298,4 @@ pub fn shard_of(topic: Uuid, partition: i32, shards: u16) -> ShardId {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::metadata::record::{PartitionRecord, Record, Resource};
-
-    const ID: Uuid = Uuid([7; 16]);
-
-    fn partition(topic: Uuid, partition: i32) -> Record {
-        Record::Partition(PartitionRecord {
-            topic,
-            partition,
-            leader: 1,
-            leader_epoch: 0,
-            replicas: vec![1],
-            isr: vec![1],
-        })
-    }
-
-    fn topic(name: &str, id: Uuid) -> Record {
-        Record::Topic { name: name.to_owned(), id }
-    }
-
-    fn config(resource: Resource, key: &str, value: Option<&str>) -> Record {
-        Record::Config { resource, key: key.to_owned(), value: value.map(str::to_owned) }
-    }
-
-    fn image(records: &[Record]) -> MetadataImage {
-        let empty = MetadataImage::new(Arc::new(BrokerSettings::default()));
-        empty.with(records, records.len() as i64).expect("records fit")
-    }
-
-    fn seen(changes: &[PartitionChange]) -> Vec<(&str, i32, Change)> {
-        changes.iter().map(|change| (&*change.topic.name, change.partition, change.what)).collect()
-    }
-
-    #[test]
-    fn topics_are_found_by_name_and_id() {
-        let image = image(&[topic("t", ID), partition(ID, 0), partition(ID, 1)]);
-        assert_eq!(image.version(), 3);
-        assert_eq!(image.topic("t").expect("by name").partitions.len(), 2);
-        assert_eq!(&*image.topic_by_id(ID).expect("by id").name, "t");
-        assert!(image.topic("u").is_none());
-        assert!(image.topic("t").expect("there").partition(2).is_none());
-        assert!(image.topic("t").expect("there").partition(-1).is_none());
-    }
-
-    #[test]
-    fn records_that_do_not_fit_are_refused() {
-        let there = [topic("t", ID), Record::ProducerIds { next: 1000 }];
-        for (record, expect) in [
-            (topic("t", Uuid([8; 16])), ApplyError::TopicExists("t".to_owned())),
-            (topic("u", ID), ApplyError::TopicExists("u".to_owned())),
-            (partition(Uuid([8; 16]), 0), ApplyError::NoSuchTopic(Uuid([8; 16]))),
-            (partition(ID, 1), ApplyError::PartitionGap { topic: "t".to_owned(), have: 0, got: 1 }),
-            (partition(ID, -1), ApplyError::PartitionGap { topic: "t".to_owned(), have: 0, got: -1 }),
-            (Record::RemoveTopic { id: Uuid([8; 16]) }, ApplyError::NoSuchTopic(Uuid([8; 16]))),
-            (Record::ProducerIds { next: 999 }, ApplyError::ProducerIdsBack { have: 1000, got: 999 }),
-        ] {
-            assert_eq!(image(&there).apply(&record), Err(expect));
-        }
-    }
-
-    #[test]
-    fn a_diff_names_every_partition_that_changed() {
-        let old = image(&[topic("a", ID), partition(ID, 0), topic("b", Uuid([8; 16])), partition(Uuid([8; 16]), 0)]);
-        let again = Uuid([9; 16]);
-        let new = old
-            .with(
-                &[partition(ID, 1), Record::RemoveTopic { id: Uuid([8; 16]) }, topic("b", again), partition(again, 0)],
-                8,
-            )
-            .expect("records fit");
-        assert_eq!(
-            seen(&diff(&old, &new)),
-            [("b", 0, Change::Removed), ("a", 1, Change::Created), ("b", 0, Change::Created)]
-        );
-        assert_eq!(diff(&new, &new.clone()), []);
-    }
-
-    #[test]
-    fn configuration_reaches_the_topics_it_touches() {
-        let other = Uuid([8; 16]);
-        let old = image(&[topic("a", ID), partition(ID, 0), topic("b", other), partition(other, 0)]);
-        let own = old.with(&[config(Resource::Topic(ID), "retention.ms", Some("5"))], 5).expect("fits");
-        assert_eq!(seen(&diff(&old, &own)), [("a", 0, Change::Changed)]);
-        assert_eq!(own.topic("a").expect("there").settings.retention_ms, 5);
-        let both = own.with(&[config(Resource::DefaultBroker, "log.retention.ms", Some("9"))], 6).expect("fits");
-        assert_eq!(seen(&diff(&own, &both)), [("b", 0, Change::Changed)]);
-        let back = both.with(&[config(Resource::Topic(ID), "retention.ms", None)], 7).expect("fits");
-        assert_eq!(back.topic("a").expect("there").settings.retention_ms, 9);
-    }
-
-    #[test]
-    fn the_records_of_an_image_make_it_again() {
-        let there = image(&[
-            Record::ClusterId("MkU3OEVBNTcwNTJENDM2Qg".to_owned()),
-            topic("t", ID),
-            partition(ID, 0),
-            config(Resource::Topic(ID), "cleanup.policy", Some("compact")),
-            config(Resource::Broker(1), "log.retention.ms", Some("1")),
-            config(Resource::DefaultBroker, "message.max.bytes", Some("2")),
-            config(Resource::Group("g".to_owned()), "consumer.session.timeout.ms", Some("3")),
-            config(Resource::ClientMetrics("m".to_owned()), "interval.ms", Some("4")),
-            Record::ProducerIds { next: 3000 },
-        ]);
-        let again = MetadataImage::new(Arc::clone(there.settings())).with(&there.records(), there.version());
-        assert_eq!(again, Ok(there));
-    }
-
-    #[test]
-    fn a_topic_spreads_over_all_shards() {
-        for shards in [1, 2, 3, 8] {
-            let mut owners: Vec<u16> = (0..i32::from(shards)).map(|p| shard_of(ID, p, shards).0).collect();
-            owners.sort_unstable();
-            assert_eq!(owners, (0..shards).collect::<Vec<_>>());
-        }
-    }
-}
+mod tests;

@@ -1,11 +1,16 @@
-//! The metadata of the cluster: the records of its log, and the image that they come to.
+//! The metadata of the cluster: Kafka's records, and the image that they come to. `broker/METADATA.md` has the layout.
 //!
-//! [`record`] is one change as the log has it, [`image`] all of them as one value, [`snapshot`] the image as bytes, and
-//! [`replay`] goes from the log to the image. Who writes records is the [controller](crate::controller)'s business, who
+//! [`record`] makes one change as the log has it, [`image`] is all of them as one value, [`snapshot`] the image as bytes, and
+//! [`replay`] goes from snapshot and log to the image, whether Kafka wrote them or we. [`first_segment`] begins our part of a log;
+//! [`released`] reads the log of the first release. Who writes records is the [controller](crate::controller)'s business, who
 //! follows images `serve`'s.
 
+pub mod batches;
+pub mod first_segment;
 pub mod image;
+pub mod quorum;
 pub mod record;
+pub mod released;
 pub mod replay;
 pub mod snapshot;
 

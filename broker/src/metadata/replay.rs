@@ -1,17 +1,23 @@
-//! From the metadata log to the image that it comes to.
+//! From a snapshot and the metadata log behind it to the image that they come to.
+//!
+//! Records between a BeginTransaction and its EndTransaction count together or not at all. A log is read as its only voter
+//! reads it: all that is whole counts.
 
 use super::image::{ApplyError, MetadataImage};
-use super::record::{Record, RecordError};
 use super::snapshot;
-use protocol::batch::{BatchError, BatchView, Limits};
+use protocol::batch::{BatchError, BatchView, Limits, iter_batches};
+use protocol::messages::PartitionRecord;
+use protocol::metadata_record::{MetadataRecord, QuorumRecord};
+use protocol::{DecodeError, Uuid};
+use std::collections::BTreeMap;
 
-/// Why the metadata log cannot be understood. The broker must not start on what is left of it.
+/// Why a metadata log or a snapshot cannot be understood. A broker must not start on what is left of its own.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
     /// The batch at this offset is damaged.
     #[error("the metadata log's batch at offset {offset} is damaged: {error}")]
     Batch {
-        /// Its base offset.
+        /// Where it should begin.
         offset: i64,
         /// What is wrong.
         error: BatchError,
@@ -30,7 +36,7 @@ pub enum ReplayError {
         /// Its offset.
         offset: i64,
         /// Why.
-        error: RecordError,
+        error: DecodeError,
     },
     /// A record contradicts those before it.
     #[error("the metadata record at offset {offset} does not fit those before it: {error}")]
@@ -40,46 +46,274 @@ pub enum ReplayError {
         /// Why.
         error: ApplyError,
     },
+    /// Passing over such a record would lose what it says.
+    #[error("the metadata record at offset {offset} is not known: the metadata was written by a newer version")]
+    Unknown {
+        /// Its offset.
+        offset: i64,
+    },
+    /// All batches of a snapshot have one epoch.
+    #[error("the snapshot's batch at offset {offset} has another epoch than the first")]
+    Epoch {
+        /// Its offset.
+        offset: i64,
+    },
+    /// A snapshot ends without its footer.
+    #[error("the snapshot is not complete")]
+    Incomplete,
 }
 
-/// Applies one batch of the log. Batches that the image contains already are passed over.
-pub fn replay_batch(image: &mut MetadataImage, batch: &BatchView<'_>) -> Result<(), ReplayError> {
-    let base = batch.base_offset();
-    if batch.next_offset() <= image.version() {
-        return Ok(());
-    }
-    if base != image.version() {
-        return Err(ReplayError::Gap { expected: image.version(), got: base });
-    }
-    let damaged = |error| ReplayError::Batch { offset: base, error };
-    batch.check_crc().map_err(damaged)?;
-    let mut decoded = Vec::new();
-    for (offset, record) in (base..).zip(batch.records(&Limits::default()).map_err(damaged)?.iter()) {
-        let record = record.map_err(damaged)?;
-        let record =
-            Record::decode(record.value.unwrap_or_default()).map_err(|error| ReplayError::Record { offset, error })?;
-        decoded.push((offset, record));
-    }
-    for (offset, record) in decoded {
-        image.apply(&record).map_err(|error| ReplayError::Apply { offset, error })?;
-    }
-    image.advance(batch.next_offset());
-    Ok(())
+/// Reads a metadata log.
+///
+/// Calling order: [`Replay::restore`] if there is a snapshot, [`Replay::batch`] or [`Replay::batches`] with the log, then
+/// [`Replay::finish`]. After an error in the log it is of no use.
+#[derive(Clone, Debug, Default)]
+pub struct Replay {
+    image: MetadataImage,
+    /// The image before the transaction that is open.
+    before: Option<Box<MetadataImage>>,
+    /// Partitions that came before those with lower numbers: Kafka writes them in the order of a hash table.
+    early: BTreeMap<(Uuid, i32), (i64, PartitionRecord)>,
+    /// Offset of the first record that this version cannot read.
+    unknown: Option<i64>,
 }
 
-/// The image of a log: a snapshot, if there is one, and the batches behind it. `snapshot` is the offset that it covers up
-/// to and its bytes.
-pub fn image_of<'a>(
-    empty: MetadataImage,
-    snapshot: Option<(i64, &[u8])>,
-    batches: impl IntoIterator<Item = BatchView<'a>>,
-) -> Result<MetadataImage, ReplayError> {
-    let mut image = match snapshot {
-        Some((upto, bytes)) => snapshot::decode(empty, upto, bytes)?,
-        None => empty,
-    };
-    for batch in batches {
-        replay_batch(&mut image, &batch)?;
+impl Replay {
+    /// Goes on from `image`.
+    pub fn new(image: MetadataImage) -> Self {
+        Self { image, before: None, early: BTreeMap::new(), unknown: None }
     }
-    Ok(image)
+
+    /// The offset that comes next.
+    pub fn next_offset(&self) -> i64 {
+        self.image.version()
+    }
+
+    /// What the log comes to so far, without a transaction that is open and without records that are not known.
+    pub fn image(&self) -> &MetadataImage {
+        self.before.as_deref().unwrap_or(&self.image)
+    }
+
+    /// Whether the image lacks nothing that the log says.
+    pub fn is_understood(&self) -> bool {
+        self.unknown.is_none() && self.early.is_empty()
+    }
+
+    /// Whether a transaction was begun and not ended.
+    pub fn is_in_transaction(&self) -> bool {
+        self.before.is_some()
+    }
+
+    /// Takes up a whole snapshot before anything else; it covers the offsets below `end`. Bytes that are none change nothing.
+    pub fn restore(&mut self, end: i64, bytes: &[u8]) -> Result<(), ReplayError> {
+        snapshot::check(bytes)?;
+        let mut read = self.clone();
+        iter_batches(bytes).flatten().try_for_each(|batch| read.apply(&batch))?;
+        read.advance(end);
+        *self = read;
+        Ok(())
+    }
+
+    /// Applies one batch of the log. Batches that the image contains already are passed over.
+    pub fn batch(&mut self, batch: &BatchView<'_>) -> Result<(), ReplayError> {
+        let expected = self.next_offset();
+        if batch.next_offset() <= expected {
+            return Ok(());
+        }
+        if batch.base_offset() > expected {
+            return Err(ReplayError::Gap { expected, got: batch.base_offset() });
+        }
+        batch.check_crc().map_err(|error| ReplayError::Batch { offset: expected, error })?;
+        self.apply(batch)?;
+        self.advance(batch.next_offset());
+        Ok(())
+    }
+
+    /// Applies the whole batches at the front of `bytes`, a stretch of a segment; the answer is how many bytes they are. A batch
+    /// that the bytes cut off is left for the next call.
+    pub fn batches(&mut self, bytes: &[u8]) -> Result<usize, ReplayError> {
+        let mut batches = iter_batches(bytes);
+        loop {
+            let used = batches.position();
+            match batches.next() {
+                None => return Ok(used),
+                Some(Err(error)) if error.is_partial() => return Ok(used),
+                Some(Err(error)) => return Err(ReplayError::Batch { offset: self.next_offset(), error }),
+                Some(Ok(batch)) => self.batch(&batch)?,
+            }
+        }
+    }
+
+    /// What the log comes to, if all of it is understood.
+    pub fn finish(mut self) -> Result<MetadataImage, ReplayError> {
+        if let Some(offset) = self.unknown {
+            return Err(ReplayError::Unknown { offset });
+        }
+        for (offset, record) in std::mem::take(&mut self.early).into_values() {
+            self.image.apply(&record.into()).map_err(|error| ReplayError::Apply { offset, error })?;
+        }
+        Ok(self.before.map_or(self.image, |before| *before))
+    }
+
+    /// Offsets and the quorum go on whatever becomes of a transaction.
+    fn both(&mut self) -> impl Iterator<Item = &mut MetadataImage> {
+        std::iter::once(&mut self.image).chain(self.before.as_deref_mut())
+    }
+
+    fn advance(&mut self, next: i64) {
+        self.both().for_each(|image| image.advance(next));
+    }
+
+    fn apply(&mut self, batch: &BatchView<'_>) -> Result<(), ReplayError> {
+        let damaged = |error| ReplayError::Batch { offset: batch.base_offset(), error };
+        for record in &batch.records(&Limits::default()).map_err(damaged)? {
+            let record = record.map_err(damaged)?;
+            let (offset, value) = (record.offset, record.value.unwrap_or_default());
+            // A snapshot may end within a batch.
+            if offset < self.next_offset() {
+                continue;
+            }
+            let malformed = |error| ReplayError::Record { offset, error };
+            if batch.is_control() {
+                let control = QuorumRecord::decode(record.key.unwrap_or_default(), value).map_err(malformed)?;
+                self.both().for_each(|image| image.quorum_mut().note(&control, value));
+            } else {
+                let record = MetadataRecord::decode(value).map_err(malformed)?;
+                self.apply_record(offset, record).map_err(|error| ReplayError::Apply { offset, error })?;
+            }
+        }
+        if batch.leader_epoch() > self.image.quorum().epoch {
+            self.both().for_each(|image| image.quorum_mut().epoch = batch.leader_epoch());
+        }
+        Ok(())
+    }
+
+    fn apply_record(&mut self, offset: i64, record: MetadataRecord<'_>) -> Result<(), ApplyError> {
+        match (self.image.apply(&record), record) {
+            (Ok(()), MetadataRecord::BeginTransaction(_)) => self.before = Some(Box::new(self.image.clone())),
+            (Ok(()), MetadataRecord::EndTransaction(_)) => self.before = None,
+            (Ok(()), MetadataRecord::AbortTransaction(_)) => {
+                if let Some(before) = self.before.take() {
+                    self.image = *before;
+                    self.early.clear();
+                }
+            }
+            (Ok(()), MetadataRecord::Partition(PartitionRecord { topic_id, partition_id, .. })) => {
+                for (_, next) in (partition_id + 1..).map_while(|index| self.early.remove(&(topic_id, index))) {
+                    self.image.apply(&next.into())?;
+                }
+            }
+            (Err(ApplyError::PartitionGap { .. }), MetadataRecord::Partition(record)) => {
+                self.early.insert((record.topic_id, record.partition_id), (offset, record));
+            }
+            (Err(ApplyError::Unknown), _) => _ = self.unknown.get_or_insert(offset),
+            (applied, _) => applied?,
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::messages::*;
+    use protocol::{Writer, batch::BatchBuilder};
+
+    fn batch(at: i64, records: &[MetadataRecord<'_>]) -> Vec<u8> {
+        let mut builder = BatchBuilder::new().position(at, 1);
+        for record in records {
+            let mut w = Writer::new();
+            record.encode(&mut w, 0).expect("version 0 has it");
+            builder.append(0, None, Some(&w.into_bytes().expect("no external bytes")), &[]);
+        }
+        builder.build()
+    }
+
+    fn control(at: i64, record: &QuorumRecord<'_>) -> Vec<u8> {
+        let mut w = Writer::new();
+        record.encode(&mut w).expect("its own version");
+        let mut builder = BatchBuilder::new().position(at, 1).control();
+        builder.append(0, Some(&record.key()), Some(&w.into_bytes().expect("no external bytes")), &[]);
+        builder.build()
+    }
+
+    fn topic(name: &'static str, id: u8) -> MetadataRecord<'static> {
+        TopicRecord { name: name.into(), topic_id: Uuid([id; 16]) }.into()
+    }
+
+    fn names(log: &Replay) -> Vec<String> {
+        log.image().topics().map(|topic| topic.name.to_string()).collect()
+    }
+
+    #[test]
+    fn a_transaction_counts_whole_or_not_at_all() {
+        let begin = || MetadataRecord::from(BeginTransactionRecord::default());
+        let mut log = Replay::default();
+        log.batches(&batch(0, &[topic("a", 1), begin(), topic("b", 2)])).expect("sound");
+        assert_eq!(names(&log), ["a"], "it is open");
+        log.batches(&batch(3, &[EndTransactionRecord {}.into(), begin(), topic("c", 3)])).expect("sound");
+        log.batches(&batch(6, &[AbortTransactionRecord::default().into(), topic("d", 4)])).expect("sound");
+        assert_eq!(names(&log), ["a", "b", "d"]);
+    }
+
+    #[test]
+    fn a_log_goes_on_behind_its_checkpoint() {
+        let header = QuorumRecord::SnapshotHeader(SnapshotHeaderRecord::default());
+        let footer = QuorumRecord::SnapshotFooter(SnapshotFooterRecord::default());
+        let checkpoint = [control(0, &header), batch(1, &[topic("a", 1)]), control(2, &footer)].concat();
+        let mut log = Replay::default();
+        let cut = &checkpoint[..checkpoint.len() - control(2, &footer).len()];
+        assert_eq!(log.restore(10, cut), Err(ReplayError::Incomplete));
+        log.restore(10, &checkpoint).expect("whole");
+        let segment = [batch(8, &[topic("gone", 8), topic("gone", 9)]), batch(10, &[topic("b", 2)])].concat();
+        assert_eq!(log.batches(&segment), Ok(segment.len()));
+        assert_eq!((names(&log), log.next_offset()), (vec!["a".to_owned(), "b".to_owned()], 11));
+        assert_eq!(log.batches(&batch(12, &[topic("c", 3)])), Err(ReplayError::Gap { expected: 11, got: 12 }));
+    }
+
+    #[test]
+    fn pieces_of_any_size_come_to_the_same() {
+        let segment = [batch(0, &[topic("a", 1)]), batch(1, &[topic("b", 2)]), batch(2, &[topic("c", 3)])].concat();
+        for size in 1..segment.len() {
+            let mut log = Replay::default();
+            let mut kept = Vec::new();
+            for piece in segment.chunks(size) {
+                kept.extend_from_slice(piece);
+                let used = log.batches(&kept).expect("sound");
+                kept.drain(..used);
+            }
+            assert_eq!((names(&log).len(), kept.len()), (3, 0), "pieces of {size}");
+        }
+    }
+
+    #[test]
+    fn a_flipped_bit_is_found() {
+        let mut segment = batch(0, &[topic("a", 1)]);
+        let last = segment.len() - 1;
+        segment[last] ^= 1;
+        let error = Replay::default().batches(&segment).expect_err("it is damaged");
+        assert!(matches!(error, ReplayError::Batch { offset: 0, error: BatchError::Crc { .. } }), "{error}");
+    }
+
+    #[test]
+    fn partitions_may_come_in_any_order_and_none_may_be_missing() {
+        let partition = |index| crate::metadata::record::partition(Uuid([1; 16]), index, vec![1], 0);
+        let mut log = Replay::default();
+        log.batches(&batch(0, &[topic("a", 1), partition(2), partition(1)])).expect("sound");
+        assert!(matches!(log.clone().finish(), Err(ReplayError::Apply { offset: 2, .. })));
+        log.batches(&batch(3, &[partition(0)])).expect("sound");
+        assert_eq!(log.finish().map(|image| image.partition_count()), Ok(3));
+    }
+
+    #[test]
+    fn a_log_of_a_newer_version_is_refused() {
+        let record = protocol::metadata_record::UnknownRecord { record_type: 99, version: 0, body: &[] };
+        for newer in [MetadataRecord::Unknown(record), ConfigRecord { resource_type: 99, ..Default::default() }.into()]
+        {
+            let mut log = Replay::default();
+            log.batches(&batch(0, &[newer, topic("a", 1)])).expect("sound");
+            assert_eq!(names(&log), ["a"], "a take-over uses what can be read");
+            assert_eq!(log.finish(), Err(ReplayError::Unknown { offset: 0 }));
+        }
+    }
 }

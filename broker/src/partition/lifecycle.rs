@@ -128,6 +128,13 @@ impl<S: Store> Partitions<S> {
         }
     }
 
+    /// What is appended from now on has this epoch.
+    pub(crate) fn lead(&mut self, key: &PartitionKey, leader_epoch: i32) {
+        if let Some(partition) = self.by_key.get_mut(key) {
+            partition.leader_epoch = leader_epoch;
+        }
+    }
+
     /// Deletes a partition with its log, which is returned: it leaves its name later ([`StoreEvent::Left`]). Whoever waits is
     /// told.
     pub(crate) fn remove(&mut self, key: &PartitionKey) -> Option<LogId> {

@@ -10,6 +10,7 @@ use crate::controller::producer_ids::{Block, reserve};
 use crate::controller::{CONTROLLER, ChangeTicket, Controller, ControllerOutput};
 use crate::io::ReadFault;
 use crate::loggers::Loggers;
+use crate::metadata::replay::Replay;
 use crate::partition::METADATA_LOG;
 use crate::partition::append_then::CallBack;
 use crate::request::{Header, Request};
@@ -18,6 +19,7 @@ use crate::{Broker, Origin, ShardId, Store};
 use protocol::batch::BatchView;
 use protocol::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// What happens when a change is done.
 #[derive(Debug)]
@@ -40,10 +42,10 @@ struct Waiting<C> {
 /// A broker's part in administration.
 #[derive(Debug)]
 pub(crate) struct ControllerHost<C> {
-    /// On shard 0, while the log is replayed and after.
+    /// On shard 0, while the log is replayed.
+    pub(super) replay: Option<Replay>,
+    /// On shard 0, after that.
     controller: Option<Controller>,
-    /// The log was replayed to its end.
-    serving: bool,
     /// What the log has beyond its last snapshot.
     pub(crate) snapshots: MetadataSnapshots,
     /// Why the metadata log cannot be served.
@@ -67,7 +69,7 @@ impl<C> ControllerHost<C> {
     pub(crate) fn new(loggers: Loggers) -> Self {
         Self {
             controller: None,
-            serving: false,
+            replay: None,
             snapshots: MetadataSnapshots::default(),
             failure: None,
             waiting: BTreeMap::new(),
@@ -110,14 +112,9 @@ impl<C> ControllerHost<C> {
         self.waiting.values().map(|waiting| waiting.deadline_ms).min()
     }
 
-    /// Puts a controller there that has taken up a snapshot.
-    pub(crate) fn set_controller(&mut self, controller: Controller) {
-        self.controller = Some(controller);
-    }
-
     /// The controller, once it serves.
     pub(crate) fn controller(&mut self) -> Option<&mut Controller> {
-        self.controller.as_mut().filter(|_| self.serving)
+        self.controller.as_mut()
     }
 }
 
@@ -198,7 +195,7 @@ impl<S: Store> Broker<S> {
             self.forward(CONTROLLER, request);
             return true;
         }
-        if !self.is_ready() || !self.controller_host.serving {
+        if !self.is_ready() || self.controller_host.controller.is_none() {
             self.keep_early(request);
             return true;
         }
@@ -291,37 +288,34 @@ impl<S: Store> Broker<S> {
 
     /// A batch of the metadata log, while it is replayed.
     pub(crate) fn metadata_replayed(&mut self, batch: &BatchView<'_>) {
-        if self.controller_host.failure.is_some() {
-            return;
-        }
-        let image = &self.image;
-        let shards = self.shards;
-        let seed = self.settings.incarnation;
-        let controller =
-            self.controller_host.controller.get_or_insert_with(|| Controller::new(image.clone(), shards, seed));
-        self.controller_host.snapshots.appended(batch.size_bytes());
-        if let Err(error) = controller.replay(batch) {
-            self.controller_host.failure = Some(error.to_string());
+        let host = &mut self.controller_host;
+        host.snapshots.appended(batch.size_bytes());
+        if let Some(Err(error)) = host.replay.as_mut().map(|replay| replay.batch(batch)) {
+            self.metadata_unusable(error.to_string());
         }
     }
 
     /// The metadata log was read to its end, or cannot be.
     pub(crate) fn metadata_replay_done(&mut self, result: Result<(), ReadFault>) {
-        if let Err(fault) = result {
-            self.controller_host.failure.get_or_insert(format!("the metadata log cannot be read: {fault:?}"));
+        let Some(replay) = self.controller_host.replay.take() else { return };
+        if replay.is_in_transaction() {
+            // All that is appended would be part of it, and count for nothing at the next start.
+            return self.metadata_unusable("the metadata log ends within a transaction of Kafka's".to_owned());
         }
-        if let Some(failure) = &self.controller_host.failure {
-            tracing::error!(failure, "the metadata is unusable; nothing is served");
-            return;
-        }
-        let image = &self.image;
-        let shards = self.shards;
-        let seed = self.settings.incarnation;
-        let controller =
-            self.controller_host.controller.get_or_insert_with(|| Controller::new(image.clone(), shards, seed));
-        controller.start();
-        self.controller_host.serving = true;
+        let read = result.map_err(|fault| format!("the metadata log cannot be read: {fault:?}"));
+        let image = match read.and_then(|()| replay.finish().map_err(|error| error.to_string())) {
+            Ok(image) => image,
+            Err(failure) => return self.metadata_unusable(failure),
+        };
+        self.partitions.lead(&METADATA_LOG, image.quorum().epoch);
+        let controller = Controller::new(Arc::new(image), self.shards, self.settings.incarnation);
+        self.controller_host.controller.insert(controller).start();
         self.drive_controller();
+    }
+
+    fn metadata_unusable(&mut self, failure: String) {
+        tracing::error!(failure, "the metadata is unusable; nothing is served");
+        (self.controller_host.replay, self.controller_host.failure) = (None, Some(failure));
     }
 
     /// The metadata log took a batch, or did not.
@@ -390,7 +384,7 @@ impl<S: Store> Broker<S> {
                 self.resolve(waiter, Err(ErrorCode::RequestTimedOut));
             }
         }
-        let serving = self.me != CONTROLLER || self.controller_host.serving;
+        let serving = self.me != CONTROLLER || self.controller_host.controller.is_some();
         if self.is_ready() && serving && !self.controller_host.early.is_empty() {
             for request in std::mem::take(&mut self.controller_host.early) {
                 self.serve_request(&request);

@@ -15,12 +15,14 @@ use crate::{Broker, Message};
 use std::sync::Arc;
 
 impl<S: Store> Broker<S> {
-    /// Shard 0 opens its metadata log, made anew at the very first start, and replays it.
+    /// Shard 0 opens its metadata log and replays it.
     pub(super) fn open_metadata(&mut self) {
         let settings = TopicSettings::resolve(self.image.layers(), &Default::default(), true);
         // Retention is for topics: whoever deletes metadata deletes the cluster.
         let settings = LogSettings {
             segment_bytes: SEGMENT_BYTES,
+            // Its records carry no time, so after each start the last segment would look too old.
+            segment_ms: i64::MAX,
             delete_policy: false,
             compact_policy: false,
             retention_ms: -1,

@@ -4,8 +4,9 @@
 //! Only what is durable in the log goes into a snapshot, so that none is ever ahead of its log; and the log keeps everything
 //! that a snapshot covers, so that a snapshot which is lost or damaged costs a longer replay and nothing else.
 
-use crate::controller::Controller;
 use crate::controller::limits::SNAPSHOT_EVERY_BYTES;
+use crate::metadata::MetadataImage;
+use crate::metadata::replay::Replay;
 use crate::partition::METADATA_LOG;
 use crate::{Broker, Store};
 
@@ -43,17 +44,12 @@ impl MetadataSnapshots {
 impl<S: Store> Broker<S> {
     /// Takes up the snapshot that recovery found, and returns the offset from which the log has to be replayed.
     pub(crate) fn restore_metadata(&mut self) -> i64 {
+        let replay = self.controller_host.replay.insert(Replay::new(MetadataImage::clone(&self.image)));
         let Some((upto, bytes)) = self.controller_host.snapshots.found.take() else { return 0 };
-        if !crate::metadata::snapshot::knows_deletions(&bytes) {
-            tracing::info!(upto, "the metadata snapshot is of an older version: the whole log is read this once");
-            return 0;
-        }
-        let mut controller = Controller::new(self.image.clone(), self.shards, self.settings.incarnation);
-        match controller.restore(upto, &bytes) {
+        match replay.restore(upto, &bytes) {
             Ok(()) => {
                 self.controller_host.snapshots =
                     MetadataSnapshots { upto, bytes: bytes.len(), ..MetadataSnapshots::default() };
-                self.controller_host.set_controller(controller);
                 upto
             }
             Err(error) => {

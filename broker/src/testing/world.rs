@@ -2,10 +2,11 @@
 //! keep their order, as in a mailbox; everything else may overtake everything.
 
 use super::store::{Memory, MemoryChunk};
+use crate::config::resource::ResourceType;
 use crate::io::{ConnId, Now, ReadFault, ReplyPart, ShardId};
 use crate::log_dirs::Volume;
 use crate::loggers::Loggers;
-use crate::metadata::record::{PartitionRecord, Record, Resource};
+use crate::metadata::record::{self, Record};
 use crate::metadata::{MetadataImage, shard_of};
 use crate::partition::METADATA_LOG;
 use crate::partition::lifecycle::RecoveredLog;
@@ -107,13 +108,9 @@ impl World {
     /// Makes a topic and waits until all shards have it.
     pub fn topic(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) -> Uuid {
         let id = Uuid(u128::from(self.draw()).to_be_bytes());
-        let mut records = vec![Record::Topic { name: name.to_owned(), id }];
+        let mut records = vec![record::topic(name, id)];
         records.extend((0..partitions).map(|partition| partition_record(id, partition, 0)));
-        records.extend(configs.iter().map(|(key, value)| Record::Config {
-            resource: Resource::Topic(id),
-            key: (*key).to_owned(),
-            value: Some((*value).to_owned()),
-        }));
+        records.extend(configs.iter().map(|(key, value)| record::config(ResourceType::Topic, name, key, Some(value))));
         self.change(&records);
         id
     }
@@ -365,7 +362,7 @@ impl World {
 }
 
 fn partition_record(topic: Uuid, partition: i32, leader_epoch: i32) -> Record {
-    Record::Partition(PartitionRecord { topic, partition, leader: 1, leader_epoch, replicas: vec![1], isr: vec![1] })
+    record::partition(topic, partition, vec![1], leader_epoch)
 }
 
 /// The frame behind its length prefix, which is checked.

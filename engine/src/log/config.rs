@@ -70,6 +70,8 @@ pub struct LogConfig {
     /// Reserve a whole segment at once (`preallocate`), when its first batch comes, instead of growing by rate. What is left
     /// is given back when it is sealed.
     pub preallocate: bool,
+    /// Small batches may become durable in the journal first. Without that the segments alone have all, after a kill too.
+    pub may_journal: bool,
 }
 
 impl Default for LogConfig {
@@ -92,6 +94,7 @@ impl Default for LogConfig {
             durability: Durability::Fsync,
             file_delete_delay_ms: 60_000,
             preallocate: false,
+            may_journal: true,
         }
     }
 }

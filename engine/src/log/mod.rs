@@ -64,7 +64,7 @@ mod verify;
 pub mod testing;
 
 pub use accept::accept_loss;
-pub use at_rest::{AtRest, read_at_rest};
+pub use at_rest::read_snapshot;
 pub use checkpoint::{CheckpointEntry, CheckpointFile};
 pub use config::{Durability, LogConfig, LogId, LogLimits, LogName};
 pub use copies::{TopicSeal, first_difference, open_copy, seal_copy};
@@ -72,7 +72,7 @@ pub use dump::{DumpEnd, DumpError, UNDERSTOOD, dump};
 pub use envelope::EnvelopeError;
 pub use epochs::Epochs;
 pub use event::{Append, AppendError, AppendInfo, LeasedAppend, LogEvent, LogOffsets, ReadError};
-pub use hand_back::{remove_our_files, remove_private_folder};
+pub use hand_back::{remove_at_once, remove_our_files, remove_private_folder};
 pub use index::{IndexEntry, SegmentIndex};
 pub use kafka_files::{base64_url, offsets_text};
 pub use names::{COPY, is_log_folder, log_of_folder, stray_folder};
@@ -84,6 +84,6 @@ pub use recovery::{
 pub use scan::{Damage, Stop};
 pub use set::{CompactionPace, CompactionTerms, FutureLog, LogSet, RelocateError, ShardDir, Shutdown, ShutdownError};
 pub use shortage::Shortage;
-pub use tasks::{read_through, read_whole, replace, unlink};
+pub use tasks::{make_folder, read_through, read_whole, replace, unlink};
 pub use transactions::{AbortedTransaction, AbortedTransactions, OpenTransaction};
 pub use verify::{Advice, Finding, Verified, verify};

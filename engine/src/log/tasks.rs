@@ -196,7 +196,7 @@ pub(super) type FirstSegment = (Rc<OpenFile>, bool);
 
 /// Makes the folder of a log with its `partition.metadata` and the mark that it is ours, durably. What is there under its name is
 /// never written to.
-pub(super) async fn make_folder(io: &Io, dir: &Path, uid: &[u8; 16], partition: i32) -> io::Result<()> {
+pub async fn make_folder(io: &Io, dir: &Path, uid: &[u8; 16], partition: i32) -> io::Result<()> {
     own_folder(io, dir, uid, partition).await?;
     let begun = begin_folder(io, dir, uid, partition).await?;
     flush(io, dir, [&begun.0, &begun.1]).await?;

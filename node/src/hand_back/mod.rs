@@ -8,9 +8,10 @@ use crate::data_dir::{self, DataDirError};
 use crate::dump::Outcome;
 use crate::identity;
 use crate::log_dirs::{LogDirsError, Places};
+use crate::metadata_log::{has_kafkas, released};
 use broker::BrokerSettings;
 use broker::config::Values;
-use broker::kafka::QuorumState;
+use broker::metadata::quorum::QuorumState;
 use engine::io::posix::PosixDriver;
 use engine::shard::Io;
 use protocol::Uuid;
@@ -24,8 +25,6 @@ use target::{Target, Voters};
 
 /// Our private state inside a data folder.
 const PRIVATE: &str = ".ringlog";
-/// Our metadata in one of them.
-const METADATA: &str = ".ringlog/cluster";
 
 /// Why a folder does not go back.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,8 +80,11 @@ fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), Trouble> {
     if dirs.len() < target.dirs.len() {
         return Err(Trouble::Unusable("not all folders can be used, and Kafka needs all of them".to_owned()));
     }
-    let job =
-        if dirs.iter().any(|dir| dir.join(METADATA).is_dir()) { Some(job(&target, &dirs, dry_run)?) } else { None };
+    let job = if dirs.iter().any(|dir| dir.join(released::HOME).is_dir()) {
+        Some(job(&target, &dirs, dry_run)?)
+    } else {
+        None
+    };
     let driver = PosixDriver::new().map_err(Trouble::unusable)?;
     let io = Io::new(Box::new(driver));
     let task_io = io.clone();
@@ -187,7 +189,7 @@ fn job(target: &Target, dirs: &[PathBuf], dry_run: bool) -> Result<Job, Trouble>
     };
     let folders = dirs.iter().map(|dir| folder(dir)).collect::<Result<Vec<_>, _>>()?;
     let metadata = match &target.metadata_dir {
-        Some(dir) => folder(dir)?,
+        Some(dir) => folder(&std::fs::canonicalize(dir).unwrap_or_else(|_| dir.clone()))?,
         None => home_of_kafka(target, &folders)?,
     };
     let voters = target.voters.as_ref().map(|voters| match voters {
@@ -202,7 +204,7 @@ fn job(target: &Target, dirs: &[PathBuf], dry_run: bool) -> Result<Job, Trouble>
 
 /// Where Kafka looks for its metadata log: in the first folder of the list. Without a file the one that has it counts.
 fn home_of_kafka(target: &Target, folders: &[Folder]) -> Result<Folder, Trouble> {
-    let has_log = |folder: &&Folder| folder.path.join("__cluster_metadata-0").is_dir();
+    let has_log = |folder: &&Folder| has_kafkas(&folder.path);
     let there = folders.iter().find(has_log);
     let first = target.dirs.first().and_then(|dir| std::fs::canonicalize(dir).ok());
     let first = folders.iter().find(|folder| Some(&folder.path) == first.as_ref());

@@ -4,20 +4,24 @@
 //! |---|---|
 //! | logs are opened as at a start | a folder of ours |
 //! | Kafka's files are put beside segments and into data folders | a folder of ours: nothing of it means anything to us |
-//! | a checkpoint goes to `__cluster_metadata-0` | the same; a second hand-back writes a newer one |
+//! | a checkpoint goes to `__cluster_metadata-0` | the same; we pass over it, and a second hand-back writes another |
 //! | our files go from the folders of logs | a folder of ours: its logs count as begun by Kafka |
 //! | `.kafka_cleanshutdown` is written | the same |
 //! | `.ringlog` goes, last from the folder that has the metadata | a folder of ours until the last one is gone, Kafka's from then on |
+//! | our metadata log goes, if Kafka's place is another folder | before it: a folder that Kafka refuses, naming this log |
 //!
 //! So at every moment the command can be given again, or Ringlog be started.
 
 use super::Trouble;
 use crate::data_dir::NOT_BY_FIRST;
 use crate::kafka_folder;
+use crate::metadata_log::{self, FOLDER, MetadataLog, begin, released};
+use crate::recover::metadata_hints;
 use broker::controller::plan::listed;
-use broker::kafka::{HandBack, KafkaLog, Lies, QuorumState, bootstrap};
+use broker::hand_back::{HandBack, Lies, bootstrap};
 use broker::metadata::MetadataImage;
-use broker::metadata::replay::{ReplayError, image_of};
+use broker::metadata::quorum::QuorumState;
+use broker::metadata::replay::Replay;
 use broker::partition::kafka_snapshot::kafka_snapshot;
 use broker::transaction_state::{TRANSACTIONS_TOPIC, Unended};
 use broker::{BrokerSettings, LogId};
@@ -25,21 +29,14 @@ use engine::io::Op;
 use engine::log::{self, DataDir, FoundLog, RecoverHints, RecoveredLog};
 use engine::shard::{Class, Io};
 use protocol::Uuid;
-use protocol::batch::iter_batches;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// Our metadata log, in the first data folder.
-const METADATA: &str = ".ringlog/cluster/metadata-0";
-/// Kafka's, in its metadata folder.
-const KAFKA_METADATA: &str = "__cluster_metadata-0";
 /// A start has found topics that the metadata does not have yet.
 const TAKE_OVER: &str = ".ringlog/take-over";
-/// Ours are of 16 MiB.
-const METADATA_SEGMENT_BYTES_MAX: u64 = 1 << 30;
 /// Logs that are prepared side by side.
 const AT_ONCE: usize = 32;
 /// Folders that Kafka passes over although they are no partitions.
@@ -73,7 +70,11 @@ pub struct Known {
     /// Our metadata; `None` where this broker never served the folder.
     pub image: Option<MetadataImage>,
     /// Kafka's, as they were when the folder was taken over.
-    pub kafka: Option<KafkaLog>,
+    pub kafka: Option<Replay>,
+    /// Our log, if it lies in Kafka's place.
+    pub in_place: Option<MetadataLog>,
+    /// Our log, if it lies in another data folder, where Kafka bears none.
+    pub in_the_way: Option<MetadataLog>,
 }
 
 /// What became of it.
@@ -98,23 +99,34 @@ struct Handed {
 
 /// Opens the data folders as a start does: journals are emptied, moves settled. All logs but those of metadata.
 pub async fn open(io: &Io, job: &Job) -> Result<Vec<DataDir>, Trouble> {
-    let home = job.folders[0].path.join(METADATA);
-    let home = home.parent().unwrap_or(&home);
-    let was_served = io.call(Op::List { path: home.to_owned(), entries: Vec::new() }).await.result.is_ok();
+    let data = &job.folders[0].path;
     let mut dirs = Vec::new();
-    let paths = job.folders.iter().map(|folder| folder.path.as_path());
-    for path in paths.chain(Some(home).filter(|_| was_served)) {
-        dirs.push(log::scan_data_dir(io, path).await.map_err(Trouble::unusable)?);
+    for folder in &job.folders {
+        dirs.push(log::scan_data_dir(io, &folder.path).await.map_err(Trouble::unusable)?);
     }
     log::settle_moves(io, &mut dirs).await.map_err(Trouble::unusable)?;
-    if dirs.len() > job.folders.len() {
-        // What a crash left behind its last batch is cut.
-        for log in dirs.pop().into_iter().flat_map(|dir| dir.logs) {
-            log::recover(io, log.name, log.hints).await.map_err(Trouble::unusable)?;
+    // What a crash left behind the last batch of the metadata is cut.
+    if let Some(ours) = MetadataLog::find(io, data).await.map_err(Trouble::unusable)? {
+        begin::finish(io, &ours).await.map_err(Trouble::unusable)?;
+        let hints = match ours.home == *data {
+            true => metadata_hints(&dirs[0]),
+            false => metadata_hints(&log::scan_data_dir(io, &ours.home).await.map_err(Trouble::unusable)?),
+        };
+        let mut log = ours.recover(io, hints).await.map_err(Trouble::unusable)?;
+        let image = metadata_log::read_at_rest(io, data, MetadataImage::default()).await.map_err(Trouble::unusable)?;
+        if image.version() < log.end {
+            let dir = ours.dir();
+            return Err(Trouble::InTheWay(format!("{} is damaged; `ringlog verify` says where", dir.display())));
         }
+        if ours.home == *data {
+            let producers = producers(&mut log, io);
+            log.write_for_kafka(io, producers).await.map_err(Trouble::unusable)?;
+        }
+    } else {
+        released::open(io, data, MetadataImage::default()).await.map_err(Trouble::unusable)?;
     }
     for dir in &mut dirs {
-        dir.logs.retain(|log| log.name.dir.file_name().is_none_or(|name| name != KAFKA_METADATA));
+        dir.logs.retain(|log| log.name.dir.file_name().is_none_or(|name| name != FOLDER));
     }
     Ok(dirs)
 }
@@ -122,36 +134,33 @@ pub async fn open(io: &Io, job: &Job) -> Result<Vec<DataDir>, Trouble> {
 /// Reads both metadata logs and changes nothing.
 pub async fn look(io: &Io, job: &Job) -> Result<Known, Trouble> {
     let home = &job.folders[0].path;
-    let own = match log::read_at_rest(io, &home.join(METADATA), METADATA_SEGMENT_BYTES_MAX).await {
-        Ok(log) => log,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => log::AtRest::default(),
-        Err(error) => return Err(Trouble::unusable(error)),
+    let image = metadata_log::read_at_rest(io, home, MetadataImage::new(Arc::clone(&job.settings))).await;
+    let image = image.map_err(|error| Trouble::InTheWay(error.to_string()))?;
+    let mut in_place = MetadataLog::find(io, home).await.map_err(Trouble::unusable)?.filter(|ours| ours.home == *home);
+    let folder = job.metadata.path.join(FOLDER);
+    let in_the_way = in_place.take_if(|ours| ours.dir() != folder);
+    if in_the_way.as_ref().is_some_and(|ours| ours.from > 0) {
+        return Err(Trouble::InTheWay(format!(
+            "the metadata log is in {0}, and Kafka would look for it in {1}. Set this in the file, and hand back again:\nmetadata.log.dir={0}",
+            home.display(),
+            job.metadata.path.display()
+        )));
+    }
+    let kafka = match kafka_folder::read_log(io, &folder, in_place.as_ref()).await {
+        // Ours has all of it but the settings that never counted here.
+        Ok(None) | Err(_) if in_place.as_ref().is_some_and(|ours| ours.from > 0) => Some(Replay::new(image.clone())),
+        Ok(kafka) => kafka,
+        Err(error) => {
+            return Err(Trouble::InTheWay(format!(
+                "{}: {error}. Kafka's own metadata cannot be read, and what they say of others than topics would be lost. Move the \
+                 folder away to go back without it",
+                folder.display()
+            )));
+        }
     };
-    let image = replay(job, &own).map_err(|error| Trouble::InTheWay(error.to_string()))?;
-    let folder = job.metadata.path.join(KAFKA_METADATA);
-    let kafka = kafka_folder::read_log(io, &folder).await.map_err(|error| {
-        let folder = folder.display();
-        Trouble::InTheWay(format!(
-            "{folder}: {error}. Kafka's own metadata cannot be read, and what they say of others than topics would be lost. Move the \
-             folder away to go back without it"
-        ))
-    })?;
     // One that was only formatted has nothing to say.
     let kafka = kafka.filter(|log| log.next_offset() > 0);
-    Ok(Known { image: Some(image).filter(|image| image.cluster_id().is_some()), kafka })
-}
-
-fn replay(job: &Job, log: &log::AtRest) -> Result<MetadataImage, ReplayError> {
-    let snapshot = log.snapshot.as_ref().map(|(upto, state)| (*upto, state.as_slice()));
-    let mut next = None;
-    // Behind the last batch there may be reserved space.
-    let batches = log.segments.iter().flat_map(|segment| iter_batches(segment).map_while(Result::ok));
-    let batches = batches.filter(|batch| {
-        let follows = next.is_none_or(|next| next == batch.base_offset()) && batch.check_crc().is_ok();
-        next = if follows { Some(batch.next_offset()) } else { next };
-        follows
-    });
-    image_of(MetadataImage::new(Arc::clone(&job.settings)), snapshot, batches)
+    Ok(Known { image: Some(image).filter(|image| image.version() > 0), kafka, in_place, in_the_way })
 }
 
 /// Says why Kafka would not start, or would lose something, before anything is done.
@@ -188,12 +197,17 @@ pub async fn check(io: &Io, job: &Job, known: &Known) -> Result<(), Trouble> {
             )),
         };
     };
-    let voters = kafka.quorum().voters();
+    // Our log went on in it because this node was alone there.
+    if known.in_place.is_some() {
+        return Ok(());
+    }
+    let voters = kafka.image().quorum().voters();
     let node = job.settings.node_id;
     let is_other = |id: &i32| *id != node;
     // A file has said who votes from now on; without one it is as it was.
     let decides_alone = job.voters.is_some()
-        || !(kafka.image().controllers.iter().any(is_other) || kafka.quorum().electorate().iter().any(is_other));
+        || !(kafka.image().members().controllers.keys().any(is_other)
+            || kafka.image().quorum().electorate().iter().any(is_other));
     if !decides_alone || voters.iter().any(|voter| *voter != (node, job.metadata.id)) {
         return Err(Trouble::InTheWay(format!(
             "Kafka's metadata log in {} has other voters than this node, so it does not decide alone which topics there are: what was made \
@@ -207,11 +221,11 @@ pub async fn check(io: &Io, job: &Job, known: &Known) -> Result<(), Trouble> {
             "Kafka's metadata in {} have partitions that lie on other brokers only, and Kafka would lose them: {}. To go back \
              without them, move that folder away, and hand back with a file that names this node alone; or copy what was made here into \
              the cluster, with MirrorMaker for example",
-            job.metadata.path.join(KAFKA_METADATA).display(),
+            job.metadata.path.join(FOLDER).display(),
             listed(&elsewhere)
         )));
     }
-    if kafka.image().unknown_records > 0 {
+    if !kafka.is_understood() {
         return Err(Trouble::InTheWay(format!(
             "the metadata of Kafka in {} were written by a newer Kafka than this Ringlog knows: parts of them would be lost. A newer \
              Ringlog can hand the folder back",
@@ -222,13 +236,13 @@ pub async fn check(io: &Io, job: &Job, known: &Known) -> Result<(), Trouble> {
 }
 
 /// Partitions of which Kafka's metadata have no replica here. Those of topics that were deleted here are gone by right.
-fn elsewhere(image: &MetadataImage, kafka: &KafkaLog, node: i32) -> Vec<String> {
+fn elsewhere(image: &MetadataImage, kafka: &Replay, node: i32) -> Vec<String> {
     let mut names = Vec::new();
-    for (name, topic) in kafka.image().topics() {
-        let others: Vec<_> = topic.partitions.iter().filter(|(_, p)| !p.replicas.contains(&node)).collect();
+    for topic in kafka.image().topics() {
+        let others: Vec<_> = topic.partitions.iter().filter(|p| !p.replicas.contains(&node)).collect();
         let was_here = others.len() < topic.partitions.len();
         if !(was_here && image.topic_by_id(topic.id).is_none()) {
-            names.extend(others.iter().map(|(index, _)| format!("{name}-{index}")));
+            names.extend(others.iter().map(|other| format!("{}-{}", topic.name, other.partition_id)));
         }
     }
     names
@@ -254,7 +268,7 @@ pub async fn carry_out(io: &Io, job: &Job, known: &Known, dirs: Vec<DataDir>) ->
         }
         let checkpoint = write_metadata(io, job, known, image, &logs).await.map_err(Trouble::unusable)?;
         (done.left_out, broker_epoch) = checkpoint;
-        folders.push(job.metadata.path.join(KAFKA_METADATA));
+        folders.push(job.metadata.path.join(FOLDER));
     }
     let ours_go = |folder: &PathBuf| {
         let (io, folder) = (io.clone(), folder.clone());
@@ -269,6 +283,9 @@ pub async fn carry_out(io: &Io, job: &Job, known: &Known, dirs: Vec<DataDir>) ->
             log::replace(io, &path, text.into_bytes()).await.map_err(Trouble::unusable)?;
         }
         log::remove_private_folder(io, &folder.path).await.map_err(Trouble::unusable)?;
+    }
+    if let Some(ours) = &known.in_the_way {
+        log::remove_at_once(io, &ours.home, FOLDER).await.map_err(Trouble::unusable)?;
     }
     Ok(done)
 }
@@ -426,18 +443,24 @@ async fn write_metadata(
     let lies: BTreeMap<(Uuid, i32), Lies> = lies.collect();
     let kafka = known.kafka.clone().unwrap_or_default();
     let directories: Vec<Uuid> = job.folders.iter().map(|folder| folder.id).collect();
-    let fresh = job.voters.clone().unwrap_or_default();
+    let (mut quorum, mut end) = match &known.kafka {
+        Some(kafka) => (kafka.image().quorum().clone(), kafka.next_offset()),
+        None => (job.voters.clone().unwrap_or_default(), image.version()),
+    };
+    if known.in_place.is_some() {
+        (quorum.epoch, end) = (image.quorum().epoch, image.version());
+    }
     let hand_back = HandBack {
         image,
         before: kafka.image(),
-        quorum: if known.kafka.is_some() { kafka.quorum() } else { &fresh },
+        quorum: &quorum,
         directories: &directories,
         logs: &lies,
-        end: if known.kafka.is_some() { kafka.next_offset().max(1) } else { image.version().max(1) },
+        end,
         now_ms: io.wall().0,
     };
     let checkpoint = hand_back.checkpoint();
-    let folder = job.metadata.path.join(KAFKA_METADATA);
+    let folder = job.metadata.path.join(FOLDER);
     io.call(Op::MakeDir { path: folder.clone() }).await.result?;
     io.call(Op::SyncDir { path: job.metadata.path.clone() }).await.result?;
     let homes = job.folders.iter().chain([&job.metadata]).map(|folder| folder.path.join("bootstrap.checkpoint"));

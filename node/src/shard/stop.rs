@@ -29,10 +29,15 @@ pub(super) struct Closing {
     unclosed: usize,
     /// When the logs that are left are counted again: that looks at each.
     count_at: Mono,
+    /// Until when the last snapshot of the metadata is waited for.
+    snapshot_until: Mono,
 }
 
 /// Time between two counts of the logs that are left, in milliseconds.
 const COUNT_MS: u64 = 500;
+
+/// How long a stop waits for a snapshot that only spares the next start some reading, in milliseconds.
+const SNAPSHOT_MS: u64 = 2_000;
 
 impl Closing {
     fn tell(&mut self, stages: &Stages, now: Mono) {
@@ -56,7 +61,13 @@ impl Shard {
         tracing::debug!("counts of shard {}: {}", self.links.me().0, self.counts());
         let logs = self.broker.store_mut().take_logs(&self.io);
         let logs = logs.begin_shutdown(now.plus_millis(STUCK_MS));
-        self.phase = Phase::Closing(Box::new(Closing { logs, steps: 0, unclosed: 0, count_at: now }));
+        self.phase = Phase::Closing(Box::new(Closing {
+            logs,
+            steps: 0,
+            unclosed: 0,
+            count_at: now,
+            snapshot_until: now.plus_millis(SNAPSHOT_MS),
+        }));
     }
 
     pub(super) fn turn_closing(&mut self, now: Mono) -> Turn {
@@ -65,6 +76,10 @@ impl Shard {
             self.turn_away(mail);
         }
         let Phase::Closing(closing) = &mut self.phase else { return Turn::Finished };
+        let is_writing = self.broker.store().metadata.as_ref().is_some_and(|(_, writer)| writer.is_writing());
+        if is_writing && now < closing.snapshot_until {
+            return Turn::Park(Some(closing.snapshot_until));
+        }
         match closing.logs.poll(now, self.io.wall()) {
             None => {
                 closing.tell(&self.stages, now);

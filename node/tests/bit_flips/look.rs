@@ -17,8 +17,6 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 pub(crate) const DATA: &str = "/data";
-/// The metadata's home, a data folder of its own.
-pub(crate) const HOME: &str = "/data/.ringlog/cluster";
 
 /// What there is to see of one log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -75,9 +73,7 @@ pub(crate) fn names(finding: &Finding, file: &Path, offset: Option<i64>) -> bool
 pub(crate) fn look(world: &SimWorld, truth: Option<&Look>) -> Look {
     let io = Io::new(Box::new(world.driver()));
     let mut look = Look::default();
-    let dirs: Vec<PathBuf> = [DATA, HOME].into_iter().map(PathBuf::from).collect();
-    let dirs = dirs.into_iter().filter(|dir| world.fs_list().iter().any(|(path, _)| path.starts_with(dir)));
-    let mut shard = Shard::new(&io, dirs.collect(), &mut look);
+    let mut shard = Shard::new(&io, vec![DATA.into()], &mut look);
     let ids = shard.ids.clone();
     for (dir, id) in ids {
         shard.read_all(&dir, id, truth.and_then(|truth| truth.logs.get(&dir)), &mut look);

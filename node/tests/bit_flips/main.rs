@@ -204,7 +204,11 @@ fn flip(folder: &[File], truth: &Look, file: &File, (at, bit): (usize, u8), end:
 }
 
 fn check(end: End, seed: u64) {
-    let folder = written(end);
+    let mut folder = written(end);
+    // The node proves snapshots of the metadata, not the engine (tests/broker/metadata_log.rs); the fence is for older versions alone.
+    folder.retain(|file| {
+        file.path.extension() != Some("checkpoint".as_ref()) && !file.path.starts_with(".ringlog/cluster")
+    });
     let begin = std::time::Instant::now();
     let headers = flip_headers(&folder, end, seed);
     println!("{end:?}, headers: {headers:?} in {:.1} s", begin.elapsed().as_secs_f64());

@@ -60,8 +60,8 @@ fn what_a_crash_has_left_of_a_deleted_topic_goes() {
         }
         broker.kill();
         // A snapshot that was taken once the folders were gone says nothing of them, rightly. The log does.
-        let metadata = crate::common::files(&data.path().join(".ringlog/cluster/metadata-0"));
-        let snapshots = metadata.iter().filter(|path| path.extension() == Some("rsnap".as_ref()));
+        let metadata = crate::common::files(&data.path().join("__cluster_metadata-0"));
+        let snapshots = metadata.iter().filter(|path| path.extension() == Some("checkpoint".as_ref()));
         snapshots.for_each(|path| fs::remove_file(path).expect("it is there"));
         for name in &names {
             let folder = format!("{name}-0");

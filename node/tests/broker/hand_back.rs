@@ -6,7 +6,8 @@
 
 use crate::common::{Broker, files, folder};
 use broker::BrokerSettings;
-use broker::kafka::{KafkaLog, QuorumState};
+use broker::metadata::quorum::QuorumState;
+use broker::metadata::replay::Replay;
 use engine::io::sim::{End, SimWorld};
 use engine::log;
 use engine::shard::Io;
@@ -48,7 +49,7 @@ fn served() -> (tempfile::TempDir, PathBuf) {
 }
 
 /// Every file that is not what it was, or is new, by its path below `data`.
-fn contents(data: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+pub(crate) fn contents(data: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let read = |path: PathBuf| {
         let bytes = fs::read(&path).expect("readable");
         (path.strip_prefix(data).expect("below it").to_owned(), bytes)
@@ -137,7 +138,10 @@ impl Disk {
 }
 
 /// Runs a task to its end; `None` when the power failed before.
-fn run<T: 'static, F: Future<Output = T> + 'static>(world: &SimWorld, task: impl FnOnce(Io) -> F) -> Option<T> {
+pub(crate) fn run<T: 'static, F: Future<Output = T> + 'static>(
+    world: &SimWorld,
+    task: impl FnOnce(Io) -> F,
+) -> Option<T> {
     let driver = world.driver();
     let number = driver.number();
     let io = Io::new(Box::new(driver));
@@ -210,10 +214,10 @@ fn check(world: &SimWorld, disk: &Disk, nth: u64) {
     let newest =
         names.iter().filter(|name| name.contains("/__cluster_metadata-0/") && name.ends_with(".checkpoint")).max();
     let bytes = world.read_file(newest.expect("a checkpoint is there")).expect("readable");
-    let mut kafka = KafkaLog::default();
+    let mut kafka = Replay::default();
     kafka.restore(1, &bytes).expect("whole");
     assert_eq!(
-        kafka.image().topics().map(|(name, topic)| (name, topic.partitions.len())).collect::<Vec<_>>(),
+        kafka.image().topics().map(|topic| (&*topic.name, topic.partitions.len())).collect::<Vec<_>>(),
         [("a", 2), ("b", 2)]
     );
     let logs =

@@ -69,7 +69,10 @@ fn a_start_that_was_cut_short_is_made_up_for() {
     let metadata = fs::read_to_string(data.path().join("old-0/partition.metadata")).expect("it is there");
     let id = metadata.lines().last().and_then(|line| line.split_once(": ")).expect("topic_id: …").1;
     // The checkpoint knows the log, the metadata does not: so it is when the first start ended before its topics were made.
-    fs::remove_dir_all(data.path().join(".ringlog/cluster")).expect("ours");
+    for name in [".ringlog/cluster", "__cluster_metadata-0"] {
+        fs::remove_dir_all(data.path().join(name)).expect("ours");
+    }
+    fs::remove_file(data.path().join(".ringlog/metadata-from-0")).expect("ours");
     let pending = data.path().join(".ringlog/take-over");
     fs::write(&pending, format!("{id}\n")).expect("writable");
     let broker = Broker::start(data.path(), &[]);

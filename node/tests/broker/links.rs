@@ -27,7 +27,7 @@ fn a_linked_partition_is_served_and_deleted() {
         let verified = Command::new(env!("CARGO_BIN_EXE_ringlog")).arg("verify").arg(data.path()).output();
         let verified = verified.expect("it starts");
         let said = String::from_utf8_lossy(&verified.stdout).into_owned();
-        assert!(verified.status.success() && said.contains(" 0 findings in 2 logs"), "{driver}: {said}");
+        assert!(verified.status.success() && said.contains(" 0 findings in 3 logs"), "{driver}: {said}");
         for round in 0..2 {
             let broker = Broker::start(data.path(), &args);
             let mut client = broker.client();

@@ -19,6 +19,7 @@ mod kafka_folder;
 mod large_batches;
 mod links;
 mod log_dirs;
+mod metadata_log;
 mod missing_files;
 mod moves;
 mod produce_fetch;

@@ -90,10 +90,10 @@ fn the_metadata_of_a_clean_stop_is_one_snapshot() {
         assert_eq!(client.create_topic(&format!("t{topic}"), 1), 0);
     }
     broker.stop();
-    let home = data.path().join(".ringlog/cluster/metadata-0");
+    let home = data.path().join("__cluster_metadata-0");
     let snapshots = || {
         let names = fs::read_dir(&home).expect("it is there").map(|entry| entry.expect("readable").file_name());
-        let names = names.map(|name| name.to_string_lossy().into_owned()).filter(|name| name.ends_with(".rsnap"));
+        let names = names.map(|name| name.to_string_lossy().into_owned()).filter(|name| name.ends_with(".checkpoint"));
         names.max()
     };
     let mut first = snapshots().expect("a clean stop writes it");

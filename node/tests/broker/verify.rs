@@ -51,7 +51,7 @@ fn a_sound_folder_a_missing_one_and_one_in_use() {
     let (data, _) = written();
     let (code, text, said) = verify(data.path());
     assert_eq!((code, said.as_str(), text.lines().count()), (0, "", 1), "{text}");
-    assert!(text.contains(": 0 findings in 2 logs, ") && text.trim_end().ends_with(" MB/s"), "{text}");
+    assert!(text.contains(": 0 findings in 3 logs, ") && text.trim_end().ends_with(" MB/s"), "{text}");
     let before: Vec<_> = files(data.path()).iter().map(|path| fs::read(path).expect("readable")).collect();
     verify(data.path());
     let after: Vec<_> = files(data.path()).iter().map(|path| fs::read(path).expect("readable")).collect();

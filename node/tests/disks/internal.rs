@@ -20,7 +20,7 @@ fn a_metadata_log_that_fails_refuses_changes_only() {
         let mut client = broker.client();
         assert_eq!(client.create_topic("before", 1), 0, "{driver}");
         assert_eq!(client.produce("before", 0, &["a"]), (0, 0), "{driver}");
-        let rule = disk.faults.inject_once(OpKind::Sync, "data/.ringlog/cluster/*.log", Fault::LosesUnsynced(EIO));
+        let rule = disk.faults.inject_once(OpKind::Sync, "data/__cluster_metadata-0/*.log", Fault::LosesUnsynced(EIO));
         assert_eq!(client.create_topic("lost", 1), KAFKA_STORAGE_ERROR, "{driver}");
         assert_eq!(disk.faults.struck(rule), 1, "{driver}");
         assert_eq!(client.create_topic("refused", 1), KAFKA_STORAGE_ERROR, "{driver}: it is fenced");

@@ -129,7 +129,7 @@ fn a_start_without_its_metadata_is_refused() {
     for driver in DRIVERS {
         let Some(disk) = FaultyDisk::mount() else { return };
         cold(&disk, driver).kill();
-        let rule = disk.faults.inject(OpKind::Read, "data/.ringlog/cluster/metadata-0/*.log", Fault::Fails(EIO));
+        let rule = disk.faults.inject(OpKind::Read, "data/__cluster_metadata-0/*.log", Fault::Fails(EIO));
         let said = refused(ringlog(&disk.data(), &["--io", driver]));
         assert!(said.contains("Input/output error") && disk.faults.struck(rule) > 0, "{driver}: {said}");
         disk.faults.lift(rule);

@@ -34,6 +34,6 @@ fn names_that_kafka_refuses() {
     let names = ["a.b-0".to_owned(), "a_c-0".to_owned(), format!("{longest}-0")];
     for path in made.iter().filter(|path| path.extension().is_some_and(|end| end == "log")) {
         let name = path.parent().and_then(|dir| dir.file_name()).unwrap_or_default().to_string_lossy().into_owned();
-        assert!(names.contains(&name) || name == "metadata-0", "{} was made", path.display());
+        assert!(names.contains(&name) || name.ends_with("metadata-0"), "{} was made", path.display());
     }
 }

@@ -7,9 +7,10 @@ use super::{Plan, Rejection, internal};
 use crate::config::alter::{self, Keys, NotAList, Step};
 use crate::config::broker::dynamic::{self, Whose};
 use crate::config::client_metrics::{self, Fault};
+use crate::config::resource::ResourceType;
 use crate::config::value::Kind;
 use crate::config::{InvalidValue, TopicSettings, Values, broker, group, topic};
-use crate::metadata::record::{Record, Resource};
+use crate::metadata::record::{self, config_changes};
 use crate::metadata::{MetadataImage, TopicImage};
 use protocol::ErrorCode;
 use std::sync::Arc;
@@ -53,7 +54,8 @@ impl Plan {
         if !marks::planted!("broker: record an alteration that is refused") {
             checked.clone()?;
         }
-        self.push_configs(&resource?, &before, &after);
+        let (kind, name) = resource?;
+        self.push_configs(kind, &name, &before, &after);
         checked
     }
 
@@ -75,17 +77,17 @@ impl Plan {
         }
     }
 
-    fn resource_of(&self, target: &Target) -> Result<Resource, Rejection> {
+    fn resource_of(&self, target: &Target) -> Result<(ResourceType, String), Rejection> {
         Ok(match target {
-            Target::Topic(name) => {
-                let message = || format!("The topic '{name}' does not exist.");
-                let topic = self.topic_of(target);
-                Resource::Topic(topic.ok_or_else(|| Rejection::new(ErrorCode::UnknownTopicOrPartition, message()))?.id)
+            Target::Topic(name) if self.topic_of(target).is_none() => {
+                let message = format!("The topic '{name}' does not exist.");
+                return Err(Rejection::new(ErrorCode::UnknownTopicOrPartition, message));
             }
-            Target::Broker => Resource::Broker(self.image.settings().node_id),
-            Target::AllBrokers => Resource::DefaultBroker,
-            Target::Group(name) => Resource::Group(name.clone()),
-            Target::ClientMetrics(name) => Resource::ClientMetrics(name.clone()),
+            Target::Topic(name) => (ResourceType::Topic, name.clone()),
+            Target::Broker => (ResourceType::Broker, self.image.settings().node_id.to_string()),
+            Target::AllBrokers => (ResourceType::Broker, String::new()),
+            Target::Group(name) => (ResourceType::Group, name.clone()),
+            Target::ClientMetrics(name) => (ResourceType::ClientMetrics, name.clone()),
         })
     }
 
@@ -107,15 +109,12 @@ impl Plan {
     }
 
     /// Records for what differs.
-    pub(super) fn push_configs(&mut self, resource: &Resource, before: &Values, after: &Values) {
-        let changed = after.iter().filter(|(key, value)| before.get(*key) != Some(value));
-        let set = changed.map(|(key, value)| (key, Some(value.clone())));
-        let gone = before.keys().filter(|key| !after.contains_key(*key)).map(|key| (key, None));
-        for (key, value) in set.chain(gone) {
-            if marks::planted!("broker: record half of an alteration") && key.as_str() > "d" {
+    pub(super) fn push_configs(&mut self, kind: ResourceType, name: &str, before: &Values, after: &Values) {
+        for (key, value) in config_changes(before, after) {
+            if marks::planted!("broker: record half of an alteration") && key > "d" {
                 continue;
             }
-            self.push(Record::Config { resource: resource.clone(), key: key.clone(), value });
+            self.push(record::config(kind, name, key, value));
         }
     }
 }

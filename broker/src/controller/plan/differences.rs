@@ -4,7 +4,6 @@
 use super::inherited::{self, Dropped};
 use crate::config::value::words_of;
 use crate::config::{Values, broker, topic};
-use crate::kafka::KafkaImage;
 use crate::metadata::MetadataImage;
 use std::collections::BTreeMap;
 
@@ -20,9 +19,9 @@ pub(super) struct Difference {
 }
 
 /// The names of the topics, by what differs.
-pub(super) fn all(image: &MetadataImage, kafka: &KafkaImage) -> BTreeMap<Difference, Vec<String>> {
+pub(super) fn all(image: &MetadataImage, kafka: &MetadataImage) -> BTreeMap<Difference, Vec<String>> {
     let mut found: BTreeMap<Difference, Vec<String>> = BTreeMap::new();
-    for (name, _) in kafka.topics().filter(|(_, topic)| image.topic_by_id(topic.id).is_some()) {
+    for name in kafka.topics().filter(|topic| image.topic_by_id(topic.id).is_some()).map(|topic| &*topic.name) {
         let Some(known) = image.topic(name).filter(|known| !known.internal) else { continue };
         let difference = between(&known.overrides, &inherited::of_topic(kafka, name, &mut Dropped::default()));
         if difference != Difference::default() {
@@ -53,7 +52,7 @@ fn between(here: &Values, there: &Values) -> Difference {
 
 /// The commands that give brokers the settings which they had at run time in Kafka and do not have here. Names that nobody knows are
 /// left out: their values may be secrets.
-pub(super) fn of_brokers(image: &MetadataImage, kafka: &KafkaImage) -> Vec<String> {
+pub(super) fn of_brokers(image: &MetadataImage, kafka: &MetadataImage) -> Vec<String> {
     let layers = image.layers();
     let node = image.settings().node_id.to_string();
     let missing = |(broker, here): (&str, &Values)| {

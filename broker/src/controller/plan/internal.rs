@@ -5,8 +5,9 @@
 //! `shareGroupStateTopicConfigs`). Deviation from Kafka: there an administrator may take the policy away.
 
 use super::{Plan, Rejection};
+use crate::config::resource::ResourceType;
 use crate::config::{TopicSettings, Values};
-use crate::metadata::record::{Record, Resource};
+use crate::metadata::record;
 use crate::metadata::{INTERNAL_TOPICS, MetadataImage};
 use protocol::ErrorCode;
 
@@ -77,12 +78,11 @@ impl Plan {
             if topic.settings.cleanup_policy.compact == compact {
                 continue;
             }
-            let id = topic.id;
             let has_limit = topic.overrides.contains_key("retention.ms");
             let keeps_all = |key: &str| !compact && key == "retention.ms" && !has_limit;
             for (key, value) in defaults(&self.image, name) {
                 if key == "cleanup.policy" || keeps_all(&key) {
-                    self.push(Record::Config { resource: Resource::Topic(id), key, value: Some(value) });
+                    self.push(record::config(ResourceType::Topic, name, &key, Some(&value)));
                 }
             }
             mended.push(*name);

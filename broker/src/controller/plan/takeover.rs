@@ -7,9 +7,8 @@ use super::differences::{self, Difference};
 use super::inherited::{self, Dropped};
 use super::{Plan, internal};
 use crate::config::Values;
-use crate::kafka::{KafkaImage, KafkaTopic, Owner};
-use crate::metadata::INTERNAL_TOPICS;
-use crate::metadata::record::{PartitionRecord, Record, Resource};
+use crate::config::resource::ResourceType;
+use crate::metadata::{INTERNAL_TOPICS, MetadataImage, TopicImage, record};
 use protocol::Uuid;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +31,7 @@ pub struct TakeOver {
     /// Topics whose logs were never served here.
     pub topics: Vec<FoundTopic>,
     /// What Kafka's metadata say, where there are any that were not spoken of at an earlier start, or that `topics` need.
-    pub kafka: Option<Arc<KafkaImage>>,
+    pub kafka: Option<Arc<MetadataImage>>,
     /// Kafka's metadata are as they were at an earlier start: what differs from them was named then.
     pub was_told: bool,
 }
@@ -73,9 +72,9 @@ impl Plan {
             self.inherit_cluster(kafka, &mut account.dropped);
             let node = self.image.settings().node_id;
             let has_folder = |id: Uuid| found.topics.iter().any(|topic| topic.id == id);
-            let unwritten = kafka.topics().filter(|(_, topic)| has_replica(topic, node) && !has_folder(topic.id));
-            let nothing = |(name, topic): (&str, &KafkaTopic)| FoundTopic {
-                name: name.to_owned(),
+            let unwritten = kafka.topics().filter(|topic| has_replica(topic, node) && !has_folder(topic.id));
+            let nothing = |topic: &Arc<TopicImage>| FoundTopic {
+                name: topic.name.to_string(),
                 id: topic.id,
                 leader_epochs: Vec::new(),
             };
@@ -90,7 +89,7 @@ impl Plan {
     }
 
     /// Takes a topic under the id that its files have. One that is known gets the partitions that it lacks.
-    fn take_topic(&mut self, mut topic: FoundTopic, kafka: Option<&KafkaImage>, account: &mut Account) {
+    fn take_topic(&mut self, mut topic: FoundTopic, kafka: Option<&MetadataImage>, account: &mut Account) {
         // What is left of a deleted topic is removed, whoever wrote it.
         if self.image.was_deleted(topic.id) {
             return;
@@ -114,7 +113,7 @@ impl Plan {
                 tracing::warn!("the files of topic {} are left alone: {error}", topic.name);
                 return;
             }
-            self.push(Record::Topic { name: topic.name.clone(), id: topic.id });
+            self.push(record::topic(&topic.name, topic.id));
         }
         let partitions = topic.leader_epochs.len();
         self.push_found_partitions(&topic, have.unwrap_or(0));
@@ -139,18 +138,17 @@ impl Plan {
         };
         list.0.push(topic.name.clone());
         list.1 += partitions;
-        self.push_configs(&Resource::Topic(topic.id), &Values::new(), &values);
+        self.push_configs(ResourceType::Topic, &topic.name, &Values::new(), &values);
     }
 
     /// Kafka may know more partitions than there are folders, and later epochs than there are records of.
-    fn compare_partitions(&self, topic: &mut FoundTopic, kafka: &KafkaTopic, account: &mut Account) {
+    fn compare_partitions(&self, topic: &mut FoundTopic, kafka: &TopicImage, account: &mut Account) {
         let node = self.image.settings().node_id;
-        let count = kafka.partitions.keys().next_back().map_or(0, |last| last.unsigned_abs() as usize + 1);
+        let count = kafka.partitions.len();
         if topic.leader_epochs.len() < count {
             topic.leader_epochs.resize(count, None);
         }
-        for (index, partition) in &kafka.partitions {
-            let Some(epoch) = topic.leader_epochs.get_mut(index.unsigned_abs() as usize) else { continue };
+        for (index, (partition, epoch)) in kafka.partitions.iter().zip(&mut topic.leader_epochs).enumerate() {
             if epoch.is_some() && !partition.isr.is_empty() && !partition.isr.contains(&node) {
                 account.behind.push(format!("{}-{index}", topic.name));
             }
@@ -161,48 +159,41 @@ impl Plan {
     fn push_found_partitions(&mut self, topic: &FoundTopic, have: usize) {
         let replicas = self.replicas(1);
         for (index, leader_epoch) in topic.leader_epochs.iter().enumerate().skip(have) {
-            self.push(Record::Partition(PartitionRecord {
-                topic: topic.id,
-                partition: i32::try_from(index).unwrap_or(i32::MAX),
-                leader: replicas.first().copied().unwrap_or(-1),
-                leader_epoch: leader_epoch.unwrap_or(0),
-                isr: replicas.clone(),
-                replicas: replicas.clone(),
-            }));
+            let index = i32::try_from(index).unwrap_or(i32::MAX);
+            self.push(record::partition(topic.id, index, replicas.clone(), leader_epoch.unwrap_or(0)));
         }
     }
 
     /// Settings of brokers, groups and subscriptions, and the producer ids that were given out.
-    fn inherit_cluster(&mut self, kafka: &KafkaImage, dropped: &mut Dropped) {
+    fn inherit_cluster(&mut self, kafka: &MetadataImage, dropped: &mut Dropped) {
         let none = Values::new();
         let node = self.image.settings().node_id;
-        for (resource, broker) in [(Resource::DefaultBroker, String::new()), (Resource::Broker(node), node.to_string())]
-        {
-            self.push_configs(&resource, &none, &inherited::of_broker(kafka, &broker, dropped));
+        for broker in [String::new(), node.to_string()] {
+            self.push_configs(ResourceType::Broker, &broker, &none, &inherited::of_broker(kafka, &broker, dropped));
         }
-        for name in kafka.configured(Owner::Group) {
+        for name in kafka.configured(ResourceType::Group) {
             let values = inherited::of_group(kafka, name, self.image.layers(), dropped);
-            self.push_configs(&Resource::Group(name.to_owned()), &none, &values);
+            self.push_configs(ResourceType::Group, name, &none, &values);
         }
-        for name in kafka.configured(Owner::ClientMetrics) {
+        for name in kafka.configured(ResourceType::ClientMetrics) {
             let values = inherited::of_client_metrics(kafka, name, dropped);
-            self.push_configs(&Resource::ClientMetrics(name.to_owned()), &none, &values);
+            self.push_configs(ResourceType::ClientMetrics, name, &none, &values);
         }
-        if kafka.next_producer_id > 0 {
-            producer_ids::pass(self, kafka.next_producer_id - 1);
+        if kafka.next_producer_id() > 0 {
+            producer_ids::pass(self, kafka.next_producer_id() - 1);
         }
     }
 }
 
-fn has_replica(topic: &KafkaTopic, node: i32) -> bool {
-    topic.partitions.values().any(|partition| partition.replicas.contains(&node))
+fn has_replica(topic: &TopicImage, node: i32) -> bool {
+    topic.partitions.iter().any(|partition| partition.replicas.contains(&node))
 }
 
 /// What there is to say of a take-over once it is on its way into the log.
 #[derive(Debug)]
 pub(crate) struct Report<'a> {
     account: Account,
-    kafka: Option<&'a KafkaImage>,
+    kafka: Option<&'a MetadataImage>,
     differences: BTreeMap<Difference, Vec<String>>,
     /// Commands that make the settings of Kafka's brokers.
     of_brokers: Vec<String>,
@@ -218,12 +209,25 @@ impl Plan {
         let differences = kafka.map(|kafka| differences::all(&self.image, kafka)).unwrap_or_default();
         let of_brokers = kafka.filter(|_| !self.is_first()).map(|kafka| differences::of_brokers(&self.image, kafka));
         let account = self.take_over(found);
-        if let Some(used) = producer_id.filter(|_| !account.taken.is_empty()) {
+        if let Some(used) = producer_id.filter(|_| !found.topics.is_empty() || !account.taken.is_empty()) {
             producer_ids::pass(self, used);
         }
         let mended = self.mend_internal_topics();
         Report { account, kafka, differences, of_brokers: of_brokers.unwrap_or_default(), mended }
     }
+}
+
+/// What a new metadata log begins with: `known`, which is empty or what a log of the first release said, and what Kafka's metadata
+/// add to it. Tells the operator as [`Broker::take_over`](crate::Broker::take_over) does.
+pub fn first_image(known: MetadataImage, found: &TakeOver, random: &mut impl FnMut() -> u128) -> MetadataImage {
+    let mut plan = Plan::new(known);
+    if plan.image.cluster_id().is_none() {
+        plan.name_cluster(random);
+    }
+    if found.kafka.is_some() {
+        plan.take_over_all(found, None).tell();
+    }
+    plan.image
 }
 
 impl Report<'_> {
@@ -298,7 +302,6 @@ pub fn listed<T: AsRef<str> + Ord>(names: &[T]) -> String {
 mod tests {
     use super::*;
     use crate::controller::plan::{How, Target};
-    use crate::metadata::MetadataImage;
     use crate::settings::BrokerSettings;
     use protocol::messages::{ConfigRecord, PartitionRecord as KafkaPartitionRecord, TopicRecord};
     use protocol::metadata_record::MetadataRecord;
@@ -318,8 +321,8 @@ mod tests {
     type Topic<'a> = (&'static str, Uuid, &'a [(&'static str, &'static str)]);
 
     /// Topics with two partitions on this broker, and what was set for each.
-    fn kafka(topics: &[Topic<'_>]) -> Option<Arc<KafkaImage>> {
-        let mut image = KafkaImage::default();
+    fn kafka(topics: &[Topic<'_>]) -> Option<Arc<MetadataImage>> {
+        let mut image = MetadataImage::default();
         let mut apply = |record: MetadataRecord<'_>| image.apply(&record).expect("it fits");
         for &(name, topic_id, settings) in topics {
             apply(TopicRecord { name: name.into(), topic_id }.into());
@@ -405,10 +408,10 @@ mod tests {
     #[test]
     fn offsets_of_groups_are_compacted_whatever_was_found_and_stay_so() {
         let mut plan = empty();
-        plan.push(Record::Topic { name: OFFSETS.to_owned(), id: ID });
+        plan.push(record::topic(OFFSETS, ID));
         // What a release that did not read Kafka's settings made of it.
         let kept = KEEP.iter().map(|(key, value)| pair(key, value)).collect();
-        plan.push_configs(&Resource::Topic(ID), &Values::new(), &kept);
+        plan.push_configs(ResourceType::Topic, OFFSETS, &Values::new(), &kept);
         assert_eq!(plan.mend_internal_topics(), [OFFSETS]);
         assert!(plan.image().topic(OFFSETS).expect("there").settings.cleanup_policy.compact);
         assert!(plan.mend_internal_topics().is_empty(), "once");

@@ -5,7 +5,7 @@ use super::*;
 use crate::group::consumer::heartbeat::ConsumerHeartbeat;
 use crate::group::consumer::partitions::PartitionSet;
 use crate::group::consumer::settings::GroupConfig;
-use crate::metadata::record::Record as MetadataRecord;
+use crate::metadata::record;
 use std::collections::BTreeSet;
 
 #[test]
@@ -248,7 +248,7 @@ fn a_topic_that_grows_or_goes_is_noticed() {
     s.change_topics(&[partition_record("t", 1)]);
     s.settle(&mut clients);
     assert_eq!(clients[0].count(), 2);
-    s.change_topics(&[MetadataRecord::RemoveTopic { id: id_of("t") }]);
+    s.change_topics(&[record::remove_topic(id_of("t"))]);
     s.settle(&mut clients);
     assert_eq!(clients[0].count(), 0);
     let epoch = clients[0].epoch;

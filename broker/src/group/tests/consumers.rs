@@ -6,7 +6,7 @@ use crate::connections::HeartbeatWait;
 use crate::group::consumer::heartbeat::{ConsumerHeartbeat, HeartbeatReply};
 use crate::group::consumer::partitions::{self, PartitionSet};
 use crate::metadata::MetadataImage;
-use crate::metadata::record::{PartitionRecord, Record as MetadataRecord};
+use crate::metadata::record::{self, Record as MetadataRecord};
 use protocol::Uuid;
 use std::collections::BTreeSet;
 
@@ -135,14 +135,7 @@ pub(super) fn id_of(name: &str) -> Uuid {
 }
 
 pub(super) fn partition_record(topic: &str, partition: i32) -> MetadataRecord {
-    MetadataRecord::Partition(PartitionRecord {
-        topic: id_of(topic),
-        partition,
-        leader: 1,
-        leader_epoch: 0,
-        replicas: vec![1],
-        isr: vec![1],
-    })
+    record::partition(id_of(topic), partition, vec![1], 0)
 }
 
 /// Nobody owns what somebody else owns.
@@ -165,7 +158,7 @@ impl Scene {
     }
 
     pub(super) fn add_topic(&mut self, name: &str, count: i32) {
-        let mut records = vec![MetadataRecord::Topic { name: name.to_owned(), id: id_of(name) }];
+        let mut records = vec![record::topic(name, id_of(name))];
         records.extend((0..count).map(|partition| partition_record(name, partition)));
         self.change_topics(&records);
     }

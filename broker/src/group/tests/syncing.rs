@@ -2,7 +2,8 @@
 
 use super::consumers::id_of;
 use super::*;
-use crate::metadata::record::{Record as MetadataRecord, Resource};
+use crate::config::resource::ResourceType;
+use crate::metadata::record;
 
 /// Members of generation 1, the leader first, none of which sent SyncGroup.
 fn formed(s: &mut Scene, count: usize) -> Vec<String> {
@@ -130,13 +131,10 @@ fn an_assignment_larger_than_a_batch_may_be_is_refused() {
 
 #[test]
 fn the_topics_own_bound_of_a_batch_counts() {
-    let offsets = |max: Option<&str>| MetadataRecord::Config {
-        resource: Resource::Topic(id_of("offsets")),
-        key: "max.message.bytes".to_owned(),
-        value: max.map(str::to_owned),
-    };
+    let offsets =
+        |max: Option<&str>| record::config(ResourceType::Topic, "__consumer_offsets", "max.message.bytes", max);
     let mut s = Scene::new();
-    s.change_topics(&[MetadataRecord::Topic { name: "__consumer_offsets".to_owned(), id: id_of("offsets") }]);
+    s.change_topics(&[record::topic("__consumer_offsets", id_of("offsets"))]);
     let ids = formed(&mut s, 1);
     // More than a batch may have by default, as groups of Connect with many tasks need it.
     let large = vec![7; 2 << 20];

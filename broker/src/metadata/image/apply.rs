@@ -1,11 +1,15 @@
-//! Records make an image, and an image says which records make it.
+//! Records make an image.
 
 use super::{INTERNAL_TOPICS, MetadataImage, PartitionImage, TopicImage};
+use crate::config::resource::ResourceType;
 use crate::config::{TopicSettings, Values};
-use crate::metadata::record::{PartitionRecord, Record, Resource};
 use protocol::Uuid;
-use std::collections::BTreeMap;
+use protocol::messages::{ConfigRecord, PartitionChangeRecord};
+use protocol::metadata_record::MetadataRecord;
 use std::sync::Arc;
+
+/// In a [`PartitionChangeRecord`]: the leader stays.
+const LEADER_AS_IT_WAS: i32 = -2;
 
 /// A record that does not fit the image: the log was written by something else, or is damaged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -16,6 +20,12 @@ pub enum ApplyError {
     /// No topic has that id.
     #[error("the record speaks of the topic id {0}, which no record made")]
     NoSuchTopic(Uuid),
+    /// No broker has that id.
+    #[error("the record speaks of broker {0}, which is not registered")]
+    NoSuchBroker(i32),
+    /// A type, a version or a kind of resource that came later.
+    #[error("the record is not known")]
+    Unknown,
     /// Partitions come in order, without gaps.
     #[error("the topic {topic} has {have} partitions, and the record is for partition {got}")]
     PartitionGap {
@@ -38,7 +48,7 @@ pub enum ApplyError {
 
 impl MetadataImage {
     /// The image after these records, the last of which ends the log at `version`.
-    pub fn with(&self, records: &[Record], version: i64) -> Result<Self, ApplyError> {
+    pub fn with(&self, records: &[MetadataRecord<'_>], version: i64) -> Result<Self, ApplyError> {
         let mut next = self.clone();
         for record in records {
             next.apply(record)?;
@@ -54,61 +64,50 @@ impl MetadataImage {
     }
 
     /// Applies one record in place and leaves the version as it is.
-    pub fn apply(&mut self, record: &Record) -> Result<(), ApplyError> {
+    pub fn apply(&mut self, record: &MetadataRecord<'_>) -> Result<(), ApplyError> {
+        use MetadataRecord::*;
         match record {
-            Record::ClusterId(id) => self.cluster_id = Some(Arc::from(id.as_str())),
-            Record::Topic { name, id } => self.add_topic(name, *id)?,
-            Record::Partition(partition) => self.put_partition(partition)?,
-            Record::RemoveTopic { .. } if marks::planted!("broker: forget a deletion") => {}
-            Record::RemoveTopic { id } => self.remove_topic(*id)?,
-            Record::Config { resource, key, value } => self.configure(resource, key, value.as_deref())?,
-            Record::ProducerIds { next } => {
-                if *next < self.next_producer_id {
-                    return Err(ApplyError::ProducerIdsBack { have: self.next_producer_id, got: *next });
-                }
-                self.next_producer_id = *next;
+            Topic(topic) => self.add_topic(&topic.name, topic.topic_id)?,
+            Partition(partition) => self.put_partition(partition)?,
+            PartitionChange(change) => self.change_partition(change)?,
+            ClearElr(clear) => self.clear_eligible(&clear.topic_name),
+            RemoveTopic(_) if marks::planted!("broker: forget a deletion") => {}
+            RemoveTopic(gone) => self.remove_topic(gone.topic_id)?,
+            Config(config) => self.configure(config)?,
+            ProducerIds(ids) if ids.next_producer_id < self.next_producer_id => {
+                return Err(ApplyError::ProducerIdsBack { have: self.next_producer_id, got: ids.next_producer_id });
             }
+            ProducerIds(ids) => self.next_producer_id = ids.next_producer_id,
+            // Its level stands in a control record (KAFKA-18979).
+            FeatureLevel(level) if level.name == "kraft.version" => {}
+            FeatureLevel(level) if level.feature_level == 0 => {
+                _ = Arc::make_mut(&mut self.features).remove(&*level.name)
+            }
+            FeatureLevel(level) => {
+                _ = Arc::make_mut(&mut self.features).insert(level.name.to_string(), level.feature_level)
+            }
+            RegisterBroker(broker) => Arc::make_mut(&mut self.members).register_broker(broker),
+            UnregisterBroker(gone) => _ = Arc::make_mut(&mut self.members).brokers.remove(&gone.broker_id),
+            BrokerRegistrationChange(change) => Arc::make_mut(&mut self.members).change(change)?,
+            FenceBroker(broker) => Arc::make_mut(&mut self.members).broker_mut(broker.id)?.fenced = true,
+            UnfenceBroker(broker) => Arc::make_mut(&mut self.members).broker_mut(broker.id)?.fenced = false,
+            RegisterController(controller) => Arc::make_mut(&mut self.members).register_controller(controller),
+            ClientQuota(_)
+            | AccessControlEntry(_)
+            | RemoveAccessControlEntry(_)
+            | UserScramCredential(_)
+            | RemoveUserScramCredential(_)
+            | DelegationToken(_)
+            | RemoveDelegationToken(_) => Arc::make_mut(&mut self.kept).note(record),
+            Note(note) => {
+                self.cluster_id = Some(Arc::from(note.cluster_id.as_str()));
+                self.deleted = Arc::new(note.deleted_topics.iter().copied().collect());
+            }
+            // What a transaction encloses is the replay's business.
+            NoOp(_) | ZkMigrationState(_) | BeginTransaction(_) | EndTransaction(_) | AbortTransaction(_) => {}
+            Unknown(_) => return Err(ApplyError::Unknown),
         }
         Ok(())
-    }
-
-    /// The records that make this image out of an empty one.
-    pub fn records(&self) -> Vec<Record> {
-        let mut records: Vec<Record> = self.cluster_id.iter().map(|id| Record::ClusterId(id.to_string())).collect();
-        let configs = |resource: Resource, values: &Values| -> Vec<Record> {
-            let record = |(key, value): (&String, &String)| Record::Config {
-                resource: resource.clone(),
-                key: key.clone(),
-                value: Some(value.clone()),
-            };
-            values.iter().map(record).collect()
-        };
-        records.extend(configs(Resource::DefaultBroker, &self.default_configs));
-        records.extend(configs(Resource::Broker(self.settings.node_id), &self.broker_configs));
-        for topic in self.topics() {
-            records.push(Record::Topic { name: topic.name.to_string(), id: topic.id });
-            records.extend((0..).zip(&topic.partitions).map(|(partition, image)| {
-                Record::Partition(PartitionRecord {
-                    topic: topic.id,
-                    partition,
-                    leader: image.leader,
-                    leader_epoch: image.leader_epoch,
-                    replicas: image.replicas.clone(),
-                    isr: image.isr.clone(),
-                })
-            }));
-            if !marks::planted!("broker: leave configurations out of snapshots") {
-                records.extend(configs(Resource::Topic(topic.id), &topic.overrides));
-            }
-        }
-        for (name, values) in &*self.group_configs {
-            records.extend(configs(Resource::Group(name.clone()), values));
-        }
-        for (name, values) in &*self.client_metrics {
-            records.extend(configs(Resource::ClientMetrics(name.clone()), values));
-        }
-        records.push(Record::ProducerIds { next: self.next_producer_id });
-        records
     }
 
     fn add_topic(&mut self, name: &str, id: Uuid) -> Result<(), ApplyError> {
@@ -117,7 +116,7 @@ impl MetadataImage {
         }
         let name: Arc<str> = Arc::from(name);
         let internal = INTERNAL_TOPICS.contains(&&*name);
-        let overrides = Arc::new(Values::new());
+        let overrides = self.take_configs(ResourceType::Topic, &name);
         let settings = Arc::new(TopicSettings::resolve(self.layers(), &overrides, internal));
         let topic = TopicImage { name: Arc::clone(&name), id, internal, partitions: Vec::new(), overrides, settings };
         Arc::make_mut(&mut self.topics).insert(Arc::clone(&name), Arc::new(topic));
@@ -144,48 +143,97 @@ impl MetadataImage {
         Ok(Arc::make_mut(topic))
     }
 
-    fn put_partition(&mut self, record: &PartitionRecord) -> Result<(), ApplyError> {
-        let topic = self.topic_mut(record.topic)?;
-        let image = PartitionImage {
-            leader: record.leader,
-            leader_epoch: record.leader_epoch,
-            replicas: record.replicas.clone(),
-            isr: record.isr.clone(),
-        };
+    fn put_partition(&mut self, record: &PartitionImage) -> Result<(), ApplyError> {
+        let topic = self.topic_mut(record.topic_id)?;
+        let mut image = record.clone();
+        drop_empty_lists(&mut image);
         let have = topic.partitions.len();
-        match usize::try_from(record.partition) {
+        match usize::try_from(record.partition_id) {
             Ok(index) if index < have => topic.partitions[index] = image,
             Ok(index) if index == have => topic.partitions.push(image),
             _ => {
                 let topic = topic.name.to_string();
-                let got = record.partition;
+                let got = record.partition_id;
                 return Err(ApplyError::PartitionGap { topic, have, got });
             }
         }
         Ok(())
     }
 
-    fn configure(&mut self, resource: &Resource, key: &str, value: Option<&str>) -> Result<(), ApplyError> {
-        match resource {
-            Resource::Topic(id) => {
-                set(Arc::make_mut(&mut self.topic_mut(*id)?.overrides), key, value);
-                let topic = self.topic_by_id(*id).ok_or(ApplyError::NoSuchTopic(*id))?;
-                let settings = TopicSettings::resolve(self.layers(), &topic.overrides, topic.internal);
-                self.topic_mut(*id)?.settings = Arc::new(settings);
+    fn change_partition(&mut self, change: &PartitionChangeRecord) -> Result<(), ApplyError> {
+        let topic = self.topic_mut(change.topic_id)?;
+        let (have, got) = (topic.partitions.len(), change.partition_id);
+        let Some(partition) = usize::try_from(got).ok().and_then(|index| topic.partitions.get_mut(index)) else {
+            return Err(ApplyError::PartitionGap { topic: topic.name.to_string(), have, got });
+        };
+        for (list, new) in [
+            (&mut partition.replicas, &change.replicas),
+            (&mut partition.isr, &change.isr),
+            (&mut partition.removing_replicas, &change.removing_replicas),
+            (&mut partition.adding_replicas, &change.adding_replicas),
+            (partition.eligible_leader_replicas.get_or_insert_default(), &change.eligible_leader_replicas),
+            (partition.last_known_elr.get_or_insert_default(), &change.last_known_elr),
+        ] {
+            if let Some(new) = new {
+                list.clone_from(new);
             }
-            Resource::Broker(id) if *id != self.settings.node_id => {}
-            Resource::Broker(_) => {
-                set(Arc::make_mut(&mut self.broker_configs), key, value);
-                self.resolve_all();
+        }
+        drop_empty_lists(partition);
+        if let Some(directories) = &change.directories {
+            partition.directories.clone_from(directories);
+        }
+        if change.leader_recovery_state >= 0 {
+            partition.leader_recovery_state = change.leader_recovery_state;
+        }
+        // Naming a leader raises the epoch, be it the same one.
+        if change.leader != LEADER_AS_IT_WAS {
+            partition.leader = change.leader;
+            partition.leader_epoch = partition.leader_epoch.saturating_add(1);
+        }
+        partition.partition_epoch = partition.partition_epoch.saturating_add(1);
+        Ok(())
+    }
+
+    /// No replica outside the ISR may lead any more: of the topic `name`, or of all where it is empty.
+    fn clear_eligible(&mut self, name: &str) {
+        let has_some = |of: &PartitionImage| of.eligible_leader_replicas.is_some() || of.last_known_elr.is_some();
+        for topic in Arc::make_mut(&mut self.topics).values_mut() {
+            if (name.is_empty() || *topic.name == *name) && topic.partitions.iter().any(has_some) {
+                for partition in Arc::make_mut(topic).partitions.iter_mut().filter(|partition| has_some(partition)) {
+                    (partition.eligible_leader_replicas, partition.last_known_elr) = (None, None);
+                    partition.partition_epoch = partition.partition_epoch.saturating_add(1);
+                }
             }
-            Resource::DefaultBroker => {
-                set(Arc::make_mut(&mut self.default_configs), key, value);
-                self.resolve_all();
-            }
-            Resource::Group(name) => set_named(Arc::make_mut(&mut self.group_configs), name, key, value),
-            Resource::ClientMetrics(name) => set_named(Arc::make_mut(&mut self.client_metrics), name, key, value),
+        }
+    }
+
+    fn configure(&mut self, record: &ConfigRecord<'_>) -> Result<(), ApplyError> {
+        let kind = ResourceType::of(record.resource_type).ok_or(ApplyError::Unknown)?;
+        let (name, key, value) = (&*record.resource_name, &*record.name, record.value.as_deref());
+        if kind == ResourceType::Topic
+            && let Some(id) = self.topic(name).map(|topic| topic.id)
+        {
+            set(Arc::make_mut(&mut self.topic_mut(id)?.overrides), key, value);
+            let topic = self.topic_by_id(id).ok_or(ApplyError::NoSuchTopic(id))?;
+            let settings = TopicSettings::resolve(self.layers(), &topic.overrides, topic.internal);
+            self.topic_mut(id)?.settings = Arc::new(settings);
+            return Ok(());
+        }
+        let mut values = self.take_configs(kind, name);
+        set(Arc::make_mut(&mut values), key, value);
+        if !values.is_empty() {
+            Arc::make_mut(self.configs.entry(kind).or_default()).insert(name.to_owned(), values);
+        }
+        if kind == ResourceType::Broker && (name.is_empty() || *name == *self.node_name) {
+            self.resolve_all();
         }
         Ok(())
+    }
+
+    fn take_configs(&mut self, kind: ResourceType, name: &str) -> Arc<Values> {
+        let values = self.configs.get_mut(&kind).and_then(|named| Arc::make_mut(named).remove(name));
+        self.configs.retain(|_, named| !named.is_empty());
+        values.unwrap_or_default()
     }
 
     /// Broker configuration changed: every topic's settings may have.
@@ -208,11 +256,8 @@ fn set(values: &mut Values, key: &str, value: Option<&str>) {
     };
 }
 
-/// A resource whose last value is gone is gone.
-fn set_named(resources: &mut BTreeMap<String, Values>, name: &str, key: &str, value: Option<&str>) {
-    let values = resources.entry(name.to_owned()).or_default();
-    set(values, key, value);
-    if values.is_empty() {
-        resources.remove(name);
-    }
+/// An empty list of eligible replicas is none, which every version of the record can say.
+fn drop_empty_lists(partition: &mut PartitionImage) {
+    partition.eligible_leader_replicas.take_if(|list| list.is_empty());
+    partition.last_known_elr.take_if(|list| list.is_empty());
 }

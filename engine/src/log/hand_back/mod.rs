@@ -102,9 +102,14 @@ pub async fn remove_our_files(io: &Io, dir: &Path) -> io::Result<()> {
 /// Removes our private folder from a data folder. One rename decides: before it the data folder is ours, after it Kafka's. The name that it
 /// gets is that of a deleted log, which Kafka and we remove at a start, should this end half way.
 pub async fn remove_private_folder(io: &Io, data: &Path) -> io::Result<()> {
+    remove_at_once(io, data, names::PRIVATE).await
+}
+
+/// Removes the folder `name` of a data folder in that way.
+pub async fn remove_at_once(io: &Io, data: &Path, name: &str) -> io::Result<()> {
     let id = io.with_driver(|driver| [driver.random(), driver.random()]).map(u64::to_be_bytes).concat();
     let gone = data.join(format!("ringlog-0.{}{}", names::hex(&id), names::DELETE_FOLDER));
-    tasks::rename(io, &names::private(data), &gone).await?;
+    tasks::rename(io, &data.join(name), &gone).await?;
     tasks::sync_dir(io, data).await?;
     remove_folder(io, &gone).await
 }

@@ -1,9 +1,10 @@
-//! What Kafka's metadata say that has no effect here: quotas, credentials, tokens, access rules. It is kept as it came, so that a data
-//! folder takes it along when it goes back.
+//! What Kafka's records say that has no effect here yet: quotas, credentials, tokens, access rules. It is kept as it came, and every
+//! snapshot has it.
 
+use crate::metadata::record;
+use protocol::Uuid;
 use protocol::messages::ClientQuotaRecord;
 use protocol::metadata_record::MetadataRecord;
-use protocol::{Uuid, Writer};
 use std::collections::BTreeMap;
 
 /// The newest record of each thing that is there.
@@ -13,16 +14,32 @@ pub struct Kept(BTreeMap<What, Vec<u8>>);
 /// What a record speaks of. In the order in which Kafka writes them.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum What {
-    Quota(Vec<(String, Option<String>)>, String),
+    Quota(BTreeMap<String, Option<String>>, String),
     Rule(Uuid),
     Credential(String, i8),
     Token(String),
 }
 
 impl Kept {
-    /// The values of the records, to be written as they are.
-    pub fn records(&self) -> impl ExactSizeIterator<Item = &[u8]> {
-        self.0.values().map(Vec::as_slice)
+    /// The records.
+    pub fn records(&self) -> impl Iterator<Item = MetadataRecord<'_>> {
+        #[expect(clippy::expect_used, reason = "each was decoded once, and encoded here")]
+        self.0.values().map(|value| MetadataRecord::decode(value).expect("it is a record"))
+    }
+
+    /// Number of access rules.
+    pub fn acl_count(&self) -> usize {
+        self.0.keys().filter(|what| matches!(what, What::Rule(_))).count()
+    }
+
+    /// Number of quotas.
+    pub fn quota_count(&self) -> usize {
+        self.0.keys().filter(|what| matches!(what, What::Quota(..))).count()
+    }
+
+    /// Number of SCRAM credentials and delegation tokens.
+    pub fn login_count(&self) -> usize {
+        self.0.keys().filter(|what| matches!(what, What::Credential(..) | What::Token(_))).count()
     }
 
     /// Takes note of a record; of most kinds there is nothing to keep.
@@ -41,10 +58,9 @@ impl Kept {
             MetadataRecord::RemoveDelegationToken(token) => (What::Token(token.token_id.to_string()), false),
             _ => return,
         };
-        // They exist in version 0 only.
-        match bytes(record, 0).filter(|_| stays) {
-            Some(bytes) => self.0.insert(what, bytes),
-            None => self.0.remove(&what),
+        match stays {
+            true => self.0.insert(what, record::encode(record, 0)),
+            false => self.0.remove(&what),
         };
     }
 }
@@ -55,11 +71,4 @@ fn quota_of(quota: &ClientQuotaRecord<'_>) -> What {
         (part.entity_type.to_string(), name)
     });
     What::Quota(entity.collect(), quota.key.to_string())
-}
-
-/// The value of a record in `version`; `None` where that version cannot say it.
-pub(super) fn bytes(record: &MetadataRecord<'_>, version: i16) -> Option<Vec<u8>> {
-    let mut w = Writer::new();
-    record.encode(&mut w, version).ok()?;
-    w.into_bytes().ok()
 }

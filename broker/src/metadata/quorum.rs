@@ -1,4 +1,4 @@
-//! What Kafka's metadata log says of its own voters. With `kraft.version` 0 they are in the configuration and nothing is said here.
+//! What the metadata log says of its own voters. With `kraft.version` 0 they are in the configuration and nothing is said here.
 
 use protocol::messages::quorum_records::{Endpoint, KRaftVersionFeature, Voter};
 use protocol::messages::{KRaftVersionRecord, SnapshotHeaderRecord, VotersRecord};
@@ -62,7 +62,7 @@ impl QuorumState {
     }
 
     /// The records that a checkpoint begins with.
-    pub(super) fn header(&self, now_ms: i64) -> Vec<QuorumRecord<'_>> {
+    pub(crate) fn header(&self, now_ms: i64) -> Vec<QuorumRecord<'_>> {
         let header = SnapshotHeaderRecord { version_: 0, last_contained_log_timestamp: now_ms };
         let mut records = vec![QuorumRecord::SnapshotHeader(header)];
         if self.version > 0 {

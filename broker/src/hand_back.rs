@@ -1,0 +1,332 @@
+//! What we know as a checkpoint of Kafka's metadata log: how a data folder goes back to Kafka, which then finds what it would have
+//! written itself when it stopped.
+//!
+//! ```text
+//! control batch    SnapshotHeader · KRaftVersion and Voters, where the voters are in the log
+//! batches          features · this broker, stopped · topics, partitions, settings · producer ids · what Kafka had and we do not use
+//! control batch    SnapshotFooter
+//! ```
+//! Kafka begins with the checkpoint of the highest epoch and drops a log that ends in an older one (`truncateToLatestSnapshot`), so the
+//! file's name, which has offset and epoch, makes it count. Nothing that is there is changed.
+
+use crate::config::resource::ResourceType;
+use crate::config::topic;
+use crate::controller::plan::passed_over;
+use crate::metadata::batches::Batches;
+use crate::metadata::quorum::QuorumState;
+use crate::metadata::record::{self, METADATA_VERSION, Record, broker_version, partition_version};
+use crate::metadata::snapshot::SnapshotId;
+use crate::metadata::{INTERNAL_TOPICS, MetadataImage};
+use protocol::Uuid;
+use protocol::messages::*;
+use protocol::metadata_record::{MetadataRecord, QuorumRecord};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What `kafka-storage format` of Kafka 4.3.1 gives a new cluster.
+const FEATURES: [(&str, i16); 6] = [
+    (METADATA_VERSION, 30),
+    (ELIGIBLE, 1),
+    ("group.version", 1),
+    ("share.version", 1),
+    ("streams.version", 1),
+    ("transaction.version", 2),
+];
+/// Replicas that may lead although they left the in-sync set (KIP-966). With it a partition whose only broker has stopped has nobody
+/// in sync, and that broker as eligible.
+const ELIGIBLE: &str = "eligible.leader.replicas.version";
+const MIN_IN_SYNC: &str = "min.insync.replicas";
+/// Stands for a folder that Kafka chooses itself.
+const UNASSIGNED: Uuid = Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
+
+/// Where a partition lies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Lies {
+    /// `directory.id` of its data folder.
+    pub directory: Uuid,
+    /// The newest leader epoch of its records; -1 where there are none.
+    pub leader_epoch: i32,
+}
+
+/// Everything that the checkpoint is made of.
+#[derive(Clone, Debug)]
+pub struct HandBack<'a> {
+    /// What we know.
+    pub image: &'a MetadataImage,
+    /// What Kafka's metadata said when the folder was taken over; nothing where there were none.
+    pub before: &'a MetadataImage,
+    /// Who votes, and the epoch of the log in Kafka's place.
+    pub quorum: &'a QuorumState,
+    /// `directory.id`s of all data folders.
+    pub directories: &'a [Uuid],
+    /// The partitions that have a folder.
+    pub logs: &'a BTreeMap<(Uuid, i32), Lies>,
+    /// The offset that the checkpoint covers up to: the end of that log.
+    pub end: i64,
+    /// Wall clock, in milliseconds.
+    pub now_ms: i64,
+}
+
+/// A file for `__cluster_metadata-0`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Checkpoint {
+    /// Its name.
+    pub name: String,
+    /// Its bytes.
+    pub bytes: Vec<u8>,
+    /// Settings that Kafka does not know: they are not in it.
+    pub left_out: BTreeSet<String>,
+    /// What `.kafka_cleanshutdown` must say, so that Kafka believes that it stopped this broker itself.
+    pub broker_epoch: i64,
+}
+
+impl HandBack<'_> {
+    /// The checkpoint. Its epoch is one above any that Kafka's metadata log had.
+    pub fn checkpoint(&self) -> Checkpoint {
+        let epoch = self.quorum.epoch + 1;
+        let mut left_out = BTreeSet::new();
+        let mut out = Batches::new(0, epoch, self.now_ms);
+        out.control(&self.quorum.header(self.now_ms));
+        let features = self.features();
+        let level = features.iter().find(|(name, _)| *name == METADATA_VERSION).map_or(0, |(_, level)| *level);
+        let has_eligible = features.iter().any(|(name, level)| *name == ELIGIBLE && *level > 0);
+        let mut records: Vec<MetadataRecord<'_>> =
+            features.iter().map(|(name, level)| record::feature(name, *level)).collect();
+        records.push(self.broker(level).into());
+        // Before our own: of two values the later one counts.
+        records.extend(passed_over(self.before, self.image));
+        for record in self.image.records() {
+            match record {
+                MetadataRecord::Partition(own) => records.push(self.partition(&own, level, has_eligible).into()),
+                MetadataRecord::Config(config) if is_ours(&config) => _ = left_out.insert(config.name.into_owned()),
+                MetadataRecord::Topic(_) | MetadataRecord::Config(_) | MetadataRecord::ProducerIds(_) => {
+                    records.push(record)
+                }
+                _ => {}
+            }
+        }
+        records.extend(self.needed(has_eligible));
+        records.extend(self.before.kept().records());
+        out.data(records, level);
+        out.control(&[QuorumRecord::SnapshotFooter(SnapshotFooterRecord::default())]);
+        let name = SnapshotId { end_offset: self.end, epoch }.file_name();
+        Checkpoint { name, bytes: out.bytes, left_out, broker_epoch: self.broker_epoch() }
+    }
+
+    /// The levels that Kafka had, or those of a new cluster.
+    fn features(&self) -> Vec<(&str, i16)> {
+        let known = self.before.features();
+        if known.is_empty() { FEATURES.to_vec() } else { known.iter().map(|(name, l)| (name.as_str(), *l)).collect() }
+    }
+
+    /// Below the epoch that the broker gets when it comes back, which is an offset of the log.
+    fn broker_epoch(&self) -> i64 {
+        self.end - 1
+    }
+
+    /// This broker as its controller knew it when it had stopped.
+    fn broker(&self, level: i16) -> RegisterBrokerRecord<'_> {
+        let incarnation_id = self.directories.first().copied().unwrap_or_default();
+        let log_dirs = if broker_version(level) >= 3 { self.directories.to_vec() } else { Vec::new() };
+        let broker_id = self.image.settings().node_id;
+        let broker_epoch = self.broker_epoch();
+        RegisterBrokerRecord { broker_id, broker_epoch, incarnation_id, log_dirs, fenced: true, ..Default::default() }
+    }
+
+    /// A partition as Kafka leaves it when its only broker has stopped.
+    fn partition(&self, own: &PartitionRecord, level: i16, has_eligible: bool) -> PartitionRecord {
+        let node = vec![self.image.settings().node_id];
+        let lies = self.logs.get(&(own.topic_id, own.partition_id));
+        let only = if let [one] = self.directories { *one } else { UNASSIGNED };
+        let directory = lies.map_or(only, |lies| lies.directory);
+        let version = partition_version(level);
+        let eligible = (has_eligible && version >= 2).then(|| node.clone());
+        PartitionRecord {
+            partition_id: own.partition_id,
+            topic_id: own.topic_id,
+            isr: if eligible.is_some() { Vec::new() } else { node.clone() },
+            replicas: node,
+            leader: -1,
+            leader_epoch: own.leader_epoch.max(lies.map_or(0, |lies| lies.leader_epoch)),
+            partition_epoch: 0,
+            directories: if version >= 1 { vec![directory] } else { Vec::new() },
+            last_known_elr: eligible.clone(),
+            eligible_leader_replicas: eligible,
+            ..Default::default()
+        }
+    }
+
+    /// Settings that Kafka must have and that we can do without.
+    fn needed(&self, has_eligible: bool) -> Vec<Record> {
+        let mut needed = Vec::new();
+        let [offsets, transactions, ..] = INTERNAL_TOPICS else { return needed };
+        for name in [*offsets, *transactions] {
+            let policy = self.image.topic(name).map(|topic| topic.overrides.get("cleanup.policy"));
+            // Retention would take the offsets of all groups.
+            if policy.is_some_and(|policy| policy.is_none_or(|policy| !policy.contains("compact"))) {
+                needed.push(record::config(ResourceType::Topic, name, "cleanup.policy", Some("compact")));
+            }
+        }
+        // The first leader of a new log writes it down, because the configuration of a broker does not count for it.
+        if has_eligible && !self.image.layers().cluster.contains_key(MIN_IN_SYNC) {
+            let value = self.image.settings().statics.get(MIN_IN_SYNC).cloned().unwrap_or_else(|| "1".to_owned());
+            needed.push(record::config(ResourceType::Broker, "", MIN_IN_SYNC, Some(&value)));
+        }
+        needed
+    }
+}
+
+/// Whether a setting is one that only we know. Those of brokers are set in files, never in the metadata.
+fn is_ours(config: &ConfigRecord<'_>) -> bool {
+    config.resource_type == ResourceType::Topic as i8 && topic::OWN.contains(&&*config.name)
+}
+
+/// What `kafka-storage format` puts into `bootstrap.checkpoint`: the levels of a new cluster.
+pub fn bootstrap(now_ms: i64) -> Vec<u8> {
+    let mut out = Batches::new(0, 0, now_ms);
+    out.control(&[QuorumRecord::SnapshotHeader(SnapshotHeaderRecord::default())]);
+    out.data(FEATURES.map(|(name, level)| record::feature(name, level)), 0);
+    out.control(&[QuorumRecord::SnapshotFooter(SnapshotFooterRecord::default())]);
+    out.bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::BrokerSettings;
+    use crate::config::Values;
+    use crate::metadata::replay::Replay;
+    use ResourceType::{Broker, Group, Topic};
+    use protocol::messages::metadata_records::EntityData;
+    use std::sync::Arc;
+
+    const ID: Uuid = Uuid([7; 16]);
+    const FOLDER: Uuid = Uuid([9; 16]);
+
+    fn partition(topic: Uuid, partition: i32) -> Record {
+        record::partition(topic, partition, vec![1], 3)
+    }
+
+    fn setting(kind: ResourceType, name: &str, key: &str, value: &str) -> Record {
+        record::config(kind, name, key, Some(value))
+    }
+
+    fn configs(image: &MetadataImage, kind: ResourceType, name: &str) -> Values {
+        image.configs(kind, name).cloned().unwrap_or_default()
+    }
+
+    fn image() -> MetadataImage {
+        let offsets = Uuid([8; 16]);
+        let records = [
+            record::topic("t", ID),
+            partition(ID, 0),
+            partition(ID, 1),
+            setting(Topic, "t", "retention.ms", "5"),
+            setting(Topic, "t", "durability", "none"),
+            record::topic("__consumer_offsets", offsets),
+            partition(offsets, 0),
+            setting(Topic, "__consumer_offsets", "retention.ms", "-1"),
+            setting(Broker, "1", "log.retention.ms", "6"),
+            setting(Group, "g", "consumer.session.timeout.ms", "50000"),
+            record::producer_ids(3000),
+        ];
+        let settings = BrokerSettings::new(1, Vec::new(), [("min.insync.replicas".to_owned(), "1".to_owned())].into());
+        MetadataImage::new(Arc::new(settings)).with(&records, 12).expect("they fit")
+    }
+
+    /// What a log of Kafka's comes to when the folder goes back after `before`.
+    fn handed_back(before: &Replay) -> (Checkpoint, Replay) {
+        let logs = BTreeMap::from([((ID, 0), Lies { directory: FOLDER, leader_epoch: 4 })]);
+        let hand_back = HandBack {
+            image: &image(),
+            before: before.image(),
+            quorum: before.image().quorum(),
+            directories: &[FOLDER],
+            logs: &logs,
+            end: before.next_offset().max(1),
+            now_ms: 77,
+        };
+        let checkpoint = hand_back.checkpoint();
+        let mut log = Replay::default();
+        log.restore(hand_back.end, &checkpoint.bytes).expect("Kafka reads it, too");
+        (checkpoint, log)
+    }
+
+    #[test]
+    fn kafka_finds_what_was_here() {
+        let (checkpoint, log) = handed_back(&Replay::default());
+        assert_eq!(checkpoint.name, "00000000000000000001-0000000001.checkpoint");
+        assert_eq!(checkpoint.left_out, BTreeSet::from(["durability".to_owned()]));
+        let kafka = log.image();
+        let topic = kafka.topic("t").expect("it is there");
+        assert_eq!((topic.id, topic.partitions.len()), (ID, 2));
+        assert_eq!([0, 1].map(|index| topic.partitions[index].leader_epoch), [4, 3], "never below the records'");
+        assert_eq!(configs(kafka, Topic, "t"), [("retention.ms".to_owned(), "5".to_owned())].into());
+        assert_eq!(configs(kafka, Topic, "__consumer_offsets")["cleanup.policy"], "compact");
+        assert_eq!(configs(kafka, Broker, "1")["log.retention.ms"], "6");
+        assert_eq!(configs(kafka, Broker, "")["min.insync.replicas"], "1");
+        assert_eq!(configs(kafka, Group, "g")["consumer.session.timeout.ms"], "50000");
+        assert_eq!((kafka.next_producer_id(), kafka.features().len(), log.is_understood()), (3000, 6, true));
+    }
+
+    #[test]
+    fn what_kafka_had_and_we_do_not_use_goes_back_with_it() {
+        let quota = |remove| {
+            let entity = vec![EntityData { entity_type: "user".into(), entity_name: Some("u".into()) }];
+            ClientQuotaRecord { entity, key: "producer_byte_rate".into(), value: 5.0, remove }
+        };
+        let rule =
+            |id| AccessControlEntryRecord { id: Uuid([id; 16]), principal: "User:u".into(), ..Default::default() };
+        let gone = RemoveAccessControlEntryRecord { id: Uuid([1; 16]) };
+        let records: [MetadataRecord<'_>; 12] = [
+            FeatureLevelRecord { name: METADATA_VERSION.into(), feature_level: 19 }.into(),
+            TopicRecord { name: "deleted here".into(), topic_id: Uuid([5; 16]) }.into(),
+            TopicRecord { name: "t".into(), topic_id: ID }.into(),
+            setting(Topic, "deleted here", "remote.storage.enable", "true"),
+            setting(Topic, "t", "remote.storage.enable", "true"),
+            // Taken back here since.
+            setting(Topic, "t", "segment.ms", "99999"),
+            setting(Broker, "1", "listener.name.plaintext.max.connections", "777"),
+            setting(Broker, "2", "log.retention.ms", "5"),
+            quota(false).into(),
+            rule(1).into(),
+            rule(2).into(),
+            gone.into(),
+        ];
+        let mut out = Batches::new(0, 6, 5);
+        out.data(records, 0);
+        let mut before = Replay::default();
+        before.batches(&out.bytes).expect("sound");
+        let (checkpoint, log) = handed_back(&before);
+        assert_eq!(checkpoint.name, "00000000000000000012-0000000007.checkpoint", "one epoch higher, at the log's end");
+        let kafka = log.image();
+        assert_eq!((kafka.kept().quota_count(), kafka.kept().acl_count()), (1, 1));
+        assert!(kafka.topic("deleted here").is_none() && kafka.topic("t").is_some());
+        let own = [("remote.storage.enable", "true"), ("retention.ms", "5")].map(|(k, v)| (k.to_owned(), v.to_owned()));
+        assert_eq!(configs(kafka, Topic, "t"), own.into());
+        assert_eq!(configs(kafka, Topic, "deleted here"), Values::new());
+        assert_eq!(configs(kafka, Broker, "1")["listener.name.plaintext.max.connections"], "777");
+        assert_eq!(configs(kafka, Broker, "2")["log.retention.ms"], "5");
+        assert_eq!(*kafka.features(), [(METADATA_VERSION.to_owned(), 19)].into(), "levels stay");
+        let (again, _) = handed_back(&log);
+        assert!(again.name > checkpoint.name, "a second hand-back counts before the first");
+        assert_eq!(again.bytes.len(), checkpoint.bytes.len());
+    }
+
+    #[test]
+    fn a_voter_in_the_log_stays_there() {
+        let fresh = QuorumState::alone(1, FOLDER, "CONTROLLER", "localhost", 9093);
+        assert_eq!(fresh.voters(), [(1, FOLDER)]);
+        let hand_back = HandBack {
+            image: &image(),
+            before: &MetadataImage::default(),
+            quorum: &fresh,
+            directories: &[FOLDER],
+            logs: &BTreeMap::new(),
+            end: 12,
+            now_ms: 77,
+        };
+        let mut log = Replay::default();
+        log.restore(12, &hand_back.checkpoint().bytes).expect("sound");
+        assert_eq!((log.image().quorum().voters(), log.image().quorum().epoch), (vec![(1, FOLDER)], 1));
+    }
+}

@@ -1,0 +1,82 @@
+//! The segment with which our part of a metadata log begins: at offset 0, or at the end of what a Kafka wrote, one epoch higher.
+//!
+//! It holds the records that lead from what the log said to what is served from now on. So the log stays one history, which
+//! Kafka's tools read from end to end, and every snapshot follows from it.
+
+use super::MetadataImage;
+use super::batches::{Batches, NO_TIMESTAMP};
+use super::record::{self, FEATURES, METADATA_VERSIONS, Record, config_changes};
+use super::replay::Replay;
+use crate::config::resource::ResourceType;
+use protocol::messages::quorum_records::ElectionVoter;
+use protocol::messages::{AbortTransactionRecord, LeaderChangeMessage, PartitionRecord};
+use protocol::metadata_record::QuorumRecord;
+use std::collections::BTreeSet;
+
+/// Whether `node` may write on in a log that Kafka began. Not where any other node has a part in it: with a higher epoch this
+/// replica would win their next election, and what is decided here alone would count for all of them.
+pub fn may_go_on(kafka: &Replay, node: i32) -> bool {
+    let image = kafka.image();
+    let (quorum, members) = (image.quorum(), image.members());
+    let voters = quorum.voters().into_iter().map(|(id, _)| id).chain(quorum.electorate().iter().copied());
+    let registered = members.brokers.keys().chain(members.controllers.keys());
+    let replicas = image.topics().flat_map(|topic| &topic.partitions).flat_map(|partition| &partition.replicas);
+    let is_alone = voters.chain(registered.chain(replicas).copied()).all(|id| id == node);
+    let is_known = image.version() == 0 || METADATA_VERSIONS.contains(&image.metadata_version());
+    is_alone && is_known && kafka.is_understood() && quorum.epoch < i32::MAX
+}
+
+/// The batches behind `log` after which it has the topics, settings, producer ids and note of `target`.
+pub fn encode(log: &Replay, target: &MetadataImage) -> Vec<u8> {
+    let before = log.image();
+    let leader_id = target.settings().node_id;
+    let mut out = Batches::new(log.next_offset(), before.quorum().epoch + 1, NO_TIMESTAMP);
+    let voters = vec![ElectionVoter { voter_id: leader_id, ..ElectionVoter::default() }];
+    let change = LeaderChangeMessage { version_: 0, leader_id, granting_voters: voters.clone(), voters };
+    out.control(&[QuorumRecord::LeaderChange(change)]);
+    let mut level = before.metadata_version();
+    if log.is_in_transaction() {
+        out.data([AbortTransactionRecord::default().into()], level);
+    }
+    if level == 0 {
+        level = *METADATA_VERSIONS.end();
+        out.data(FEATURES.map(|(name, level)| record::feature(name, level)), level);
+    }
+    // The note comes last: it alone says which topics' folders may be removed.
+    out.data(changes(before, target).into_iter().chain(target.note()), level);
+    out.bytes
+}
+
+fn changes(before: &MetadataImage, after: &MetadataImage) -> Vec<Record> {
+    // No record renames a topic or takes a partition away.
+    let staying = |name: &str| {
+        let (old, new) = (before.topic(name)?, after.topic(name)?);
+        (old.id == new.id && old.partitions.len() <= new.partitions.len()).then_some(old)
+    };
+    let is_removed = |name: &str| before.topic(name).is_some() && staying(name).is_none();
+    let removed = before.topics().filter(|topic| is_removed(&topic.name));
+    let mut records: Vec<Record> = removed.map(|topic| record::remove_topic(topic.id)).collect();
+    for topic in after.topics() {
+        let old = staying(&topic.name);
+        if old.is_none() {
+            records.push(record::topic(&topic.name, topic.id));
+        }
+        for partition in &topic.partitions {
+            let was = old.and_then(|old| old.partition(partition.partition_id));
+            let partition_epoch = was.map_or(0, |was| was.partition_epoch.saturating_add(1));
+            records.push(PartitionRecord { partition_epoch, ..partition.clone() }.into());
+        }
+    }
+    for kind in ResourceType::ALL {
+        let names: BTreeSet<&str> = before.configured(kind).chain(after.configured(kind)).collect();
+        for name in names {
+            let old = before.configs(kind, name).filter(|_| kind != ResourceType::Topic || !is_removed(name));
+            let [old, new] = [old, after.configs(kind, name)].map(|values| values.cloned().unwrap_or_default());
+            records.extend(config_changes(&old, &new).map(|(key, value)| record::config(kind, name, key, value)));
+        }
+    }
+    if after.next_producer_id() > before.next_producer_id() {
+        records.push(record::producer_ids(after.next_producer_id()));
+    }
+    records
+}

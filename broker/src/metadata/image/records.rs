@@ -1,0 +1,44 @@
+//! An image says which records make it.
+
+use super::MetadataImage;
+use crate::config::resource::ResourceType;
+use crate::metadata::record::{self, METADATA_VERSION, Record};
+use protocol::metadata_record::{MetadataRecord, Note};
+
+impl MetadataImage {
+    /// Kafka's records that make this image out of an empty one.
+    pub fn records(&self) -> Vec<MetadataRecord<'_>> {
+        let mut features: Vec<_> = self.features.iter().collect();
+        // Kafka reads the others by its level.
+        features.sort_by_key(|(name, _)| *name != METADATA_VERSION);
+        let mut records: Vec<MetadataRecord<'_>> =
+            features.into_iter().map(|(name, level)| record::feature(name, *level)).collect();
+        records.extend(self.members.brokers.values().cloned().map(MetadataRecord::from));
+        records.extend(self.members.controllers.values().cloned().map(MetadataRecord::from));
+        for topic in self.topics() {
+            records.push(record::topic(&topic.name, topic.id));
+            records.extend(topic.partitions.iter().cloned().map(MetadataRecord::from));
+        }
+        for kind in ResourceType::ALL {
+            if kind == ResourceType::Topic && marks::planted!("broker: leave configurations out of snapshots") {
+                continue;
+            }
+            for name in self.configured(kind) {
+                let values = self.configs(kind, name).into_iter().flatten();
+                records.extend(values.map(|(key, value)| record::config(kind, name, key, Some(value))));
+            }
+        }
+        // Kafka refuses a record that does not raise them.
+        if self.next_producer_id > 0 {
+            records.push(record::producer_ids(self.next_producer_id));
+        }
+        records.extend(self.kept.records());
+        records
+    }
+
+    /// What Kafka has no record for; `None` in an image of Kafka's own.
+    pub fn note(&self) -> Option<Record> {
+        let deleted_topics = self.deleted.iter().copied().collect();
+        Some(Record::Note(Note { cluster_id: self.cluster_id()?.to_owned(), deleted_topics }))
+    }
+}

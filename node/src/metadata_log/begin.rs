@@ -1,0 +1,164 @@
+//! The first start of a data folder begins its metadata log: from nothing, from the log of the first release, or behind Kafka's.
+//!
+//! | step | after a crash behind it |
+//! |---|---|
+//! | the first segment is written under a name that is none of a segment | nothing counts yet; an older program still starts |
+//! | the log of the first release gets its fence | older programs refuse; the next start begins again |
+//! | the mark says where the log lies, and our first offset | the new log counts; the next start does the last step |
+//! | the segment gets its name | |
+
+use super::{
+    APART, FILE_BYTES_MAX, FOLDER, MARK, MetadataLog, MetadataLogError, PIECE_BYTES, PRIVATE, at, list, released,
+    segment_name, segments,
+};
+use crate::kafka_folder;
+use broker::BrokerSettings;
+use broker::config::value::words_of;
+use broker::metadata::replay::Replay;
+use broker::metadata::snapshot::SnapshotId;
+use broker::metadata::{MetadataImage, first_segment};
+use broker::partition::METADATA_LOG;
+use engine::io::Op;
+use engine::log;
+use engine::shard::Io;
+use protocol::batch::iter_batches;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The first segment until it counts.
+pub(super) const STAGED: &str = "ringlog.first";
+
+/// Begins the log with what `image` has. Its version is where the log of the first release ends.
+pub async fn begin(io: &Io, data_dirs: &[PathBuf], image: &MetadataImage) -> Result<MetadataLog, MetadataLogError> {
+    let data = &data_dirs[0];
+    let (home, before) = match in_kafkas_place(io, data_dirs, image.settings()).await {
+        Ok(before) => (data.clone(), before),
+        Err(why) => {
+            let home = data.join(APART);
+            tracing::info!("the metadata log lies apart, in {}: {why}", home.display());
+            for path in [home.clone(), home.join(PRIVATE)] {
+                io.call(Op::MakeDir { path: path.clone() }).await.result.map_err(at(&path))?;
+            }
+            (home, Replay::default())
+        }
+    };
+    let ours = MetadataLog { home, from: before.next_offset() };
+    let (dir, private) = (ours.dir(), data.join(PRIVATE));
+    io.call(Op::SyncDir { path: private.clone() }).await.result.map_err(at(&private))?;
+    let entries = list(io, &dir).await?;
+    if entries.iter().any(|entry| entry.name == STAGED || MetadataLog::is_kafkas(None, &dir, &entry.name)) {
+        if !entries.iter().any(|entry| entry.name == "partition.metadata") {
+            kafka_folder::write_topic_id(io, &dir, METADATA_LOG.topic).await.map_err(at(&dir))?;
+        }
+    } else {
+        log::make_folder(io, &dir, &METADATA_LOG.topic.0, METADATA_LOG.index).await.map_err(at(&dir))?;
+    }
+    let staged = dir.join(STAGED);
+    let segment = first_segment::encode(&before, image);
+    let size = segment.len();
+    log::replace(io, &staged, segment)
+        .await
+        .map_err(|error| at(&staged)(format!("cannot write its {size} bytes: {error}")))?;
+    released::fence(io, data, image.version()).await?;
+    let mark = ours.home.join(PRIVATE).join(format!("{MARK}{}", ours.from));
+    log::replace(io, &mark, Vec::new()).await.map_err(at(&mark))?;
+    finish(io, &ours).await?;
+    if image.version() > 0 {
+        tracing::info!(
+            "the metadata is converted to Kafka's records, in {}; older versions do not start on it",
+            dir.display()
+        );
+    }
+    Ok(ours)
+}
+
+/// The last step, unless it is done.
+pub async fn finish(io: &Io, ours: &MetadataLog) -> Result<(), MetadataLogError> {
+    let (dir, private) = (ours.dir(), ours.home.join(PRIVATE));
+    let (entries, name) = (list(io, &dir).await?, segment_name(ours.from));
+    // Kafka may have left an empty segment of that name. Any other is ours, and the staged file a backup's.
+    let is_named = entries.iter().any(|entry| entry.name == name && entry.len > 0);
+    if is_named || !entries.iter().any(|entry| entry.name == STAGED) {
+        return Ok(());
+    }
+    // A process that was killed may have made the mark without flushing it.
+    io.call(Op::SyncDir { path: private.clone() }).await.result.map_err(at(&private))?;
+    io.call(Op::Rename { from: dir.join(STAGED), to: dir.join(name) }).await.result.map_err(at(&dir))?;
+    io.call(Op::SyncDir { path: dir.clone() }).await.result.map(drop).map_err(at(&dir))
+}
+
+/// What the log in Kafka's place says so far, which is nothing where there is none; or why ours cannot go on there.
+async fn in_kafkas_place(io: &Io, data_dirs: &[PathBuf], settings: &BrokerSettings) -> Result<Replay, String> {
+    let words = |key: &str| words_of(settings.statics.get(key).map_or("", String::as_str)).collect::<Vec<_>>();
+    let is_other = |voter: &&str| voter.split('@').next() != Some(&settings.node_id.to_string());
+    if words("process.roles") == ["broker"]
+        || words("controller.quorum.voters").iter().any(is_other)
+        || words("controller.quorum.bootstrap.servers").len() > 1
+    {
+        return Err("the settings name other controllers, whose log belongs in Kafka's place".to_owned());
+    }
+    if words("metadata.log.dir").iter().any(|dir| Path::new(dir) != data_dirs[0]) {
+        return Err("metadata.log.dir is left to Kafka".to_owned());
+    }
+    for other in data_dirs[1..].iter().map(|dir| dir.join(FOLDER)) {
+        if !list(io, &other).await.is_ok_and(|entries| entries.is_empty()) {
+            return Err(format!("Kafka has its own in {}", other.display()));
+        }
+    }
+    let dir = data_dirs[0].join(FOLDER);
+    let left_alone = |why: &str| format!("{} is left as it is, because {why}", dir.display());
+    let kafka = kafka_folder::read_log(io, &dir, None).await.map(Option::unwrap_or_default);
+    let kafka = match kafka {
+        Ok(kafka) if is_whole(io, &dir, kafka.next_offset()).await => kafka,
+        _ => return Err(left_alone("not all of it can be read")),
+    };
+    // The voters that the folder was formatted with.
+    let mut formatted = Replay::default();
+    if kafka.next_offset() == 0 {
+        let path = dir.join(SnapshotId { end_offset: 0, epoch: 0 }.file_name());
+        if log::read_whole(io, &path, FILE_BYTES_MAX).await.is_ok_and(|bytes| formatted.restore(0, &bytes).is_err()) {
+            return Err(left_alone("not all of it can be read"));
+        }
+    }
+    // Before Kafka 3.7 a snapshot names neither voters nor controllers.
+    let state = log::read_whole(io, &dir.join("quorum-state"), FILE_BYTES_MAX).await.unwrap_or_default();
+    let has_others = named_nodes(&String::from_utf8_lossy(&state)).any(|id| id != settings.node_id);
+    if has_others || ![&kafka, &formatted].into_iter().all(|log| first_segment::may_go_on(log, settings.node_id)) {
+        return Err(left_alone("other nodes have a part in it, or its version is not one of Kafka 3.3 to 4.3"));
+    }
+    Ok(kafka)
+}
+
+/// The leader, the candidate and the voters in a `quorum-state` file: every field whose name ends in `Id` and that is a number from 0.
+fn named_nodes(json: &str) -> impl Iterator<Item = i32> {
+    json.split("Id\":")
+        .skip(1)
+        .filter_map(|rest| rest.trim_start().split(|c: char| !c.is_ascii_digit()).next()?.parse().ok())
+}
+
+/// Whether the segments are sound batches without a gap up to `end`, those below a snapshot too, and no snapshot lies beyond.
+/// Recovery takes anything else for a torn write, and would cut our segment off with it.
+async fn is_whole(io: &Io, dir: &Path, end: i64) -> bool {
+    let Ok(entries) = list(io, dir).await else { return false };
+    let files = segments(dir, &entries);
+    let mut next = files.first().map_or(end, |(base, _)| *base);
+    for (base, path) in files {
+        if base != next {
+            return false;
+        }
+        let read = log::read_through(io, &path, PIECE_BYTES, |piece| {
+            let mut used = 0;
+            for batch in iter_batches(piece).map_while(Result::ok) {
+                if batch.base_offset() != next || batch.check_crc().is_err() {
+                    return Err(io::ErrorKind::InvalidData.into());
+                }
+                (next, used) = (batch.next_offset(), used + batch.size_bytes());
+            }
+            Ok(used)
+        });
+        if !matches!(read.await, Ok(0)) {
+            return false;
+        }
+    }
+    next == end && entries.iter().filter_map(|entry| SnapshotId::of_file(&entry.name)).all(|id| id.end_offset <= end)
+}

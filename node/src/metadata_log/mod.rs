@@ -1,0 +1,209 @@
+//! The files of the metadata log: where it lies, and what it says while no node runs. [`begin`] makes it at the first start,
+//! [`snapshots`] keeps its `.checkpoint` files, [`released`] reads the log of the first release. The segments are the engine's, what
+//! the records mean is the broker's; `broker/METADATA.md` has the layout.
+
+pub mod begin;
+pub mod released;
+pub mod snapshots;
+
+use broker::metadata::MetadataImage;
+use broker::metadata::replay::{Replay, ReplayError};
+use broker::metadata::snapshot::SnapshotId;
+use engine::io::{DirEntry, Op};
+use engine::log;
+use engine::shard::Io;
+use std::fmt::Display;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The topic of the metadata log.
+pub const TOPIC: &str = "__cluster_metadata";
+/// Its folder.
+pub const FOLDER: &str = "__cluster_metadata-0";
+/// Bytes of a segment that are looked at together. Kafka writes no batch above 8 MiB there.
+pub(crate) const PIECE_BYTES: usize = 16 << 20;
+/// Bytes of a file that is read whole, at most: a hundred thousand partitions take some ten megabytes.
+pub(crate) const FILE_BYTES_MAX: u64 = 1 << 30;
+
+/// Inside the first data folder: a data folder of its own, for a log that cannot lie in Kafka's place.
+const APART: &str = ".ringlog/metadata";
+/// Our private folder in a data folder.
+const PRIVATE: &str = ".ringlog";
+/// An empty file there, with an offset behind this, says that the data folder's metadata log is ours from that offset on.
+const MARK: &str = "metadata-from-";
+
+/// What is wrong with a file or folder of the metadata.
+#[derive(Debug, thiserror::Error)]
+#[error("{path}: {reason}")]
+pub struct MetadataLogError {
+    path: PathBuf,
+    reason: String,
+}
+
+fn at<E: Display>(path: &Path) -> impl Fn(E) -> MetadataLogError {
+    move |error| MetadataLogError { path: path.to_owned(), reason: error.to_string() }
+}
+
+/// Where our metadata log lies.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MetadataLog {
+    /// The data folder that has it.
+    pub home: PathBuf,
+    /// Our first offset. What lies below, Kafka wrote.
+    pub from: i64,
+}
+
+impl MetadataLog {
+    /// That of the first data folder; `None` where no start has begun one.
+    pub async fn find(io: &Io, data: &Path) -> Result<Option<MetadataLog>, MetadataLogError> {
+        for home in [data.to_owned(), data.join(APART)] {
+            let entries = list(io, &home.join(PRIVATE)).await?;
+            if let Some(from) = entries.iter().find_map(|entry| marked_offset(&entry.name)) {
+                return Ok(Some(MetadataLog { home, from }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The log's folder.
+    pub fn dir(&self) -> PathBuf {
+        self.home.join(FOLDER)
+    }
+
+    /// Whether a file of a metadata log is a segment or a snapshot that was there before ours.
+    pub fn is_kafkas(ours: Option<&MetadataLog>, dir: &Path, name: &str) -> bool {
+        let from = ours.filter(|ours| ours.dir() == dir).map_or(i64::MAX, |ours| ours.from);
+        segment_base(name).is_some_and(|base| base < from)
+            || SnapshotId::of_file(name).is_some_and(|id| id.end_offset <= from)
+    }
+
+    /// Opens the log as any other.
+    pub async fn recover(&self, io: &Io, hints: log::RecoverHints) -> Result<log::RecoveredLog, MetadataLogError> {
+        let dir = self.dir();
+        if segments(&dir, &list(io, &dir).await?).iter().all(|(base, _)| *base < self.from) {
+            return Err(self.missing());
+        }
+        let recovered = log::recover(io, log::LogName { dir: dir.clone() }, hints).await.map_err(at(&dir))?;
+        if recovered.end > self.from { Ok(recovered) } else { Err(self.missing()) }
+    }
+
+    fn missing(&self) -> MetadataLogError {
+        at(&self.dir())(format!(
+            "the metadata log is missing from offset {} on. It has the topics and their settings: put its files back, or restore \
+             the whole data folder. docs/data-folders.md says how to go on without either",
+            self.from
+        ))
+    }
+
+    /// What the log comes to. Changes nothing.
+    pub async fn read(&self, io: &Io, empty: MetadataImage) -> Result<MetadataImage, MetadataLogError> {
+        let (dir, mut replay) = (self.dir(), Replay::new(empty));
+        if let Some((end, bytes)) = snapshots::newest(io, self, i64::MAX).await?.usable {
+            replay.restore(end, &bytes).map_err(at(&dir))?;
+        }
+        let is_begun = replay.next_offset() > self.from;
+        let entries = list(io, &dir).await?;
+        let mut files = segments(&dir, &entries);
+        files.drain(..files.partition_point(|(base, _)| *base <= replay.next_offset()).saturating_sub(1));
+        // A start ended before it gave the first segment its name.
+        files.extend(
+            entries.iter().any(|entry| entry.name == begin::STAGED).then(|| (self.from, dir.join(begin::STAGED))),
+        );
+        for (_, path) in files {
+            match replay.batches(&log::read_whole(io, &path, 2 * FILE_BYTES_MAX).await.map_err(at(&path))?) {
+                // Behind the last batch there may be reserved space, or a torn write.
+                Ok(_) | Err(ReplayError::Batch { .. }) => {}
+                Err(error) => return Err(at(&path)(error)),
+            }
+        }
+        Some(replay.finish().map_err(at(&dir))?)
+            .filter(|image| is_begun || (image.version() > self.from && image.cluster_id().is_some()))
+            .ok_or_else(|| self.missing())
+    }
+}
+
+/// The metadata of a stopped node whose first data folder is `data`, in either format; `empty` where it never served. Changes nothing.
+pub async fn read_at_rest(io: &Io, data: &Path, empty: MetadataImage) -> Result<MetadataImage, MetadataLogError> {
+    match MetadataLog::find(io, data).await? {
+        Some(ours) => ours.read(io, empty).await,
+        None => released::read(io, data, empty).await,
+    }
+}
+
+/// What is wrong with the metadata of a data folder beyond the bytes of its segments, which the engine proves.
+pub async fn verify(io: &Io, data: &Path) -> Vec<log::Finding> {
+    let findings = async {
+        let Some(ours) = MetadataLog::find(io, data).await? else {
+            return released::refuse_outdated(io, data).await.map(|()| Vec::new());
+        };
+        ours.read(io, MetadataImage::default()).await?;
+        snapshots::verify(io, &ours).await
+    };
+    findings.await.unwrap_or_else(|MetadataLogError { path, reason }| {
+        vec![log::Finding { file: path, position: 0, offsets: None, what: reason, advice: log::Advice::RestoreFile }]
+    })
+}
+
+/// Whether a Kafka left metadata in the data folder. For the boot, before there is a driver.
+pub fn has_kafkas(data: &Path) -> bool {
+    let names = |dir: &Path| {
+        std::fs::read_dir(dir).into_iter().flatten().flatten().filter_map(|entry| entry.file_name().into_string().ok())
+    };
+    let from = names(&data.join(PRIVATE)).find_map(|name| marked_offset(&name));
+    let (ours, dir) = (from.map(|from| MetadataLog { home: data.to_owned(), from }), data.join(FOLDER));
+    from.is_some_and(|from| from > 0) || names(&dir).any(|name| MetadataLog::is_kafkas(ours.as_ref(), &dir, &name))
+}
+
+fn marked_offset(name: &str) -> Option<i64> {
+    name.strip_prefix(MARK)?.parse().ok()
+}
+
+/// What a folder holds; nothing where there is none.
+async fn list(io: &Io, path: &Path) -> Result<Vec<DirEntry>, MetadataLogError> {
+    let done = io.call(Op::List { path: path.to_owned(), entries: Vec::new() }).await;
+    match (done.result, done.op) {
+        (Ok(_), Op::List { entries, .. }) => Ok(entries),
+        (Err(error), _) if error.kind() != io::ErrorKind::NotFound => Err(at(path)(error)),
+        _ => Ok(Vec::new()),
+    }
+}
+
+/// Base offsets and paths of the segments among the entries of `dir`, oldest first.
+pub(crate) fn segments(dir: &Path, entries: &[DirEntry]) -> Vec<(i64, PathBuf)> {
+    let mut found: Vec<_> =
+        entries.iter().filter_map(|entry| Some((segment_base(&entry.name)?, dir.join(&entry.name)))).collect();
+    found.sort_unstable();
+    found
+}
+
+/// `00000000000000000042.log`.
+fn segment_base(name: &str) -> Option<i64> {
+    name.strip_suffix(".log").filter(|digits| digits.len() == 20)?.parse().ok()
+}
+
+fn segment_name(base: i64) -> String {
+    format!("{base:020}.log")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_say_whose_they_are() {
+        let ours = MetadataLog { home: "/data".into(), from: 42 };
+        for (name, is_kafkas) in [
+            ("00000000000000000041.log", true),
+            ("00000000000000000042.log", false),
+            ("00000000000000000042-0000000007.checkpoint", true),
+            ("00000000000000000043-0000000008.checkpoint", false),
+            ("00000000000000000001.snapshot", false),
+            ("1.log", false),
+            ("1-7.checkpoint", false),
+            ("bootstrap.checkpoint", false),
+        ] {
+            assert_eq!(MetadataLog::is_kafkas(Some(&ours), &ours.dir(), name), is_kafkas, "{name}");
+        }
+        assert!(MetadataLog::is_kafkas(Some(&ours), Path::new("/other"), "00000000000000000042.log"));
+    }
+}

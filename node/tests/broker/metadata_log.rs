@@ -1,0 +1,242 @@
+//! The metadata log begins in Kafka's place: from nothing, from the first release's, or behind Kafka's own, and the power may fail at
+//! any moment of that. If this breaks, an upgrade loses topics, or two versions go on with two histories of one folder.
+
+#![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
+
+use crate::common::{Broker, files, folder, refused, ringlog};
+use crate::hand_back::{contents, run};
+use broker::BrokerSettings;
+use broker::controller::plan::{TakeOver, first_image};
+use broker::metadata::MetadataImage;
+use engine::io::sim::{End, SimWorld};
+use engine::log;
+use node::kafka_folder;
+use node::metadata_log::{self, FOLDER, MetadataLog, begin, released};
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+
+type Files = BTreeMap<PathBuf, Vec<u8>>;
+
+const DATA: &str = "/data";
+const FIRST: &str = "__cluster_metadata-0/00000000000000000000.log";
+
+/// The metadata in a data folder of the first release.
+fn of_release(name: &str) -> Files {
+    let (temp, archive) = (folder(), format!("tests/clients/released/f56da71-{name}.tar.xz"));
+    let unpacked = Command::new("python3").args(["-m", "tarfile", "-e", &archive]).arg(temp.path()).status();
+    assert!(unpacked.expect("Python is there").success());
+    let mut all = contents(&temp.path().join("data"));
+    all.retain(|path, _| path.starts_with(released::HOME) || path.starts_with(FOLDER));
+    all
+}
+
+/// A log and a snapshot of a Kafka that was node 1.
+fn of_kafka() -> Files {
+    let all = contents(Path::new("../broker/tests/kafka_metadata"));
+    all.into_iter().map(|(name, bytes)| (Path::new(FOLDER).join(name), bytes)).collect()
+}
+
+fn world(files: &Files, seed: u64) -> SimWorld {
+    let world = SimWorld::new(seed);
+    world.write_file(Path::new(DATA).join(released::HOME).join("made"), &[]).expect("there is room");
+    files.iter().for_each(|(path, bytes)| world.write_file(Path::new(DATA).join(path), bytes).expect("there is room"));
+    world
+}
+
+/// Opens the metadata as a start does. `None` when it was ended meanwhile.
+fn start(world: &SimWorld, settings: &BrokerSettings) -> Option<Result<(MetadataLog, MetadataImage), String>> {
+    let empty = MetadataImage::new(Arc::new(settings.clone()));
+    let opened = run(world, |io| async move {
+        let data = Path::new(DATA);
+        let ours = match MetadataLog::find(&io, data).await? {
+            Some(ours) => begin::finish(&io, &ours).await.map(|()| ours)?,
+            None => {
+                let known = released::open(&io, data, empty.clone()).await?;
+                let kafka = kafka_folder::read_log(&io, &data.join(FOLDER), None).await.unwrap_or_default();
+                let found = TakeOver { kafka: kafka.map(|log| log.image().clone().into()), ..TakeOver::default() };
+                begin::begin(&io, &[data.to_owned()], &first_image(known, &found, &mut || 7)).await?
+            }
+        };
+        let recovered = ours.recover(&io, log::RecoverHints::default()).await?;
+        let image = metadata_log::read_at_rest(&io, data, empty).await?;
+        assert_eq!((recovered.end, recovered.read_only), (image.version(), false));
+        Ok::<_, metadata_log::MetadataLogError>((ours, image))
+    });
+    opened.map(|opened| opened.map_err(|error| error.to_string()))
+}
+
+fn is_fenced(world: &SimWorld) -> bool {
+    let is_old = |path: &PathBuf| {
+        path.starts_with("/data/.ringlog/cluster/metadata-0") && path.extension() == Some("log".as_ref())
+    };
+    let last = world.fs_list().into_iter().map(|(path, _)| path).filter(is_old).max();
+    last.is_some_and(|path| world.read_file(path).expect("it is listed").ends_with(&[2, 0, 0, 0]))
+}
+
+fn kafkas_are_whole(world: &SimWorld, files: &Files) {
+    for (path, bytes) in files.iter().filter(|(path, _)| path.starts_with(FOLDER)) {
+        assert!(world.read_file(Path::new(DATA).join(path)).is_ok_and(|there| there == *bytes), "{}", path.display());
+    }
+}
+
+/// A kill or a power cut after each op, and then a power cut somewhere in the next start. Gives what all of them come to.
+fn ended_anywhere(files: &Files, settings: &BrokerSettings) -> (MetadataLog, MetadataImage) {
+    let calm = world(files, 0);
+    let expect = start(&calm, settings).expect("nothing ends it").expect("it opens");
+    let steps = calm.completions();
+    assert!(steps > 30, "{steps}");
+    for (nth, end) in (1..steps).flat_map(|nth| [(nth, End::PowerCut), (nth, End::Kill)]) {
+        let world = world(files, nth);
+        for (after, end) in [(nth, end), (1 + nth * 7 % steps, End::PowerCut)] {
+            world.end_after(after, end);
+            start(&world, settings);
+            let is_marked =
+                world.fs_list().iter().any(|(path, _)| path.ends_with(format!("metadata-from-{}", expect.0.from)));
+            assert!(!is_marked || is_fenced(&world), "both logs count after {nth} of {steps}");
+        }
+        let got = start(&world, settings).or_else(|| start(&world, settings)).expect("one end was left at most");
+        assert!(got.as_ref() == Ok(&expect), "{end:?} after {nth} of {steps}: {:?}", got.map(|(ours, _)| ours));
+        kafkas_are_whole(&world, files);
+    }
+    expect
+}
+
+fn names(image: &MetadataImage) -> Vec<&str> {
+    image.topics().map(|topic| &*topic.name).collect()
+}
+
+#[test]
+fn a_new_log_begins_wherever_its_start_ends() {
+    let (ours, image) = ended_anywhere(&Files::new(), &BrokerSettings::default());
+    assert_eq!((ours.home, ours.from, image.quorum().epoch, image.metadata_version()), (DATA.into(), 0, 1, 30));
+}
+
+#[test]
+fn the_log_of_the_first_release_is_converted_wherever_its_start_ends() {
+    let (_, image) = ended_anywhere(&of_release("configured"), &BrokerSettings::default());
+    assert_eq!(names(&image), ["__consumer_offsets", "lazy", "orders", "state"]);
+    assert_eq!(image.deleted().len(), 1, "its snapshots do not say which topics were deleted; its log does");
+    assert!(image.next_producer_id() >= 1000);
+    assert_eq!(image.layers().broker["max.connections.per.ip"], "5000");
+    assert_eq!(image.layers().cluster["message.max.bytes"], "2000000");
+    assert_eq!(image.group_number("billing", "consumer.session.timeout.ms"), Some(50_000));
+    assert_eq!(image.client_metrics("all").expect("it was made")["interval.ms"], "70000");
+}
+
+#[test]
+fn ours_goes_on_behind_kafkas_wherever_its_start_ends() {
+    let (ours, image) = ended_anywhere(&of_kafka(), &BrokerSettings::default());
+    assert_eq!((ours.home, ours.from > 97, image.quorum().epoch), (DATA.into(), true, 2));
+    assert_eq!(names(&image), ["__consumer_offsets", "again", "orders", "plain", "state"]);
+    assert_eq!((image.kept().acl_count(), image.deleted().len()), (1, 0), "what Kafka deleted is not ours to remove");
+}
+
+#[test]
+fn a_log_that_is_not_ours_to_go_on_with_is_left_alone() {
+    let with = |key: &str, value: &str| BrokerSettings::new(1, Vec::new(), [(key.to_owned(), value.to_owned())].into());
+    let spoilt = |spoil: fn(&mut Vec<u8>)| {
+        let mut files = of_kafka();
+        spoil(files.get_mut(Path::new(FIRST)).expect("it has one"));
+        files
+    };
+    let mut observed = of_kafka();
+    let state = r#"{"clusterId":"","leaderId":-1,"leaderEpoch":1,"votedId":-1,"currentVoters":[{"voterId":100}]}"#;
+    observed.insert(Path::new(FOLDER).join("quorum-state"), state.into());
+    for (why, files, settings) in [
+        ("another voter in its quorum-state", observed, BrokerSettings::default()),
+        ("another node's", of_kafka(), BrokerSettings::new(2, Vec::new(), BTreeMap::new())),
+        ("an observer's", of_kafka(), with("process.roles", "broker")),
+        ("other voters", of_kafka(), with("controller.quorum.voters", "1@a:9093,2@b:9093")),
+        ("rot below its snapshot", spoilt(|log| log[70] ^= 1), BrokerSettings::default()),
+        ("a torn end", spoilt(|log| _ = log.pop()), BrokerSettings::default()),
+    ] {
+        let world = world(&files, 1);
+        let (ours, _) = start(&world, &settings).expect("nothing ends it").expect(why);
+        assert_eq!((ours.home, ours.from), ("/data/.ringlog/metadata".into(), 0), "{why}");
+        kafkas_are_whole(&world, &files);
+        let there =
+            world.fs_list().into_iter().filter(|(path, _)| path.parent() == Some(&Path::new(DATA).join(FOLDER)));
+        assert_eq!(there.count(), files.len(), "{why}");
+    }
+    ended_anywhere(&Files::new(), &with("process.roles", "broker"));
+}
+
+#[test]
+fn half_a_log_of_the_first_release_is_not_converted() {
+    let mut files = of_release("stopped");
+    files.get_mut(Path::new(".ringlog/cluster/metadata-0/00000000000000000000.log")).expect("it has one")[200] ^= 1;
+    let (_, image) =
+        start(&world(&files, 1), &BrokerSettings::default()).expect("nothing ends it").expect("by its snapshot");
+    assert_eq!(image.topic_count(), 4);
+    files.retain(|path, _| path.extension() != Some("rsnap".as_ref()));
+    let world = world(&files, 1);
+    let error =
+        start(&world, &BrokerSettings::default()).expect("nothing ends it").map(drop).expect_err("topics are missing");
+    assert!(error.contains("can be read up to offset 1,") && !is_fenced(&world), "{error}");
+}
+
+fn served() -> tempfile::TempDir {
+    let data = folder();
+    let broker = Broker::start(data.path(), &[]);
+    assert_eq!(broker.client().create_topic("t", 1), 0);
+    assert_eq!(broker.client().produce("t", 0, &["a"]), (0, 0));
+    broker.stop();
+    data
+}
+
+fn verify(data: &Path) -> (Option<i32>, String) {
+    let run = Command::new(env!("CARGO_BIN_EXE_ringlog")).arg("verify").arg(data).output().expect("it starts");
+    (run.status.code(), String::from_utf8_lossy(&run.stdout).into_owned())
+}
+
+#[test]
+fn without_its_metadata_a_folder_is_refused_and_loses_nothing() {
+    let (data, aside) = (served(), folder());
+    for (name, words) in [
+        (FOLDER, "the metadata log is missing from offset 0 on"),
+        (FIRST, "missing"),
+        (".ringlog/metadata-from-0", "this empty file is missing"),
+    ] {
+        fs::rename(data.path().join(name), aside.path().join("it")).expect("one file system");
+        let (said, (code, found)) = (refused(ringlog(data.path(), &[])), verify(data.path()));
+        assert!(said.contains(words) && code == Some(1) && found.contains(words), "{name}: {said}\n{found}");
+        fs::rename(aside.path().join("it"), data.path().join(name)).expect("one file system");
+        let broker = Broker::start(data.path(), &[]);
+        assert_eq!(broker.client().fetch_all("t", 0), ["a"]);
+        broker.stop();
+    }
+    // The way on without a backup, as docs/data-folders.md has it.
+    [FOLDER, ".ringlog"].iter().for_each(|name| fs::remove_dir_all(data.path().join(name)).expect("it is there"));
+    fs::write(data.path().join(".kafka_cleanshutdown"), "").expect("writable");
+    let broker = Broker::start(data.path(), &[]);
+    assert_eq!(broker.client().produce("t", 0, &["b"]), (0, 1));
+    broker.stop();
+}
+
+#[test]
+fn two_snapshots_are_kept_and_a_damaged_one_costs_a_longer_replay() {
+    let data = served();
+    for name in ["u", "v"] {
+        let broker = Broker::start(data.path(), &[]);
+        assert_eq!(broker.client().create_topic(name, 1), 0);
+        broker.stop();
+    }
+    let mut snapshots = files(&data.path().join(FOLDER));
+    snapshots.retain(|path| path.extension() == Some("checkpoint".as_ref()));
+    snapshots.sort();
+    assert_eq!(snapshots.len(), 2, "{snapshots:?}");
+    for damaged in &snapshots {
+        let mut bytes = fs::read(damaged).expect("it is there");
+        bytes[200] ^= 1;
+        fs::write(damaged, bytes).expect("writable");
+        let (code, found) = verify(data.path());
+        assert!(code == Some(1) && found.contains(&*damaged.to_string_lossy()), "{found}");
+        let broker = Broker::start(data.path(), &[]);
+        assert_eq!(broker.client().metadata("v"), (0, vec![0]));
+        broker.stop();
+        assert_eq!(verify(data.path()).0, Some(0));
+    }
+}

@@ -1,0 +1,118 @@
+"""Our metadata log and its snapshots are Kafka's: its own tools read them, also where ours goes on behind what a Kafka wrote."""
+import json
+import re
+import shutil
+import subprocess
+import tarfile
+
+import pytest
+
+import servers
+from ours import ours
+
+pytestmark = pytest.mark.ours
+
+SHELL = [*servers.ECOSYSTEM_LIBS.glob("kafka-shell-*.jar"), *servers.ECOSYSTEM_LIBS.glob("jline-*.jar")]
+
+
+def dumped(files):
+    """The records as kafka-dump-log decodes them, and the epochs of the batches."""
+    out, err = servers.java("dump-log", "--cluster-metadata-decoder", "--files", ",".join(map(str, files)))
+    # It says "-1 is followed by" of every segment that begins above 0.
+    complaints = re.findall(r".*(?:Error|Exception|invalid bytes|isvalid: false| \d+ is followed by).*", out + err)
+    assert not complaints
+    records = [json.loads(line.split(" payload: ", 1)[1]) for line in out.splitlines() if " payload: " in line]
+    return records, [int(epoch) for epoch in re.findall(r"partitionLeaderEpoch: (\d+)", out)]
+
+
+def shell(file, *command):
+    """kafka-metadata-shell loads the file with the code of Kafka's brokers."""
+    line = servers.java_command("org.apache.kafka.shell.MetadataShell", "--snapshot", file, *command, classes=SHELL)
+    done = subprocess.run(line, capture_output=True, text=True, timeout=90, stdin=subprocess.DEVNULL)
+    assert done.returncode == 0 and "Exception" not in done.stderr, done.stdout + done.stderr
+    return done.stdout
+
+
+@pytest.mark.parametrize("before", ["nothing", "f56da71-configured", "f56da71-from-kafka"])
+def test_kafkas_tools_read_it(before, tmp_path):
+    if before != "nothing":
+        with tarfile.open(servers.HERE / "released" / f"{before}.tar.xz") as packed:
+            packed.extractall(tmp_path, filter="data")
+    broker = servers.Ringlog(data=tmp_path / "data")
+    try:
+        at = ["-b", broker.address]
+        ours("topics", "create", "kept", "-p", "2", "-c", "retention.ms=1234567", *at)
+        ours("topics", "create", "dropped", *at)
+        ours("topics", "delete", "dropped", *at)
+        topics = servers.java("topics", "--bootstrap-server", broker.address, "--list")[0].split()
+    finally:
+        broker.stop()
+    folder = tmp_path / "data" / "__cluster_metadata-0"
+    segments, snapshot = sorted(folder.glob("*.log")), max(folder.glob("*.checkpoint"))
+    records, epochs = dumped([*segments, snapshot])
+    assert epochs == sorted(epochs) and set(epochs) == ({1, 2} if "kafka" in before else {1})
+    made = [record["data"]["name"] for record in records if record["type"] == "TOPIC_RECORD"]
+    assert (made.count("kept"), made.count("dropped")) == (2, 1), "in the log, and in the snapshot"
+
+    whole = tmp_path / "whole" / "log" / segments[0].name
+    whole.parent.mkdir(parents=True)
+    whole.write_bytes(b"".join(segment.read_bytes() for segment in segments))
+    for file in [whole, snapshot]:
+        assert shell(file, "ls", "/image/topics/byName").split() == sorted(topics)
+        said = shell(file, "cat", "/image/topics/byName/kept/1", "/image/configs/TOPIC:kept/retention.ms")
+        assert "replicas=[1]" in said and "1234567" in said, said
+
+
+def kafkas_file(tmp_path, *dirs):
+    config = tmp_path / "server.properties"
+    servers.write_properties(config, servers.kafka_properties(servers.free_port(), servers.free_port(), ",".join(map(str, dirs))))
+    return config
+
+
+def serve(dirs, topic, records):
+    """Starts Ringlog, and writes the last of the records, behind all others."""
+    broker = servers.Ringlog(data=dirs[0], settings={"log.dirs": ",".join(map(str, dirs)), "num.partitions": 4})
+    try:
+        for partition in range(4):
+            ours("produce", topic, "-p", partition, "-b", broker.address, stdin=records[-1].encode())
+        assert sorted(ours("consume", topic, "-e", "-b", broker.address).out.decode().split()) == sorted(4 * records)
+    finally:
+        broker.stop()
+
+
+def test_half_a_hand_back_and_a_kafka_that_is_started_by_mistake_lose_nothing(tmp_path):
+    dirs = [tmp_path / "a", tmp_path / "b"]
+    config = kafkas_file(tmp_path, *dirs)
+
+    def half_a_hand_back():
+        shutil.copytree(dirs[0] / ".ringlog", tmp_path / "private")
+        ours("hand-back", config)
+        shutil.move(tmp_path / "private", dirs[0] / ".ringlog")
+
+    def start_kafka():
+        """Its controller leads and writes before its broker looks at the folder."""
+        before = {file.name: file.stat().st_size for file in (dirs[0] / "__cluster_metadata-0").glob("*.log")}
+        done = subprocess.run(servers.java_command("kafka.Kafka", config), capture_output=True, timeout=180)
+        assert done.returncode != 0
+        assert before != {file.name: file.stat().st_size for file in (dirs[0] / "__cluster_metadata-0").glob("*.log")}
+
+    serve(dirs, "old", ["1"])
+    ours("hand-back", config)
+    serve(dirs, "new", ["1"])
+    half_a_hand_back()
+    serve(dirs, "new", ["1", "2"])
+    start_kafka()
+    serve(dirs, "new", ["1", "2", "3"])
+    half_a_hand_back()
+    start_kafka()
+    serve(dirs, "new", ["1", "2", "3", "4"])
+    serve(dirs, "old", ["1", "2"])
+
+
+def test_kafka_gets_the_log_where_it_looks_for_it(tmp_path):
+    dirs = [tmp_path / "a", tmp_path / "b"]
+    serve(dirs, "t", ["1"])
+    config = kafkas_file(tmp_path, *reversed(dirs))
+    ours("hand-back", config)
+    assert [(folder / "__cluster_metadata-0").exists() for folder in dirs] == [False, True]
+    serve(dirs, "t", ["1", "2"])

@@ -59,7 +59,7 @@ pub(crate) fn source(files: &[File], keys: &[KeyRow]) -> Result<String, String> 
         keys,
         "controller",
     );
-    supported(&mut out, files);
+    supported(&mut out, files, keys);
     legacy(&mut out, files);
     Ok(out)
 }
@@ -126,11 +126,17 @@ fn table(out: &mut String, doc: &str, name: &str, keys: &[KeyRow], group: &str) 
     out.push_str("];\n\n");
 }
 
-fn supported(out: &mut String, files: &[File]) {
-    out.push_str("/// Versions of Kafka 4.3.1 that this crate decodes, those that it calls unstable left out; `None`: no message of the API.\n");
+fn supported(out: &mut String, files: &[File], keys: &[KeyRow]) {
+    out.push_str(
+        "/// Versions of Kafka 4.3.1 that a client may send to a broker, those that it calls unstable left out.\n",
+    );
+    out.push_str("/// `None`: only controllers serve the API; see [`CONTROLLER_VERSIONS`].\n");
     out.push_str("#[must_use]\npub const fn supported(key: ApiKey) -> Option<VersionRange> {\nSome(match key {\n");
     for file in files {
         let Some(api) = &file.api else { continue };
+        if keys.iter().any(|row| row.key == api.key && row.group == "controller") {
+            continue;
+        }
         let versions = file.versions();
         let max = api.unstable.map_or(versions.max, |unstable| unstable - 1);
         let min = api.legacy.map_or(versions.min, |legacy| legacy.max + 1);

@@ -61,6 +61,7 @@ fn sample(out: &mut String, file: &File, s: &Struct) {
 fn value(f: &Field) -> String {
     let bare = match &f.ty {
         Type::Array(_) => "rng.vec(version)".to_owned(),
+        Type::Records if f.nullable.is_none() => "rng.records()".to_owned(),
         _ => "Sample::sample(rng, version)".to_owned(),
     };
     match f.nullable.filter(|_| f.ty != Type::Records) {

@@ -242,10 +242,10 @@ fn key_faults(keys: &[KeyRow], theirs: &Definitions) -> Vec<String> {
     faults
 }
 
-/// Keys that clients may send and no file defines.
+/// Keys that no file defines.
 fn undefined(keys: &[KeyRow], files: &[File]) -> Vec<String> {
     let defined = |row: &&KeyRow| files.iter().any(|f| f.api.as_ref().is_some_and(|a| a.key == row.key));
-    let missing = keys.iter().filter(|row| row.group != "controller" && !defined(row));
+    let missing = keys.iter().filter(|row| !defined(row));
     missing.map(|row| format!("api_keys.table: {} ({}) has no .api file", row.name, row.key)).collect()
 }
 

@@ -579,7 +579,8 @@ pub const CONTROLLER_VERSIONS: &[ApiVersionRow] = &[
     ApiVersionRow { key: ApiKey::UpdateRaftVoter, min: 0, max: 0 },
 ];
 
-/// Versions of Kafka 4.3.1 that this crate decodes, those that it calls unstable left out; `None`: no message of the API.
+/// Versions of Kafka 4.3.1 that a client may send to a broker, those that it calls unstable left out.
+/// `None`: only controllers serve the API; see [`CONTROLLER_VERSIONS`].
 #[must_use]
 pub const fn supported(key: ApiKey) -> Option<VersionRange> {
     Some(match key {

@@ -92,3 +92,13 @@ fn new_kinds_of_groups() {
     oracle!(WriteShareGroupStateRequest WriteShareGroupStateResponse DeleteShareGroupStateRequest DeleteShareGroupStateResponse);
     oracle!(ReadShareGroupStateSummaryRequest ReadShareGroupStateSummaryResponse);
 }
+
+#[test]
+fn between_nodes() {
+    oracle!(VoteRequest VoteResponse BeginQuorumEpochRequest BeginQuorumEpochResponse);
+    oracle!(EndQuorumEpochRequest EndQuorumEpochResponse FetchSnapshotRequest FetchSnapshotResponse);
+    oracle!(UpdateRaftVoterRequest UpdateRaftVoterResponse AlterPartitionRequest AlterPartitionResponse);
+    oracle!(EnvelopeRequest EnvelopeResponse BrokerRegistrationRequest BrokerRegistrationResponse);
+    oracle!(BrokerHeartbeatRequest BrokerHeartbeatResponse AllocateProducerIdsRequest AllocateProducerIdsResponse);
+    oracle!(ControllerRegistrationRequest ControllerRegistrationResponse AssignReplicasToDirsRequest AssignReplicasToDirsResponse);
+}

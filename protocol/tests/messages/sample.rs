@@ -30,6 +30,11 @@ impl Rng {
         (0..self.below(4)).map(|_| T::sample(self, version)).collect()
     }
 
+    /// For a field that is never null.
+    pub(crate) fn records(&mut self) -> Records<'static> {
+        Records::Bytes(Records::sample(self, 0).bytes().unwrap_or_default())
+    }
+
     fn bytes(&mut self, end: u64) -> Vec<u8> {
         (0..self.below(end)).map(|_| self.next() as u8).collect()
     }

@@ -125,28 +125,50 @@ macro_rules! each_message {
         $check!(describe_user_scram_credentials, DescribeUserScramCredentialsResponse);
         $check!(alter_user_scram_credentials, AlterUserScramCredentialsRequest);
         $check!(alter_user_scram_credentials, AlterUserScramCredentialsResponse);
+        $check!(vote, VoteRequest);
+        $check!(vote, VoteResponse);
+        $check!(begin_quorum_epoch, BeginQuorumEpochRequest);
+        $check!(begin_quorum_epoch, BeginQuorumEpochResponse);
+        $check!(end_quorum_epoch, EndQuorumEpochRequest);
+        $check!(end_quorum_epoch, EndQuorumEpochResponse);
         $check!(describe_quorum, DescribeQuorumRequest);
         $check!(describe_quorum, DescribeQuorumResponse);
+        $check!(alter_partition, AlterPartitionRequest);
+        $check!(alter_partition, AlterPartitionResponse);
         $check!(update_features, UpdateFeaturesRequest);
         $check!(update_features, UpdateFeaturesResponse);
+        $check!(envelope, EnvelopeRequest);
+        $check!(envelope, EnvelopeResponse);
+        $check!(fetch_snapshot, FetchSnapshotRequest);
+        $check!(fetch_snapshot, FetchSnapshotResponse);
         $check!(describe_cluster, DescribeClusterRequest);
         $check!(describe_cluster, DescribeClusterResponse);
         $check!(describe_producers, DescribeProducersRequest);
         $check!(describe_producers, DescribeProducersResponse);
+        $check!(broker_registration, BrokerRegistrationRequest);
+        $check!(broker_registration, BrokerRegistrationResponse);
+        $check!(broker_heartbeat, BrokerHeartbeatRequest);
+        $check!(broker_heartbeat, BrokerHeartbeatResponse);
         $check!(unregister_broker, UnregisterBrokerRequest);
         $check!(unregister_broker, UnregisterBrokerResponse);
         $check!(describe_transactions, DescribeTransactionsRequest);
         $check!(describe_transactions, DescribeTransactionsResponse);
         $check!(list_transactions, ListTransactionsRequest);
         $check!(list_transactions, ListTransactionsResponse);
+        $check!(allocate_producer_ids, AllocateProducerIdsRequest);
+        $check!(allocate_producer_ids, AllocateProducerIdsResponse);
         $check!(consumer_group_heartbeat, ConsumerGroupHeartbeatRequest);
         $check!(consumer_group_heartbeat, ConsumerGroupHeartbeatResponse);
         $check!(consumer_group_describe, ConsumerGroupDescribeRequest);
         $check!(consumer_group_describe, ConsumerGroupDescribeResponse);
+        $check!(controller_registration, ControllerRegistrationRequest);
+        $check!(controller_registration, ControllerRegistrationResponse);
         $check!(get_telemetry_subscriptions, GetTelemetrySubscriptionsRequest);
         $check!(get_telemetry_subscriptions, GetTelemetrySubscriptionsResponse);
         $check!(push_telemetry, PushTelemetryRequest);
         $check!(push_telemetry, PushTelemetryResponse);
+        $check!(assign_replicas_to_dirs, AssignReplicasToDirsRequest);
+        $check!(assign_replicas_to_dirs, AssignReplicasToDirsResponse);
         $check!(list_config_resources, ListConfigResourcesRequest);
         $check!(list_config_resources, ListConfigResourcesResponse);
         $check!(describe_topic_partitions, DescribeTopicPartitionsRequest);
@@ -163,6 +185,8 @@ macro_rules! each_message {
         $check!(add_raft_voter, AddRaftVoterResponse);
         $check!(remove_raft_voter, RemoveRaftVoterRequest);
         $check!(remove_raft_voter, RemoveRaftVoterResponse);
+        $check!(update_raft_voter, UpdateRaftVoterRequest);
+        $check!(update_raft_voter, UpdateRaftVoterResponse);
         $check!(initialize_share_group_state, InitializeShareGroupStateRequest);
         $check!(initialize_share_group_state, InitializeShareGroupStateResponse);
         $check!(read_share_group_state, ReadShareGroupStateRequest);
@@ -3031,6 +3055,243 @@ impl Sample for alter_user_scram_credentials::AlterUserScramCredentialsResult<'s
     }
 }
 
+impl Sample for vote::VoteRequest<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            cluster_id: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            voter_id: if version >= 1 { Sample::sample(rng, version) } else { Self::default().voter_id },
+            topics: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for vote::VoteResponse<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            error_code: Sample::sample(rng, version),
+            topics: rng.vec(version),
+            node_endpoints: if version >= 1 { rng.vec(version) } else { Self::default().node_endpoints },
+        }
+    }
+}
+
+impl Sample for vote::TopicData<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { topic_name: Sample::sample(rng, version), partitions: rng.vec(version) }
+    }
+}
+
+impl Sample for vote::PartitionData {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            partition_index: Sample::sample(rng, version),
+            replica_epoch: Sample::sample(rng, version),
+            replica_id: Sample::sample(rng, version),
+            replica_directory_id: if version >= 1 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().replica_directory_id
+            },
+            voter_directory_id: if version >= 1 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().voter_directory_id
+            },
+            last_offset_epoch: Sample::sample(rng, version),
+            last_offset: Sample::sample(rng, version),
+            pre_vote: if version == 2 { Sample::sample(rng, version) } else { Self::default().pre_vote },
+        }
+    }
+}
+
+impl Sample for vote::TopicResult<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { topic_name: Sample::sample(rng, version), partitions: rng.vec(version) }
+    }
+}
+
+impl Sample for vote::PartitionResult {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            partition_index: Sample::sample(rng, version),
+            error_code: Sample::sample(rng, version),
+            leader_id: Sample::sample(rng, version),
+            leader_epoch: Sample::sample(rng, version),
+            vote_granted: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for vote::NodeEndpoint<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            node_id: Sample::sample(rng, version),
+            host: Sample::sample(rng, version),
+            port: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for begin_quorum_epoch::BeginQuorumEpochRequest<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            cluster_id: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            voter_id: if version == 1 { Sample::sample(rng, version) } else { Self::default().voter_id },
+            topics: rng.vec(version),
+            leader_endpoints: if version == 1 { rng.vec(version) } else { Self::default().leader_endpoints },
+        }
+    }
+}
+
+impl Sample for begin_quorum_epoch::BeginQuorumEpochResponse<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            error_code: Sample::sample(rng, version),
+            topics: rng.vec(version),
+            node_endpoints: if version == 1 { rng.vec(version) } else { Self::default().node_endpoints },
+        }
+    }
+}
+
+impl Sample for begin_quorum_epoch::TopicData<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { topic_name: Sample::sample(rng, version), partitions: rng.vec(version) }
+    }
+}
+
+impl Sample for begin_quorum_epoch::PartitionData {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            partition_index: Sample::sample(rng, version),
+            voter_directory_id: if version == 1 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().voter_directory_id
+            },
+            leader_id: Sample::sample(rng, version),
+            leader_epoch: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for begin_quorum_epoch::LeaderEndpoint<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            name: Sample::sample(rng, version),
+            host: Sample::sample(rng, version),
+            port: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for begin_quorum_epoch::TopicResult<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { topic_name: Sample::sample(rng, version), partitions: rng.vec(version) }
+    }
+}
+
+impl Sample for begin_quorum_epoch::PartitionResult {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            partition_index: Sample::sample(rng, version),
+            error_code: Sample::sample(rng, version),
+            leader_id: Sample::sample(rng, version),
+            leader_epoch: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for begin_quorum_epoch::NodeEndpoint<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            node_id: Sample::sample(rng, version),
+            host: Sample::sample(rng, version),
+            port: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for end_quorum_epoch::EndQuorumEpochRequest<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            cluster_id: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            topics: rng.vec(version),
+            leader_endpoints: if version == 1 { rng.vec(version) } else { Self::default().leader_endpoints },
+        }
+    }
+}
+
+impl Sample for end_quorum_epoch::EndQuorumEpochResponse<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            error_code: Sample::sample(rng, version),
+            topics: rng.vec(version),
+            node_endpoints: if version == 1 { rng.vec(version) } else { Self::default().node_endpoints },
+        }
+    }
+}
+
+impl Sample for end_quorum_epoch::TopicData<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { topic_name: Sample::sample(rng, version), partitions: rng.vec(version) }
+    }
+}
+
+impl Sample for end_quorum_epoch::PartitionData {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            partition_index: Sample::sample(rng, version),
+            leader_id: Sample::sample(rng, version),
+            leader_epoch: Sample::sample(rng, version),
+            preferred_successors: if version == 0 { rng.vec(version) } else { Self::default().preferred_successors },
+            preferred_candidates: if version == 1 { rng.vec(version) } else { Self::default().preferred_candidates },
+        }
+    }
+}
+
+impl Sample for end_quorum_epoch::ReplicaInfo {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { candidate_id: Sample::sample(rng, version), candidate_directory_id: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for end_quorum_epoch::LeaderEndpoint<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            name: Sample::sample(rng, version),
+            host: Sample::sample(rng, version),
+            port: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for end_quorum_epoch::TopicResult<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { topic_name: Sample::sample(rng, version), partitions: rng.vec(version) }
+    }
+}
+
+impl Sample for end_quorum_epoch::PartitionResult {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            partition_index: Sample::sample(rng, version),
+            error_code: Sample::sample(rng, version),
+            leader_id: Sample::sample(rng, version),
+            leader_epoch: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for end_quorum_epoch::NodeEndpoint<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            node_id: Sample::sample(rng, version),
+            host: Sample::sample(rng, version),
+            port: Sample::sample(rng, version),
+        }
+    }
+}
+
 impl Sample for describe_quorum::DescribeQuorumRequest<'static> {
     fn sample(rng: &mut Rng, version: i16) -> Self {
         Self { topics: rng.vec(version) }
@@ -3129,6 +3390,71 @@ impl Sample for describe_quorum::Listener<'static> {
     }
 }
 
+impl Sample for alter_partition::AlterPartitionRequest {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            broker_id: Sample::sample(rng, version),
+            broker_epoch: Sample::sample(rng, version),
+            topics: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for alter_partition::AlterPartitionResponse {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            throttle_time_ms: Sample::sample(rng, version),
+            error_code: Sample::sample(rng, version),
+            topics: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for alter_partition::TopicData {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { topic_id: Sample::sample(rng, version), partitions: rng.vec(version) }
+    }
+}
+
+impl Sample for alter_partition::PartitionData {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            partition_index: Sample::sample(rng, version),
+            leader_epoch: Sample::sample(rng, version),
+            new_isr: if version == 2 { rng.vec(version) } else { Self::default().new_isr },
+            new_isr_with_epochs: if version == 3 { rng.vec(version) } else { Self::default().new_isr_with_epochs },
+            leader_recovery_state: Sample::sample(rng, version),
+            partition_epoch: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for alter_partition::BrokerState {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { broker_id: Sample::sample(rng, version), broker_epoch: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for alter_partition::TopicResult {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { topic_id: Sample::sample(rng, version), partitions: rng.vec(version) }
+    }
+}
+
+impl Sample for alter_partition::PartitionResult {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            partition_index: Sample::sample(rng, version),
+            error_code: Sample::sample(rng, version),
+            leader_id: Sample::sample(rng, version),
+            leader_epoch: Sample::sample(rng, version),
+            isr: rng.vec(version),
+            leader_recovery_state: Sample::sample(rng, version),
+            partition_epoch: Sample::sample(rng, version),
+        }
+    }
+}
+
 impl Sample for update_features::UpdateFeaturesRequest<'static> {
     fn sample(rng: &mut Rng, version: i16) -> Self {
         Self {
@@ -3167,6 +3493,111 @@ impl Sample for update_features::UpdatableFeatureResult<'static> {
             feature: Sample::sample(rng, version),
             error_code: Sample::sample(rng, version),
             error_message: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+        }
+    }
+}
+
+impl Sample for envelope::EnvelopeRequest<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            request_data: Sample::sample(rng, version),
+            request_principal: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            client_host_address: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for envelope::EnvelopeResponse<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            response_data: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            error_code: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for fetch_snapshot::FetchSnapshotRequest<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            cluster_id: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            replica_id: Sample::sample(rng, version),
+            max_bytes: Sample::sample(rng, version),
+            topics: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for fetch_snapshot::FetchSnapshotResponse<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            throttle_time_ms: Sample::sample(rng, version),
+            error_code: Sample::sample(rng, version),
+            topics: rng.vec(version),
+            node_endpoints: if version == 1 { rng.vec(version) } else { Self::default().node_endpoints },
+        }
+    }
+}
+
+impl Sample for fetch_snapshot::TopicSnapshot<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { name: Sample::sample(rng, version), partitions: rng.vec(version) }
+    }
+}
+
+impl Sample for fetch_snapshot::PartitionSnapshot {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            partition: Sample::sample(rng, version),
+            current_leader_epoch: Sample::sample(rng, version),
+            snapshot_id: Sample::sample(rng, version),
+            position: Sample::sample(rng, version),
+            replica_directory_id: if version == 1 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().replica_directory_id
+            },
+        }
+    }
+}
+
+impl Sample for fetch_snapshot::SnapshotId {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { end_offset: Sample::sample(rng, version), epoch: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for fetch_snapshot::TopicResult<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { name: Sample::sample(rng, version), partitions: rng.vec(version) }
+    }
+}
+
+impl Sample for fetch_snapshot::PartitionResult<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            index: Sample::sample(rng, version),
+            error_code: Sample::sample(rng, version),
+            snapshot_id: Sample::sample(rng, version),
+            current_leader: Sample::sample(rng, version),
+            size: Sample::sample(rng, version),
+            position: Sample::sample(rng, version),
+            unaligned_records: rng.records(),
+        }
+    }
+}
+
+impl Sample for fetch_snapshot::LeaderIdAndEpoch {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { leader_id: Sample::sample(rng, version), leader_epoch: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for fetch_snapshot::NodeEndpoint<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            node_id: Sample::sample(rng, version),
+            host: Sample::sample(rng, version),
+            port: Sample::sample(rng, version),
         }
     }
 }
@@ -3260,6 +3691,91 @@ impl Sample for describe_producers::ProducerState {
     }
 }
 
+impl Sample for broker_registration::BrokerRegistrationRequest<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            broker_id: Sample::sample(rng, version),
+            cluster_id: Sample::sample(rng, version),
+            incarnation_id: Sample::sample(rng, version),
+            listeners: rng.vec(version),
+            features: rng.vec(version),
+            rack: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            is_migrating_zk_broker: if version >= 1 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().is_migrating_zk_broker
+            },
+            log_dirs: if version >= 2 { rng.vec(version) } else { Self::default().log_dirs },
+            previous_broker_epoch: if version >= 3 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().previous_broker_epoch
+            },
+        }
+    }
+}
+
+impl Sample for broker_registration::BrokerRegistrationResponse {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            throttle_time_ms: Sample::sample(rng, version),
+            error_code: Sample::sample(rng, version),
+            broker_epoch: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for broker_registration::Listener<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            name: Sample::sample(rng, version),
+            host: Sample::sample(rng, version),
+            port: Sample::sample(rng, version),
+            security_protocol: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for broker_registration::Feature<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            name: Sample::sample(rng, version),
+            min_supported_version: Sample::sample(rng, version),
+            max_supported_version: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for broker_heartbeat::BrokerHeartbeatRequest {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            broker_id: Sample::sample(rng, version),
+            broker_epoch: Sample::sample(rng, version),
+            current_metadata_offset: Sample::sample(rng, version),
+            want_fence: Sample::sample(rng, version),
+            want_shut_down: Sample::sample(rng, version),
+            offline_log_dirs: if version >= 1 { rng.vec(version) } else { Self::default().offline_log_dirs },
+            cordoned_log_dirs: if version == 2 {
+                if rng.one_in(4) { None } else { Some(rng.vec(version)) }
+            } else {
+                Self::default().cordoned_log_dirs
+            },
+        }
+    }
+}
+
+impl Sample for broker_heartbeat::BrokerHeartbeatResponse {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            throttle_time_ms: Sample::sample(rng, version),
+            error_code: Sample::sample(rng, version),
+            is_caught_up: Sample::sample(rng, version),
+            is_fenced: Sample::sample(rng, version),
+            should_shut_down: Sample::sample(rng, version),
+        }
+    }
+}
+
 impl Sample for unregister_broker::UnregisterBrokerRequest {
     fn sample(rng: &mut Rng, version: i16) -> Self {
         Self { broker_id: Sample::sample(rng, version) }
@@ -3341,6 +3857,23 @@ impl Sample for list_transactions::TransactionState<'static> {
             transactional_id: Sample::sample(rng, version),
             producer_id: Sample::sample(rng, version),
             transaction_state: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for allocate_producer_ids::AllocateProducerIdsRequest {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { broker_id: Sample::sample(rng, version), broker_epoch: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for allocate_producer_ids::AllocateProducerIdsResponse {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            throttle_time_ms: Sample::sample(rng, version),
+            error_code: Sample::sample(rng, version),
+            producer_id_start: Sample::sample(rng, version),
+            producer_id_len: Sample::sample(rng, version),
         }
     }
 }
@@ -3454,6 +3987,49 @@ impl Sample for consumer_group_describe::TopicPartitions<'static> {
     }
 }
 
+impl Sample for controller_registration::ControllerRegistrationRequest<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            controller_id: Sample::sample(rng, version),
+            incarnation_id: Sample::sample(rng, version),
+            zk_migration_ready: Sample::sample(rng, version),
+            listeners: rng.vec(version),
+            features: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for controller_registration::ControllerRegistrationResponse<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            throttle_time_ms: Sample::sample(rng, version),
+            error_code: Sample::sample(rng, version),
+            error_message: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+        }
+    }
+}
+
+impl Sample for controller_registration::Listener<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            name: Sample::sample(rng, version),
+            host: Sample::sample(rng, version),
+            port: Sample::sample(rng, version),
+            security_protocol: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for controller_registration::Feature<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            name: Sample::sample(rng, version),
+            min_supported_version: Sample::sample(rng, version),
+            max_supported_version: Sample::sample(rng, version),
+        }
+    }
+}
+
 impl Sample for get_telemetry_subscriptions::GetTelemetrySubscriptionsRequest {
     fn sample(rng: &mut Rng, version: i16) -> Self {
         Self { client_instance_id: Sample::sample(rng, version) }
@@ -3491,6 +4067,62 @@ impl Sample for push_telemetry::PushTelemetryRequest<'static> {
 impl Sample for push_telemetry::PushTelemetryResponse {
     fn sample(rng: &mut Rng, version: i16) -> Self {
         Self { throttle_time_ms: Sample::sample(rng, version), error_code: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for assign_replicas_to_dirs::AssignReplicasToDirsRequest {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            broker_id: Sample::sample(rng, version),
+            broker_epoch: Sample::sample(rng, version),
+            directories: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for assign_replicas_to_dirs::AssignReplicasToDirsResponse {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            throttle_time_ms: Sample::sample(rng, version),
+            error_code: Sample::sample(rng, version),
+            directories: rng.vec(version),
+        }
+    }
+}
+
+impl Sample for assign_replicas_to_dirs::DirectoryData {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { id: Sample::sample(rng, version), topics: rng.vec(version) }
+    }
+}
+
+impl Sample for assign_replicas_to_dirs::TopicData {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { topic_id: Sample::sample(rng, version), partitions: rng.vec(version) }
+    }
+}
+
+impl Sample for assign_replicas_to_dirs::PartitionData {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { partition_index: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for assign_replicas_to_dirs::DirectoryResult {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { id: Sample::sample(rng, version), topics: rng.vec(version) }
+    }
+}
+
+impl Sample for assign_replicas_to_dirs::TopicResult {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { topic_id: Sample::sample(rng, version), partitions: rng.vec(version) }
+    }
+}
+
+impl Sample for assign_replicas_to_dirs::PartitionResult {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { partition_index: Sample::sample(rng, version), error_code: Sample::sample(rng, version) }
     }
 }
 
@@ -3755,7 +4387,7 @@ impl Sample for share_fetch::PartitionData<'static> {
             acknowledge_error_code: Sample::sample(rng, version),
             acknowledge_error_message: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
             current_leader: Sample::sample(rng, version),
-            records: Sample::sample(rng, version),
+            records: rng.records(),
             acquired_records: rng.vec(version),
         }
     }
@@ -3926,6 +4558,59 @@ impl Sample for remove_raft_voter::RemoveRaftVoterResponse<'static> {
             throttle_time_ms: Sample::sample(rng, version),
             error_code: Sample::sample(rng, version),
             error_message: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+        }
+    }
+}
+
+impl Sample for update_raft_voter::UpdateRaftVoterRequest<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            cluster_id: if rng.one_in(4) { None } else { Some(Sample::sample(rng, version)) },
+            current_leader_epoch: Sample::sample(rng, version),
+            voter_id: Sample::sample(rng, version),
+            voter_directory_id: Sample::sample(rng, version),
+            listeners: rng.vec(version),
+            k_raft_version_feature: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for update_raft_voter::UpdateRaftVoterResponse<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            throttle_time_ms: Sample::sample(rng, version),
+            error_code: Sample::sample(rng, version),
+            current_leader: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for update_raft_voter::Listener<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            name: Sample::sample(rng, version),
+            host: Sample::sample(rng, version),
+            port: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for update_raft_voter::KRaftVersionFeature {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            min_supported_version: Sample::sample(rng, version),
+            max_supported_version: Sample::sample(rng, version),
+        }
+    }
+}
+
+impl Sample for update_raft_voter::CurrentLeader<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            leader_id: Sample::sample(rng, version),
+            leader_epoch: Sample::sample(rng, version),
+            host: Sample::sample(rng, version),
+            port: Sample::sample(rng, version),
         }
     }
 }

@@ -141,6 +141,7 @@ fn keys_that_brokers_do_not_advertise() {
     assert_eq!(telemetry, [71, 72]);
     let controller: Vec<i16> = CONTROLLER_VERSIONS.iter().map(|row| row.key as i16).collect();
     assert_eq!(controller, [52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 82]);
+    assert!(CONTROLLER_VERSIONS.iter().all(|row| supported(row.key).is_none()));
     for gone in [4, 5, 6, 7] {
         assert!(ApiKey::try_from(gone).is_err());
     }

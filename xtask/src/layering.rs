@@ -13,6 +13,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cli", &["protocol"]),
     ("engine", &["protocol", "marks"]),
     ("broker", &["protocol", "marks"]),
+    ("raft", &["protocol", "marks"]),
     ("transport", &["engine"]),
     ("transport-tcp", &["engine", "transport", "marks"]),
     ("transport-quic", &["engine", "transport", "marks"]),

@@ -1,0 +1,45 @@
+//! Time and chance as the host gives them. Each deadline lives in the state that it belongs to.
+
+/// Both clocks, as of this event.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Now {
+    /// Monotonic milliseconds: all deadlines.
+    pub mono_ms: u64,
+    /// Milliseconds since the Unix epoch: timestamps of control records, and what DescribeQuorum shows.
+    pub wall_ms: i64,
+}
+
+#[derive(Debug)]
+pub(crate) struct Clock {
+    pub(crate) now: Now,
+    /// The nearest deadline that was looked at and had not come. It is always ahead, so the host never spins.
+    pub(crate) wake_ms: Option<u64>,
+    random: u64,
+}
+
+impl Clock {
+    pub(crate) fn new(now: Now, seed: u64) -> Self {
+        Clock { now, wake_ms: None, random: seed }
+    }
+
+    /// Whether the deadline has come. If not, the host will wake the machine for it.
+    pub(crate) fn poll(&mut self, deadline_ms: u64) -> bool {
+        let due = deadline_ms <= self.now.mono_ms;
+        if !due {
+            self.wake_ms = Some(self.wake_ms.map_or(deadline_ms, |wake_ms| wake_ms.min(deadline_ms)));
+        }
+        due
+    }
+
+    pub(crate) fn after(&self, ms: u64) -> u64 {
+        self.now.mono_ms.saturating_add(ms)
+    }
+
+    /// A deadline between one and two times `ms` from now, drawn by SplitMix64.
+    pub(crate) fn after_random(&mut self, ms: u64) -> u64 {
+        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.random ^ (self.random >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        self.after(ms + (mixed ^ (mixed >> 31)) % ms)
+    }
+}

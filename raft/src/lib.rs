@@ -1,0 +1,34 @@
+//! KRaft, the consensus under Kafka's metadata log, as a machine: events in, effects out.
+//!
+//! It is Raft by pulling (KIP-595): followers fetch, and the offset that they ask for acknowledges all below it. Snapshots
+//! are KIP-630, changes of voters KIP-853, pre-votes KIP-996. Start reading at [`Quorum`] and [`Effect`].
+//!
+//! Deliberately elsewhere, in the host: sockets, files, clocks, and the meaning of all records but control records.
+
+mod clock;
+mod config;
+mod control;
+mod disk;
+mod effect;
+mod in_flight;
+pub mod limits;
+mod log;
+mod message;
+mod quorum;
+mod quorum_state;
+mod recovery;
+mod snapshot;
+mod voters;
+
+pub use clock::Now;
+pub use config::{Config, Timeouts};
+pub use disk::DiskOp;
+pub use effect::{Alarm, Effect, LeaderAndEpoch, ReplyTo};
+pub use in_flight::{Failure, RequestId};
+pub use log::{LogError, OffsetAndEpoch};
+pub use message::{Reply, Request, Response, TOPIC, TOPIC_ID, VERSIONS};
+pub use quorum::{AppendError, Quorum, Refusal, State};
+pub use quorum_state::{QuorumState, QuorumStateError};
+pub use recovery::{Recovery, StartError};
+pub use snapshot::{Snapshot, SnapshotReader, bootstrap_snapshot, snapshot_footer};
+pub use voters::{Address, Endpoints, KRAFT_VERSIONS, ReplicaKey, Voter, VoterSet, VotersError};

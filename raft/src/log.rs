@@ -1,0 +1,195 @@
+//! What the machine knows of the log: where batches end, their epochs, the voters at each offset, the snapshots.
+//!
+//! This is the log as it will be once the disk has done what is queued. The bytes are the host's.
+
+use protocol::DecodeError;
+use protocol::batch::{BatchError, BatchView, ControlError};
+
+use crate::control::Controls;
+use crate::limits::BATCH_BYTES_MAX;
+use crate::snapshot::Snapshot;
+use crate::voters::{VoterSet, VotersError};
+
+/// Where a log, a batch or a snapshot ends; a snapshot's id. Of two logs the greater one is more up to date.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct OffsetAndEpoch {
+    /// The epoch of the last record; 0 if there is none.
+    pub epoch: i32,
+    /// The offset behind the last record.
+    pub offset: i64,
+}
+
+/// Why bytes cannot be part of the log or of a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LogError {
+    /// They are no batch, or its checksum is wrong.
+    #[error(transparent)]
+    Batch(#[from] BatchError),
+    /// A batch is too large.
+    #[error("a batch of {0} bytes, expected at most {BATCH_BYTES_MAX}")]
+    TooLarge(usize),
+    /// A batch leaves a gap, overlaps, or has an older epoch.
+    #[error("a batch at offset {base_offset} of epoch {epoch}, expected offset {} and epoch {} or later", end.offset, end.epoch)]
+    OutOfOrder {
+        /// Where the batch begins.
+        base_offset: i64,
+        /// Its epoch.
+        epoch: i32,
+        /// Where the log ends.
+        end: OffsetAndEpoch,
+    },
+    /// A batch is newer than the leader that sent it.
+    #[error("a batch of epoch {0}, which is later than the one asked for")]
+    LaterEpoch(i32),
+    /// Kafka never compresses control records, and opening them would cost more than their bytes.
+    #[error("a compressed control batch")]
+    CompressedControl,
+    /// A control record's key cannot be read.
+    #[error(transparent)]
+    ControlKey(#[from] ControlError),
+    /// A control record's value cannot be read.
+    #[error("a control record: {0}")]
+    ControlValue(#[from] DecodeError),
+    /// A Voters record is invalid.
+    #[error(transparent)]
+    Voters(#[from] VotersError),
+    /// The quorum has a level that this program does not.
+    #[error("kraft.version {0}, expected 0 or 1")]
+    KraftVersion(i16),
+    /// A snapshot is not whole.
+    #[error("a snapshot {0}")]
+    Snapshot(&'static str),
+}
+
+/// The level and voters that count from a batch's end on, committed or not.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Membership {
+    pub(crate) since_offset: i64,
+    pub(crate) kraft_version: i16,
+    /// `None`: the static voters count.
+    pub(crate) voters: Option<VoterSet>,
+}
+
+impl Membership {
+    pub(crate) fn after(&self, controls: Controls, since_offset: i64) -> Option<Membership> {
+        (controls.kraft_version.is_some() || controls.voters.is_some()).then(|| Membership {
+            since_offset,
+            kraft_version: controls.kraft_version.unwrap_or(self.kraft_version),
+            voters: controls.voters.or_else(|| self.voters.clone()),
+        })
+    }
+}
+
+/// How a follower's log stands to this one.
+#[derive(Debug)]
+pub(crate) enum Comparison {
+    Prefix,
+    /// The last epoch that both may share ends here.
+    Diverging(OffsetAndEpoch),
+    /// What it needs, or what would show where the two part, is only in this snapshot.
+    Snapshot(OffsetAndEpoch),
+}
+
+#[derive(Debug)]
+pub(crate) struct Log {
+    /// The log's start, then the end of each batch. Never empty; offsets rise and epochs never fall.
+    ends: Vec<OffsetAndEpoch>,
+    /// Oldest first. Never empty: the first is in force at the log's start.
+    memberships: Vec<Membership>,
+    /// Ids and bytes, oldest first; there is one at the log's start unless that is 0. The bootstrap snapshot is not listed.
+    snapshots: Vec<(OffsetAndEpoch, u64)>,
+    pub(crate) static_voters: VoterSet,
+}
+
+impl Log {
+    /// The empty log behind a snapshot.
+    pub(crate) fn new(snapshot: Snapshot, static_voters: VoterSet) -> Self {
+        let snapshots = if snapshot.id.offset > 0 { vec![(snapshot.id, snapshot.size_bytes)] } else { Vec::new() };
+        Log { ends: vec![snapshot.id], memberships: vec![snapshot.membership], snapshots, static_voters }
+    }
+
+    pub(crate) fn start(&self) -> OffsetAndEpoch {
+        self.ends[0]
+    }
+
+    pub(crate) fn end(&self) -> OffsetAndEpoch {
+        self.ends[self.ends.len() - 1]
+    }
+
+    /// The last end of a batch at or below `offset`; `None` below the log's start.
+    pub(crate) fn floor(&self, offset: i64) -> Option<OffsetAndEpoch> {
+        self.ends[..self.ends.partition_point(|end| end.offset <= offset)].last().copied()
+    }
+
+    /// The end of the largest epoch up to `epoch`; `None` if that is below the log's start.
+    pub(crate) fn end_of_epoch(&self, epoch: i32) -> Option<OffsetAndEpoch> {
+        self.ends[..self.ends.partition_point(|end| end.epoch <= epoch)].last().copied()
+    }
+
+    pub(crate) fn compare(&self, theirs: OffsetAndEpoch) -> Comparison {
+        let start = self.start();
+        let before_start = theirs != start && (theirs.offset <= start.offset || theirs.epoch < start.epoch);
+        match self.snapshots.last() {
+            Some((newest, _)) if theirs.offset == 0 || before_start => Comparison::Snapshot(*newest),
+            _ if self.floor(theirs.offset) == Some(theirs) => Comparison::Prefix,
+            _ => Comparison::Diverging(self.end_of_epoch(theirs.epoch).unwrap_or(start)),
+        }
+    }
+
+    pub(crate) fn membership(&self) -> &Membership {
+        &self.memberships[self.memberships.len() - 1]
+    }
+
+    /// All that were in force up to `offset`, oldest first.
+    pub(crate) fn memberships_until(&self, offset: i64) -> &[Membership] {
+        &self.memberships[..self.memberships.partition_point(|membership| membership.since_offset <= offset)]
+    }
+
+    pub(crate) fn voters(&self) -> &VoterSet {
+        self.membership().voters.as_ref().unwrap_or(&self.static_voters)
+    }
+
+    pub(crate) fn previous_voters(&self) -> Option<&VoterSet> {
+        self.memberships.iter().nth_back(1)?.voters.as_ref()
+    }
+
+    pub(crate) fn snapshot_size_bytes(&self, id: OffsetAndEpoch) -> Option<u64> {
+        self.snapshots.iter().find(|(known, _)| *known == id).map(|(_, size_bytes)| *size_bytes)
+    }
+
+    /// Checks a batch and takes it in; after an error nothing has changed.
+    pub(crate) fn append(&mut self, batch: &BatchView<'_>) -> Result<(), LogError> {
+        let (base_offset, epoch, end) = (batch.base_offset(), batch.leader_epoch(), self.end());
+        if batch.size_bytes() > BATCH_BYTES_MAX {
+            return Err(LogError::TooLarge(batch.size_bytes()));
+        }
+        if base_offset != end.offset || epoch < end.epoch {
+            return Err(LogError::OutOfOrder { base_offset, epoch, end });
+        }
+        batch.check_crc()?;
+        self.memberships.extend(self.membership().after(Controls::read(batch)?, batch.next_offset()));
+        self.ends.push(OffsetAndEpoch { epoch, offset: batch.next_offset() });
+        Ok(())
+    }
+
+    pub(crate) fn truncate(&mut self, end_offset: i64) {
+        assert!(end_offset >= self.start().offset, "a cut at {end_offset}, below the log's start");
+        self.ends.truncate(self.ends.partition_point(|end| end.offset <= end_offset));
+        self.memberships.truncate(self.memberships_until(end_offset).len());
+    }
+
+    /// Lists a snapshot of this log, if it is the newest.
+    pub(crate) fn add_snapshot(&mut self, id: OffsetAndEpoch, size_bytes: u64) {
+        if id.offset > self.snapshots.last().map_or(0, |(newest, _)| newest.offset) {
+            assert_eq!(self.floor(id.offset), Some(id), "a snapshot ends where a batch ends");
+            self.snapshots.push((id, size_bytes));
+        }
+    }
+
+    /// Lets the log start at a listed snapshot.
+    pub(crate) fn delete_before(&mut self, id: OffsetAndEpoch) {
+        self.ends.retain(|end| end.offset >= id.offset);
+        self.memberships.drain(..self.memberships_until(id.offset).len() - 1);
+        self.snapshots.retain(|(known, _)| known.offset >= id.offset);
+    }
+}

@@ -1,0 +1,224 @@
+//! Kafka's requests and answers that the quorum takes and gives, and what differs between their versions.
+//!
+//! The machine speaks the newest versions only; `decode` and `encode` translate. Headers and frames are the host's.
+
+use protocol::messages::end_quorum_epoch::ReplicaInfo;
+use protocol::messages::*;
+use protocol::{
+    ApiKey, ApiVersionRow, DecodeError, EncodeError, ErrorCode, Reader, Records, Uuid, VersionRange, Writer,
+};
+
+/// The topic whose partition 0 is the metadata log.
+pub const TOPIC: &str = "__cluster_metadata";
+/// Its id.
+pub const TOPIC_ID: Uuid = Uuid(1u128.to_be_bytes());
+pub(crate) const KRAFT_VERSION_FEATURE: &str = "kraft.version";
+
+/// One row an API: key, oldest version, request, response.
+macro_rules! messages {
+    ($($key:ident $min:literal $request:ident $response:ident;)*) => {
+        /// The APIs of the quorum, and their versions.
+        pub const VERSIONS: &[ApiVersionRow] =
+            &[$(ApiVersionRow { key: ApiKey::$key, min: $min, max: $request::VERSIONS.max }),*];
+
+        /// A request to or from the quorum.
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub enum Request<'a> {
+            $(#[doc = concat!(stringify!($key), ".")] $key($request<'a>),)*
+        }
+
+        /// The answer to a [`Request`].
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub enum Response<'a> {
+            $(#[doc = concat!(stringify!($key), ".")] $key($response<'a>),)*
+        }
+
+        impl<'a> Request<'a> {
+            /// Its API.
+            pub fn key(&self) -> ApiKey {
+                match self {
+                    $(Self::$key(_) => ApiKey::$key,)*
+                }
+            }
+
+            /// The answer that has an error for the whole request, and nothing else.
+            pub(crate) fn refusal(&self, error: ErrorCode) -> Response<'static> {
+                match self {
+                    $(Self::$key(_) => Response::$key($response { error_code: error.code(), ..Default::default() }),)*
+                }
+            }
+
+            fn read(r: &mut Reader<'a>, key: ApiKey, version: i16) -> Result<Self, DecodeError> {
+                match key {
+                    $(ApiKey::$key if version < $min => {
+                        Err(DecodeError::Version { got: version, known: VersionRange::new($min, $request::VERSIONS.max) })
+                    })*
+                    $(ApiKey::$key => $request::decode(r, version).map(Self::$key),)*
+                    _ => Err(DecodeError::ApiKey { got: key as i16 }),
+                }
+            }
+
+            fn write(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
+                match self {
+                    $(Self::$key(request) => request.encode(w, version),)*
+                }
+            }
+        }
+
+        impl<'a> Response<'a> {
+            /// Reads the body of an answer.
+            pub fn decode(r: &mut Reader<'a>, key: ApiKey, version: i16) -> Result<Self, DecodeError> {
+                match key {
+                    $(ApiKey::$key => $response::decode(r, version).map(Self::$key),)*
+                    _ => Err(DecodeError::ApiKey { got: key as i16 }),
+                }
+            }
+
+            /// The error of the whole request. The partition may have one of its own.
+            pub fn error(&self) -> ErrorCode {
+                match self {
+                    $(Self::$key(response) => error_of(response.error_code),)*
+                }
+            }
+
+            fn write(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
+                match self {
+                    $(Self::$key(response) => response.encode(w, version),)*
+                }
+            }
+        }
+    };
+}
+
+messages! {
+    Fetch 12 FetchRequest FetchResponse;
+    ApiVersions 0 ApiVersionsRequest ApiVersionsResponse;
+    Vote 0 VoteRequest VoteResponse;
+    BeginQuorumEpoch 0 BeginQuorumEpochRequest BeginQuorumEpochResponse;
+    EndQuorumEpoch 0 EndQuorumEpochRequest EndQuorumEpochResponse;
+    DescribeQuorum 0 DescribeQuorumRequest DescribeQuorumResponse;
+    FetchSnapshot 0 FetchSnapshotRequest FetchSnapshotResponse;
+    AddRaftVoter 0 AddRaftVoterRequest AddRaftVoterResponse;
+    RemoveRaftVoter 0 RemoveRaftVoterRequest RemoveRaftVoterResponse;
+    UpdateRaftVoter 0 UpdateRaftVoterRequest UpdateRaftVoterResponse;
+}
+
+impl<'a> Request<'a> {
+    /// Reads the body of a request of [`VERSIONS`].
+    pub fn decode(r: &mut Reader<'a>, key: ApiKey, version: i16) -> Result<Self, DecodeError> {
+        let mut request = Self::read(r, key, version)?;
+        match &mut request {
+            Self::Fetch(fetch) if version < 15 => {
+                std::mem::swap(&mut fetch.replica_id, &mut fetch.replica_state.replica_id)
+            }
+            Self::EndQuorumEpoch(end) if version < 1 => {
+                for partition in end.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+                    let candidate = |&candidate_id| ReplicaInfo { candidate_id, candidate_directory_id: Uuid::ZERO };
+                    partition.preferred_candidates = partition.preferred_successors.iter().map(candidate).collect();
+                }
+            }
+            _ => {}
+        }
+        Ok(request)
+    }
+
+    /// Writes the body. A pre-vote fails below version 2: that is [`Failure::UnsupportedVersion`](crate::Failure).
+    pub fn encode(mut self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
+        if let (Self::Fetch(fetch), ..15) = (&mut self, version) {
+            std::mem::swap(&mut fetch.replica_id, &mut fetch.replica_state.replica_id);
+        }
+        self.write(w, version)
+    }
+
+    pub(crate) fn cluster_id(&self) -> Option<&str> {
+        match self {
+            Self::Fetch(FetchRequest { cluster_id, .. })
+            | Self::Vote(VoteRequest { cluster_id, .. })
+            | Self::BeginQuorumEpoch(BeginQuorumEpochRequest { cluster_id, .. })
+            | Self::EndQuorumEpoch(EndQuorumEpochRequest { cluster_id, .. })
+            | Self::FetchSnapshot(FetchSnapshotRequest { cluster_id, .. })
+            | Self::AddRaftVoter(AddRaftVoterRequest { cluster_id, .. })
+            | Self::RemoveRaftVoter(RemoveRaftVoterRequest { cluster_id, .. })
+            | Self::UpdateRaftVoter(UpdateRaftVoterRequest { cluster_id, .. }) => cluster_id.as_deref(),
+            Self::ApiVersions(_) | Self::DescribeQuorum(_) => None,
+        }
+    }
+}
+
+/// An answer that owns its records, which a [`Response`] can only borrow.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reply {
+    pub(crate) response: Response<'static>,
+    pub(crate) records: Vec<u8>,
+}
+
+impl From<Response<'static>> for Reply {
+    fn from(response: Response<'static>) -> Self {
+        Reply { response, records: Vec::new() }
+    }
+}
+
+impl Reply {
+    /// The answer in its newest version.
+    pub fn response(&self) -> Response<'_> {
+        let (mut response, records) = (self.response.clone(), Records::Bytes(&self.records));
+        match &mut response {
+            Response::Fetch(fetch) => fetch
+                .responses
+                .iter_mut()
+                .flat_map(|topic| &mut topic.partitions)
+                .for_each(|partition| partition.records = records),
+            Response::FetchSnapshot(fetch) => fetch
+                .topics
+                .iter_mut()
+                .flat_map(|topic| &mut topic.partitions)
+                .for_each(|partition| partition.unaligned_records = records),
+            _ => {}
+        }
+        response
+    }
+
+    /// Writes the body in the version of the request, without what that version has no room for.
+    pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
+        let mut response = self.response();
+        match &mut response {
+            Response::Fetch(old) if version < 16 => old.node_endpoints.clear(),
+            Response::Vote(old) if version < 1 => old.node_endpoints.clear(),
+            Response::BeginQuorumEpoch(old) if version < 1 => old.node_endpoints.clear(),
+            Response::EndQuorumEpoch(old) if version < 1 => old.node_endpoints.clear(),
+            Response::FetchSnapshot(old) if version < 1 => old.node_endpoints.clear(),
+            Response::ApiVersions(old) if version < 4 => old.supported_features.clear(),
+            Response::DescribeQuorum(old) if version < 2 => {
+                old.nodes.clear();
+                for partition in old.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+                    for replica in partition.current_voters.iter_mut().chain(&mut partition.observers) {
+                        replica.replica_directory_id = Uuid::ZERO;
+                    }
+                }
+            }
+            _ => {}
+        }
+        response.write(w, version)
+    }
+}
+
+pub(crate) fn error_of(code: i16) -> ErrorCode {
+    ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError)
+}
+
+/// The metadata log's partition, if a message's topics are exactly that. Each message has its own types and field names.
+macro_rules! the_partition {
+    ($topics:expr) => {
+        the_partition!($topics, topic_name, partition_index)
+    };
+    ($topics:expr, $name:ident $(or $id:ident)?, $index:ident) => {
+        match &$topics[..] {
+            [topic] if topic.$name == $crate::TOPIC $(|| topic.$id == $crate::TOPIC_ID)? => match &topic.partitions[..] {
+                [partition] if partition.$index == 0 => Some(partition),
+                _ => None,
+            },
+            _ => None,
+        }
+    };
+}
+pub(crate) use the_partition;

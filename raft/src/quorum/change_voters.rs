@@ -1,0 +1,275 @@
+//! AddRaftVoter (80), RemoveRaftVoter (81) and UpdateRaftVoter (82) as the leader answers them (KIP-853).
+//!
+//! Voters change one at a time, so that the majorities of two successive sets always share a voter. A set counts from
+//! the moment at which it is appended.
+
+use protocol::ErrorCode;
+use protocol::messages::update_raft_voter::CurrentLeader;
+use protocol::messages::{
+    AddRaftVoterRequest, AddRaftVoterResponse, ApiVersionsRequest, ApiVersionsResponse, RemoveRaftVoterRequest,
+    RemoveRaftVoterResponse, UpdateRaftVoterRequest, UpdateRaftVoterResponse,
+};
+
+use super::lead::Leader;
+use super::role::Role;
+use super::{Origin, Quorum};
+use crate::clock::Now;
+use crate::in_flight::Purpose;
+use crate::limits::WAIT_MS_MAX;
+use crate::message::{KRAFT_VERSION_FEATURE, Request, Response};
+use crate::voters::{Endpoints, ReplicaKey, Voter, VoterSet, VotersError};
+
+/// Why the voters were not changed: Kafka's code, and words for the operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{1}")]
+pub struct Refusal(pub ErrorCode, pub &'static str);
+
+pub(super) const NOT_LEADER: Refusal = Refusal(ErrorCode::NotLeaderOrFollower, "this node does not lead the quorum");
+const NO_COMMIT_YET: Refusal = Refusal(ErrorCode::RequestTimedOut, "the leader has committed nothing in its epoch yet");
+const BUSY: Refusal = Refusal(ErrorCode::RequestTimedOut, "another change of the voters is under way");
+const UNREACHABLE: Refusal = Refusal(ErrorCode::RequestTimedOut, "the voter does not answer at its address");
+const BEHIND: Refusal = Refusal(ErrorCode::RequestTimedOut, "no replica with this id and directory has caught up");
+const UNCOMMITTED: Refusal = Refusal(ErrorCode::RequestTimedOut, "the change is in the log, and not committed yet");
+const STATIC: Refusal = Refusal(ErrorCode::UnsupportedVersion, "voters cannot change while kraft.version is 0");
+const NO_KEY: Refusal = Refusal(ErrorCode::InvalidRequest, "a voter needs an id and a directory id");
+const NO_LISTENER: Refusal = Refusal(ErrorCode::InvalidRequest, "the voter has no valid listener of the leader's name");
+const NO_LEVEL: Refusal = Refusal(ErrorCode::InvalidRequest, "the voter does not have the quorum's kraft.version");
+const TOO_MANY: Refusal = Refusal(ErrorCode::InvalidRequest, "the quorum has as many voters as it can have");
+const DUPLICATE: Refusal = Refusal(ErrorCode::DuplicateVoter, "a voter has this id or this directory id already");
+const NOT_FOUND: Refusal = Refusal(ErrorCode::VoterNotFound, "no voter has this id and directory id");
+const LAST: Refusal = Refusal(ErrorCode::VoterNotFound, "the last voter cannot be removed");
+const NOT_ALL_READY: Refusal = Refusal(ErrorCode::InvalidUpdateVersion, "not every voter has reported kraft.version 1");
+
+/// A new voter must have had the whole log within this time, as in Kafka.
+const CAUGHT_UP_WITHIN_MS: u64 = 3_600_000;
+
+/// The one change that is under way.
+#[derive(Debug)]
+pub(super) struct Change {
+    pub(super) asker: Asker,
+    step: Step,
+}
+
+#[derive(Debug)]
+pub(super) struct Asker {
+    origin: Origin,
+    kind: Kind,
+    deadline_ms: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Add { ack_when_committed: bool },
+    Remove,
+    Update { voter_id: i32 },
+}
+
+/// What a change waits for.
+#[derive(Debug)]
+enum Step {
+    /// ApiVersions from the voter's new address. Unlike in Kafka 4.3, an update waits for it too (KAFKA-20661).
+    Probe(Voter),
+    Commit,
+    Nothing,
+}
+
+impl Quorum {
+    /// Raises `kraft.version` to 1, which moves the static voters into the log with the directories that they have
+    /// reported. Gives the offset that must be committed for it.
+    pub fn upgrade_kraft_version(&mut self, now: Now) -> Result<i64, Refusal> {
+        self.event(now, |quorum| {
+            let reported = &quorum.ready_leader()?.reported_voters;
+            if quorum.kraft_version() == 0 {
+                let own = quorum.own_entry();
+                let entry = |old: &Voter| {
+                    let new = if old.key.id == own.key.id { &own } else { reported.get(&old.key.id)? };
+                    new.kraft_versions.contains(&1).then(|| new.clone())
+                };
+                let voters: Option<Vec<Voter>> = quorum.voters().iter().map(entry).collect();
+                let voters = voters.and_then(|voters| VoterSet::new(voters).ok()).ok_or(NOT_ALL_READY)?;
+                if let Role::Leader(leader) = &mut quorum.role {
+                    for (old, new) in quorum.log.voters().iter().zip(voters.iter()) {
+                        leader.replicas.rename(old.key, new.key);
+                    }
+                }
+                quorum.append_control(quorum.control_batch().kraft_version(1).voters(&voters));
+            }
+            Ok(quorum.log.membership().since_offset)
+        })
+    }
+
+    pub(super) fn on_add_voter(&mut self, origin: Origin, request: &AddRaftVoterRequest<'_>) {
+        let kind = Kind::Add { ack_when_committed: request.ack_when_committed };
+        let deadline_ms = self.clock.after(u64::try_from(request.timeout_ms).unwrap_or(0).min(WAIT_MS_MAX));
+        let step = self.add_voter(request);
+        self.await_step(Asker { origin, kind, deadline_ms }, step);
+    }
+
+    pub(super) fn on_remove_voter(&mut self, origin: Origin, request: &RemoveRaftVoterRequest<'_>) {
+        let deadline_ms = self.clock.after(self.config.timeouts.request_ms);
+        let step = self.remove_voter(ReplicaKey { id: request.voter_id, directory_id: request.voter_directory_id });
+        self.await_step(Asker { origin, kind: Kind::Remove, deadline_ms }, step);
+    }
+
+    pub(super) fn on_update_voter(&mut self, origin: Origin, request: &UpdateRaftVoterRequest<'_>) {
+        let deadline_ms = self.clock.after(self.config.timeouts.request_ms);
+        let step = self.update_voter(request);
+        self.await_step(Asker { origin, kind: Kind::Update { voter_id: request.voter_id }, deadline_ms }, step);
+    }
+
+    /// The voter has answered ApiVersions, or will not.
+    pub(super) fn on_probed(&mut self, versions: Option<&ApiVersionsResponse<'_>>) {
+        let Role::Leader(leader) = &mut self.role else { return };
+        let probing = leader.change.take_if(|change| matches!(change.step, Step::Probe(_)));
+        if let Some(Change { asker, step: Step::Probe(voter) }) = probing {
+            let step = versions.ok_or(UNREACHABLE).and_then(|versions| self.admit(asker.kind, voter, versions));
+            self.await_step(asker, step);
+        }
+    }
+
+    pub(super) fn drive_change(&mut self) {
+        let Role::Leader(leader) = &mut self.role else { return };
+        if let Some(Change { asker, step }) = leader.change.take() {
+            let step = match step {
+                Step::Commit if self.high_watermark >= self.log.membership().since_offset => Ok(Step::Nothing),
+                _ if !self.clock.poll(asker.deadline_ms) => Ok(step),
+                Step::Commit => Err(UNCOMMITTED),
+                _ => Err(UNREACHABLE),
+            };
+            self.await_step(asker, step);
+        }
+        // The leader has no leader to send UpdateRaftVoter to.
+        if self.check_may_change().is_ok()
+            && self.has_stale_entry()
+            && let Ok(voters) = self.voters().with(self.own_entry())
+        {
+            self.append_control(self.control_batch().voters(&voters));
+        }
+    }
+
+    pub(super) fn answer_change(&mut self, asker: &Asker, result: Result<(), Refusal>) {
+        let (error_code, error_message) =
+            result.err().map_or((0, None), |Refusal(error, why)| (error.code(), Some(why.into())));
+        let response = match asker.kind {
+            Kind::Add { .. } => {
+                Response::AddRaftVoter(AddRaftVoterResponse { throttle_time_ms: 0, error_code, error_message })
+            }
+            Kind::Remove => {
+                Response::RemoveRaftVoter(RemoveRaftVoterResponse { throttle_time_ms: 0, error_code, error_message })
+            }
+            Kind::Update { voter_id } => {
+                let leader = self.leader_for(&asker.origin, voter_id);
+                let at = leader.address.unwrap_or_default();
+                let current_leader = CurrentLeader {
+                    leader_id: leader.id,
+                    leader_epoch: leader.epoch,
+                    host: at.host.into(),
+                    port: at.port.into(),
+                };
+                Response::UpdateRaftVoter(UpdateRaftVoterResponse { throttle_time_ms: 0, error_code, current_leader })
+            }
+        };
+        self.reply(asker.origin.reply_to, response);
+    }
+
+    fn await_step(&mut self, asker: Asker, step: Result<Step, Refusal>) {
+        match (step, &mut self.role) {
+            (Ok(step @ (Step::Probe(_) | Step::Commit)), Role::Leader(leader)) => {
+                leader.change = Some(Change { asker, step })
+            }
+            (result, _) => self.answer_change(&asker, result.map(drop)),
+        }
+    }
+
+    fn add_voter(&mut self, request: &AddRaftVoterRequest<'_>) -> Result<Step, Refusal> {
+        self.check_may_change()?;
+        let key = ReplicaKey { id: request.voter_id, directory_id: request.voter_directory_id };
+        let endpoints = Endpoints::new(request.listeners.iter().map(|at| (&*at.name, &*at.host, at.port)));
+        let endpoints = self.check_entry(key, endpoints)?;
+        // Kafka looks at the id only. One directory id on two nodes is a copied disk.
+        if self.voters().iter().any(|voter| voter.key.id == key.id || voter.key.directory_id == key.directory_id) {
+            return Err(DUPLICATE);
+        }
+        self.probe(Voter { key, endpoints, kraft_versions: 0..=0 })
+    }
+
+    fn remove_voter(&mut self, key: ReplicaKey) -> Result<Step, Refusal> {
+        self.check_may_change()?;
+        if !key.is_complete() {
+            return Err(NO_KEY);
+        }
+        self.voters().find(key).ok_or(NOT_FOUND)?;
+        let voters = self.voters().without(key.id).map_err(|_| LAST)?;
+        self.append_control(self.control_batch().voters(&voters));
+        Ok(Step::Commit)
+    }
+
+    fn update_voter(&mut self, request: &UpdateRaftVoterRequest<'_>) -> Result<Step, Refusal> {
+        self.check_leads(request.current_leader_epoch).map_err(|error| Refusal(error, error.message()))?;
+        self.ready_leader()?;
+        let key = ReplicaKey { id: request.voter_id, directory_id: request.voter_directory_id };
+        let endpoints = Endpoints::new(request.listeners.iter().map(|at| (&*at.name, &*at.host, at.port)));
+        let levels = &request.k_raft_version_feature;
+        let kraft_versions = levels.min_supported_version..=levels.max_supported_version;
+        let voter = Voter { key, endpoints: self.check_entry(key, endpoints)?, kraft_versions };
+        self.check_level(&voter)?;
+        let is_unchanged = *self.voters().find(key).ok_or(NOT_FOUND)? == voter;
+        if let (0, Role::Leader(leader)) = (self.kraft_version(), &mut self.role) {
+            leader.reported_voters.insert(key.id, voter);
+            return Ok(Step::Nothing);
+        }
+        if is_unchanged { Ok(Step::Nothing) } else { self.probe(voter) }
+    }
+
+    fn probe(&mut self, voter: Voter) -> Result<Step, Refusal> {
+        let to = voter.endpoints.address(&self.config.listener).ok_or(NO_LISTENER)?.clone();
+        let request = ApiVersionsRequest {
+            client_software_name: "ringlog".into(),
+            client_software_version: env!("CARGO_PKG_VERSION").into(),
+        };
+        self.send(Purpose::Probe, to, Request::ApiVersions(request));
+        Ok(Step::Probe(voter))
+    }
+
+    /// Appends the entry of a voter that has answered at its address.
+    fn admit(&mut self, kind: Kind, mut voter: Voter, versions: &ApiVersionsResponse<'_>) -> Result<Step, Refusal> {
+        if let Kind::Add { .. } = kind {
+            let feature = versions.supported_features.iter().find(|feature| feature.name == KRAFT_VERSION_FEATURE);
+            voter.kraft_versions = feature.map(|feature| feature.min_version..=feature.max_version).ok_or(NO_LEVEL)?;
+            self.check_level(&voter)?;
+            let caught_up = self.ready_leader()?.replicas.progress(voter.key).caught_up;
+            caught_up.filter(|then| self.clock.now.mono_ms < then.mono_ms + CAUGHT_UP_WITHIN_MS).ok_or(BEHIND)?;
+        }
+        let voters = self.voters().with(voter).map_err(|_| TOO_MANY)?;
+        self.append_control(self.control_batch().voters(&voters));
+        Ok(if kind == (Kind::Add { ack_when_committed: true }) { Step::Commit } else { Step::Nothing })
+    }
+
+    /// The leader, if no change can be under way. Before its first commit, an earlier leader's change still could be.
+    fn ready_leader(&self) -> Result<&Leader, Refusal> {
+        let Role::Leader(leader) = &self.role else { return Err(NOT_LEADER) };
+        let high_watermark = leader.high_watermark.filter(|_| !self.disk.is_saving_state()).ok_or(NO_COMMIT_YET)?;
+        if leader.change.is_some() || high_watermark < self.log.membership().since_offset {
+            Err(BUSY)
+        } else {
+            Ok(leader)
+        }
+    }
+
+    fn check_may_change(&self) -> Result<(), Refusal> {
+        self.ready_leader()?;
+        if self.kraft_version() == 0 { Err(STATIC) } else { Ok(()) }
+    }
+
+    fn check_entry(&self, key: ReplicaKey, endpoints: Result<Endpoints, VotersError>) -> Result<Endpoints, Refusal> {
+        if !key.is_complete() {
+            return Err(NO_KEY);
+        }
+        endpoints.ok().filter(|endpoints| endpoints.address(&self.config.listener).is_some()).ok_or(NO_LISTENER)
+    }
+
+    fn check_level(&self, voter: &Voter) -> Result<(), Refusal> {
+        let levels = &voter.kraft_versions;
+        if *levels.start() >= 0 && levels.contains(&self.kraft_version()) { Ok(()) } else { Err(NO_LEVEL) }
+    }
+}

@@ -1,0 +1,152 @@
+//! Vote (52), asked and answered: pre-votes (KIP-996) and votes. What the winner does is in `lead`.
+
+use std::collections::BTreeMap;
+
+use protocol::ErrorCode;
+use protocol::messages::vote::{NodeEndpoint, PartitionData, PartitionResult, TopicData, TopicResult};
+use protocol::messages::{VoteRequest, VoteResponse};
+
+use super::role::Role;
+use super::{Origin, Quorum, State};
+use crate::in_flight::Purpose;
+use crate::log::OffsetAndEpoch;
+use crate::message::{Request, Response, TOPIC, the_partition};
+use crate::quorum_state::QuorumState;
+use crate::voters::ReplicaKey;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Vote {
+    Granted,
+    Rejected,
+}
+
+impl From<bool> for Vote {
+    fn from(granted: bool) -> Self {
+        if granted { Vote::Granted } else { Vote::Rejected }
+    }
+}
+
+/// One round of pre-votes or of votes. The log, and with it the voters, stands still meanwhile.
+#[derive(Clone, Debug)]
+pub(super) struct Election {
+    pub(super) deadline_ms: u64,
+    /// By node id.
+    votes: BTreeMap<i32, Vote>,
+}
+
+impl Election {
+    pub(super) fn is_granted_by(&self, voter: ReplicaKey) -> bool {
+        self.votes.get(&voter.id) == Some(&Vote::Granted)
+    }
+}
+
+impl Quorum {
+    pub(super) fn new_election(&mut self) -> Election {
+        let own = (self.config.local.id, self.voters().contains(self.config.local).into());
+        Election { deadline_ms: self.clock.after_random(self.config.timeouts.election_ms), votes: [own].into() }
+    }
+
+    /// After a timeout: a voter asks for pre-votes, an observer looks for the leader.
+    pub(super) fn stand_or_search(&mut self) {
+        if self.may_stand() {
+            let election = self.new_election();
+            self.transition(self.state, Role::Prospective(election));
+        } else {
+            self.become_unattached(self.state);
+        }
+    }
+
+    pub(super) fn become_candidate(&mut self) {
+        assert!(self.may_stand(), "only voters become candidates");
+        let state = QuorumState { epoch: self.state.epoch + 1, leader_id: None, voted: Some(self.config.local) };
+        let election = self.new_election();
+        self.transition(state, Role::Candidate(election));
+    }
+
+    pub(super) fn drive_election(&mut self) {
+        let (Role::Prospective(election) | Role::Candidate(election)) = &self.role else { return };
+        let is_won = self.voters().has_majority(|voter| election.is_granted_by(voter));
+        let is_lost = !self.voters().has_majority(|voter| election.votes.get(&voter.id) != Some(&Vote::Rejected));
+        let is_over = self.clock.poll(election.deadline_ms);
+        match self.state() {
+            State::Prospective if is_won => self.become_candidate(),
+            State::Prospective if is_lost || is_over => self.follow_or_search(),
+            State::Candidate if is_won => self.become_leader(&election.clone()),
+            // A candidate that has lost waits too: the random timeout is what parts the rivals.
+            State::Candidate if is_over => self.stand_or_search(),
+            _ => {
+                let mut silent = self.voters().keys_without(self.config.local.id);
+                silent.retain(|voter| !election.votes.contains_key(&voter.id));
+                for voter in silent {
+                    self.send_to_voter(Purpose::Vote(voter.id), voter.id, |quorum| quorum.vote_request(voter));
+                }
+            }
+        }
+    }
+
+    pub(super) fn count_vote(&mut self, voter_id: i32, vote: Vote) {
+        if let Role::Prospective(election) | Role::Candidate(election) = &mut self.role {
+            election.votes.insert(voter_id, vote);
+        }
+    }
+
+    pub(super) fn on_vote(&mut self, origin: &Origin, request: &VoteRequest<'_>) -> Result<(), ErrorCode> {
+        let asked = the_partition!(request.topics).ok_or(ErrorCode::InvalidRequest)?;
+        let vote = self.vote(request.voter_id, asked);
+        let leader = self.leader_for(origin, asked.replica_id);
+        let partition = PartitionResult {
+            partition_index: 0,
+            error_code: vote.err().map_or(0, ErrorCode::code),
+            leader_id: leader.id,
+            leader_epoch: leader.epoch,
+            vote_granted: vote == Ok(Vote::Granted),
+        };
+        let topics = vec![TopicResult { topic_name: TOPIC.into(), partitions: vec![partition] }];
+        let node_endpoints = leader.endpoints(|node_id, host, port| NodeEndpoint { node_id, host, port });
+        self.reply(origin.reply_to, Response::Vote(VoteResponse { error_code: 0, topics, node_endpoints }));
+        Ok(())
+    }
+
+    /// Neither side has to be among the voters that this replica knows: the asker's log may have newer ones.
+    fn vote(&mut self, voter_id: i32, asked: &PartitionData) -> Result<Vote, ErrorCode> {
+        let asker = ReplicaKey { id: asked.replica_id, directory_id: asked.replica_directory_id };
+        let end = OffsetAndEpoch { epoch: asked.last_offset_epoch, offset: asked.last_offset };
+        self.check_sender(asker.id, asked.replica_epoch)?;
+        let last_epoch_max = if asked.pre_vote { asked.replica_epoch } else { asked.replica_epoch - 1 };
+        if end.offset < 0 || !(0..=last_epoch_max).contains(&end.epoch) {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        if asked.replica_epoch > self.state.epoch {
+            self.enter_epoch(asked.replica_epoch);
+        }
+        self.check_receiver(ReplicaKey { id: voter_id, directory_id: asked.voter_directory_id })?;
+        let is_up_to_date = end >= self.log.end();
+        let granted = match (&self.role, self.state.voted) {
+            (Role::Leader(_), _) => false,
+            (Role::Follower(follower), _) if follower.believes_in_leader() => false,
+            _ if asked.pre_vote => is_up_to_date,
+            (Role::Follower(_) | Role::Candidate(_) | Role::Resigned(_), _) => false,
+            (_, Some(voted)) => voted.names(asker),
+            (_, None) => self.state.leader_id.is_none() && is_up_to_date,
+        };
+        if granted && !asked.pre_vote && self.state.voted.is_none() {
+            self.become_unattached(QuorumState { voted: Some(asker), ..self.state });
+        }
+        Ok(granted.into())
+    }
+
+    fn vote_request(&self, voter: ReplicaKey) -> Request<'static> {
+        let partition = PartitionData {
+            partition_index: 0,
+            replica_epoch: self.state.epoch,
+            replica_id: self.config.local.id,
+            replica_directory_id: self.config.local.directory_id,
+            voter_directory_id: voter.directory_id,
+            last_offset_epoch: self.log.end().epoch,
+            last_offset: self.log.end().offset,
+            pre_vote: self.state() == State::Prospective,
+        };
+        let topics = vec![TopicData { topic_name: TOPIC.into(), partitions: vec![partition] }];
+        Request::Vote(VoteRequest { cluster_id: self.cluster_id(), voter_id: voter.id, topics })
+    }
+}

@@ -1,0 +1,96 @@
+//! A follower keeps its own entry in the voters right: it updates it, or joins. The leader's side is in `change_voters`.
+
+use protocol::messages::update_raft_voter::KRaftVersionFeature;
+use protocol::messages::{
+    AddRaftVoterRequest, RemoveRaftVoterRequest, UpdateRaftVoterRequest, add_raft_voter, update_raft_voter,
+};
+
+use super::Quorum;
+use super::role::Role;
+use crate::in_flight::Purpose;
+use crate::message::{Request, Response};
+use crate::voters::{KRAFT_VERSIONS, ReplicaKey, Voter};
+
+impl Quorum {
+    /// What the voters should say of this replica.
+    pub(super) fn own_entry(&self) -> Voter {
+        Voter { key: self.config.local, endpoints: self.config.endpoints.clone(), kraft_versions: KRAFT_VERSIONS }
+    }
+
+    pub(super) fn has_stale_entry(&self) -> bool {
+        let local = self.config.local;
+        self.voters().find(local).is_some_and(|entry| {
+            entry.key != local || entry.endpoints != self.config.endpoints || entry.kraft_versions != KRAFT_VERSIONS
+        })
+    }
+
+    /// A replica that has been a committed voter does not add itself again (KAFKA-19850).
+    pub(super) fn note_having_joined(&mut self) {
+        if self.wants_to_join {
+            let mut committed = self.log.memberships_until(self.high_watermark).iter().flat_map(|then| &then.voters);
+            self.wants_to_join = !committed.any(|voters| voters.contains(self.config.local));
+        }
+    }
+
+    pub(super) fn drive_own_entry(&mut self) {
+        let Role::Follower(follower) = &self.role else { return };
+        if !follower.has_caught_up || self.config.endpoints.is_empty() || !self.may_send(Purpose::OwnEntry) {
+            return;
+        }
+        let request = match self.voters().by_id(self.config.local.id) {
+            _ if !follower.has_updated_leader && self.has_stale_entry() => self.update_request(),
+            _ if !self.wants_to_join || self.kraft_version() == 0 => return,
+            Some(entry) if entry.key.names(self.config.local) => return,
+            Some(lost_disk) => self.remove_request(lost_disk.key),
+            None => self.add_request(),
+        };
+        if let Some(to) = self.leader_address() {
+            self.send(Purpose::OwnEntry, to.clone(), request);
+        }
+    }
+
+    pub(super) fn on_own_entry_changed(&mut self, response: &Response<'_>) {
+        self.in_flight.pause(Purpose::OwnEntry, self.clock.after(self.config.timeouts.fetch_ms));
+        if let (Role::Follower(follower), Response::UpdateRaftVoter(_)) = (&mut self.role, response) {
+            follower.has_updated_leader = true;
+        }
+    }
+
+    fn update_request(&self) -> Request<'static> {
+        Request::UpdateRaftVoter(UpdateRaftVoterRequest {
+            cluster_id: self.cluster_id(),
+            current_leader_epoch: self.state.epoch,
+            voter_id: self.config.local.id,
+            voter_directory_id: self.config.local.directory_id,
+            listeners: self.config.endpoints.listed(|name, host, port| update_raft_voter::Listener {
+                name,
+                host,
+                port,
+            }),
+            k_raft_version_feature: KRaftVersionFeature {
+                min_supported_version: *KRAFT_VERSIONS.start(),
+                max_supported_version: *KRAFT_VERSIONS.end(),
+            },
+        })
+    }
+
+    fn add_request(&self) -> Request<'static> {
+        Request::AddRaftVoter(AddRaftVoterRequest {
+            cluster_id: self.cluster_id(),
+            timeout_ms: self.config.timeouts.request_ms as i32,
+            voter_id: self.config.local.id,
+            voter_directory_id: self.config.local.directory_id,
+            listeners: self.config.endpoints.listed(|name, host, port| add_raft_voter::Listener { name, host, port }),
+            // The commit may need this node's next fetch, which must not wait behind this request.
+            ack_when_committed: false,
+        })
+    }
+
+    fn remove_request(&self, key: ReplicaKey) -> Request<'static> {
+        Request::RemoveRaftVoter(RemoveRaftVoterRequest {
+            cluster_id: self.cluster_id(),
+            voter_id: key.id,
+            voter_directory_id: key.directory_id,
+        })
+    }
+}

@@ -1,0 +1,81 @@
+//! How far each replica is, as a leader learns it from fetches. What follows from that is in `lead`.
+
+use std::collections::BTreeMap;
+
+use crate::clock::Now;
+use crate::limits::{OBSERVER_SILENCE_MS_MAX, REPLICAS_MAX};
+use crate::voters::{ReplicaKey, VoterSet};
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Progress {
+    /// The replica has flushed the leader's log up to here.
+    pub(super) end_offset: Option<i64>,
+    /// Its last fetch of log or snapshot.
+    pub(super) fetched: Option<Now>,
+    /// The last moment of which it has the whole log.
+    pub(super) caught_up: Option<Now>,
+    /// The leader's end at its last fetch of the log, and when that was.
+    offered: Option<(i64, Now)>,
+}
+
+impl Progress {
+    /// The offset may fall: a static voter can come back with an empty disk (KAFKA-12181).
+    pub(super) fn acknowledge(&mut self, now: Now, end_offset: i64, leader_end_offset: i64) {
+        match self.offered.replace((leader_end_offset, now)) {
+            _ if end_offset >= leader_end_offset => self.caught_up = Some(now),
+            Some((offered, then)) if end_offset >= offered => self.caught_up = Some(then),
+            _ => {}
+        }
+        self.end_offset = Some(end_offset);
+    }
+
+    fn is_recent(&self, now: Now) -> bool {
+        self.fetched.is_some_and(|then| now.mono_ms < then.mono_ms + OBSERVER_SILENCE_MS_MAX)
+    }
+}
+
+/// Voters by the key of their entry, observers by the key that they fetch with.
+#[derive(Debug, Default)]
+pub(super) struct Replicas(BTreeMap<ReplicaKey, Progress>);
+
+impl Replicas {
+    pub(super) fn progress(&self, key: ReplicaKey) -> Progress {
+        self.0.get(&key).copied().unwrap_or_default()
+    }
+
+    /// Notes a fetch. `None` for a client that is no replica, and for an observer beyond the limit.
+    pub(super) fn on_fetch(&mut self, now: Now, replica: ReplicaKey, voters: &VoterSet) -> Option<&mut Progress> {
+        let voter = voters.find(replica).map(|voter| voter.key);
+        if voter.is_none() && !self.0.contains_key(&replica) {
+            self.0.retain(|key, progress| progress.is_recent(now) || voters.contains(*key));
+            if replica.id < 0 || self.0.len() >= REPLICAS_MAX {
+                return None;
+            }
+        }
+        let progress = self.0.entry(voter.unwrap_or(replica)).or_default();
+        progress.fetched = Some(now);
+        Some(progress)
+    }
+
+    /// A static voter's entry has got its directory.
+    pub(super) fn rename(&mut self, old: ReplicaKey, new: ReplicaKey) {
+        if let Some(Progress { fetched, .. }) = self.0.remove(&old) {
+            // Which disk has acknowledged is not known, so only the sign of life is kept.
+            self.0.insert(new, Progress { fetched, ..Progress::default() });
+        }
+    }
+
+    pub(super) fn observers(&self, now: Now, voters: &VoterSet) -> impl Iterator<Item = ReplicaKey> {
+        self.0
+            .iter()
+            .filter(move |(key, progress)| progress.is_recent(now) && !voters.contains(**key))
+            .map(|(key, _)| *key)
+    }
+}
+
+/// The highest value that a majority of the voters has reached.
+pub(super) fn of_majority<T: Ord + Copy>(voters: &VoterSet, value: impl Fn(ReplicaKey) -> Option<T>) -> Option<T> {
+    let mut values: Vec<Option<T>> = voters.iter().map(|voter| value(voter.key)).collect();
+    values.sort_unstable_by(|a, b| b.cmp(a));
+    *values.get(values.len() / 2)?
+}

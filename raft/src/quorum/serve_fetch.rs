@@ -1,0 +1,167 @@
+//! Fetch (1) as the leader answers it. The asking side is in `follow`.
+
+use protocol::ErrorCode;
+use protocol::batch::BatchView;
+use protocol::messages::fetch::{
+    EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData, SnapshotId,
+};
+use protocol::messages::{FetchRequest, FetchResponse};
+
+use super::guard::check_diverging;
+use super::role::Role;
+use super::storage::Then;
+use super::{Origin, Quorum};
+use crate::disk::DiskOp;
+use crate::limits::{BATCH_BYTES_MAX, WAIT_MS_MAX, WAITING_FETCHES_MAX};
+use crate::log::{Comparison, OffsetAndEpoch};
+use crate::message::{Reply, Response, TOPIC, TOPIC_ID, the_partition};
+use crate::voters::ReplicaKey;
+
+/// A request that has no answer yet.
+#[derive(Debug)]
+pub(super) struct Fetch {
+    origin: Origin,
+    pub(super) replica: ReplicaKey,
+    epoch: i32,
+    /// Where the replica's log ends.
+    end: OffsetAndEpoch,
+    /// The replica's own, from version 18 on (KIP-1166).
+    pub(super) high_watermark: Option<i64>,
+    /// A high watermark above this one ends the wait.
+    known_high_watermark: i64,
+    bytes_max: usize,
+    deadline_ms: u64,
+}
+
+enum Answer {
+    Error(ErrorCode),
+    Diverging(OffsetAndEpoch),
+    Snapshot(OffsetAndEpoch),
+    Records(Vec<u8>),
+}
+
+impl Quorum {
+    pub(super) fn on_fetch(&mut self, origin: Origin, request: &FetchRequest<'_>) -> Result<(), ErrorCode> {
+        let asked = the_partition!(request.topics, topic or topic_id, partition).ok_or(ErrorCode::InvalidRequest)?;
+        let high_watermark = Some(asked.high_watermark).filter(|offset| *offset != i64::MAX);
+        let fetch = Fetch {
+            origin,
+            replica: ReplicaKey { id: request.replica_state.replica_id, directory_id: asked.replica_directory_id },
+            epoch: asked.current_leader_epoch,
+            end: OffsetAndEpoch { epoch: asked.last_fetched_epoch, offset: asked.fetch_offset },
+            high_watermark,
+            known_high_watermark: high_watermark.unwrap_or(self.high_watermark),
+            bytes_max: usize::try_from(request.max_bytes).unwrap_or(0).min(BATCH_BYTES_MAX),
+            deadline_ms: self.clock.after(u64::try_from(request.max_wait_ms).unwrap_or(0).min(WAIT_MS_MAX)),
+        };
+        if request.max_wait_ms < 0 || fetch.end.offset < 0 || !(0..=fetch.epoch).contains(&fetch.end.epoch) {
+            self.answer_fetch(&fetch, Answer::Error(ErrorCode::InvalidRequest));
+        } else if let Err(error) = self.check_leads(fetch.epoch) {
+            self.answer_fetch(&fetch, Answer::Error(error));
+        } else {
+            self.accept_fetch(fetch);
+        }
+        Ok(())
+    }
+
+    /// Serves the waiting fetches for which there is news, or whose time is over. A fetch counted when it came, and
+    /// does not count again (KAFKA-15100).
+    pub(super) fn wake_fetches(&mut self) {
+        let Role::Leader(leader) = &mut self.role else { return };
+        let is_ready = |fetch: &mut Fetch| {
+            fetch.end.offset < self.log.end().offset
+                || leader.high_watermark > Some(fetch.known_high_watermark)
+                || self.clock.poll(fetch.deadline_ms)
+        };
+        let ready: Vec<Fetch> = leader.waiting_fetches.extract_if(.., is_ready).collect();
+        for fetch in ready {
+            self.read_for(fetch);
+        }
+    }
+
+    /// Answers with what was read, unless the lead was lost meanwhile.
+    pub(super) fn answer_with_records(&mut self, fetch: &Fetch, records: Vec<u8>) {
+        let fits = records.is_empty()
+            || BatchView::parse(&records).is_ok_and(|(first, _)| first.base_offset() == fetch.end.offset);
+        assert!(fits, "the host read no batch at offset {}", fetch.end.offset);
+        self.answer_fetch(
+            fetch,
+            self.check_leads(fetch.epoch).map_or_else(Answer::Error, |()| Answer::Records(records)),
+        );
+    }
+
+    fn accept_fetch(&mut self, fetch: Fetch) {
+        let Role::Leader(leader) = &mut self.role else { unreachable!("the caller has checked") };
+        let progress = leader.replicas.on_fetch(self.clock.now, fetch.replica, self.log.voters());
+        match self.log.compare(fetch.end) {
+            Comparison::Prefix => {
+                if let Some(progress) = progress {
+                    progress.acknowledge(self.clock.now, fetch.end.offset, self.log.end().offset);
+                }
+                if leader.waiting_fetches.len() < WAITING_FETCHES_MAX {
+                    leader.waiting_fetches.push(fetch);
+                } else {
+                    self.read_for(fetch);
+                }
+            }
+            Comparison::Snapshot(id) => {
+                if let Some(progress) = progress {
+                    progress.end_offset = None;
+                }
+                self.answer_fetch(&fetch, Answer::Snapshot(id));
+            }
+            Comparison::Diverging(end) => match check_diverging(&fetch, end) {
+                Ok(()) => self.answer_fetch(&fetch, Answer::Diverging(end)),
+                Err(alarm) => {
+                    self.alarm(alarm);
+                    self.answer_fetch(&fetch, Answer::Error(ErrorCode::UnknownServerError));
+                }
+            },
+        }
+    }
+
+    fn read_for(&mut self, fetch: Fetch) {
+        if fetch.end.offset == self.log.end().offset {
+            self.answer_fetch(&fetch, Answer::Records(Vec::new()));
+        } else if self.disk.is_full() {
+            self.answer_fetch(&fetch, Answer::Error(ErrorCode::RequestTimedOut));
+        } else {
+            self.disk
+                .push(DiskOp::Read { offset: fetch.end.offset, bytes_max: fetch.bytes_max }, Then::AnswerFetch(fetch));
+        }
+    }
+
+    fn answer_fetch(&mut self, fetch: &Fetch, answer: Answer) {
+        let leader = self.leader_for(&fetch.origin, fetch.replica.id);
+        let mut partition = PartitionData {
+            high_watermark: -1,
+            log_start_offset: self.log.start().offset,
+            current_leader: LeaderIdAndEpoch { leader_id: leader.id, leader_epoch: leader.epoch },
+            ..Default::default()
+        };
+        let mut records = Vec::new();
+        match answer {
+            Answer::Error(error) => partition.error_code = error.code(),
+            Answer::Diverging(end) => {
+                partition.diverging_epoch = EpochEndOffset { epoch: end.epoch, end_offset: end.offset }
+            }
+            Answer::Snapshot(id) => partition.snapshot_id = SnapshotId { epoch: id.epoch, end_offset: id.offset },
+            Answer::Records(read) => (records, partition.high_watermark) = (read, self.high_watermark_for(fetch)),
+        }
+        let response = Response::Fetch(FetchResponse {
+            responses: vec![FetchableTopicResponse {
+                topic: TOPIC.into(),
+                topic_id: TOPIC_ID,
+                partitions: vec![partition],
+            }],
+            node_endpoints: leader.endpoints(|node_id, host, port| NodeEndpoint {
+                node_id,
+                host,
+                port: port.into(),
+                rack: None,
+            }),
+            ..Default::default()
+        });
+        self.reply(fetch.origin.reply_to, Reply { response, records });
+    }
+}

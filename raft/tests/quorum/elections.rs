@@ -1,0 +1,232 @@
+//! Who leads, and when. If these break, an epoch has two leaders, or a healthy quorum has none.
+
+use crate::support::*;
+
+#[test]
+fn a_lone_voter_leads_without_a_timeout() {
+    let mut cluster = Cluster::formatted(1, 1, 0);
+    for epoch in 1..=2 {
+        cluster.start(1);
+        assert!(cluster.until(|it| it[1].leads()) < 10);
+        assert_eq!((cluster[1].quorum.leader().epoch, cluster[1].quorum.deadline_ms()), (epoch, None));
+        cluster.crash(1);
+    }
+}
+
+#[test]
+fn a_vote_leaves_after_it_is_saved_and_binds_after_a_crash() {
+    let mut cluster = Cluster::new(3, 0);
+    let end = cluster[3].quorum.log_end();
+    let from = |candidate| vote(Ballot::Vote, candidate, key(3), 2, end);
+    cluster.isolate(3);
+    cluster.ask(3, &vote(Ballot::PreVote, key(2), key(3), 2, end));
+    cluster.stalls.insert(3, |_| true);
+    let asked = cluster.tell(3, &from(key(2)));
+    cluster.run(300);
+    assert!(cluster.replies.is_empty());
+    cluster.stalls.clear();
+    cluster.until(|it| it.replies.get(&asked).is_some_and(is_granted));
+    cluster.crash(3);
+    cluster.start(3);
+    assert!(!is_granted(&cluster.ask(3, &from(key(1)))));
+    assert!(!is_granted(&cluster.ask(3, &from(ReplicaKey { id: 2, ..key(9) }))));
+    assert!(is_granted(&cluster.ask(3, &from(key(2)))));
+}
+
+#[test]
+fn only_a_log_that_is_up_to_date_gets_a_vote() {
+    for (epoch, more, expected) in [(1, -1, false), (0, 9, false), (1, 0, true), (2, -1, true)] {
+        let mut cluster = Cluster::new(3, 0);
+        let end = OffsetAndEpoch { epoch, offset: cluster[3].committed + more };
+        for ballot in [Ballot::PreVote, Ballot::Vote] {
+            assert_eq!(is_granted(&cluster.ask(3, &vote(ballot, key(2), key(3), 3, end))), expected, "{end:?}");
+        }
+    }
+}
+
+#[test]
+fn a_voter_that_does_not_hear_the_leader_deposes_nobody() {
+    let mut cluster = Cluster::new(3, 0);
+    cluster.cuts.insert((1, 3));
+    cluster.run(10_000);
+    cluster.heal();
+    assert_eq!((cluster.settle(), cluster[3].quorum.leader().epoch), (1, 1));
+}
+
+#[test]
+fn a_log_that_is_newer_than_quorum_state_gives_the_epoch() {
+    let mut cluster = Cluster::new(3, 0);
+    cluster.kill(2).1.state = QuorumState::default();
+    cluster.start(2);
+    assert_eq!((cluster[2].quorum.state(), cluster[2].quorum.leader().epoch), (State::Unattached, 1));
+}
+
+#[test]
+fn static_voters_work_in_the_oldest_versions() {
+    let mut cluster = Cluster::formatted(0, 3, 1);
+    cluster.version = |key| versions_of(key).min;
+    cluster.heal();
+    let first = cluster.settle();
+    cluster.on(first, |node, now| node.quorum.resign(now));
+    assert!(cluster.until(|it| it.leader().is_some_and(|id| id != first)) < 100);
+}
+
+#[test]
+fn kafka_10527_a_leader_that_restarts_does_not_lead_its_epoch_again() {
+    let mut cluster = Cluster::new(3, 0);
+    cluster.run(10);
+    cluster.stalls.insert(1, |op| *op == DiskOp::Flush);
+    let end_offset = cluster.append(1).unwrap();
+    cluster.until(|it| it[2].files.durable_offset == end_offset);
+    cluster.crash(1);
+    cluster.start(1);
+    assert!(cluster[1].quorum.log_end().offset < end_offset);
+    assert_eq!((cluster[1].quorum.state(), cluster.append(1)), (State::Resigned, Err(AppendError::NotLeader(1))));
+    assert_ne!(cluster.settle(), 1);
+}
+
+#[test]
+fn kafka_15489_a_leader_without_its_majority_resigns() {
+    let mut cluster = Cluster::new(3, 2);
+    cluster.crash(2);
+    cluster.run(5000);
+    assert!(cluster[1].leads());
+    cluster.crash(3);
+    let ms = cluster.until(|it| it[1].quorum.state() == State::Resigned);
+    assert!((2400..=3010).contains(&ms), "{ms}");
+}
+
+#[test]
+fn kafka_16144_a_lone_voter_never_resigns() {
+    let mut cluster = Cluster::new(1, 1);
+    cluster.run(10_000);
+    assert_eq!(cluster[1].quorum.leader(), LeaderAndEpoch { leader_id: Some(1), epoch: 1 });
+}
+
+fn leader_whose_host_lags() -> Cluster {
+    let mut cluster = Cluster::formatted(1, 1, 0);
+    cluster.start(1);
+    cluster.on(1, |node, _| node.lags = true);
+    cluster.until(|it| it[1].committed > 0);
+    cluster
+}
+
+#[test]
+fn kafka_15345_a_host_behind_the_log_is_not_told_that_it_leads() {
+    let mut cluster = leader_whose_host_lags();
+    assert_eq!((cluster.leader(), cluster.append(1)), (None, Err(AppendError::NotLeader(1))));
+    cluster.on(1, |node, now| node.quorum.handle_applied(now, node.committed));
+    assert!(cluster[1].leads());
+}
+
+#[test]
+fn kafka_17333_a_resigned_leader_is_not_announced() {
+    let mut cluster = leader_whose_host_lags();
+    cluster.on(1, |node, now| node.quorum.resign(now));
+    cluster.on(1, |node, now| node.quorum.handle_applied(now, node.committed));
+    assert_eq!(cluster.leader(), None);
+}
+
+#[test]
+fn kafka_17067_only_voters_stand() {
+    let mut cluster = Cluster::new(1, 1);
+    cluster.crash(1);
+    cluster.run(8000);
+    assert!(cluster.sent.iter().all(|sent| sent.request.key() == ApiKey::Fetch));
+}
+
+#[test]
+fn kafka_16927_a_leader_gains_endpoints_within_its_epoch() {
+    let mut cluster = Cluster::new(3, 0);
+    cluster.ask(2, &begin_epoch(1, 1, &[LISTENER, "SECURE"]));
+    let effect = cluster.on(2, |node, now| {
+        node.quorum.handle_request(now, ReplyTo(0), "SECURE", &fetch(key(9), 0, OffsetAndEpoch::default(), -1));
+        node.quorum.poll_effect()
+    });
+    let Some(Effect::Reply(_, reply)) = effect else { panic!("{effect:?}") };
+    assert!(matches!(reply.response(), Response::Fetch(it) if it.node_endpoints[0].port == 1));
+}
+
+#[test]
+fn kafka_20895_a_graceful_stop_costs_one_election_of_the_most_advanced() {
+    let mut cluster = Cluster::new(5, 0);
+    for id in 2..5 {
+        cluster.stalls.insert(id, |op| *op == DiskOp::Flush);
+    }
+    cluster.append(1).unwrap();
+    cluster.run(50);
+    cluster.on(1, |node, now| node.quorum.shut_down(now));
+    assert!(cluster.until(|it| it[5].quorum.state() == State::Candidate) < 10);
+    assert!(!cluster[1].stopped);
+    cluster.stalls.clear();
+    assert!(cluster.until(|it| it[5].leads() && it[1].stopped) < 100);
+    assert_eq!(cluster[5].quorum.leader().epoch, 2);
+}
+
+#[test]
+fn a_late_answer_does_not_bring_a_resigned_leader_back() {
+    let mut cluster = Cluster::new(3, 0);
+    cluster.crash(2);
+    let late = cluster.next_request(3, 1, ApiKey::Fetch);
+    cluster.cuts.insert((3, 1));
+    cluster.on(1, |node, now| node.quorum.resign(now));
+    cluster.run(10);
+    cluster.answer(3, late, fetched(&[], |_| {}));
+    assert_eq!(
+        cluster.until(|it| it[3].quorum.state() == State::Prospective),
+        491,
+        "second in line: 500 ms after the news"
+    );
+}
+
+#[test]
+fn a_leader_without_a_successor_stops_all_the_same() {
+    let mut cluster = Cluster::new(3, 0);
+    cluster.isolate(1);
+    cluster.on(1, |node, now| node.quorum.shut_down(now));
+    assert_eq!(cluster.until(|it| it[1].stopped), 2000);
+}
+
+#[test]
+fn a_vote_request_names_its_receiver() {
+    let cluster = Cluster::new(3, 0);
+    for sent in &cluster.sent {
+        if let Request::Vote(it) = &sent.request {
+            let directory_id = it.topics[0].partitions[0].voter_directory_id;
+            assert_eq!(ReplicaKey { id: it.voter_id, directory_id }, key(sent.to));
+        }
+    }
+}
+
+#[test]
+fn a_late_pre_vote_is_no_vote_and_a_candidate_restarts_as_one() {
+    let mut cluster = Cluster::formatted(1, 3, 0);
+    cluster.isolate(1);
+    cluster.start(1);
+    let (first, late) = (cluster.next_request(1, 2, ApiKey::Vote), cluster.sent.last().unwrap().id);
+    cluster.answer(1, first, granted(0));
+    cluster.answer(1, late, granted(1));
+    cluster.run(10);
+    assert_eq!(cluster[1].quorum.state(), State::Candidate);
+    cluster.crash(1);
+    cluster.start(1);
+    assert_eq!((cluster[1].quorum.state(), cluster[1].quorum.leader().epoch), (State::Candidate, 1));
+}
+
+#[test]
+fn quorum_state_is_written_as_kafka_writes_it() {
+    let voters = Cluster::new(2, 0)[1].quorum.voters().clone();
+    let state = QuorumState { epoch: 3, leader_id: Some(1), voted: None };
+    let texts = [
+        r#"{"clusterId":"","leaderId":1,"leaderEpoch":3,"votedId":-1,"appliedOffset":0,"currentVoters":[{"voterId":1},{"voterId":2}],"data_version":0}"#,
+        r#"{"leaderId":1,"leaderEpoch":3,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}"#,
+    ];
+    for (version, text) in (0..).zip(texts) {
+        assert_eq!((state.text(version, &voters), text.parse().unwrap()), (text.to_owned(), state));
+    }
+    for (from, to, why) in
+        [("}", "", "no JSON"), (":3", ":-3", "leaderEpoch"), (":1}", ":2}", "data_version 2"), ("AA", "A", "Directory")]
+    {
+        assert!(texts[1].replace(from, to).parse::<QuorumState>().unwrap_err().to_string().contains(why), "{why}");
+    }
+}

@@ -4,6 +4,7 @@
 
 mod bad_input;
 mod elections;
+mod kafka;
 mod replication;
 mod simulation;
 mod snapshots;

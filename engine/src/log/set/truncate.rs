@@ -108,10 +108,7 @@ impl LogSet {
         });
         let checkpoint = lowers_recovery_point.then(|| self.checkpoint_job(&data, None, false)).flatten();
         let job = CutJob { io: self.io.clone(), base, path, end, folder_exists, obsolete, checkpoint, mark };
-        self.start(id, async move {
-            let result = job.run().await;
-            Result::Cut { job: Box::new(job), result }
-        });
+        self.start(id, cutting(Box::new(job)));
     }
 
     /// The file could not be looked at for want of something: once more, unless the log is on its way out.
@@ -129,12 +126,7 @@ impl LogSet {
         }
         // Others may have been written meanwhile, which an older one must not take back.
         job.checkpoint = job.checkpoint.and_then(|checkpoint| self.checkpoint_job(&checkpoint.data, None, false));
-        let io = self.io.clone();
-        self.start(id, async move {
-            io.sleep_until(io.now().plus_millis(SHORT_RETRY_MS)).await;
-            let result = job.run().await;
-            Result::Cut { job, result }
-        });
+        self.start(id, cutting(job));
     }
 
     pub(super) fn cut_done(&mut self, id: LogId, job: Box<CutJob>, result: io::Result<()>) {
@@ -191,6 +183,19 @@ impl LogSet {
         log.start = start;
         log.epochs.truncate_prefix(start);
         self.events.push_back(LogEvent::StartMoved { id, start });
+    }
+}
+
+async fn cutting(job: Box<CutJob>) -> Result {
+    let result = job.run().await;
+    pause_if_short(&job.io, &result).await;
+    Result::Cut { job, result }
+}
+
+/// The pause comes behind a try, not before the next: a checkpoint that waited would take back those composed after it.
+pub(super) async fn pause_if_short(io: &Io, result: &io::Result<()>) {
+    if result.as_ref().is_err_and(|error| Shortage::of(error).is_some()) {
+        io.sleep_until(io.now().plus_millis(SHORT_RETRY_MS)).await;
     }
 }
 

@@ -39,6 +39,8 @@ pub(in crate::log) struct Relocation {
     pub(in crate::log) is_busy: bool,
     /// It was given up; what follows then.
     ends: Option<Next>,
+    /// The log has changed below what was copied, so this copy cannot be taken up again.
+    is_outdated: bool,
     /// Not before this time: the copy is not to be faster than it may.
     not_before: Mono,
 }
@@ -150,7 +152,7 @@ impl LogSet {
         let next = if stays { Next::Nothing } else { Next::Elsewhere(to.to_owned()) };
         let folder = names::future_folder(&to.join(log.name.dir.file_name().unwrap_or_default()), &log.uid);
         match &mut log.relocation {
-            Some(moving) if moving.to == to && !stays => moving.ends = None,
+            Some(moving) if moving.to == to && !stays => moving.ends = moving.is_outdated.then_some(Next::Again),
             Some(moving) => moving.ends = Some(next),
             None if stays => {}
             None => log.relocation = Some(Box::new(Relocation::new(to.to_owned(), folder))),
@@ -463,6 +465,7 @@ impl LogSet {
     /// The log has changed below what was copied of it.
     pub(super) fn restart_relocation(log: &mut Log) {
         if let Some(moving) = &mut log.relocation {
+            moving.is_outdated = true;
             moving.ends.get_or_insert(Next::Again);
         }
     }
@@ -489,6 +492,7 @@ impl Relocation {
             copies: BTreeMap::new(),
             is_busy: false,
             ends: None,
+            is_outdated: false,
             not_before: Mono(0),
         }
     }

@@ -41,6 +41,7 @@ pub const PLANTED: &[&str] = &[
     "engine: pass over folders that are links",
     "engine: lose a wake-up",
     "engine: keep a snapshot above the end",
+    "engine: promise an offset in a gap during a cut",
     "broker: publish the watermark early",
     "broker: acknowledge what is appended",
     "broker: store a repeated batch again",

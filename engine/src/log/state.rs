@@ -86,6 +86,8 @@ pub(super) struct Log {
     pub(super) journal: LogJournal,
     /// A truncation that was asked for and met a full disk, or a log that was changing its folder.
     pub(super) truncate_to: Option<i64>,
+    /// What checkpoints go on promising until a cut knows its end: the offset that was asked for may lie in a gap.
+    pub(super) promised_before_cut: Option<i64>,
     /// It is being moved to another data folder.
     pub(super) relocation: Option<Box<Relocation>>,
     pub(super) compaction: Compaction,
@@ -289,6 +291,7 @@ impl Log {
             jitter_ms: 0,
             journal: LogJournal::default(),
             truncate_to: None,
+            promised_before_cut: None,
             relocation: None,
             compaction: Compaction::default(),
             aborted: None,
@@ -356,7 +359,12 @@ impl Log {
 
     /// What a power cut certainly leaves. Without a flush before the acknowledgement only sealed segments count. What is missing
     /// of a damaged log stays promised, or the next start would not miss it.
-    fn recovery_point(&self) -> i64 {
+    pub(super) fn recovery_point(&self) -> i64 {
+        if let Some(promised) = self.promised_before_cut
+            && !marks::planted!("engine: promise an offset in a gap during a cut")
+        {
+            return promised;
+        }
         if self.flushes() || self.damaged {
             return self.durable;
         }

@@ -1,5 +1,6 @@
 //! Opening a log from its files: observe, decide by the table, repair, and hand back what the owner needs to go on.
 
+mod cuts;
 mod data_dir;
 mod ending;
 mod moves;
@@ -85,6 +86,11 @@ impl RecoverHints {
     /// A bad batch below this offset is rot: what is behind it counts.
     pub(super) fn rot_below(&self) -> i64 {
         if self.closed_by_kafka { i64::MAX } else { self.recovery_point.unwrap_or(i64::MIN) }
+    }
+
+    /// The checkpoint vouches for no batch, as when a log is being emptied: its recovery point is the log's start, wherever that lies.
+    pub(super) fn promises_nothing(&self) -> bool {
+        self.recovery_point.is_some() && self.recovery_point == self.start && self.header_proof.is_none()
     }
 
     /// The offsets from `end` on, where the segments end, up to the recovery point: they were durable, and no segment has them. None of them
@@ -198,6 +204,11 @@ pub async fn recover(io: &Io, name: LogName, hints: RecoverHints) -> Result<Reco
     let (snapshot, snapshots) = newest.await.map_err(failed)?;
     let upto = snapshot.as_ref().map_or(start, |(upto, _)| *upto);
     let batches_after_snapshot = opened.batches_from(io, upto, &hints, &listing).await?;
+    let read_only = opened.read_only || listing.refused || !opened.damage.is_empty();
+    let mark = match read_only {
+        true => listing.mark,
+        false => cuts::settle(io, &name.dir, &hints, listing.mark, end).await.map_err(failed)?,
+    };
     let seen = opened.transactions.take();
     let aborted = seen.as_ref().map_or(listing.aborted, |seen| seen.aborted(end));
     for repair in &opened.report {
@@ -211,7 +222,7 @@ pub async fn recover(io: &Io, name: LogName, hints: RecoverHints) -> Result<Reco
         snapshot,
         batches_after_snapshot,
         epochs,
-        read_only: opened.read_only || listing.refused || !opened.damage.is_empty(),
+        read_only,
         is_of_old_format: opened.is_of_old_format && !listing.refused && opened.damage.is_empty(),
         report: opened.report,
         damage: opened.damage,
@@ -221,7 +232,7 @@ pub async fn recover(io: &Io, name: LogName, hints: RecoverHints) -> Result<Reco
         ours: listing.ours && listing.uid.is_some(),
         unreadable: false,
         is_linked: hints.is_linked,
-        mark: listing.mark.unwrap_or(Mark { gaps_below: 0, first_dirty: hints.first_dirty.unwrap_or(0) }),
+        mark: mark.unwrap_or(Mark { gaps_below: 0, first_dirty: hints.first_dirty.unwrap_or(0) }),
         name,
         open_transactions: seen.as_ref().map(Seen::open).unwrap_or_default(),
         aborted,

@@ -25,7 +25,8 @@ use std::rc::Rc;
 
 impl LogSet {
     /// Removes every batch that reaches to or past `to_offset`, durably; `Truncated` says when and where the log ends
-    /// then. Appends are busy meanwhile. Not below the log's start; nothing happens at or past its end.
+    /// then: with the last batch that stays, also where `to_offset` lies in a gap. Appends are busy meanwhile.
+    /// Not below the log's start; nothing happens at or past its end.
     pub fn truncate_suffix(&mut self, id: LogId, to_offset: i64) {
         let Some(log) = self.log_mut(id) else { return };
         if !matches!(log.health, Health::Good | Health::Short { .. } | Health::Switching { .. }) {
@@ -55,6 +56,9 @@ impl LogSet {
         let to = *to;
         LogSet::restart_relocation(log);
         let Some(at) = log.segment_of(to) else { unreachable!("a cut is between the log's start and its end") };
+        // Kafka's compaction leaves gaps between segments, too.
+        let to = to.min(log.segments[at].end);
+        log.promised_before_cut = Some(log.recovery_point());
         self.held -= log.tail.reset(Vec::new());
         self.unwritten -= log.writers.iter_mut().map(Writer::forget_unwritten).sum::<u64>();
         let mut obsolete = Vec::new();
@@ -95,6 +99,7 @@ impl LogSet {
         }
         let upto = end.index.end_offset;
         log.lower_end(upto);
+        log.promised_before_cut = None;
         // A snapshot above the new end must not be taken for one of other records that reach that offset later.
         let gone = log.snapshots.extract_if(.., |known| *known > upto);
         obsolete.extend(gone.map(|known| names::snapshot(&log.name.dir, known)));
@@ -245,9 +250,6 @@ impl CutJob {
         if let Some(checkpoint) = &self.checkpoint {
             checkpoint.clone().run(&self.io).await?;
         }
-        if let Some((dir, mark)) = &self.mark {
-            mark.write(&self.io, dir).await?;
-        }
         // Youngest first, so that a crash in between leaves no gap; and each index before its segment.
         for path in self.obsolete.iter().rev() {
             tasks::unlink(&self.io, path).await?;
@@ -261,6 +263,10 @@ impl CutJob {
             let file = OpenFile::open(&self.io, &self.path, OpenMode::Write).await?;
             tasks::set_len(&self.io, &file, self.end.index.bytes).await?;
             tasks::sync_data(&self.io, &file).await?;
+        }
+        // Last: as long as a crash may leave compacted batches, the mark has to allow for their gaps.
+        if let Some((dir, mark)) = &self.mark {
+            mark.write(&self.io, dir).await?;
         }
         Ok(())
     }

@@ -16,6 +16,7 @@ use super::limits::{
 };
 use super::peek::Peek;
 use crate::mem::{Buf, Lease, Slice, Tail};
+use protocol::batch::layout::HEADER_LEN;
 use std::collections::VecDeque;
 use std::ops::Range;
 
@@ -152,6 +153,15 @@ impl TailMemory {
         Appended { grown, copied }
     }
 
+    /// The last batch left `gap` before it. A read from there finds that batch here: the disk may not have it yet.
+    pub(super) fn cover_gap(&mut self, gap: Range<i64>) {
+        if let Some(chunk) = self.chunks.back_mut()
+            && !marks::planted!("engine: look on the disk for what follows a gap")
+        {
+            chunk.base_offset = chunk.base_offset.min(gap.start);
+        }
+    }
+
     /// Lends `len` bytes at `position` of `segment`, where the log ends at `end_offset`, and says how much more memory is
     /// held. None while other room is lent, and for a while after a lease was revoked.
     pub(super) fn lease(
@@ -244,13 +254,13 @@ impl TailMemory {
         if found.is_empty() { Found::Nothing } else { Found::Bytes(found) }
     }
 
-    /// The first batch in memory that reaches `from` and whose largest timestamp is at or past `timestamp`.
+    /// The first batch in memory that has records, reaches `from` and whose largest timestamp is at or past `timestamp`.
     pub(super) fn first_at_or_after(&self, from: i64, timestamp: i64) -> Option<(Peek, Slice)> {
         self.chunks.iter().find_map(|chunk| {
             let bytes = chunk.valid();
             let mut at = chunk.carried;
             while let Some(batch) = Peek::at(&bytes[at..]) {
-                if batch.last_offset >= from && batch.max_timestamp >= timestamp {
+                if batch.last_offset >= from && batch.max_timestamp >= timestamp && batch.len > HEADER_LEN {
                     return Some((batch, bytes.slice(at..at + batch.len)));
                 }
                 at += batch.len;

@@ -193,7 +193,7 @@ impl World {
         let first = self.memory.first_offset().unwrap_or(i64::MAX);
         let is_hit = |batch: &&Placed| batch.base >= first && batch.last >= from && batch.timestamp >= timestamp;
         let found = self.memory.first_at_or_after(from, timestamp);
-        let expected = self.batches.iter().find(is_hit);
+        let expected = self.batches.iter().filter(|batch| batch.bytes.len() > layout::HEADER_LEN).find(is_hit);
         assert_eq!(found.is_some(), expected.is_some());
         if let (Some((peek, slice)), Some(batch)) = (found, expected) {
             assert!(*slice == *batch.bytes && Peek::at(&slice) == Some(peek) && peek.base_offset == batch.base);

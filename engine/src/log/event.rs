@@ -118,6 +118,33 @@ pub enum AppendError {
     Deleted,
 }
 
+/// Why a batch of a leader was refused; nothing was stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum VerbatimError {
+    /// The log takes no batch now.
+    #[error(transparent)]
+    Refused(#[from] AppendError),
+    /// The batch is not what its producer sent.
+    #[error("the checksum does not match")]
+    Checksum,
+    /// It begins below the log's end.
+    #[error("base offset {got}, the log ends at {end}")]
+    BelowEnd {
+        /// Its base offset.
+        got: i64,
+        /// The log's end.
+        end: i64,
+    },
+    /// The log has batches of a later leader: the two logs have diverged.
+    #[error("leader epoch {got}, the log has reached {last}")]
+    OlderEpoch {
+        /// Its leader epoch.
+        got: i32,
+        /// The log's newest.
+        last: i32,
+    },
+}
+
 /// Why a read from disk failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {

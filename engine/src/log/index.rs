@@ -137,6 +137,11 @@ impl SegmentIndex {
         far && self.batches > 1
     }
 
+    /// True when the first batch begins above the segment's base. It has an entry unless it is too far above.
+    pub(super) fn begins_with_gap(&self) -> bool {
+        self.batches > 0 && self.entries.first().is_none_or(|first| first.relative_offset > 0)
+    }
+
     /// Where to begin looking for the batch that contains `offset`.
     pub(super) fn start_before(&self, offset: i64) -> Start {
         let after = self.entries.partition_point(|entry| self.offset_at(entry) <= offset);

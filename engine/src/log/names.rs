@@ -56,6 +56,8 @@ const NAME_BYTES_MAX: usize = 255;
 pub(super) const FUTURE_FOLDER: &str = "-future";
 /// A file in a log folder: what is remembered of its compaction.
 pub(super) const COMPACTED: &str = "ringlog.compacted";
+/// A file in a log folder: its segments may begin with a gap, and then have more.
+pub(super) const GAPS: &str = "ringlog.gaps";
 /// A file in the folder of a log that another broker began: its aborted transactions.
 pub(super) const TRANSACTIONS: &str = "ringlog.transactions";
 /// Kafka's list of the first offsets that were never cleaned, in the data folder.
@@ -80,6 +82,8 @@ pub(super) enum FileKind {
     Swap(i64),
     /// [`COMPACTED`].
     Compacted,
+    /// [`GAPS`].
+    Gaps,
     /// [`TRANSACTIONS`].
     Transactions,
     /// Abandoned half way or waiting for removal.
@@ -106,6 +110,7 @@ impl FileKind {
             ADOPTED => return FileKind::Adopted,
             MOVED => return FileKind::Moved,
             COMPACTED => return FileKind::Compacted,
+            GAPS => return FileKind::Gaps,
             TRANSACTIONS => return FileKind::Transactions,
             KAFKA_EPOCHS => return FileKind::KafkaEpochs,
             _ => {}

@@ -14,10 +14,10 @@ use super::check::{Check, Fed};
 use super::files::{OpenFile, read_mode, write_mode};
 use super::index::SegmentIndex;
 use super::limits::{BLOCK_BYTES, INDEX_BYTES_MAX, RELOCATE_BYTES, STATE_BYTES_MAX};
-use super::names;
 use super::scan::read_at;
 use super::set::remove_folder;
 use super::tasks::{self, CheckpointJob};
+use super::{gaps, names};
 use crate::io::{Op, OpenMode};
 use crate::mem::{Buf, Slice};
 use crate::shard::Io;
@@ -150,6 +150,9 @@ impl ReadyJob {
             cut(io, &names::segment(&self.future, base), bytes).await?;
         }
         copy_small(io, &self.from.join(CHANGING), &self.future.join(CHANGING), STATE_BYTES_MAX).await?;
+        if has_gaps(io, &self.from).await? && !marks::planted!("engine: move a log without the word of its gaps") {
+            gaps::announce(io, &self.future).await?;
+        }
         for &upto in &self.snapshots {
             let name = |dir: &Path| names::snapshot(dir, upto);
             copy_small(io, &name(&self.from), &name(&self.future), STATE_BYTES_MAX).await?;
@@ -172,6 +175,13 @@ impl ReadyJob {
             }
         }
         Ok(())
+    }
+}
+
+async fn has_gaps(io: &Io, dir: &Path) -> io::Result<bool> {
+    match OpenFile::open(io, &dir.join(names::GAPS), OpenMode::Read).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        opened => opened.map(|_| true),
     }
 }
 

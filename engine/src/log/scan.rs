@@ -23,6 +23,8 @@ pub(super) struct ScanLimits {
     pub(super) recovery_point: i64,
     /// Whether a batch may begin past the expected offset, as compaction leaves them.
     pub(super) gaps: bool,
+    /// The log has `ringlog.gaps`: the first batch may, and if it does, so may the others.
+    pub(super) announced_gaps: bool,
     /// What the chained checksum of the headers must be at this offset.
     pub(super) proof: Option<(i64, u32)>,
     /// Compaction may have taken the batch that ended at the recovery point.
@@ -36,6 +38,7 @@ impl Default for ScanLimits {
             upto: i64::MAX,
             recovery_point: i64::MIN,
             gaps: true,
+            announced_gaps: false,
             proof: None,
             compacted: false,
         }
@@ -198,7 +201,9 @@ pub(super) async fn scan_segment(
     mut each: impl FnMut(&BatchView<'_>, u64),
 ) -> io::Result<Scanned> {
     let from = (index.bytes, index.end_offset);
-    let mut scan = Scan { index, limits, from, damage: Vec::new(), or_end: None, jump: None, len: file.len };
+    let owes_proof = limits.proof.is_some_and(|(offset, _)| offset > index.end_offset);
+    let mut scan =
+        Scan { index, limits, from, owes_proof, damage: Vec::new(), or_end: None, jump: None, len: file.len };
     let mut wanted = READ_BYTES;
     loop {
         let at = scan.index.bytes - scan.index.bytes % BLOCK_BYTES;
@@ -207,6 +212,7 @@ pub(super) async fn scan_segment(
         match scan.walk(buf.as_slice().get(skip..).unwrap_or(&[]), &mut each) {
             Walked::More(needed) => wanted = (skip + needed).next_multiple_of(BLOCK_BYTES as usize).max(READ_BYTES),
             Walked::Stopped(stop) => {
+                scan.doubt_unproven_gaps();
                 let end = scan.index.bytes;
                 let (begun, behind) = split_at_end(buf.as_slice(), at, end);
                 let carry = if begun.is_empty() { read_begun(io, file, end).await? } else { begun.to_vec() };
@@ -232,6 +238,8 @@ struct Scan<'a> {
     limits: &'a ScanLimits,
     /// Position and offset where the walk began.
     from: (u64, i64),
+    /// The headers were not held against the checkpoint yet, and no bad checksum explains why.
+    owes_proof: bool,
     damage: Vec<Damage>,
     /// Behind a bad batch: where it ends if its number of records is right and its last offset delta is not.
     or_end: Option<i64>,
@@ -263,7 +271,7 @@ impl Scan<'_> {
                 return Walked::More(HEADER_LEN);
             }
             self.settle_end(bytes);
-            let step = match judge(bytes, remaining, self.index.end_offset, self.limits.gaps) {
+            let step = match judge(bytes, remaining, self.index.end_offset, self.allows_gap()) {
                 Next::Partial(needed) => return Walked::More(needed),
                 Next::Bad(Stop::WrongOffset { got, .. }) if self.take_back_jump(got) => continue,
                 Next::Bad(stop) => match self.step_over(bytes, &stop) {
@@ -286,6 +294,15 @@ impl Scan<'_> {
             };
             bytes = &bytes[step..];
         }
+    }
+
+    fn allows_gap(&self) -> bool {
+        let takes_gaps = || {
+            self.index.batches == 0
+                || self.index.begins_with_gap()
+                || marks::planted!("engine: believe a gap in any segment")
+        };
+        self.limits.gaps || (self.limits.announced_gaps && takes_gaps())
     }
 
     /// The recovery point is where a batch ended: none begins below it and reaches past it, or leaves it in a gap.
@@ -326,6 +343,7 @@ impl Scan<'_> {
 
     /// Rot below the recovery point whose header still says where the next batch begins.
     fn step_over(&mut self, bytes: &[u8], stop: &Stop) -> Option<usize> {
+        self.owes_proof &= *stop != Stop::BadCrc;
         let header = BatchHeader::decode(bytes.first_chunk()?);
         let size = header.size_bytes()?;
         let in_place = header.base_offset == self.index.end_offset && header.last_offset_delta >= 0;
@@ -381,16 +399,32 @@ impl Scan<'_> {
     fn prove(&mut self) {
         let at_proof = |&(offset, _): &(i64, u32)| offset == self.index.end_offset && self.damage.is_empty();
         let Some((_, header_crc)) = self.limits.proof.filter(at_proof) else { return };
+        self.owes_proof = false;
         if header_crc != self.index.header_crc {
-            let (position, base_offset) = self.from;
-            self.damage.push(Damage {
-                position,
-                bytes: self.index.bytes - position,
-                base_offset,
-                end_offset: self.index.end_offset,
-                reason: "a leader epoch is not what the checkpoint vouches for, which batch's is not known".to_owned(),
+            self.doubt_all(if self.index.begins_with_gap() {
+                "a base offset or a leader epoch"
+            } else {
+                "a leader epoch"
             });
         }
+    }
+
+    /// No batch ended where the checkpoint says. Among gaps, one that was passed may have a wrong offset and ascend all the same.
+    fn doubt_unproven_gaps(&mut self) {
+        if self.owes_proof && self.limits.announced_gaps && self.index.begins_with_gap() {
+            self.doubt_all("a header");
+        }
+    }
+
+    fn doubt_all(&mut self, what: &str) {
+        let (position, base_offset) = self.from;
+        self.damage.push(Damage {
+            position,
+            bytes: self.index.bytes - position,
+            base_offset,
+            end_offset: self.index.end_offset,
+            reason: format!("{what} is not what the checkpoint vouches for, which batch's is not known"),
+        });
     }
 }
 

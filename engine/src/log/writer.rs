@@ -32,6 +32,8 @@ pub(super) struct Writer {
     /// True while nobody has seen to what lies in the file's last block behind its end: a crash that took a length back may have
     /// left bytes there, which growing would show. It is cut before it is written.
     pub(super) rough: bool,
+    /// True from a first batch that leaves a gap until the file is open: it has to hold zeros, and `ringlog.gaps` comes first.
+    pub(super) has_unannounced_gap: bool,
     pub(super) appended: u64,
     submitted: u64,
     written: u64,
@@ -126,6 +128,7 @@ impl Writer {
             no_ahead: false,
             stale: false,
             rough: false,
+            has_unannounced_gap: false,
             appended: at,
             submitted: at,
             written: at,

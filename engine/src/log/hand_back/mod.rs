@@ -38,7 +38,8 @@ impl RecoveredLog {
                 tasks::unlink(io, &path).await?;
             }
             // Without them Kafka goes through the segment and makes all three, that of aborted transactions, too.
-            if self.has_aborted() {
+            // They cannot hold the offsets of a batch behind a very long gap either.
+            if self.has_aborted() || index.end_offset - 1 - index.base_offset > i64::from(i32::MAX) {
                 continue;
             }
             write(io, &names::kafka_index(dir, index.base_offset), indexes::offsets(index)).await?;
@@ -81,9 +82,12 @@ pub async fn remove_our_files(io: &Io, dir: &Path) -> io::Result<()> {
     let entries = tasks::list(io, dir).await?;
     let ours = |name: &str| match FileKind::of(name) {
         FileKind::Origin | FileKind::Adopted => Some(0),
-        FileKind::Index(_) | FileKind::Snapshot(_) | FileKind::Compacted | FileKind::Transactions | FileKind::Moved => {
-            Some(1)
-        }
+        FileKind::Index(_)
+        | FileKind::Snapshot(_)
+        | FileKind::Compacted
+        | FileKind::Gaps
+        | FileKind::Transactions
+        | FileKind::Moved => Some(1),
         FileKind::Leftover if names::is_temporary(name) => Some(1),
         _ => None,
     };

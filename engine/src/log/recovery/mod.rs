@@ -259,6 +259,8 @@ struct Listing {
     /// Ringlog wrote every byte of it.
     ours: bool,
     mark: Option<Mark>,
+    /// It has `ringlog.gaps`.
+    announced_gaps: bool,
     /// The aborted transactions, as far as they are known.
     aborted: AbortedTransactions,
     /// They are: the log was gone through.
@@ -296,6 +298,7 @@ impl Listing {
             kafka_epochs: Epochs::default(),
             ours: false,
             mark: None,
+            announced_gaps: false,
             aborted: AbortedTransactions::default(),
             knows_aborted: false,
             refused: false,
@@ -320,6 +323,7 @@ impl Listing {
                     let epochs = text(io, &path).await?.as_deref().and_then(kafka_files::leader_epochs);
                     listing.kafka_epochs = epochs.unwrap_or_default();
                 }
+                FileKind::Gaps => listing.announced_gaps = true,
                 FileKind::Origin => listing.ours = true,
                 FileKind::Index(base) => indexes.push((base, path)),
                 FileKind::Transactions => {

@@ -75,7 +75,8 @@ pub(super) async fn open_all(
         let has_index = listing.indexes.contains(&base);
         let gaps = listing.may_have_gaps(base);
         let gaps_below = listing.gaps_below();
-        let mut walk = Walk { io, name, hints, base, len, next, has_index, ours: listing.ours, gaps, gaps_below };
+        let Listing { ours, announced_gaps, .. } = *listing;
+        let mut walk = Walk { io, name, hints, base, len, next, has_index, ours, gaps, announced_gaps, gaps_below };
         let action = walk.run(&mut opened).await.map_err(failed)?;
         if action == Action::CutAndDropLater {
             for (_, &(later, _)) in rest.by_ref() {
@@ -126,6 +127,8 @@ struct Walk<'a> {
     ours: bool,
     /// Offsets may be missing.
     gaps: bool,
+    /// They may if the segment begins with a gap.
+    announced_gaps: bool,
     /// Below this offset compaction may have left gaps.
     gaps_below: i64,
 }
@@ -328,6 +331,7 @@ impl Walk<'_> {
             recovery_point: self.hints.rot_below(),
             // Our own segments have none unless compaction left them; in a recycled file one would be somebody's old bytes.
             gaps: self.gaps,
+            announced_gaps: self.announced_gaps,
             proof: self.hints.proof_of(self.base, self.gaps_below),
             compacted: self.base < self.gaps_below,
             ..ScanLimits::default()
@@ -448,8 +452,9 @@ impl Opened {
             let file = OpenFile::open(io, &found.path, read_mode(io)).await.map_err(failed)?;
             // All of it was believed, so a bad batch is rot: what is behind it still counts.
             let interval_bytes = hints.index_interval_bytes;
-            let gaps = listing.may_have_gaps(base);
-            let limits = ScanLimits { interval_bytes, recovery_point: i64::MAX, gaps, ..ScanLimits::default() };
+            let (gaps, announced_gaps) = (listing.may_have_gaps(base), listing.announced_gaps);
+            let limits =
+                ScanLimits { interval_bytes, recovery_point: i64::MAX, gaps, announced_gaps, ..ScanLimits::default() };
             let mut seen = Vec::new();
             let scan = scan_segment(io, &file, SegmentIndex::new(base), &limits, |batch, position| {
                 if batch.has_producer_id() && position < found.walked_from {

@@ -69,11 +69,15 @@ impl LogSet {
         assert!(batch.base_offset == log.end, "append at {} of a log that ends at {}", batch.base_offset, log.end);
         assert!(batch.last_offset >= batch.base_offset, "a batch has offsets");
         assert!(batch.len >= HEADER_LEN, "a validated batch has a header");
-        let busy = self.unwritten + batch.len as u64 > busy_above(&self.limits, batch.len);
+        self.has_memory_for(batch.len)
+    }
+
+    pub(super) fn has_memory_for(&self, len: usize) -> Result<(), AppendError> {
+        let busy = self.unwritten + len as u64 > busy_above(&self.limits, len);
         if busy { Err(AppendError::Busy) } else { Ok(()) }
     }
 
-    fn take(&mut self, id: LogId, batch: &Facts, body: Body<'_>) -> AppendInfo {
+    pub(super) fn take(&mut self, id: LogId, batch: &Facts, body: Body<'_>) -> AppendInfo {
         let (wall, now, budget) = (self.wall, self.now, self.limits.tail_cache_bytes);
         let Some(log) = self.log_mut(id) else { unreachable!("may_append found the log") };
         let rolled = log.make_room(batch, wall);
@@ -137,7 +141,7 @@ impl Log {
         older.or_else(|| all_written.then(|| tail.evict_all()))
     }
 
-    fn accepts(&self) -> Result<(), AppendError> {
+    pub(super) fn accepts(&self) -> Result<(), AppendError> {
         match self.health {
             Health::Good => Ok(()),
             Health::Draining(lack) | Health::Short { lack, .. } | Health::Cutting { why: Cut::Short(lack), .. } => {

@@ -13,7 +13,7 @@ use crate::log::shortage::Shortage;
 use crate::log::space::{grow_to, is_short};
 use crate::log::state::{Cut, Health, Log, Prepared};
 use crate::log::writer::{WritePlan, WriteShape, Writer, WriterFile};
-use crate::log::{names, tasks};
+use crate::log::{gaps, names, tasks};
 use crate::mem::{Buf, Slice};
 use crate::shard::Io;
 use std::io;
@@ -125,14 +125,21 @@ impl LogSet {
         }
         let base = log.writers[at].base;
         let path = names::segment(&log.name.dir, base);
+        let has_gap = log.writers[at].has_unannounced_gap;
         if !log.writers[at].unnamed {
             log.writers[at].file = WriterFile::Opening;
             let end = Some(log.writers[at].written()).filter(|_| log.writers[at].rough);
-            let io = self.io.clone();
-            self.start_on(id, log, async move { Result::Opened { base, result: reopen_at(&io, path, end).await } });
+            let (io, dir) = (self.io.clone(), log.name.dir.clone());
+            let task = async move {
+                if has_gap {
+                    gaps::announce(&io, &dir).await?;
+                }
+                reopen_at(&io, path, end).await
+            };
+            self.start_on(id, log, async move { Result::Opened { base, result: task.await } });
             return;
         }
-        if let Some(Prepared { path: from, file, reserved, stale, hollow }) = log.prepared.take() {
+        if let Some(Prepared { path: from, file, reserved, stale, hollow }) = log.prepared.take_if(|_| !has_gap) {
             log.hollow |= hollow;
             let writer = &mut log.writers[at];
             (writer.file, writer.reserved, writer.stale) = (WriterFile::Open(file), reserved, stale);
@@ -148,19 +155,23 @@ impl LogSet {
             return;
         }
         log.writers[at].file = WriterFile::Opening;
-        let ready_made = self.take_ready_made(log);
+        let needs_zeros = has_gap && !marks::planted!("engine: put gaps into a recycled file");
+        let ready_made = if needs_zeros { None } else { self.take_ready_made(log) };
         let reserved = new_file_bytes(&log.writers[at], &log.config);
         let (io, uid, partition) = (self.io.clone(), log.uid, log.partition);
         let (dir, has_folder, beginning) = (log.name.dir.clone(), log.has_folder, self.beginning.clone());
         let task = async move {
             let _turn = if has_folder { None } else { Some(beginning.acquire().await) };
+            if !has_folder && (has_gap || ready_made.is_some()) {
+                tasks::make_folder(&io, &dir, &uid, partition).await?;
+            }
+            if has_gap {
+                gaps::announce(&io, &dir).await?;
+            }
             if let Some((from, stale)) = ready_made {
-                if !has_folder {
-                    tasks::make_folder(&io, &dir, &uid, partition).await?;
-                }
                 return Ok(Opened { stale, ..take_over(&io, from, path).await? });
             }
-            let (file, hollow) = match has_folder {
+            let (file, hollow) = match has_folder || has_gap {
                 true => tasks::create(&io, &path, reserved).await?,
                 false => tasks::make_log(&io, (&dir, &path), &uid, partition, reserved).await?,
             };
@@ -415,6 +426,7 @@ impl LogSet {
         writer.stale |= opened.stale;
         writer.unnamed = false;
         writer.rough = false;
+        writer.has_unannounced_gap = false;
     }
 
     /// The pause is over after which a segment's file is to be opened again.

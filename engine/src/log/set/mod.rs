@@ -20,6 +20,7 @@ mod seal;
 mod shutdown;
 mod snapshot;
 mod truncate;
+mod verbatim;
 
 pub use compact::{CompactionPace, CompactionTerms};
 pub(super) use journal::LogJournal;

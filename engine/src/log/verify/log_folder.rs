@@ -27,6 +27,8 @@ struct Facts {
     may_hide_messages: bool,
     /// Below this offset compaction may have left gaps.
     gaps_below: i64,
+    /// The log has `ringlog.gaps`.
+    announced_gaps: bool,
     /// What the checkpoints promise.
     hints: RecoverHints,
 }
@@ -53,7 +55,14 @@ pub(super) async fn verify(
         transactions(io, dir, verified).await;
     }
     let may_hide_messages = !ours && !is_settled;
-    let facts = Facts { ours, may_hide_messages, gaps_below, hints: promises.of(uid.unwrap_or_default(), partition) };
+    let announced_gaps = kinds.contains(&FileKind::Gaps);
+    let facts = Facts {
+        ours,
+        may_hide_messages,
+        gaps_below,
+        announced_gaps,
+        hints: promises.of(uid.unwrap_or_default(), partition),
+    };
     let offsets = |wanted: fn(&FileKind) -> Option<i64>| -> Vec<i64> { kinds.iter().filter_map(wanted).collect() };
     let mut bases = offsets(|kind| if let FileKind::Segment(base) = kind { Some(*base) } else { None });
     bases.sort_unstable();
@@ -237,6 +246,7 @@ impl Segment<'_> {
         let limits = ScanLimits {
             recovery_point: recovery_point.unwrap_or(i64::MIN),
             gaps: !self.facts.ours || self.base < self.facts.gaps_below,
+            announced_gaps: self.facts.announced_gaps,
             proof: self.facts.hints.proof_of(self.base, self.facts.gaps_below),
             compacted: self.base < self.facts.gaps_below,
             ..ScanLimits::default()

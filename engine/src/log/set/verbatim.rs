@@ -1,0 +1,71 @@
+//! Appending a leader's batches as they are, gaps included. Where a gap may lie is decided in `log/gaps.rs`; from memory on such a
+//! batch goes the way of any other.
+
+use super::LogSet;
+use crate::log::config::LogId;
+use crate::log::event::{AppendError, AppendInfo, Body, Facts, VerbatimError};
+use crate::log::gaps;
+use crate::log::state::Log;
+use crate::log::writer::WriterFile;
+use crate::time::Wall;
+use protocol::batch::BatchView;
+
+impl LogSet {
+    /// Copies a batch to the log with the base offset and leader epoch that it has: at the log's end or anywhere above. Its checksum
+    /// is verified, its records are not. Synchronous; [`LogEvent::Durable`](crate::log::LogEvent::Durable) or `Rejected` follows.
+    ///
+    /// Transactional and control batches add nothing to [`LogSet::aborted_transactions`], which compaction goes by: the owner keeps
+    /// [`CompactionTerms::upto`](super::CompactionTerms::upto) below them.
+    pub fn append_verbatim(&mut self, id: LogId, batch: &BatchView<'_>) -> Result<AppendInfo, VerbatimError> {
+        let log = self.log(id).ok_or(AppendError::Deleted)?;
+        log.accepts()?;
+        self.has_memory_for(batch.size_bytes())?;
+        let facts = log.check_verbatim(batch)?;
+        let (gap, body, wall) = (log.end..facts.base_offset, Body::Elsewhere(batch.bytes()), self.wall);
+        if gap.is_empty() {
+            return Ok(self.take(id, &facts, body));
+        }
+        let rolled = self.log_mut(id).is_some_and(|log| log.make_room_for_gap(gap.end, wall));
+        let info = self.take(id, &facts, body);
+        let Some(log) = self.log_mut(id) else { unreachable!("the log took a batch") };
+        log.tail.cover_gap(gap);
+        if let Some(writer) = log.writers.back_mut().filter(|_| info.position == 0) {
+            assert!(
+                matches!(writer.file, WriterFile::Closed) && writer.reserved == 0,
+                "an empty segment has opened no file"
+            );
+            writer.has_unannounced_gap = true;
+        }
+        Ok(AppendInfo { rolled: rolled || info.rolled, ..info })
+    }
+}
+
+impl Log {
+    /// Refuses what a start would take for the log's end, and what would make its list of epochs wrong.
+    fn check_verbatim(&self, batch: &BatchView<'_>) -> Result<Facts, VerbatimError> {
+        batch.check_crc().map_err(|_| VerbatimError::Checksum)?;
+        let base_offset = batch.base_offset();
+        if base_offset < self.end {
+            return Err(VerbatimError::BelowEnd { got: base_offset, end: self.end });
+        }
+        let (leader_epoch, last_offset) = (batch.leader_epoch(), batch.last_offset());
+        // A batch that was converted from an old format has no epoch.
+        if let Some(&(last, _)) = self.epochs.entries().last()
+            && (0..last).contains(&leader_epoch)
+        {
+            return Err(VerbatimError::OlderEpoch { got: leader_epoch, last });
+        }
+        let (len, max_timestamp) = (batch.size_bytes(), batch.largest_timestamp());
+        Ok(Facts { len, base_offset, last_offset, leader_epoch, max_timestamp, offset_of_max_timestamp: last_offset })
+    }
+
+    /// Makes sure that the active segment may go on at `base_offset`; true when that meant a new one.
+    fn make_room_for_gap(&mut self, base_offset: i64, wall: Wall) -> bool {
+        let rolls = self.segments.back_mut().is_some_and(|active| !gaps::fits(active.index_mut(), base_offset));
+        if rolls {
+            self.close_active();
+            self.begin_segment(wall);
+        }
+        rolls
+    }
+}

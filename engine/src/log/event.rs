@@ -225,8 +225,8 @@ pub enum LogEvent {
         /// Which log.
         id: LogId,
     },
-    /// [`truncate_suffix`](super::LogSet::truncate_suffix) is done, durably. A start inside the batch that was cut came
-    /// down to the new end.
+    /// [`truncate_suffix`](super::LogSet::truncate_suffix) or one of its kin is done, durably. A start above the new end came
+    /// down to it.
     Truncated {
         /// Which log.
         id: LogId,

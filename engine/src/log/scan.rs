@@ -27,8 +27,8 @@ pub(super) struct ScanLimits {
     pub(super) announced_gaps: bool,
     /// What the chained checksum of the headers must be at this offset.
     pub(super) proof: Option<(i64, u32)>,
-    /// Compaction may have taken the batch that ended at the recovery point.
-    pub(super) compacted: bool,
+    /// No batch need end at the recovery point: compaction may have taken it, or the log was being emptied.
+    pub(super) may_jump_recovery_point: bool,
 }
 
 impl Default for ScanLimits {
@@ -40,7 +40,7 @@ impl Default for ScanLimits {
             gaps: true,
             announced_gaps: false,
             proof: None,
-            compacted: false,
+            may_jump_recovery_point: false,
         }
     }
 }
@@ -308,7 +308,7 @@ impl Scan<'_> {
     /// The recovery point is where a batch ended: none begins below it and reaches past it, or leaves it in a gap.
     fn jumps_the_recovery_point(&self, header: &BatchHeader) -> bool {
         let (expected, recovery_point) = (self.index.end_offset, self.limits.recovery_point);
-        !self.limits.compacted
+        !self.limits.may_jump_recovery_point
             && header.base_offset > expected
             && expected < recovery_point
             && header.next_offset() > recovery_point

@@ -333,7 +333,7 @@ impl Walk<'_> {
             gaps: self.gaps,
             announced_gaps: self.announced_gaps,
             proof: self.hints.proof_of(self.base, self.gaps_below),
-            compacted: self.base < self.gaps_below,
+            may_jump_recovery_point: self.base < self.gaps_below || self.hints.promises_nothing(),
             ..ScanLimits::default()
         };
         let base = self.base;

@@ -66,9 +66,10 @@ impl LogSet {
     }
 
     fn cut(&mut self, id: LogId, log: &mut Log) {
-        if self.is_void_in_journal(id, log) {
-            self.start_cut(id, log);
+        if !self.is_void_in_journal(id, log) {
+            return;
         }
+        if log.empty_at.is_some() { self.start_emptying(id, log) } else { self.start_cut(id, log) }
     }
 
     fn drive_writers(&mut self, id: LogId, log: &mut Log) {

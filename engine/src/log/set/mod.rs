@@ -8,6 +8,7 @@ mod append;
 mod checkpoint;
 mod compact;
 mod drive;
+mod empty;
 mod health;
 mod journal;
 mod outcome;

@@ -1,6 +1,8 @@
 //! What tasks hand back to the set, and what the set makes of it.
 
-use super::{LogSet, compact::Step, health::Trouble, journal::Made, relocate, retain::Removed, truncate::CutJob};
+use super::{
+    LogSet, compact::Step, empty, health::Trouble, journal::Made, relocate, retain::Removed, truncate::CutJob,
+};
 use crate::log::config::LogId;
 use crate::log::files::OpenFile;
 use crate::log::index::SegmentIndex;
@@ -30,6 +32,8 @@ pub(super) enum Result {
     Measured { cut: Suffix, result: io::Result<CutEnd> },
     /// A suffix is gone.
     Cut { job: Box<CutJob>, result: io::Result<()> },
+    /// A step of emptying the log is over.
+    Emptying { step: empty::Step, result: io::Result<()> },
     /// Whether the system has again what was missing.
     Probed(io::Result<bool>),
     /// Files of segments out of service were taken away.
@@ -110,6 +114,7 @@ impl LogSet {
             Result::Sealed { base, result } => self.sealed(id, base, result),
             Result::Measured { cut, result } => self.measured(id, cut, result),
             Result::Cut { job, result } => self.cut_done(id, job, result),
+            Result::Emptying { step, result } => self.emptying(id, step, result),
             Result::Probed(enough) => self.probed(id, enough),
             Result::Removed(removed) => self.removed(id, removed),
             Result::Spare(result) => self.spared(id, result),

@@ -202,7 +202,7 @@ impl LogSet {
     }
 
     /// Removes private files that nothing refers to any more.
-    fn unlink_all(&self, files: Vec<PathBuf>) {
+    pub(super) fn unlink_all(&self, files: Vec<PathBuf>) {
         if files.is_empty() {
             return;
         }

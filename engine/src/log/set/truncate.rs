@@ -6,7 +6,7 @@ use super::outcome::{CutEnd, Result, Suffix};
 use crate::io::OpenMode;
 use crate::log::compact::mark::Mark;
 use crate::log::config::LogId;
-use crate::log::event::LogEvent;
+use crate::log::event::{AppendError, LogEvent};
 use crate::log::files::{OpenFile, read_mode};
 use crate::log::index::SegmentIndex;
 use crate::log::kafka_indexes::KafkaIndexes;
@@ -47,6 +47,26 @@ impl LogSet {
         log.health = Health::Cutting { to, why: Cut::Asked, started: false };
         log.stop_compaction();
         self.mark_dirty(id);
+    }
+
+    /// Cuts the log for a leader that says that `epoch` ends at `told_end` with it (KIP-101, KIP-279): there, or where later epochs
+    /// begin here, whichever is lower. Where the logs part below the start, this one is [emptied](LogSet::empty_at). `Truncated`
+    /// follows, also when nothing had to go. Neither number is negative: a leader that says -1 has told nothing.
+    ///
+    /// A log that takes no appends now says why, and nothing happens.
+    pub fn truncate_by_epoch(&mut self, id: LogId, epoch: i32, told_end: i64) -> std::result::Result<(), AppendError> {
+        assert!(epoch >= 0 && told_end >= 0, "epoch {epoch} cannot end at {told_end}");
+        let log = self.log(id).ok_or(AppendError::Deleted)?;
+        log.accepts()?;
+        let later = log.epochs.entries().iter().find(|&&(known, _)| known > epoch).map(|&(_, from)| from);
+        let later = later.filter(|_| !marks::planted!("engine: cut where the leader's epoch ends, whatever ours does"));
+        let to = told_end.min(later.unwrap_or(log.end));
+        // Batches of a later epoch may lie below the start, too, and a restart would learn that epoch from them again.
+        if to < log.start || later == Some(log.start) {
+            return self.empty_at(id, to);
+        }
+        self.truncate_suffix(id, to);
+        Ok(())
     }
 
     /// Nothing is in flight: forgets the suffix in memory and starts looking for the batch that the cut falls into.

@@ -248,7 +248,7 @@ impl Segment<'_> {
             gaps: !self.facts.ours || self.base < self.facts.gaps_below,
             announced_gaps: self.facts.announced_gaps,
             proof: self.facts.hints.proof_of(self.base, self.facts.gaps_below),
-            compacted: self.base < self.facts.gaps_below,
+            may_jump_recovery_point: self.base < self.facts.gaps_below || self.facts.hints.promises_nothing(),
             ..ScanLimits::default()
         };
         let start = index.unwrap_or_else(|| SegmentIndex::new(self.base));

@@ -53,6 +53,7 @@ pub const PLANTED: &[&str] = &[
     "engine: empty a log whose records are still promised",
     "engine: forget where an emptied log begins",
     "engine: recycle the files of a log that was emptied",
+    "engine: rely on the names that a killed process left",
     "broker: publish the watermark early",
     "broker: acknowledge what is appended",
     "broker: store a repeated batch again",

@@ -1,8 +1,8 @@
 //! Opening a log from its files: observe, decide by the table, repair, and hand back what the owner needs to go on.
 
-mod cuts;
 mod data_dir;
 mod ending;
+mod folder;
 mod moves;
 mod segments;
 mod swaps;
@@ -205,9 +205,10 @@ pub async fn recover(io: &Io, name: LogName, hints: RecoverHints) -> Result<Reco
     let upto = snapshot.as_ref().map_or(start, |(upto, _)| *upto);
     let batches_after_snapshot = opened.batches_from(io, upto, &hints, &listing).await?;
     let read_only = opened.read_only || listing.refused || !opened.damage.is_empty();
+    let last = opened.found.last().map_or(end, |last| last.index.base_offset);
     let mark = match read_only {
         true => listing.mark,
-        false => cuts::settle(io, &name.dir, &hints, listing.mark, end).await.map_err(failed)?,
+        false => folder::settle(io, &name.dir, &hints, listing.mark, last..end).await.map_err(failed)?,
     };
     let seen = opened.transactions.take();
     let aborted = seen.as_ref().map_or(listing.aborted, |seen| seen.aborted(end));

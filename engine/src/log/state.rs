@@ -70,6 +70,10 @@ pub(super) struct Log {
     pub(super) unreadable: bool,
     /// Its folder is a symbolic link: no file can be renamed between it and the data folder.
     pub(super) is_linked: bool,
+    /// Another broker began it, so a start believes any gap in it, also between segments.
+    pub(super) is_adopted: bool,
+    /// It has taken a batch of a leader since the start.
+    pub(super) has_followed: bool,
     /// Base of the segment that was last said to be kept by a record from the future.
     pub(super) told_of_future: Option<i64>,
     /// Where its folder goes when the log leaves.
@@ -283,6 +287,8 @@ impl Log {
             damaged: false,
             unreadable: false,
             is_linked: false,
+            is_adopted: false,
+            has_followed: false,
             told_of_future: None,
             leaves: Leaves::Deleted,
             may_lie_twice: false,

@@ -489,6 +489,7 @@ impl RecoveredLog {
         log.snapshots = self.snapshots;
         log.damaged = self.read_only;
         log.unreadable = self.unreadable;
+        log.is_adopted = !self.ours;
         log.is_linked = self.is_linked;
         log.aborted = (!self.aborted.is_empty()).then(|| Rc::new(self.aborted));
         log.compaction.mark = Mark { first_dirty: self.mark.first_dirty.min(self.end), ..self.mark };

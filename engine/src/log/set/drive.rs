@@ -140,7 +140,15 @@ impl LogSet {
             self.start_on(id, log, async move { Result::Opened { base, result: task.await } });
             return;
         }
-        if let Some(Prepared { path: from, file, reserved, stale, hollow }) = log.prepared.take_if(|_| !has_gap) {
+        // A start would take the lost end of the segment before for a gap, and the follower would never ask for it again.
+        let believes_any_gap = log.is_adopted && log.has_followed;
+        if believes_any_gap && at > 0 && !log.writers[at - 1].is_synced() {
+            return;
+        }
+        let needs_zeros = (has_gap || believes_any_gap) && !marks::planted!("engine: put gaps into a recycled file");
+        if let Some(Prepared { path: from, file, reserved, stale, hollow }) =
+            log.prepared.take_if(|_| !has_gap && !needs_zeros)
+        {
             log.hollow |= hollow;
             let writer = &mut log.writers[at];
             (writer.file, writer.reserved, writer.stale) = (WriterFile::Open(file), reserved, stale);
@@ -156,7 +164,6 @@ impl LogSet {
             return;
         }
         log.writers[at].file = WriterFile::Opening;
-        let needs_zeros = has_gap && !marks::planted!("engine: put gaps into a recycled file");
         let ready_made = if needs_zeros { None } else { self.take_ready_made(log) };
         let reserved = new_file_bytes(&log.writers[at], &log.config);
         let (io, uid, partition) = (self.io.clone(), log.uid, log.partition);

@@ -22,6 +22,7 @@ impl LogSet {
         self.has_memory_for(batch.size_bytes())?;
         let facts = log.check_verbatim(batch)?;
         let (gap, body, wall) = (log.end..facts.base_offset, Body::Elsewhere(batch.bytes()), self.wall);
+        self.log_mut(id).into_iter().for_each(|log| log.has_followed = true);
         if gap.is_empty() {
             return Ok(self.take(id, &facts, body));
         }

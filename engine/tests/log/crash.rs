@@ -216,3 +216,28 @@ fn a_crash_while_recovering_is_one_crash_more() {
         model.check(&mut rig, id, &format!("seed {seed}"));
     }
 }
+
+/// The killed process has named a segment and not flushed its folder; the next one acknowledges a record in it.
+#[test]
+fn a_power_cut_after_a_kill_takes_no_segment_back() {
+    for seed in 0..80 {
+        let world = SimWorld::new(seed);
+        world.write_file("/data/.keep", b"").unwrap();
+        let boot = || Rig::boot(Box::new(world.restart()), Path::new("/data"), &small(), limits());
+        let mut rig = boot();
+        let id = rig.create("t-0", small());
+        rig.append(id, 1, 100).unwrap();
+        (0..seed / 2).for_each(|_| rig.turn());
+        world.kill();
+        drop(rig);
+        let mut rig = boot();
+        let Some(&id) = rig.logs.get("t-0") else { continue };
+        rig.append(id, 1, 100).unwrap();
+        rig.until_durable(id);
+        let acknowledged = rig.read_all(id);
+        world.crash();
+        drop(rig);
+        let mut rig = boot();
+        assert_eq!(rig.read_all(rig.logs["t-0"]), acknowledged, "seed {seed}");
+    }
+}

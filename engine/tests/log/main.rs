@@ -9,6 +9,7 @@ mod compaction;
 mod crash;
 mod ends;
 mod faults;
+mod follower;
 mod journal;
 mod leases;
 mod life;

@@ -1,0 +1,346 @@
+//! What a follower does to a log: batches at their leader's offsets and epochs, cuts among gaps, and a new beginning. Without it a
+//! start could cut acknowledged batches behind a gap, give one another offset, or bring back what was cut.
+
+use crate::rig::{Rig, UID, limits, on_every_driver, small};
+use engine::io::sim::{OpKind, SimWorld};
+use engine::log::{AppendError, LogConfig, LogEvent, LogId, LogLimits, ReadError, VerbatimError};
+use protocol::batch::{BatchBuilder, BatchView, iter_batches};
+use std::path::Path;
+
+/// Offset and leader epoch of a batch of one record.
+type Place = (i64, i32);
+
+/// Gaps within a segment, across a power of 256, and beyond what an index counts.
+const PLACES: [Place; 8] = [(0, 1), (1, 1), (10, 1), (20, 3), (30, 3), (300, 5), (3 << 30, 5), (1 << 62, 6)];
+
+/// A batch of `len` bytes, 200 at least. Keys repeat from ten to ten offsets.
+fn batch((offset, epoch): Place, len: usize) -> Vec<u8> {
+    let mut builder = BatchBuilder::new().position(offset, epoch);
+    builder.append(1000, Some(&[(offset % 10) as u8]), Some(&vec![offset as u8 ^ epoch as u8; len - 71]), &[]);
+    let bytes = builder.build();
+    assert_eq!(bytes.len(), len);
+    bytes
+}
+
+fn offer(rig: &mut Rig, id: LogId, bytes: &[u8]) -> Result<(), VerbatimError> {
+    rig.set().append_verbatim(id, &BatchView::parse(bytes).unwrap().0).map(drop)
+}
+
+fn follow(rig: &mut Rig, id: LogId, places: &[Place]) {
+    places.iter().for_each(|&place| offer(rig, id, &batch(place, 200)).unwrap());
+    rig.until_durable(id);
+}
+
+/// Every batch of the log, each held against the bytes that belong to its place.
+fn held(rig: &mut Rig, id: LogId) -> Vec<Place> {
+    let (mut at, mut places) = (rig.set().offsets(id).start, Vec::new());
+    while at < rig.set().offsets(id).end {
+        let slices = rig.fetch(id, at, 1 << 20).unwrap();
+        assert!(!slices.is_empty(), "nothing at {at}");
+        for view in slices.iter().flat_map(|slice| iter_batches(slice)).map(Result::unwrap) {
+            let place = (view.base_offset(), view.leader_epoch());
+            assert!(view.bytes() == batch(place, view.size_bytes()), "{place:?}");
+            places.push(place);
+            at = view.next_offset();
+        }
+    }
+    places
+}
+
+fn boot(world: &SimWorld) -> (Rig, LogId) {
+    let limits = LogLimits { clean_backoff_ms: Some(5), scrub_interval_ms: 0, ..limits() };
+    let mut rig = Rig::boot(Box::new(world.restart()), Path::new("/data"), &small(), limits);
+    let id = rig.logs.get("t-0").copied().unwrap_or_else(|| rig.create("t-0", small()));
+    (rig, id)
+}
+
+/// A log of these batches that a checkpoint vouches for.
+fn log_of(seed: u64, places: &[Place]) -> (SimWorld, Rig, LogId) {
+    let world = SimWorld::new(seed);
+    world.write_file("/data/.keep", b"").unwrap();
+    let (mut rig, id) = boot(&world);
+    follow(&mut rig, id, places);
+    rig.pass(100);
+    (world, rig, id)
+}
+
+fn after_power_cut(world: &SimWorld, rig: Rig) -> (Rig, LogId) {
+    world.crash();
+    drop(rig);
+    boot(world)
+}
+
+fn is_cut(rig: &mut Rig) -> bool {
+    rig.events.iter().any(|event| matches!(event, LogEvent::Truncated { .. }))
+}
+
+fn findings(rig: &mut Rig) -> usize {
+    let (io, data) = (rig.io.clone(), rig.data.clone());
+    rig.run(async move { engine::log::verify(&io, &data).await }).unwrap().findings.len()
+}
+
+/// Ends the life after each turn of `cut`, by a power cut and by a kill. The log is then a prefix of what it was, with at least
+/// what lies below `keeps`; or it has the start and end `done`. Other batches follow, and survive a power cut.
+fn at_every_step(
+    make: impl Fn(u64) -> (SimWorld, Rig, LogId),
+    cut: impl Fn(&mut Rig, LogId),
+    keeps: i64,
+    done: (i64, i64),
+) {
+    for seed in 0..1000 {
+        let (world, mut rig, id) = make(seed);
+        let (start, before) = (rig.set().offsets(id).start, held(&mut rig, id));
+        cut(&mut rig, id);
+        (0..seed / 2).for_each(|_| rig.turn());
+        let was_told = is_cut(&mut rig);
+        if seed % 2 == 0 {
+            world.crash()
+        } else {
+            world.kill()
+        }
+        drop(rig);
+        let (mut rig, id) = boot(&world);
+        let (offsets, mut found) = (rig.set().offsets(id), held(&mut rig, id));
+        let is_half_done = !was_told && offsets.start == start && offsets.end >= keeps;
+        assert!(is_half_done || (offsets.start, offsets.end) == done, "seed {seed}: {offsets:?}");
+        assert!(before.starts_with(&found), "seed {seed}: {found:?}");
+        let others = [(offsets.end, 9), (offsets.end + 1, 9)];
+        follow(&mut rig, id, &others);
+        found.extend(others);
+        let (mut rig, id) = after_power_cut(&world, rig);
+        assert_eq!((held(&mut rig, id), findings(&mut rig)), (found, 0), "seed {seed}");
+        if was_told {
+            return;
+        }
+    }
+    panic!("the cut never ended");
+}
+
+#[test]
+fn batches_keep_their_offsets_and_epochs_on_every_driver() {
+    on_every_driver(|driver, data| {
+        let mut rig = Rig::boot(driver(), data, &small(), limits());
+        let id = rig.create("t-0", small());
+        follow(&mut rig, id, &PLACES);
+        rig.shutdown();
+        let mut rig = Rig::boot(driver(), data, &small(), limits());
+        let id = rig.logs["t-0"];
+        assert_eq!(held(&mut rig, id), PLACES);
+        assert_eq!(rig.set().epochs(id).unwrap().entries(), [(1, 0), (3, 20), (5, 300), (6, 1 << 62)]);
+        rig.shutdown();
+    });
+}
+
+#[test]
+fn a_gap_costs_neither_a_segment_nor_a_flush() {
+    let cost = |stride: i64| {
+        let (world, mut rig, id) = log_of(1, &[(1000, 1)]);
+        let places: Vec<Place> = (1..=1000).map(|n| (1000 + n * stride, 1)).collect();
+        let before = world.completions();
+        places.chunks(100).for_each(|fetched| follow(&mut rig, id, fetched));
+        (rig.set().segments(id).len(), world.completions() - before)
+    };
+    let (without, with) = (cost(1), cost(7));
+    assert!(
+        with.0 == without.0 && with.1 < without.1 + 40,
+        "segments and operations: {with:?}, without gaps {without:?}"
+    );
+}
+
+#[test]
+fn only_a_gap_leaves_a_trace_in_the_folder() {
+    let (world, mut rig, id) = log_of(1, &PLACES[..2]);
+    assert!(world.read_file("/data/t-0/ringlog.gaps").is_err());
+    follow(&mut rig, id, &PLACES[2..3]);
+    assert!(world.read_file("/data/t-0/ringlog.gaps").is_ok());
+}
+
+#[test]
+fn bad_batches_are_refused_and_leave_nothing() {
+    let (_world, mut rig, id) = log_of(1, &PLACES[..4]);
+    let mut spoilt = batch((30, 3), 200);
+    spoilt[100] ^= 1;
+    for (bytes, error) in [
+        (spoilt, VerbatimError::Checksum),
+        (batch((20, 3), 200), VerbatimError::BelowEnd { got: 20, end: 21 }),
+        (batch((30, 2), 200), VerbatimError::OlderEpoch { got: 2, last: 3 }),
+    ] {
+        assert_eq!(offer(&mut rig, id, &bytes), Err(error));
+    }
+    assert_eq!(held(&mut rig, id), PLACES[..4]);
+    rig.set().empty_at(id, 0).unwrap();
+    assert_eq!(offer(&mut rig, id, &batch((30, 3), 200)), Err(AppendError::Busy.into()));
+    assert_eq!(rig.set().truncate_by_epoch(id, 1, 5), Err(AppendError::Busy));
+}
+
+#[test]
+fn a_torn_base_offset_is_never_believed() {
+    for seed in 0..100 {
+        let (world, mut rig, id) = log_of(seed, &[(2, 1)]);
+        // Seven bytes of the next base offset would lie in this sector, and 0x0107 without them is 7.
+        offer(&mut rig, id, &batch((4, 1), 305)).unwrap();
+        rig.until_durable(id);
+        offer(&mut rig, id, &batch((0x0107, 1), 200)).unwrap();
+        (0..=seed % 2).for_each(|_| rig.turn());
+        let (mut rig, id) = after_power_cut(&world, rig);
+        let found = held(&mut rig, id);
+        assert!(found.len() >= 2 && [(2, 1), (4, 1), (0x0107, 1)].starts_with(&found), "seed {seed}: {found:?}");
+    }
+}
+
+#[test]
+fn a_base_offset_that_rots_below_the_checkpoint_is_not_served() {
+    let places = [(10, 1), (20, 1), (30, 1)];
+    for (at, bit) in (0..3).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
+        let (world, rig, _) = log_of(1, &places);
+        world.flip_bit("/data/t-0/00000000000000000000.log", at * 200 + 7, bit).unwrap();
+        let (mut rig, id) = after_power_cut(&world, rig);
+        assert!(matches!(rig.fetch(id, 0, 1 << 20), Err(ReadError::Corrupt { .. })), "batch {at}, bit {bit}");
+        assert!(findings(&mut rig) > 0 && rig.set().offsets(id).end == 31, "batch {at}, bit {bit}");
+    }
+}
+
+#[test]
+fn a_missing_segment_is_no_gap() {
+    let (world, rig, _) = log_of(1, &PLACES);
+    world.remove_file("/data/t-0/00000000000000000002.log").unwrap();
+    let (rig, _) = after_power_cut(&world, rig);
+    assert!(rig.reports.iter().any(|report| report.contains("a segment is missing")), "{:?}", rig.reports);
+}
+
+#[test]
+fn an_epoch_ends_where_either_log_says() {
+    // Start of the log, epoch, told end; then start, end and last epoch.
+    for (start, epoch, told_end, expected) in [
+        (0, 1, 999, (0, 11, Some(1))),
+        (0, 2, 999, (0, 11, Some(1))),
+        (0, 3, 25, (0, 21, Some(3))),
+        (0, 3, 31, (0, 31, Some(3))),
+        (0, 9, 999, (0, 301, Some(5))),
+        (0, 0, 999, (0, 0, None)),
+        (25, 1, 999, (25, 25, None)),
+        (25, 3, 22, (22, 22, None)),
+    ] {
+        let (world, mut rig, id) = log_of(1, &PLACES[..6]);
+        rig.set().advance_start(id, start);
+        rig.set().truncate_by_epoch(id, epoch, told_end).unwrap();
+        rig.until("the cut", is_cut);
+        let (mut rig, id) = after_power_cut(&world, rig);
+        let (offsets, last) =
+            (rig.set().offsets(id), rig.set().epochs(id).unwrap().entries().last().map(|last| last.0));
+        assert_eq!((offsets.start, offsets.end, last), expected, "epoch {epoch} ends at {told_end}");
+    }
+}
+
+#[test]
+fn a_cut_into_a_gap_bears_a_crash_at_every_step() {
+    at_every_step(|seed| log_of(seed, &PLACES), |rig, id| rig.set().truncate_suffix(id, 25), 21, (0, 21));
+}
+
+#[test]
+fn emptying_bears_a_crash_at_every_step() {
+    let starting_in_a_gap = |seed| {
+        let (world, mut rig, id) = log_of(seed, &PLACES[..6]);
+        rig.set().advance_start(id, 15);
+        rig.pass(100);
+        (world, rig, id)
+    };
+    for at in [0, 1000] {
+        at_every_step(starting_in_a_gap, |rig, id| rig.set().empty_at(id, at).unwrap(), 15, (at, at));
+    }
+}
+
+/// Compacted here, too: of the keys 0, 1 and 2 the newest records stay.
+fn compacted(seed: u64) -> (SimWorld, Rig, LogId) {
+    let places = [(0, 1), (1, 1), (10, 1), (11, 1), (12, 1), (22, 1), (1 << 40, 1), (1 << 41, 1)];
+    let (world, mut rig, id) = log_of(seed, &places);
+    rig.set().set_config(id, LogConfig { compact_policy: true, ..small() });
+    rig.pass(200);
+    assert_eq!(held(&mut rig, id), [(10, 1), (11, 1), (22, 1), (1 << 40, 1), (1 << 41, 1)]);
+    rig.set().set_config(id, small());
+    (world, rig, id)
+}
+
+#[test]
+fn a_cut_into_what_was_compacted_bears_a_crash_at_every_step() {
+    at_every_step(compacted, |rig, id| rig.set().truncate_suffix(id, 15), 12, (0, 12));
+}
+
+/// Two segments of one batch each, at 0 and at 50.
+fn kafkas_log(seed: u64) -> (SimWorld, Rig, LogId) {
+    let world = SimWorld::new(seed);
+    let text = format!("version: 0\ntopic_id: {}\n", engine::log::base64_url(&UID));
+    world.write_file("/data/t-0/partition.metadata", text.as_bytes()).unwrap();
+    for base in [0, 50] {
+        world.write_file(format!("/data/t-0/{base:020}.log"), &batch((base, 1), 200)).unwrap();
+    }
+    let (rig, id) = boot(&world);
+    (world, rig, id)
+}
+
+#[test]
+fn a_power_cut_leaves_no_hole_in_a_log_that_was_kafkas() {
+    let places = [(0, 1), (50, 1), (51, 1), (60, 1)];
+    for seed in 0..80 {
+        let (world, mut rig, id) = kafkas_log(seed);
+        rig.pass(100);
+        offer(&mut rig, id, &batch(places[2], 200)).unwrap();
+        offer(&mut rig, id, &batch(places[3], 200)).unwrap();
+        (0..seed / 3).for_each(|_| rig.turn());
+        let (mut rig, id) = after_power_cut(&world, rig);
+        let found = held(&mut rig, id);
+        assert!(places.starts_with(&found), "seed {seed}: {found:?}");
+        follow(&mut rig, id, &places[found.len()..]);
+    }
+}
+
+#[test]
+fn a_cut_may_fall_between_two_of_kafkas_segments() {
+    let (world, mut rig, id) = kafkas_log(1);
+    rig.set().truncate_suffix(id, 30);
+    rig.until("the cut", is_cut);
+    follow(&mut rig, id, &[(50, 2)]);
+    let (mut rig, id) = after_power_cut(&world, rig);
+    assert_eq!(held(&mut rig, id), [(0, 1), (50, 2)]);
+}
+
+#[test]
+fn emptying_outlasts_a_shortage_at_any_step() {
+    for (places, nth) in [&PLACES[..3], &[]].into_iter().flat_map(|places| (1..=4).map(move |nth| (places, nth))) {
+        let (world, mut rig, id) = log_of(1, places);
+        world.faults(|faults| faults.fail_nth(OpKind::Open, nth, libc::EMFILE));
+        rig.set().empty_at(id, 77).unwrap();
+        rig.until("the cut", is_cut);
+        world.faults(|faults| faults.end_all());
+        let (mut rig, id) = after_power_cut(&world, rig);
+        let offsets = rig.set().offsets(id);
+        assert_eq!((offsets.start, offsets.end), (77, 77), "open {nth}");
+    }
+}
+
+#[test]
+fn a_gap_outlasts_a_shortage_at_any_step() {
+    for nth in 1..=5 {
+        let (world, mut rig, id) = log_of(1, &[]);
+        world.faults(|faults| faults.fail_nth(OpKind::Open, nth, libc::ENOSPC));
+        follow(&mut rig, id, &PLACES[2..5]);
+        rig.pass(3000);
+        let kept = held(&mut rig, id).len();
+        follow(&mut rig, id, &PLACES[2 + kept..5]);
+        let (mut rig, id) = after_power_cut(&world, rig);
+        assert_eq!(held(&mut rig, id), PLACES[2..5], "open {nth}");
+    }
+}
+
+/// As a recycled file may hold it, in the value of an old record.
+#[test]
+fn a_batch_behind_a_segment_that_began_without_a_gap_is_cut() {
+    let places = [(1 << 40, 1), ((1 << 40) + 1, 1)];
+    let (world, rig, _) = log_of(1, &places);
+    world.crash();
+    drop(rig);
+    let bytes = [batch(places[1], 200), batch(((1 << 40) + 9, 1), 200)].concat();
+    world.write_file(format!("/data/t-0/{:020}.log", places[1].0), &bytes).unwrap();
+    let (mut rig, id) = boot(&world);
+    assert_eq!(held(&mut rig, id), places);
+}

@@ -1,7 +1,7 @@
 //! Seeds in short. What would break without it: the log's promises under crashes that nobody thought of, and the simulator's
 //! own, that a seed says everything.
 
-use sim::logs::{run, run_adopted, run_moving, run_short};
+use sim::logs::{run, run_adopted, run_following, run_moving, run_short};
 
 const STEPS: u64 = 150;
 
@@ -20,6 +20,13 @@ fn logs_survive_their_moves_between_folders() {
     assert!(lines.is_empty(), "{} of 30 seeds:\n{}", lines.len(), lines.join("\n"));
     let moves: u64 = outcomes.iter().flatten().map(|summary| summary.moves).sum();
     assert!(moves > 50, "only {moves} logs arrived");
+}
+
+#[test]
+fn followers_keep_offsets_and_epochs_as_given() {
+    let findings: Vec<_> = (1..=4).filter_map(|seed| run_following(seed, STEPS, |_| ()).err()).collect();
+    let lines: Vec<_> = findings.iter().map(|finding| finding.to_string()).collect();
+    assert!(lines.is_empty(), "{} of 4 seeds:\n{}", lines.len(), lines.join("\n"));
 }
 
 /// What passes must pass without a restart, and a failed flush must not.

@@ -6,6 +6,9 @@ use protocol::compress::Codec;
 
 /// A batch as it must lie in the log.
 pub(crate) struct Batch {
+    /// Where the log ended before it: below `base` if it leaves a gap.
+    pub(crate) follows: i64,
+    pub(crate) epoch: i32,
     pub(crate) base: i64,
     pub(crate) last: i64,
     pub(crate) max_timestamp: i64,
@@ -35,5 +38,5 @@ pub(crate) fn batch(rng: &mut Rng, base: i64, epoch: i32, serial: u64, now_ms: i
     let mut bytes = builder.build();
     patch(&mut bytes, base, epoch);
     let max_timestamp = BatchView::parse(&bytes).map_or(-1, |(view, _)| view.max_timestamp());
-    Batch { base, last, max_timestamp, has_producer, bytes }
+    Batch { follows: base, epoch, base, last, max_timestamp, has_producer, bytes }
 }

@@ -8,6 +8,7 @@
 //! - what is there is a prefix of what was appended, without holes, and nothing that was taken back;
 //! - a clean stop loses nothing; snapshots and producers' batches come back as they were.
 //!
+//! In runs of a follower (`run/follower.rs`) batches come with gaps, and logs are cut by epoch and emptied.
 //! Runs of `shortages` have disks that are short of something for a while, or fail a flush.
 //! Logs that a Kafka left behind have a run of their own, `adopted`.
 //!
@@ -16,6 +17,7 @@
 
 mod adopted;
 mod batches;
+mod leader;
 mod limits;
 mod model;
 mod run;
@@ -26,5 +28,5 @@ mod violation;
 
 pub use adopted::run_adopted;
 pub use limits::STEPS_DEFAULT;
-pub use run::{Finding, Summary, run, run_drawn, run_moving, run_short};
+pub use run::{Finding, Summary, run, run_drawn, run_following, run_moving, run_short};
 pub use violation::Violation;

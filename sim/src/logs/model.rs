@@ -2,7 +2,8 @@
 
 use super::batches::Batch;
 use super::violation::Violation;
-use engine::log::{LogConfig, LogOffsets};
+use engine::io::sim::Rng;
+use engine::log::{Epochs, LogConfig, LogOffsets};
 use engine::mem::Slice;
 use protocol::batch::iter_batches;
 use protocol::crc::crc32c;
@@ -22,6 +23,8 @@ pub(crate) struct Model {
     pub(crate) end: i64,
     /// A truncation that is not yet reported done.
     pub(crate) cutting: Option<i64>,
+    /// That truncation takes everything, and the log then begins here.
+    emptying: Option<i64>,
     pub(crate) deleting: bool,
     /// Snapshots that recovery may hand back.
     snapshots: BTreeMap<i64, Vec<u8>>,
@@ -47,7 +50,19 @@ pub(crate) enum Ended {
 impl Model {
     pub(crate) fn new(name: String, uid: [u8; 16], config: LogConfig) -> Model {
         let (batches, snapshots) = (Vec::new(), BTreeMap::new());
-        Model { name, uid, config, batches, start: 0, durable: 0, end: 0, cutting: None, deleting: false, snapshots }
+        Model {
+            name,
+            uid,
+            config,
+            batches,
+            start: 0,
+            durable: 0,
+            end: 0,
+            cutting: None,
+            emptying: None,
+            deleting: false,
+            snapshots,
+        }
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -69,6 +84,7 @@ impl Model {
 
     /// The set was stopped: what was under way is done, and everything is durable.
     pub(crate) fn was_stopped(&mut self) {
+        self.finish_emptying();
         let end = self.end_after_stop();
         self.take_back(end);
         (self.cutting, self.durable) = (None, end);
@@ -102,6 +118,7 @@ impl Model {
 
     /// A truncation was reported done.
     pub(crate) fn was_cut(&mut self, end: i64) -> Result<(), Violation> {
+        self.finish_emptying();
         let expected = self.cutting.take().map_or(self.end, |to| self.end_when_cut(to));
         if end != expected {
             return Err(Violation::Cut { log: self.name.clone(), got: end, expected });
@@ -112,7 +129,50 @@ impl Model {
 
     /// Where the log ends once every batch that reaches `to` is removed.
     fn end_when_cut(&self, to: i64) -> i64 {
-        self.batches.iter().find(|batch| batch.last >= to).map_or(self.end, |batch| batch.base)
+        self.batches.iter().find(|batch| batch.last >= to).map_or(self.end, |batch| batch.follows)
+    }
+
+    /// The log was told to begin anew at `offset`. Until it has, it may be cut as far as its start.
+    pub(crate) fn begin_emptying(&mut self, offset: i64) {
+        (self.cutting, self.emptying) = (Some(self.start), Some(offset));
+    }
+
+    /// A crash came while the log may have been emptied: either that is done, or it counts as a cut.
+    pub(crate) fn settle_emptying(&mut self, offsets: LogOffsets, found: &Recovered) {
+        self.emptying.take_if(|at| (offsets.start, offsets.end) != (*at, *at) || found.snapshot.is_some());
+        self.finish_emptying();
+    }
+
+    fn finish_emptying(&mut self) {
+        let Some(at) = self.emptying.take() else { return };
+        self.batches.clear();
+        self.snapshots.clear();
+        (self.start, self.durable, self.end, self.cutting) = (at, at, at, None);
+    }
+
+    /// An offset in a batch that can be read or in the gap before it, and that batch's epoch. Every batch is as likely as any other.
+    pub(crate) fn somewhere(&self, rng: &mut Rng) -> Option<(i64, i32)> {
+        let readable = &self.batches[self.batches.partition_point(|batch| batch.last < self.start)..];
+        let batch = readable.get(rng.below(readable.len().max(1) as u64) as usize)?;
+        let offset = batch.follows + rng.below((batch.last + 1 - batch.follows) as u64) as i64;
+        Some((offset.max(self.start), batch.epoch))
+    }
+
+    /// Where the first batch of a later epoch begins.
+    pub(crate) fn end_of_epoch(&self, epoch: i32) -> i64 {
+        self.batches.iter().find(|batch| batch.epoch > epoch).map_or(self.end, |batch| batch.base)
+    }
+
+    /// Holds the epochs that a start found against those of the batches, at both ends of each, and behind the last.
+    pub(crate) fn check_epochs(&self, epochs: &Epochs) -> Result<(), Violation> {
+        let ends = self.batches.iter().flat_map(|batch| [(batch.base.max(self.start), batch), (batch.last, batch)]);
+        for (offset, batch) in ends.chain(self.batches.last().map(|last| (i64::MAX, last))) {
+            let got = epochs.entries().iter().rfind(|&&(_, from)| from <= offset).map(|&(epoch, _)| epoch);
+            if got != Some(batch.epoch) {
+                return Err(Violation::Epoch { log: self.name.clone(), offset, got, expected: batch.epoch });
+            }
+        }
+        Ok(())
     }
 
     /// The system was short of something: everything from `end` on was refused after all.
@@ -198,7 +258,8 @@ impl Model {
         let mut next = None;
         for view in slices.iter().flat_map(|slice| iter_batches(slice)) {
             let view = view.map_err(|error| self.read_error(next.unwrap_or(from), &error))?;
-            let expected = next.unwrap_or_else(|| self.batch_of(from).map_or(from, |batch| batch.base));
+            let at = next.unwrap_or(from);
+            let expected = self.batch_of(at).map_or(at, |batch| batch.base);
             if view.base_offset() != expected {
                 return Err(self.hole(expected, Some(view.base_offset())));
             }
@@ -226,9 +287,10 @@ impl Model {
         Violation::Hole { log: self.name.clone(), expected, got }
     }
 
+    /// The batch that has `offset`, or follows the gap that has it.
     fn batch_of(&self, offset: i64) -> Option<&Batch> {
         let at = self.batches.partition_point(|batch| batch.last < offset);
-        self.batches.get(at).filter(|batch| batch.base <= offset)
+        self.batches.get(at).filter(|batch| batch.follows <= offset)
     }
 }
 
@@ -236,6 +298,7 @@ impl fmt::Display for Model {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}..{}..{}", self.name, self.start, self.durable, self.end)?;
         self.cutting.map_or(Ok(()), |to| write!(f, " cut to {to}"))?;
+        self.emptying.map_or(Ok(()), |at| write!(f, " emptied at {at}"))?;
         f.write_str(if self.deleting { " deleted" } else { "" })
     }
 }

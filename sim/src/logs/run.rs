@@ -1,5 +1,8 @@
 //! One run: steps from a seed, each checked against the models.
 
+mod follower;
+mod moments;
+
 use super::batches::batch;
 use super::limits::{LOGS_MAX, READ_BYTES_MAX, RECOVERY_TURNS_MAX, TURNS_MAX};
 use super::model::{Ended, Model};
@@ -47,12 +50,17 @@ pub struct Finding {
 /// Runs `steps` steps from `seed`, then cuts the power and checks once more. Says each step before it is carried out,
 /// with `name start..durable..end` of every log.
 pub fn run(seed: u64, steps: u64, mut tell: impl FnMut(&str)) -> Result<Summary, Box<Finding>> {
-    run_in(seed, steps, 1, &mut tell)
+    run_in(seed, steps, 1, Role::Leader, &mut tell)
 }
 
 /// As [`run`], with three data folders, between which logs are moved all the time.
 pub fn run_moving(seed: u64, steps: u64, mut tell: impl FnMut(&str)) -> Result<Summary, Box<Finding>> {
-    run_in(seed, steps, DATA.len(), &mut tell)
+    run_in(seed, steps, DATA.len(), Role::Leader, &mut tell)
+}
+
+/// As [`run`], for a follower of compacted leaders; every third seed moves logs between folders, too.
+pub fn run_following(seed: u64, steps: u64, mut tell: impl FnMut(&str)) -> Result<Summary, Box<Finding>> {
+    run_in(seed, steps, folders_of(seed), Role::Follower, &mut tell)
 }
 
 /// Runs lives in which the system is short of something for a while, or a flush fails.
@@ -61,17 +69,37 @@ pub fn run_short(seed: u64, mut tell: impl FnMut(&str)) -> Result<Summary, Box<F
 }
 
 /// As a campaign runs a seed: every third moves logs between folders, and of the others every fourth is about shortages.
+/// Another fourth of all are a follower's.
 pub fn run_drawn(seed: u64, steps: u64, mut tell: impl FnMut(&str)) -> Result<Summary, Box<Finding>> {
     if !seed.is_multiple_of(3) && seed % 4 == 1 {
         return run_short(seed, tell);
     }
-    run_in(seed, steps, if seed.is_multiple_of(3) { DATA.len() } else { 1 }, &mut tell)
+    run_in(seed, steps, folders_of(seed), if seed % 4 == 2 { Role::Follower } else { Role::Leader }, &mut tell)
 }
 
-fn run_in(seed: u64, steps: u64, folders: usize, tell: &mut dyn FnMut(&str)) -> Result<Summary, Box<Finding>> {
+fn folders_of(seed: u64) -> usize {
+    if seed.is_multiple_of(3) { DATA.len() } else { 1 }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Leader,
+    Follower,
+}
+
+fn run_in(
+    seed: u64,
+    steps: u64,
+    folders: usize,
+    role: Role,
+    tell: &mut dyn FnMut(&str),
+) -> Result<Summary, Box<Finding>> {
     let found = |step, violation| Box::new(Finding { seed, step, violation });
-    let mut run = Run::new(seed, folders).map_err(|violation| found(0, violation))?;
+    let mut run = Run::new(seed, folders, role).map_err(|violation| found(0, violation))?;
     for step in 1..=steps {
+        if role == Role::Follower {
+            run.follow(tell).map_err(|violation| found(step, violation))?;
+        }
         run.step(tell).map_err(|violation| found(step, violation))?;
     }
     run.crash(true).map_err(|violation| found(steps, violation))?;
@@ -94,14 +122,14 @@ struct Run {
     ids: BTreeMap<String, LogId>,
     /// Names of folders that do not say whose they are, and where they lie.
     nameless: BTreeMap<String, PathBuf>,
-    /// Counts the lives, and is the leader epoch of what each appends.
+    /// Rises with each life and each new leader, and is the leader epoch of what is appended.
     epoch: i32,
     serial: u64,
     summary: Summary,
 }
 
 impl Run {
-    fn new(seed: u64, folders: usize) -> Result<Run, Violation> {
+    fn new(seed: u64, folders: usize, role: Role) -> Result<Run, Violation> {
         let world = SimWorld::new(seed);
         for folder in &DATA[..folders] {
             // A Kafka that was here before left them, and had logs of the same names.
@@ -118,6 +146,10 @@ impl Run {
             world.faults(|faults| faults.disk_latency_ns = 100_000..20_000_000);
         }
         let mut limits = log_limits(&mut rng);
+        if role == Role::Follower && rng.below(4) > 0 {
+            // Files are recycled, and wait long enough to be taken.
+            (limits.spare_rate_min, limits.idle_ms) = (0, 10_000);
+        }
         if folders > 1 && moves.coin() {
             limits.relocate_bytes_per_s = 1 << (12 + moves.below(10));
         }
@@ -500,8 +532,10 @@ impl Run {
             }
             let offsets = LogOffsets { start: log.start, durable: log.end, end: log.end };
             let ended = if model.deleting { Ended::Crashed } else { ended };
+            model.settle_emptying(offsets, &recovered);
             model.check_recovered(offsets, &recovered, ended)?;
             model.settle(offsets);
+            model.check_epochs(&log.epochs)?;
             let id = shard.set().adopt(log, model.config.clone());
             self.ids.insert(name, id);
         }

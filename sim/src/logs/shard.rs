@@ -106,13 +106,15 @@ async fn open(io: Io, folders: &[&str]) -> Result<(Vec<ShardDir>, Vec<RecoveredL
     for dir in found {
         dirs.push(ShardDir { path: dir.path, incarnation: dir.incarnation });
         for log in dir.logs {
+            // In a log of ours they are a leader's, and only that leader ends them.
+            let ends_transactions = log.hints.origin.is_none();
             let mut log = recover(&io, log.name, log.hints).await.map_err(|error| error.to_string())?;
             let aborted = log.open_transactions.iter().map(|open| Ending {
                 producer_id: open.producer_id,
                 producer_epoch: open.producer_epoch,
                 is_committed: false,
             });
-            let endings: Vec<_> = aborted.collect();
+            let endings: Vec<_> = aborted.filter(|_| ends_transactions).collect();
             log.end_transactions(&io, &endings).await;
             logs.push(log);
         }

@@ -41,6 +41,68 @@ impl Step {
     }
 }
 
+/// One thing that a follower does to a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FollowerStep {
+    Fetch { batches: u64 },
+    FetchWithoutGaps { batches: u64 },
+    NewLeader,
+    Read,
+    AdvanceStart,
+    Cut,
+    CutByEpoch,
+    Empty,
+    Aim(Moment),
+}
+
+/// A moment for a crash that steps drawn one by one hardly ever meet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Moment {
+    /// A base offset is written across two sectors, and still ascends without its leading bytes.
+    TornOffset,
+    /// A batch is written up to the end of a block, in a segment that was begun while files waited to be recycled.
+    OldBlockFollows,
+    /// A log that had files to recycle was emptied, and makes its first segment.
+    AfterEmptying,
+    /// A checkpoint is written while a cut looks for its end.
+    CheckpointInCut,
+    /// Records are durable in a segment that a killed process was making.
+    AfterKill,
+}
+
+impl FollowerStep {
+    pub(crate) fn choose(rng: &mut Rng) -> FollowerStep {
+        match rng.below(100) {
+            0..30 => FollowerStep::Fetch { batches: 1 + rng.below(8) },
+            30..48 => FollowerStep::FetchWithoutGaps { batches: 1 + rng.below(8) },
+            48..51 => FollowerStep::Aim(Moment::TornOffset),
+            51..55 => FollowerStep::Aim(Moment::OldBlockFollows),
+            55..56 => FollowerStep::Aim(Moment::AfterEmptying),
+            56..58 => FollowerStep::Aim(Moment::CheckpointInCut),
+            58..59 => FollowerStep::Aim(Moment::AfterKill),
+            59..67 => FollowerStep::NewLeader,
+            67..82 => FollowerStep::Read,
+            82..89 => FollowerStep::AdvanceStart,
+            89..93 => FollowerStep::Cut,
+            93..97 => FollowerStep::CutByEpoch,
+            _ => FollowerStep::Empty,
+        }
+    }
+
+    /// Whether the life ends while the step is under way, and after how many turns.
+    pub(crate) fn turns_to_crash(self, rng: &mut Rng) -> Option<u64> {
+        let (one_in, turns) = match self {
+            FollowerStep::Fetch { .. } | FollowerStep::FetchWithoutGaps { .. } => (20, 30),
+            FollowerStep::Aim(Moment::TornOffset | Moment::OldBlockFollows | Moment::AfterKill) => (1, 2),
+            FollowerStep::Aim(Moment::AfterEmptying) => (1, 8),
+            FollowerStep::Aim(Moment::CheckpointInCut) => (1, 50),
+            FollowerStep::Cut | FollowerStep::CutByEpoch | FollowerStep::Empty => (3, 120),
+            FollowerStep::NewLeader | FollowerStep::Read | FollowerStep::AdvanceStart => return None,
+        };
+        (rng.below(one_in) == 0).then(|| 1 + rng.below(turns))
+    }
+}
+
 /// Settings of a log that make much happen with little data.
 pub(crate) fn log_config(rng: &mut Rng) -> LogConfig {
     let pick = |rng: &mut Rng, values: &[i64]| values[rng.below(values.len() as u64) as usize];

@@ -33,6 +33,9 @@ pub enum Violation {
     /// A truncation ended elsewhere than asked.
     #[error("{log}: cut to {got}, expected {expected}")]
     Cut { log: String, got: i64, expected: i64 },
+    /// The log's list of leader epochs is not that of its batches.
+    #[error("{log}: offset {offset} is of epoch {got:?}, expected {expected}")]
+    Epoch { log: String, offset: i64, got: Option<i32>, expected: i32 },
     /// A read failed.
     #[error("{log}: reading {offset}: {error}")]
     Read { log: String, offset: i64, error: String },

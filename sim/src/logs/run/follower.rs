@@ -1,0 +1,110 @@
+//! What only a follower does to its logs. These steps come between the ordinary ones, as for a replica that leads now and then.
+
+use super::Run;
+use crate::logs::batches::Batch;
+use crate::logs::leader::{Next, gap};
+use crate::logs::limits::READ_BYTES_MAX;
+use crate::logs::step::FollowerStep;
+use crate::logs::violation::Violation;
+use engine::io::sim::Rng;
+use engine::log::{AppendError, LogId, VerbatimError};
+use protocol::batch::BatchView;
+
+impl Run {
+    pub(super) fn follow(&mut self, tell: &mut dyn FnMut(&str)) -> Result<(), Violation> {
+        let Some((name, id)) = self.pick(true) else { return Ok(()) };
+        let (step, model) = (FollowerStep::choose(&mut self.rng), &self.logs[&name]);
+        tell(&format!("{step:?} {model}"));
+        let (start, end) = (model.start, model.end);
+        let (offset, _) = model.somewhere(&mut self.rng).unwrap_or((end, 0));
+        match step {
+            FollowerStep::Fetch { batches } => {
+                for _ in 0..batches {
+                    let gap = gap(&mut self.rng);
+                    self.take(&name, id, |next, rng| next.any(rng, gap))?;
+                }
+            }
+            FollowerStep::FetchWithoutGaps { batches } => {
+                (0..batches).try_for_each(|_| self.take(&name, id, |next, rng| next.any(rng, 0)))?;
+            }
+            FollowerStep::Aim(moment) => self.aim(moment, &name, id)?,
+            FollowerStep::NewLeader => self.epoch += 1,
+            FollowerStep::Read if offset < end => _ = self.read(&name, id, offset, READ_BYTES_MAX as usize)?,
+            FollowerStep::Cut if offset < end => {
+                self.shard().set().truncate_suffix(id, offset);
+                self.model(&name).cutting = Some(offset);
+            }
+            FollowerStep::Read | FollowerStep::Cut => {}
+            FollowerStep::AdvanceStart => self.shard().set().advance_start(id, offset),
+            FollowerStep::CutByEpoch => {
+                let told_end = [offset, offset, end, end + 5, start / 2][self.rng.below(5) as usize];
+                self.cut_by_epoch(&name, id, told_end)?;
+            }
+            FollowerStep::Empty => {
+                let at = [0, 0, start / 2, offset, end, end + 1 + gap(&mut self.rng)][self.rng.below(6) as usize];
+                self.empty(&name, id, at)?;
+            }
+        }
+        self.listen()?;
+        if let Some(turns) = step.turns_to_crash(&mut self.rng) {
+            (0..turns).try_for_each(|_| self.turn())?;
+            tell(&format!("Crash after {turns} turns"));
+            let power_fails = self.rng.below(4) > 0;
+            self.crash(power_fails)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn take(
+        &mut self,
+        name: &str,
+        id: LogId,
+        make: impl FnOnce(Next, &mut Rng) -> Batch,
+    ) -> Result<(), Violation> {
+        self.summary.ops += 1;
+        self.serial += 1;
+        let position = self.shard().set().segments(id).last().map_or(0, |&(_, _, bytes)| bytes);
+        let now_ms = self.shard().io.wall().0;
+        let next = Next { end: self.logs[name].end, position, epoch: self.epoch, serial: self.serial, now_ms };
+        let batch = make(next, &mut self.rng);
+        let (view, _) = BatchView::parse(&batch.bytes).map_err(|error| refused(name, &error))?;
+        match self.shard().set().append_verbatim(id, &view) {
+            Ok(_) => self.model(name).appended(batch),
+            Err(VerbatimError::Refused(AppendError::Busy)) => {}
+            Err(error) => return Err(refused(name, &error)),
+        }
+        Ok(())
+    }
+
+    pub(super) fn empty(&mut self, name: &str, id: LogId, at: i64) -> Result<(), Violation> {
+        if is_taken(name, self.shard().set().empty_at(id, at))? {
+            self.model(name).begin_emptying(at);
+        }
+        Ok(())
+    }
+
+    fn cut_by_epoch(&mut self, name: &str, id: LogId, told_end: i64) -> Result<(), Violation> {
+        let Some((_, epoch)) = self.logs[name].somewhere(&mut self.rng) else { return Ok(()) };
+        if is_taken(name, self.shard().set().truncate_by_epoch(id, epoch, told_end))? {
+            let model = self.model(name);
+            match told_end.min(model.end_of_epoch(epoch)) {
+                to if to < model.start => model.begin_emptying(to),
+                to => model.cutting = Some(to),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A log that changes its folder is busy; no other refusal has a reason here.
+fn is_taken(name: &str, answer: Result<(), AppendError>) -> Result<bool, Violation> {
+    match answer {
+        Ok(()) => Ok(true),
+        Err(AppendError::Busy) => Ok(false),
+        Err(error) => Err(refused(name, &error)),
+    }
+}
+
+fn refused(name: &str, error: &dyn std::error::Error) -> Violation {
+    Violation::OutOfService { log: name.to_owned(), reason: error.to_string() }
+}

@@ -105,7 +105,7 @@ enum Report {
         waker: Arc<dyn Waker>,
         caps: Caps,
     },
-    Scanned(Found),
+    Scanned(Box<Found>),
     /// With the highest producer id in the logs of that shard.
     Adopted(Option<i64>),
     Serving(Contents),
@@ -123,7 +123,7 @@ enum Order {
         stages: Arc<Stages>,
         scan: bool,
     },
-    Adopt(Found),
+    Adopt(Box<Found>),
     /// With the highest producer id in the logs of all shards.
     Serve(Option<i64>),
 }
@@ -204,7 +204,7 @@ impl Shards {
         }
         let Report::Scanned(found) = self.next()? else { return Err(ShardsError::Gone) };
         for (inbox, share) in self.orders.iter().zip(found.shares(settings.shards)) {
-            self.send(inbox, Order::Adopt(share))?;
+            self.send(inbox, Order::Adopt(Box::new(share)))?;
         }
         for _ in 0..settings.shards {
             if let Report::Adopted(highest) = self.next()? {
@@ -412,14 +412,14 @@ impl Member {
         if scan {
             let (task_io, task_settings) = (io.clone(), settings.clone());
             report(Report::Scanned(
-                io.block_on(async move { recover::scan(&task_io, &task_settings).await }, |_| {})?,
+                io.block_on(async move { recover::scan(&task_io, &task_settings).await }, |_| {})?.into(),
             ))?;
         }
         let Ok(Order::Adopt(found)) = inbox.recv() else { return Err(ShardsError::Gone) };
         let me = ShardId(u16::try_from(shard).unwrap_or_else(|_| unreachable!("the command line allows 1024")));
         let (take_over, kafka) = (found.take_over(), found.kafka.clone());
         let (task_io, task_settings) = (io.clone(), settings.clone());
-        let broker = io.block_on(async move { recover::open(&task_io, me, &task_settings, found).await }, |_| {})?;
+        let broker = io.block_on(async move { recover::open(&task_io, me, &task_settings, *found).await }, |_| {})?;
         report(Report::Adopted(broker.highest_producer_id()))?;
         let Ok(Order::Serve(producer_id)) = inbox.recv() else { return Err(ShardsError::Gone) };
         let transport = TcpTransport::new(settings.limits.clone(), Arc::clone(&settings.live.admission));

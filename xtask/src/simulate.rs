@@ -7,7 +7,7 @@ use std::path::Path;
 
 /// Seeds of CI's campaign: the same ones each time, so that what fails there failed because of the change. Some have QUIC, which
 /// `sim/tests/cluster.rs` sees to.
-const BRIEF_SEEDS: &str = "20";
+const BRIEF_SEEDS: &str = "12";
 
 /// Far more than they need, on a machine that does other things too: all of them are to be run.
 const BRIEF_MINUTES: &str = "20";

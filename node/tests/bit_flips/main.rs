@@ -203,12 +203,27 @@ fn flip(folder: &[File], truth: &Look, file: &File, (at, bit): (usize, u8), end:
     }
 }
 
+/// A node may end after retention has moved a log's start and before it has removed the segments below. The next start does that.
+fn leave_out_obsolete(folder: &mut Vec<File>) {
+    const HOT: &str = "hot-0";
+    let start = look(&world(folder), None).logs[&Path::new(DATA).join(HOT)].start;
+    let is_obsolete = |file: &mut File| {
+        let base = file.path.file_stem().and_then(|stem| stem.to_str()?.parse::<i64>().ok());
+        let is_of_segment = file.path.extension().is_some_and(|kind| kind == "log" || kind == "ridx");
+        file.path.starts_with(HOT) && is_of_segment && base.is_some_and(|base| base < start)
+    };
+    for file in folder.extract_if(.., is_obsolete) {
+        println!("{} lies below the start, {start}", file.path.display());
+    }
+}
+
 fn check(end: End, seed: u64) {
     let mut folder = written(end);
     // The node proves snapshots of the metadata, not the engine (tests/broker/metadata_log.rs); the fence is for older versions alone.
     folder.retain(|file| {
         file.path.extension() != Some("checkpoint".as_ref()) && !file.path.starts_with(".ringlog/cluster")
     });
+    leave_out_obsolete(&mut folder);
     let begin = std::time::Instant::now();
     let headers = flip_headers(&folder, end, seed);
     println!("{end:?}, headers: {headers:?} in {:.1} s", begin.elapsed().as_secs_f64());

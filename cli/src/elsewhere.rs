@@ -36,7 +36,7 @@ const TOOLS: &[(&str, Theirs)] = &[
     ("kafka-jmx", Needs("a JVM with JMX")),
     ("kafka-leader-election", Works("has nothing to elect on one broker")),
     ("kafka-metadata-quorum", Works("`describe` shows one voter, the broker itself")),
-    ("kafka-metadata-shell", Needs("the metadata log of a Kafka")),
+    ("kafka-metadata-shell", Works("reads the snapshots in __cluster_metadata-0 of a stopped broker")),
     ("kafka-producer-perf-test", Works("measures writing")),
     ("kafka-reassign-partitions", Works("moves partitions between the folders of log.dirs")),
     ("kafka-replica-verification", Works("compares replicas, of which there is one each")),

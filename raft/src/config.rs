@@ -29,7 +29,7 @@ pub struct Config {
 }
 
 /// The times of `controller.quorum.*`, with Kafka's defaults.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeouts {
     /// `election.timeout.ms`: an election lasts between one and two times this.
     pub election_ms: u64,

@@ -14,6 +14,8 @@ pub struct RequestId(pub u64);
 pub enum Failure {
     /// There was no connection, it broke, or the answer could not be decoded.
     Unreachable,
+    /// Nothing listens at the address: the process has ended.
+    Refused,
     /// The request cannot be encoded in any version that the peer has.
     UnsupportedVersion,
 }

@@ -42,7 +42,7 @@ macro_rules! messages {
             }
 
             /// The answer that has an error for the whole request, and nothing else.
-            pub(crate) fn refusal(&self, error: ErrorCode) -> Response<'static> {
+            pub fn refusal(&self, error: ErrorCode) -> Response<'static> {
                 match self {
                     $(Self::$key(_) => Response::$key($response { error_code: error.code(), ..Default::default() }),)*
                 }

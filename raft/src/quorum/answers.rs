@@ -35,6 +35,10 @@ impl Quorum {
                 Ok(response) => quorum.on_response(purpose, from, response),
                 Err(Failure::UnsupportedVersion) => quorum.on_error(purpose, from, ErrorCode::UnsupportedVersion),
                 Err(Failure::Unreachable) => return quorum.on_failure(purpose),
+                Err(Failure::Refused) => {
+                    quorum.on_connection_refused(&from);
+                    return quorum.on_failure(purpose);
+                }
             };
             if let Err(alarm) = taken {
                 quorum.alarm(alarm);

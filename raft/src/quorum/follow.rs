@@ -96,6 +96,20 @@ impl Quorum {
         }
     }
 
+    /// A leader that was reached before and whose port is closed now is not waited for. Followers stand in the order of their ids.
+    pub(super) fn on_connection_refused(&mut self, from: &Address) {
+        let goes_first = |id: i32| id < self.config.local.id && Some(id) != self.state.leader_id;
+        let place = self.voters().iter().filter(|voter| goes_first(voter.key.id)).count() as u64;
+        let deadline_ms =
+            self.clock.after(3 * self.config.timeouts.retry_backoff_ms + place * self.config.timeouts.election_ms / 2);
+        if self.leader_address() == Some(from)
+            && let Role::Follower(follower) = &mut self.role
+            && follower.believes_in_leader()
+        {
+            follower.on_leader_resigned(deadline_ms);
+        }
+    }
+
     pub(super) fn on_fetch_refused(&mut self, from: &Address, error: ErrorCode) {
         let is_from_leader = self.leader_address() == Some(from);
         let Role::Follower(follower) = &mut self.role else { return };

@@ -155,6 +155,19 @@ impl Quorum {
         self.log.end()
     }
 
+    /// Whether the host has applied all that the present leader had committed at some moment.
+    pub fn has_caught_up(&self) -> bool {
+        match &self.role {
+            Role::Follower(follower) => follower.has_caught_up && self.applied_offset >= self.high_watermark,
+            _ => self.may_append(),
+        }
+    }
+
+    /// Does from now on what [`Config::auto_join`] does from the start.
+    pub fn join(&mut self, now: Now) {
+        self.event(now, |quorum| quorum.wants_to_join = !quorum.config.endpoints.is_empty());
+    }
+
     /// When to call [`handle_timeout`](Self::handle_timeout), in monotonic milliseconds; always after the last event.
     pub fn deadline_ms(&self) -> Option<u64> {
         self.clock.wake_ms.into_iter().chain(self.in_flight.deadline_ms()).min()

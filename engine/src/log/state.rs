@@ -90,6 +90,8 @@ pub(super) struct Log {
     pub(super) journal: LogJournal,
     /// A truncation that was asked for and met a full disk, or a log that was changing its folder.
     pub(super) truncate_to: Option<i64>,
+    /// Retention removes nothing from this offset on.
+    pub(super) retained_from: i64,
     /// The cut that was asked for takes everything, and the log then begins here.
     pub(super) empty_at: Option<i64>,
     /// What checkpoints go on promising until a cut knows its end: the offset that was asked for may lie in a gap.
@@ -299,6 +301,7 @@ impl Log {
             jitter_ms: 0,
             journal: LogJournal::default(),
             truncate_to: None,
+            retained_from: i64::MAX,
             empty_at: None,
             promised_before_cut: None,
             relocation: None,

@@ -300,6 +300,11 @@ impl LogSet {
         (newest.max_timestamp >= 0).then_some((newest.max_timestamp, newest.offset_of_max_timestamp))
     }
 
+    /// Whether the log takes no appends for the rest of this run.
+    pub fn is_fenced(&self, id: LogId) -> bool {
+        self.log(id).is_some_and(|log| matches!(log.health, super::state::Health::Fenced))
+    }
+
     /// Which leader epoch began where.
     pub fn epochs(&self, id: LogId) -> Option<&Epochs> {
         self.log(id).map(|log| &log.epochs)

@@ -57,6 +57,11 @@ impl Log {
 pub(super) type Checkpoints = BTreeMap<PathBuf, SharedCheckpoint>;
 
 impl LogSet {
+    /// Keeps retention away from `offset` and all behind it: other replicas have yet to get these records.
+    pub fn retain_from(&mut self, id: LogId, offset: i64) {
+        self.log_mut(id).into_iter().for_each(|log| log.retained_from = offset);
+    }
+
     /// Not while the set ends: its last checkpoint says what is there, so nothing leaves beside it.
     pub(super) fn check_retention(&mut self) {
         if self.closing.get() {
@@ -84,7 +89,7 @@ impl LogSet {
         let candidate = |segment: &Segment| Candidate {
             bytes: segment.bytes,
             max_timestamp: segment.max_timestamp,
-            durable: segment.end <= log.durable,
+            durable: segment.end <= log.durable.min(log.retained_from),
         };
         let candidates: Vec<_> = log.segments.iter().map(candidate).collect();
         let choice = choose(&candidates, wall, &log.config);

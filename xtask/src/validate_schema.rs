@@ -120,9 +120,12 @@ fn our_key(file: &File, m: &Message) -> Option<i64> {
     }
 }
 
+/// Tagged fields from this number on are ours; Kafka skips them.
+const OUR_TAGS_FROM: i64 = 7000;
+
 /// One line a field that exists in `version`, nested ones below.
 fn our_lines(out: &mut Vec<String>, file: &File, s: &Struct, version: i16, depth: usize, show: Show) {
-    for f in s.fields.iter().filter(|f| f.versions.contains(version)) {
+    for f in s.fields.iter().filter(|f| f.versions.contains(version) && f.tag.map(i64::from) < Some(OUR_TAGS_FROM)) {
         let nullable = f.nullable.is_some_and(|n| n.contains(version));
         let flags = [f.key, f.ignorable, f.inflexible];
         let (default, tag) = (f.default.as_deref(), f.tag.map(i64::from));

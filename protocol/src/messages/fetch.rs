@@ -396,6 +396,8 @@ pub struct FetchPartition {
     pub replica_directory_id: Uuid,
     /// `HighWatermark`; versions 18; tag 1; default 9223372036854775807.
     pub high_watermark: i64,
+    /// `FlushedOffset`: ours: acknowledges in place of FetchOffset; versions 18; tag 7000; default -1.
+    pub flushed_offset: i64,
 }
 
 impl Default for FetchPartition {
@@ -409,6 +411,7 @@ impl Default for FetchPartition {
             partition_max_bytes: 0,
             replica_directory_id: Uuid::ZERO,
             high_watermark: 9223372036854775807,
+            flushed_offset: -1,
         }
     }
 }
@@ -427,11 +430,13 @@ impl FetchPartition {
         let partition_max_bytes = r.i32()?;
         let mut replica_directory_id = Uuid::ZERO;
         let mut high_watermark = 9223372036854775807;
+        let mut flushed_offset = -1;
         if flexible {
             r.tags(|r, tag| {
                 match tag {
                     0 if version >= 17 => replica_directory_id = r.uuid()?,
                     1 if version == 18 => high_watermark = r.i64()?,
+                    7000 if version == 18 => flushed_offset = r.i64()?,
                     _ => return Ok(false),
                 }
                 Ok(true)
@@ -446,6 +451,7 @@ impl FetchPartition {
             partition_max_bytes,
             replica_directory_id,
             high_watermark,
+            flushed_offset,
         })
     }
 }
@@ -471,7 +477,8 @@ impl Wire for FetchPartition {
         if flexible {
             s.varint(
                 u32::from(version >= 17 && !self.replica_directory_id.is_zero())
-                    + u32::from(version == 18 && self.high_watermark != 9223372036854775807),
+                    + u32::from(version == 18 && self.high_watermark != 9223372036854775807)
+                    + u32::from(version == 18 && self.flushed_offset != -1),
             );
             if version >= 17 && !self.replica_directory_id.is_zero() {
                 let start = s.begin_tag(0);
@@ -481,6 +488,11 @@ impl Wire for FetchPartition {
             if version == 18 && self.high_watermark != 9223372036854775807 {
                 let start = s.begin_tag(1);
                 s.i64(self.high_watermark);
+                s.end_tag(start)?;
+            }
+            if version == 18 && self.flushed_offset != -1 {
+                let start = s.begin_tag(7000);
+                s.i64(self.flushed_offset);
                 s.end_tag(start)?;
             }
         }

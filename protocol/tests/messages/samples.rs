@@ -679,6 +679,7 @@ impl Sample for fetch::FetchPartition {
                 Self::default().replica_directory_id
             },
             high_watermark: if version == 18 { Sample::sample(rng, version) } else { Self::default().high_watermark },
+            flushed_offset: if version == 18 { Sample::sample(rng, version) } else { Self::default().flushed_offset },
         }
     }
 }

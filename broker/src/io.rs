@@ -17,6 +17,34 @@ pub struct Now {
     pub wall_ms: i64,
 }
 
+/// The time of a turn, and the nearest deadline that was looked at in it and had not come.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timer {
+    pub(crate) now_ms: u64,
+    pub(crate) wake_ms: u64,
+}
+
+impl Timer {
+    pub(crate) fn new(now: Now) -> Timer {
+        Timer { now_ms: now.mono_ms, wake_ms: u64::MAX }
+    }
+
+    /// Whether the deadline has come. If not, there will be a turn for it.
+    pub(crate) fn is_due(&mut self, deadline_ms: u64) -> bool {
+        if deadline_ms > self.now_ms {
+            self.wake_ms = self.wake_ms.min(deadline_ms);
+        }
+        deadline_ms <= self.now_ms
+    }
+
+    /// A deadline in so many milliseconds, for which there will be a turn.
+    pub(crate) fn after(&mut self, ms: u64) -> u64 {
+        let deadline_ms = self.now_ms.saturating_add(ms);
+        self.wake_ms = self.wake_ms.min(deadline_ms);
+        deadline_ms
+    }
+}
+
 /// Where a request came from and where its answer belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Origin {

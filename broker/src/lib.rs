@@ -12,6 +12,7 @@ pub mod store;
 pub mod transaction_state;
 
 pub mod api;
+pub mod cluster;
 pub mod config;
 pub mod connections;
 pub mod controller;
@@ -22,6 +23,7 @@ pub mod log_dirs;
 pub mod loggers;
 pub mod metadata;
 pub mod partition;
+pub mod replication;
 pub mod request;
 pub mod serve;
 

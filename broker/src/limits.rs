@@ -50,3 +50,25 @@ const _: () = assert!(PRODUCERS_PER_PARTITION_MAX < u32::MAX as usize, "a snapsh
 
 /// Partitions that do not exist yet and of which a shard remembers in which log directory they are to be made.
 pub const DIR_WISHES_MAX: usize = 10_000;
+
+/// A follower outside the ISR that was at the leader's end so few milliseconds ago is waited for, so that it can get in under load.
+pub const JOINING_MS: u64 = 500;
+
+/// Milliseconds between two looks at all partitions of a shard, for followers that lag and replicas that have moved.
+pub const REVIEW_MS: u64 = 500;
+
+/// Milliseconds after which a proposal that the metadata does not show yet goes to the controller again.
+pub const PROPOSAL_RETRY_MS: u64 = 1_000;
+
+/// A follower's first pause after an error, in milliseconds: mostly its leader is just that far behind in the metadata. It doubles up
+/// to `replica.fetch.backoff.ms`.
+pub const FETCH_PAUSE_MS: u64 = 5;
+
+/// Milliseconds until the controller is asked again after a failure.
+pub const CONTROLLER_RETRY_MS: u64 = 50;
+
+/// Milliseconds that a request waits for a controller before its client is told that there is none: several elections.
+pub const CONTROLLER_WAIT_MS: u64 = 5_000;
+
+/// Requests that may be on their way to the controller; further ones are refused at once.
+pub const FORWARDED_MAX: usize = 4_096;

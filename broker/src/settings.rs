@@ -2,6 +2,10 @@
 //!
 //! Keys that other crates act on (threads, sockets, log folders) are read by the `node` crate.
 
+mod cluster;
+
+pub use cluster::{ClusterSettings, ControllerListener};
+
 use crate::config::LegacyClients;
 use crate::config::Values;
 use crate::config::broker::default;
@@ -47,6 +51,8 @@ pub struct BrokerSettings {
     pub incarnation: u64,
     /// The cluster's id where the data folders name one already; else the first start draws one.
     pub cluster_id: Option<String>,
+    /// `None`: the node is alone.
+    pub cluster: Option<ClusterSettings>,
     /// `broker.rack`.
     pub rack: Option<String>,
     /// The directories of `log.dirs`, in order; none where the host has not said.
@@ -100,6 +106,7 @@ impl BrokerSettings {
             node_id,
             incarnation: 0,
             cluster_id: None,
+            cluster: None,
             log_dirs: Vec::new(),
             rack: statics.get("broker.rack").cloned(),
             num_partitions: at.number("num.partitions"),
@@ -142,6 +149,11 @@ impl BrokerSettings {
         words_of(cordoned).any(|word| word == "*" || word == path)
     }
 
+    /// The name of the listener that a client reached at `local`.
+    pub(crate) fn listener_at(&self, local: SocketAddr) -> &str {
+        self.listeners.iter().find(|listener| listener.took(local, &[])).map_or("", |listener| &listener.name)
+    }
+
     /// Host and port that a client which reached us at `local` should be told.
     pub fn endpoint(&self, local: SocketAddr) -> (String, u16) {
         self.endpoint_of_core(local, 0)
@@ -178,6 +190,11 @@ struct Typed<'a>(&'a Values);
 impl Typed<'_> {
     fn number<T: std::str::FromStr>(&self, key: &str) -> T {
         self.0.get(key).and_then(|text| text.trim().parse().ok()).unwrap_or_else(|| default(key))
+    }
+
+    /// Only what was set.
+    fn explicit<T: std::str::FromStr>(&self, key: &str) -> Option<T> {
+        self.0.get(key)?.trim().parse().ok()
     }
 
     fn flag(&self, key: &str) -> bool {

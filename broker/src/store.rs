@@ -3,6 +3,7 @@
 
 use crate::config::CleanerSettings;
 use crate::log_dirs::DirId;
+use protocol::batch::BatchView;
 use std::ops::{Deref, Range};
 
 /// A shared, immutable run of bytes: a frame as received, or a piece of a log. Cloning is a reference count.
@@ -171,6 +172,17 @@ pub enum AppendRefused {
     Busy,
 }
 
+/// Why a batch of a leader was not appended.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum VerbatimRefused {
+    /// The log takes no batch now.
+    #[error(transparent)]
+    Log(#[from] AppendRefused),
+    /// The batch is damaged, or does not fit the log's end.
+    #[error("{0}")]
+    Batch(String),
+}
+
 /// Why a log is not moved: it is out of service, or its new directory is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the log or its new directory is out of service")]
@@ -263,6 +275,16 @@ pub enum StoreEvent {
         /// Which log.
         log: LogId,
     },
+    /// [`Store::truncate_by_epoch`] or [`Store::empty_at`] is done, durably.
+    Truncated {
+        /// Which log.
+        log: LogId,
+    },
+    /// Some of its records cannot be read any more.
+    Damaged {
+        /// Which log.
+        log: LogId,
+    },
     /// A log is due for compaction; [`Store::compact`] begins it.
     Uncompacted {
         /// Which log.
@@ -279,6 +301,8 @@ impl StoreEvent {
         | Self::StartMoved { log, .. }
         | Self::Sealed { log }
         | Self::Left { log }
+        | Self::Truncated { log }
+        | Self::Damaged { log }
         | Self::Uncompacted { log }) = self;
         *log
     }
@@ -308,6 +332,21 @@ pub trait Store {
     fn append_chunk(&mut self, log: LogId, records: &mut Self::Chunk, facts: BatchFacts) -> Result<(), AppendRefused> {
         self.append(log, facts.with(records))
     }
+    /// Appends a leader's batch with the offsets and the epoch that it has, at the log's end or above.
+    fn append_verbatim(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), VerbatimRefused>;
+
+    /// Cuts the log for a leader with which `epoch` ends at `end`; neither is negative. [`StoreEvent::Truncated`] follows.
+    fn truncate_by_epoch(&mut self, log: LogId, epoch: i32, end: i64) -> Result<(), AppendRefused>;
+
+    /// Removes all batches; the log then starts at `offset`, which is not negative. [`StoreEvent::Truncated`] follows.
+    fn empty_at(&mut self, log: LogId, offset: i64) -> Result<(), AppendRefused>;
+
+    /// Keeps retention away from `offset` and all behind it.
+    fn retain_from(&mut self, log: LogId, offset: i64);
+
+    /// Whether the log takes no appends for the rest of this run.
+    fn is_fenced(&self, log: LogId) -> bool;
+
     /// Reads what is in memory.
     fn read(&mut self, log: LogId, range: ReadRange) -> StoreRead<Self::Chunk>;
     /// Where the log stands.

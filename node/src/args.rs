@@ -42,6 +42,8 @@ RUST_LOG sets what is logged to stderr, e.g. RUST_LOG=debug or RUST_LOG=node=deb
 pub enum Command {
     /// Start a broker (the default).
     Start(StartArgs),
+    /// Begin a cluster in the data folder of one of its controllers. A node that is alone needs no formatting.
+    Format(crate::cluster::format::FormatArgs),
     /// Print the batches, records and indexes of log files, and the first bad byte if there is one.
     ///
     /// Ends with 0 when every byte is right, with 1 when a file has a bad one, with 2 when a file cannot be read.
@@ -97,6 +99,9 @@ pub enum Command {
 /// How to start a broker.
 #[derive(Clone, Debug, Default, Args)]
 pub struct StartArgs {
+    /// The node is one of a cluster, even if its file names no other.
+    #[arg(skip)]
+    pub is_member: bool,
     /// A file with Kafka's property names (server.properties).
     #[arg(value_name = "server.properties")]
     pub properties: Option<PathBuf>,

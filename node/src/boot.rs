@@ -3,11 +3,13 @@
 
 use crate::args::StartArgs;
 use crate::budget::{CleanerShare, ConnectionBudget, ShardBudget};
+use crate::cluster::join;
 use crate::config::{Config, ConfigError, notice};
 use crate::data_dir::{self, NOT_BY_FIRST};
 use crate::driver::{self, Choice, OpenError};
 use crate::endpoints::{self, Bound, EndpointError};
 use crate::identity::{self, Identity, IdentityError};
+use crate::listen;
 use crate::live::Live;
 use crate::log_dirs::{LogDirsError, Places};
 use crate::logging;
@@ -23,6 +25,7 @@ use broker::BrokerSettings;
 use broker::settings::ListenerSettings;
 use engine::log::LogLimits;
 use protocol::ApiKey;
+use protocol::Uuid;
 use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -71,6 +74,7 @@ fn system(what: &'static str) -> impl FnOnce(io::Error) -> StartError {
 pub fn start(args: &StartArgs) -> Result<(), StartError> {
     let mut config = Config::load(args)?;
     notice::tell(&config.notices);
+    let past = join::wait_for_cluster(&mut config, args.properties.as_deref())?;
     // Blocked before any thread starts, so that only the one that waits for them gets them.
     let signals = Signals::block().map_err(system("block signals"))?;
     let machine = Machine::probe();
@@ -89,8 +93,10 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     let places = Places::open(&config.data_dirs)?;
     let dirs = places.usable();
     let sockets = early.map_or_else(bind, Ok)?;
+    let controller = config.cluster.as_ref().and_then(|cluster| cluster.controller.as_ref()).map(|own| own.bind);
+    let controller_socket = controller.map(listen::bind).transpose().map_err(EndpointError::from)?;
     let paths: Vec<PathBuf> = dirs.iter().map(|dir| dir.path.clone()).collect();
-    if config.is_set_up && dirs.iter().all(|dir| dir.is_new) {
+    if config.is_set_up && config.cluster.is_none() && dirs.iter().all(|dir| dir.is_new) {
         let shown = paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
         tracing::info!(
             "nothing is in {shown}: a new cluster begins there. If there should be data, is the disk mounted?"
@@ -99,6 +105,10 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     let identity = identity::establish_as(&paths, config.node_id, config.cluster_id.as_deref())?;
     if let Some(id) = config.cluster_id.as_ref().filter(|id| **id != identity.cluster_id) {
         tracing::warn!("CLUSTER_ID: the data is that of cluster {}, not {id}; the data counts", identity.cluster_id);
+    }
+    if let Some(cluster) = &mut config.cluster {
+        past.mark(&paths[0]).map_err(system("write .ringlog/member"))?;
+        cluster.directory_ids = directory_ids(&places, &identity)?;
     }
     places.remember()?;
     if config.core_endpoints {
@@ -120,7 +130,7 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     let durability = durability_line(&config);
     let quic = Quic::prepare(&config, &sockets, &paths, &identity, shards, args.congestion.into())?;
     endpoints::tell_limits(&sockets);
-    let shards = Shards::assemble(&settings, &sockets, &quic, signals);
+    let shards = Shards::assemble(&settings, &sockets, controller_socket, &quic, signals);
     // Without drivers or threads no shard has looked at a folder yet.
     if !matches!(shards, Err(ShardsError::Driver(_) | ShardsError::System { .. })) {
         places.keep();
@@ -131,6 +141,7 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     let notes = shards.caps.notes.clone();
     let report = Report {
         listeners: &addresses,
+        controller,
         transports: config.transports,
         quic: &quic,
         data_dirs: &settings.data_dirs,
@@ -160,6 +171,23 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     shards.wait()?;
     drop(places);
     Ok(())
+}
+
+/// The `directory.id` of each folder of `log.dirs`; zero for one that cannot be used.
+fn directory_ids(places: &Places, identity: &Identity) -> Result<Vec<Uuid>, IdentityError> {
+    let of = |(path, dir): (PathBuf, broker::log_dirs::LogDir)| {
+        if dir.is_offline {
+            return Ok(Uuid::ZERO);
+        }
+        let value = identity::directory_id(&path)?.map_or_else(|| identity::complete(&path, identity), Ok)?;
+        value.parse().map_err(|_| IdentityError::Value {
+            path,
+            key: "directory.id",
+            value,
+            expected: "22 characters of base64",
+        })
+    };
+    places.paths().into_iter().zip(places.log_dirs()).map(of).collect()
 }
 
 /// Whether Kafka's topics there were taken over with Kafka's settings: the first release gave them limits of their own.
@@ -194,6 +222,7 @@ fn settings(
     }
     broker.legacy_bytes_max = budget.legacy_bytes;
     broker.log_dirs = places.log_dirs();
+    broker.cluster.clone_from(&config.cluster);
     broker.loggers = logging::loggers();
     broker.cluster_id = Some(identity.cluster_id.clone());
     broker.incarnation = random_u64().map_err(system("read /dev/urandom"))?;

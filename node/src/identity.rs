@@ -263,9 +263,14 @@ fn parse(text: &str, path: &Path) -> Result<Meta, IdentityError> {
 }
 
 fn write(dir: &Path, identity: &Identity) -> Result<(), IdentityError> {
+    write_as(dir, identity, &random_id()?)
+}
+
+/// Gives a folder its file, with this `directory.id`.
+pub fn write_as(dir: &Path, identity: &Identity, directory_id: &str) -> Result<(), IdentityError> {
     let path = dir.join(FILE);
     let Identity { cluster_id, node_id } = identity;
-    let text = format!("cluster.id={cluster_id}\ndirectory.id={}\nnode.id={node_id}\nversion=1\n", random_id()?);
+    let text = format!("cluster.id={cluster_id}\ndirectory.id={directory_id}\nnode.id={node_id}\nversion=1\n");
     replace(&path, text.as_bytes()).map_err(|error| IdentityError::Io { path, error })
 }
 

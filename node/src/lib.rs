@@ -6,6 +6,7 @@
 pub mod args;
 pub mod boot;
 pub mod budget;
+pub mod cluster;
 pub mod cold;
 pub mod commands;
 pub mod config;

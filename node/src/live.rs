@@ -15,6 +15,8 @@ use transport::Admission;
 pub enum Outside {
     /// Broker configuration is that of this image now.
     Configs(Arc<MetadataImage>),
+    /// The metadata is this now. Only with `zookeeper.listener`.
+    Image(Arc<MetadataImage>),
     /// The loggers have these levels now.
     Loggers(Loggers),
 }
@@ -33,6 +35,7 @@ impl Live {
     pub fn apply(&self, change: &Outside) {
         match change {
             Outside::Configs(image) => self.limit_connections(image.layers()),
+            Outside::Image(_) => {}
             Outside::Loggers(loggers) => logging::set(loggers),
         }
     }

@@ -28,6 +28,7 @@ fn main() -> ExitCode {
     logging::init();
     let ended = match command {
         Command::Start(args) => serve(&args),
+        Command::Format(args) => cli::io::on_process(|io| args.run(io)),
         Command::DumpLog { files } => ExitCode::from(dump::print_all(&files).exit_code()),
         Command::AcceptLoss { folders } => ExitCode::from(verify::accept_all(&folders).exit_code()),
         Command::Verify { dirs } => ExitCode::from(verify::verify_all(&dirs).exit_code()),

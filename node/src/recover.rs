@@ -1,6 +1,7 @@
 //! What a shard does before it serves: find the logs in the data folders, open its share of them, hand them to its broker.
 
 use crate::budget::CleanerShare;
+use crate::cluster::files::ClusterFiles;
 use crate::kafka_folder::{self, Kafka};
 use crate::metadata_log::{self, MetadataLog, MetadataLogError, begin, released, snapshots};
 use crate::shards::ShardSettings;
@@ -100,6 +101,34 @@ pub struct Found {
 }
 
 impl Found {
+    fn of(dirs: Vec<log::DataDir>, kafka: Kafka) -> Found {
+        let mut found = Found {
+            dirs: Vec::new(),
+            logs: Vec::new(),
+            metadata: None,
+            is_begun_now: false,
+            moves: Vec::new(),
+            promised: not_found(&dirs),
+            nameless: BTreeMap::new(),
+            transactions: Vec::new(),
+            topics: Vec::new(),
+            kafka,
+        };
+        for dir in dirs {
+            found.moves.extend(dir.futures.iter().map(|&(uid, partition)| (uid, partition, dir.path.clone())));
+            found.dirs.push(ShardDir { path: dir.path.clone(), incarnation: dir.incarnation });
+            let (known, foreign): (Vec<_>, Vec<_>) =
+                dir.logs.into_iter().filter(|log| log.topic != metadata_log::TOPIC).partition(|log| log.uid.is_some());
+            foreign.iter().for_each(note_foreign);
+            let nameless = foreign.into_iter().filter(|log| log.uid.is_none());
+            found.nameless.extend(nameless.map(|log| (log.name.dir, log.unreadable.is_some())));
+            found.logs.extend(known);
+        }
+        let transactions = found.logs.iter().filter(|log| log.topic == TRANSACTIONS_TOPIC);
+        found.transactions = transactions.map(|log| log.name.dir.clone()).collect();
+        found
+    }
+
     /// What the controller is to take over.
     pub fn take_over(&self) -> TakeOver {
         let Kafka { ref image, was_told, .. } = self.kafka;
@@ -145,12 +174,17 @@ fn not_found(dirs: &[log::DataDir]) -> Vec<Promised> {
 pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverError> {
     let data_dirs = &settings.data_dirs[..];
     let data = &data_dirs[0];
-    make_home(io, data, &data.join(released::HOME)).await?;
+    let is_alone = settings.broker.cluster.is_none();
+    make_home(io, data, &data.join(if is_alone { released::HOME } else { ".ringlog" })).await?;
     let mut dirs = Vec::new();
     for path in data_dirs {
         dirs.push(log::scan_data_dir(io, path).await?);
     }
     log::settle_moves(io, &mut dirs).await?;
+    if !is_alone {
+        // The controllers say which logs count, whichever broker wrote them.
+        return Ok(Found::of(dirs, Kafka::default()));
+    }
     let metadata_dir = settings.broker.statics.get("metadata.log.dir").map(Path::new);
     let ours = MetadataLog::find(io, data).await?;
     let mut known = MetadataImage::new(settings.broker.clone());
@@ -164,30 +198,7 @@ pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverErr
     if let Some(image) = kafka.image.as_deref().filter(|_| is_first) {
         kafka_folder::refuse_missing(io, &dirs, image, settings.broker.node_id).await?;
     }
-    let mut found = Found {
-        dirs: Vec::new(),
-        logs: Vec::new(),
-        metadata: None,
-        is_begun_now: false,
-        moves: Vec::new(),
-        promised: not_found(&dirs),
-        nameless: BTreeMap::new(),
-        transactions: Vec::new(),
-        topics: Vec::new(),
-        kafka,
-    };
-    for dir in dirs {
-        found.moves.extend(dir.futures.iter().map(|&(uid, partition)| (uid, partition, dir.path.clone())));
-        found.dirs.push(ShardDir { path: dir.path.clone(), incarnation: dir.incarnation });
-        let (known, foreign): (Vec<_>, Vec<_>) =
-            dir.logs.into_iter().filter(|log| log.topic != metadata_log::TOPIC).partition(|log| log.uid.is_some());
-        foreign.iter().for_each(note_foreign);
-        let nameless = foreign.into_iter().filter(|log| log.uid.is_none());
-        found.nameless.extend(nameless.map(|log| (log.name.dir, log.unreadable.is_some())));
-        found.logs.extend(known);
-    }
-    let transactions = found.logs.iter().filter(|log| log.topic == TRANSACTIONS_TOPIC);
-    found.transactions = transactions.map(|log| log.name.dir.clone()).collect();
+    let mut found = Found::of(dirs, kafka);
     let pending = pending_take_over(io, data).await;
     found.topics = never_served(io, &found.logs, &pending).await;
     let offline = settings.broker.log_dirs.iter().find(|dir| dir.is_offline);
@@ -323,9 +334,17 @@ pub async fn open(
     if let Some((ours, hints)) = found.metadata.filter(|_| me == ShardId(0)) {
         open_metadata(io, &mut broker, ours, hints).await?;
     }
+    let is_alone = settings.broker.cluster.is_none();
+    if !is_alone {
+        ClusterFiles::open(io, me, &settings.data_dirs[0], &mut broker).await?;
+    }
     let mut committed = None;
     for (log, recovered) in open_logs(io, found.logs).await {
         match recovered {
+            // To end them here would make this replica differ from the others.
+            Ok(recovered) if !is_alone && !recovered.open_transactions.is_empty() => {
+                adopt_unreadable(&mut broker, &log, &format!("{} has open transactions", log.name.dir.display()));
+            }
             Ok(mut recovered) => {
                 if !recovered.open_transactions.is_empty() {
                     end_transactions(io, &mut recovered, &log, &found.transactions, &mut committed).await;
@@ -399,7 +418,7 @@ async fn open_logs(io: &Io, logs: Vec<FoundLog>) -> Vec<Opened> {
     logs.into_iter().zip(recovered).collect()
 }
 
-fn adopt_unreadable(broker: &mut Broker<EngineStore>, found: &FoundLog, error: &log::RecoverError) {
+fn adopt_unreadable(broker: &mut Broker<EngineStore>, found: &FoundLog, error: &dyn std::fmt::Display) {
     tracing::error!("a partition is out of service until a start that can read it, its files are left alone: {error}");
     let store = broker.store_mut();
     store.count(found.name.data_dir());

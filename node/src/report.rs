@@ -14,6 +14,8 @@ use std::path::PathBuf;
 pub struct Report<'a> {
     /// Where clients are served, by listener name.
     pub listeners: &'a [(String, SocketAddr)],
+    /// Where the controller listens, in a cluster.
+    pub controller: Option<SocketAddr>,
     /// Over what.
     pub transports: Transports,
     /// How the broker is known over QUIC.
@@ -53,6 +55,9 @@ impl Report<'_> {
         for address in &self.quic.addresses {
             line("address", address.clone());
         }
+        if let Some(address) = self.controller {
+            line("controller", address.to_string());
+        }
         if let Some(path) = &self.quic.made {
             line("certificate", format!("signed by itself, kept in {}", path.display()));
         }
@@ -68,6 +73,9 @@ impl Report<'_> {
 
     /// The last line.
     pub fn ready(&self, contents: Contents) -> String {
+        if let (Some(address), []) = (self.controller, self.listeners) {
+            return format!("ready: brokers can connect to the controller at {address}");
+        }
         let way = if self.transports.tcp { "" } else { " through `ringlog gateway`" };
         let named = |address: &SocketAddr| match self.transports.tcp {
             true => address.to_string(),
@@ -122,6 +130,7 @@ mod tests {
         let driver =
             Choice { kind: Kind::Posix, why: "asked for with --io".into(), warning: None, rings: Rings::default() };
         let report = Report {
+            controller: None,
             listeners: &[("PLAINTEXT".into(), ([127, 0, 0, 1], 9092).into())],
             transports: Transports { tcp: true, quic: false },
             quic: &Quic::default(),

@@ -10,11 +10,13 @@
 //! Everything of a turn is batched: one reap, one send a connection, one wake-up a peer, one submit. Meaning is the
 //! broker's, bytes are the engine's; here is only the order of things.
 
+mod cluster;
 mod peers;
 mod reads;
 mod stop;
 mod transports;
 
+use crate::cluster::dial::Dialer;
 use crate::cold::{ColdRead, ColdReads, LOOK_AGAIN_MS, WAIT_MS, Wait};
 use crate::counts::Counts;
 use crate::links::{Arrival, Links, Mail};
@@ -61,6 +63,9 @@ pub enum Turn {
 pub struct Shard {
     io: Io,
     transports: Transports,
+    /// On shard 0 of a cluster's controller.
+    controller: Option<TcpTransport>,
+    dialer: Dialer,
     broker: Broker<EngineStore>,
     links: Links,
     stages: Arc<Stages>,
@@ -109,6 +114,8 @@ impl Shard {
         let mut shard = Shard {
             io,
             transports: Transports { tcp, quic: None },
+            controller: None,
+            dialer: Dialer::default(),
             broker,
             links,
             stages,
@@ -231,7 +238,8 @@ impl Shard {
             match done.token.owner() {
                 Owner::Log => self.log_done(done),
                 Owner::Net => self.transports.of_op(done.token).handle(done, now),
-                Owner::Task | Owner::Node => unreachable!("tasks get theirs from Io, and the node submits none"),
+                Owner::Node => self.controller_done(done, now),
+                Owner::Task => unreachable!("tasks get theirs from Io"),
             }
         }
         self.dones = dones;
@@ -253,6 +261,7 @@ impl Shard {
                 self.io.submit(token, op);
             }
         }
+        self.submit_controller_ops();
         self.send_connections();
         self.send_strays();
         self.links.flush(&self.io);
@@ -304,6 +313,7 @@ impl Shard {
         if self.is_loaded() {
             std::mem::take(&mut self.early).into_iter().for_each(|arrival| self.arrive(arrival, mono, now));
         }
+        self.controller_events(mono, now);
         while let Some(event) = self.transports.poll_event() {
             self.transport_event(event, now);
         }
@@ -346,7 +356,7 @@ impl Shard {
     }
 
     fn next(&self, now: Mono) -> Turn {
-        if !self.found.borrow().is_empty() {
+        if !self.found.borrow().is_empty() || (matches!(self.phase, Phase::Leaving) && self.broker.may_stop()) {
             return Turn::Again;
         }
         let broker = self.broker.next_deadline().map(|at| Mono(at.saturating_mul(1_000_000)));
@@ -357,7 +367,8 @@ impl Shard {
         let logs = self.broker.store().logs.next_deadline();
         let cold = (self.wanted_bytes > 0).then(|| now.plus_millis(LOOK_AGAIN_MS));
         let wires = self.transports.iter().filter_map(Transport::next_deadline).min();
-        let until = [wires, broker, logs, drain, cold].into_iter().flatten().min();
+        let controller = self.controller.as_ref().and_then(Transport::next_deadline);
+        let until = [wires, controller, broker, logs, drain, cold].into_iter().flatten().min();
         if until.is_some_and(|at| at <= now) { Turn::Again } else { Turn::Park(until) }
     }
 
@@ -384,13 +395,13 @@ impl Shard {
             Effect::MeasureDirs { ticket } => self.measure_dirs(ticket),
             Effect::FindTime { ticket, log, timestamp } => self.find_time(ticket, log, timestamp),
             Effect::Reconfigured => (self.outside)(Outside::Configs(Arc::clone(self.broker.image()))),
+            Effect::Published if self.broker.image().settings().statics.contains_key("zookeeper.listener") => {
+                (self.outside)(Outside::Image(Arc::clone(self.broker.image())))
+            }
+            Effect::Published => {}
+            Effect::Cluster(effect) => self.act_in_cluster(effect),
             Effect::Loggers(loggers) => (self.outside)(Outside::Loggers(loggers)),
         }
-    }
-
-    fn answer(&mut self, conn: broker::ConnId, seq: u64, answer: Answer) {
-        let conn = ConnId(conn.0);
-        self.transports.of_wire(conn).answer(conn, seq, answer);
     }
 
     fn slice_of(&mut self, part: ReplyPart<Mem>) -> Slice {

@@ -24,6 +24,7 @@ use engine::log::{LogLimits, ShutdownError};
 use engine::shard::Io;
 use std::fs::File;
 use std::io;
+use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -84,6 +85,9 @@ pub enum ShardsError {
     /// The metadata log is unusable.
     #[error("the metadata cannot be used, nothing was changed: {0}")]
     Metadata(String),
+    /// The node cannot be one of its cluster.
+    #[error("this node cannot go on in its cluster: {0}")]
+    Cluster(String),
     /// The logs did not close cleanly.
     #[error("not stopped cleanly, the next start verifies the logs: {0}")]
     Close(#[from] ShutdownError),
@@ -155,6 +159,7 @@ impl Shards {
     pub fn assemble(
         settings: &ShardSettings,
         sockets: &[Bound],
+        mut controller: Option<TcpListener>,
         quic: &Quic,
         signals: Signals,
     ) -> Result<Shards, ShardsError> {
@@ -171,8 +176,16 @@ impl Shards {
             let sockets = ShardSockets::of(sockets, shard).map_err(system("share a socket"))?;
             let quic = quic.servers.get(shard).cloned();
             let (to_shard, inbox) = channel();
-            let member =
-                Member { shard, settings: settings.clone(), links, sockets, quic, inbox, to_main: to_main.clone() };
+            let member = Member {
+                shard,
+                settings: settings.clone(),
+                links,
+                sockets,
+                controller: controller.take(),
+                quic,
+                inbox,
+                to_main: to_main.clone(),
+            };
             thread::Builder::new()
                 .name(format!("shard-{shard}"))
                 .spawn(move || member.live())
@@ -379,6 +392,8 @@ struct Member {
     settings: ShardSettings,
     links: Links,
     sockets: ShardSockets,
+    /// On shard 0 of a cluster's controller.
+    controller: Option<TcpListener>,
     /// Its server, and its number there.
     quic: Option<(Server, usize)>,
     inbox: Receiver<Order>,
@@ -396,7 +411,7 @@ impl Member {
     }
 
     fn work(self) -> Result<(), ShardsError> {
-        let Member { shard, settings, links, sockets, quic, inbox, to_main } = self;
+        let Member { shard, settings, links, sockets, controller, quic, inbox, to_main } = self;
         if let Some(cores) = &settings.cores
             && let Err(error) = sys::pin_to(cores[shard])
         {
@@ -431,10 +446,16 @@ impl Member {
         if settings.share_connections {
             shard.share_connections();
         }
-        let loaded = shard.run_until(Shard::is_loaded);
-        if let Some(reason) = shard.failure() {
-            return Err(ShardsError::Metadata(reason.to_owned()));
+        if let Some(socket) = controller {
+            shard.listen_as_controller(
+                io.with_driver(|driver| driver.adopt_listener(socket)).map_err(system("listen"))?,
+            );
         }
+        let failed = if settings.broker.cluster.is_some() { ShardsError::Cluster } else { ShardsError::Metadata };
+        let check = |shard: &Shard| shard.failure().map_or(Ok(()), |reason| Err(failed(reason.to_owned())));
+        let loaded =
+            shard.run_until(|shard| shard.is_loaded() && (!scan || shard.has_joined() || shard.failure().is_some()));
+        check(&shard)?;
         if loaded && scan {
             let taken = shard.take_over(&take_over, producer_id);
             let is_settled = shard.run_until(|shard| shard.knows(&taken) || shard.start_trouble().is_some());
@@ -462,6 +483,8 @@ impl Member {
             }
             report(Report::Serving(shard.contents()))?;
         }
+        shard.run_until(|shard| shard.failure().is_some());
+        check(&shard)?;
         Ok(shard.run()?)
     }
 }

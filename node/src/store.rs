@@ -1,19 +1,21 @@
 //! The broker's [`Store`] over the engine's logs: two vocabularies side by side, and which data folder a new log gets.
 
 use crate::budget::CleanerShare;
+use crate::cluster::files::ClusterFiles;
 use crate::metadata_log::snapshots;
 use broker::config::CleanerSettings;
 use broker::io::ReadFault;
 use broker::log_dirs::DirId;
 use broker::store::{
     AbortedTransaction, Append, AppendRefused, BatchFacts, Chunk, Durability, Future, Home, LogId, LogOffsets,
-    LogPlace, LogSettings, LogSpec, MoveRefused, ReadRange, Store, StoreEvent, StoreRead,
+    LogPlace, LogSettings, LogSpec, MoveRefused, ReadRange, Store, StoreEvent, StoreRead, VerbatimRefused,
 };
 use engine::log::{
     self, AppendError, CompactionTerms, LeasedAppend, LogConfig, LogEvent, LogLimits, LogName, LogSet, Promised,
 };
 use engine::mem::{Buf, Gauge, Lease, Slice};
 use engine::shard::Io;
+use protocol::batch::BatchView;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, Range};
 use std::path::{Path, PathBuf};
@@ -98,6 +100,8 @@ pub struct EngineStore {
     nameless: BTreeMap<PathBuf, bool>,
     /// On shard 0: the metadata log, and who writes its snapshots.
     pub metadata: Option<(LogId, Rc<snapshots::Writer>)>,
+    /// What a node of a cluster stores beside its logs.
+    pub cluster: Option<Rc<ClusterFiles>>,
     /// Bytes of record sets that were appended as they came, ever.
     produced_bytes: u64,
     /// What was rebuilt for old clients and somebody still holds.
@@ -133,6 +137,7 @@ impl EngineStore {
             promised,
             nameless,
             metadata: None,
+            cluster: None,
             produced_bytes: 0,
             rebuilt,
             share,
@@ -337,6 +342,29 @@ impl Store for EngineStore {
         appended
     }
 
+    fn append_verbatim(&mut self, log: LogId, batch: &BatchView<'_>) -> Result<(), VerbatimRefused> {
+        self.logs.append_verbatim(engine_id(log), batch).map(drop).map_err(|error| match error {
+            log::VerbatimError::Refused(error) => refused(error).into(),
+            other => VerbatimRefused::Batch(other.to_string()),
+        })
+    }
+
+    fn truncate_by_epoch(&mut self, log: LogId, epoch: i32, end: i64) -> Result<(), AppendRefused> {
+        self.logs.truncate_by_epoch(engine_id(log), epoch, end).map_err(refused)
+    }
+
+    fn empty_at(&mut self, log: LogId, offset: i64) -> Result<(), AppendRefused> {
+        self.logs.empty_at(engine_id(log), offset).map_err(refused)
+    }
+
+    fn retain_from(&mut self, log: LogId, offset: i64) {
+        self.logs.retain_from(engine_id(log), offset);
+    }
+
+    fn is_fenced(&self, log: LogId) -> bool {
+        self.logs.is_fenced(engine_id(log))
+    }
+
     fn read(&mut self, log: LogId, range: ReadRange) -> StoreRead<Mem> {
         match self.look(log, range) {
             log::Read::Bytes(slices) => StoreRead::Bytes(chunks(slices)),
@@ -495,9 +523,12 @@ pub fn store_event(event: &LogEvent) -> Option<StoreEvent> {
         LogEvent::StartMoved { id, start } => Some(StoreEvent::StartMoved { log: broker_id(id), start: *start }),
         LogEvent::Sealed { id, .. } => Some(StoreEvent::Sealed { log: broker_id(id) }),
         LogEvent::Left { id } => Some(StoreEvent::Left { log: broker_id(id) }),
+        LogEvent::Truncated { id, .. } => Some(StoreEvent::Truncated { log: broker_id(id) }),
+        LogEvent::Damaged { id, damage, .. } if damage.base_offset < damage.end_offset => {
+            Some(StoreEvent::Damaged { log: broker_id(id) })
+        }
         LogEvent::Healed { .. }
         | LogEvent::Damaged { .. }
-        | LogEvent::Truncated { .. }
         | LogEvent::Relocated { .. }
         | LogEvent::NotRelocated { .. }
         | LogEvent::Deleted { .. } => None,

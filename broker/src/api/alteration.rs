@@ -146,9 +146,13 @@ fn target(settings: &BrokerSettings, resource: &Asked<'_>) -> Result<Target, Rej
     match ResourceType::of(resource.kind) {
         Some(ResourceType::Topic) => Ok(Target::Topic(resource.name.to_owned())),
         Some(ResourceType::Broker) if resource.name.is_empty() => Ok(Target::AllBrokers),
+        Some(ResourceType::Broker) if settings.cluster.is_some() => {
+            let wrong = |_| invalid(format!("Node id must be an integer, but it is: {}", resource.name));
+            resource.name.parse().map(Target::Broker).map_err(wrong)
+        }
         Some(ResourceType::Broker) => {
             let unexpected = |own, got| format!("Unexpected broker id, expected {own}, but received {got}");
-            own_number(settings, resource.name, unexpected).map(|()| Target::Broker)
+            own_number(settings, resource.name, unexpected).map(|()| Target::Broker(settings.node_id))
         }
         Some(ResourceType::Group) => Ok(Target::Group(resource.name.to_owned())),
         Some(ResourceType::ClientMetrics) => Ok(Target::ClientMetrics(resource.name.to_owned())),

@@ -1,59 +1,129 @@
-//! Answers that wait until a change of the metadata is done.
+//! Requests that the controller serves: what each comes to, and its answer, which waits until the change is done.
 
-use protocol::messages::alter_configs::AlterConfigsResponse;
-use protocol::messages::create_partitions::CreatePartitionsResponse;
-use protocol::messages::create_topics::CreateTopicsResponse;
-use protocol::messages::delete_topics::DeleteTopicsResponse;
-use protocol::messages::incremental_alter_configs::IncrementalAlterConfigsResponse;
-use protocol::{EncodeError, ErrorCode, Writer};
+use crate::controller::Controller;
+use crate::controller::plan::{Plan, Rejection};
+use crate::loggers::Loggers;
+use crate::request::{Disconnect, Request};
+use protocol::messages::*;
+use protocol::{EncodeError, ErrorCode, Str, Writer};
 
-/// The answer to a request that changes metadata, as it will be if the change succeeds.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Answer {
-    CreateTopics(CreateTopicsResponse<'static>),
-    DeleteTopics(DeleteTopicsResponse<'static>),
-    CreatePartitions(CreatePartitionsResponse<'static>),
-    AlterConfigs(AlterConfigsResponse<'static>),
-    IncrementalAlterConfigs(IncrementalAlterConfigsResponse<'static>),
+/// Says what a request comes to. Sending it to the controller, writing and answering are the caller's.
+pub(crate) type Planner<C> = fn(&mut Planning<'_>, &Request<C>) -> Result<Change, Disconnect>;
+
+/// What a [`Planner`] works with.
+pub(crate) struct Planning<'a> {
+    pub(crate) controller: &'a mut Controller,
+    /// The levels of this node's loggers, which no record has.
+    pub(crate) loggers: &'a mut Loggers,
+    pub(crate) now_ms: u64,
+}
+
+/// What a request comes to.
+pub(crate) struct Change {
+    /// `None` where the request only asks.
+    pub(crate) plan: Option<Plan>,
+    pub(crate) answer: Answer,
+    /// How long the answer waits for this change and those before it; `None` sends it at once.
+    pub(crate) timeout_ms: Option<i32>,
+}
+
+impl Change {
+    /// Of a request without a timeout of its own.
+    pub(crate) fn of(plan: Plan, answer: impl Into<Answer>) -> Change {
+        Change { timeout_ms: Some(plan.image().settings().request_timeout_ms), plan: Some(plan), answer: answer.into() }
+    }
+}
+
+macro_rules! answers {
+    ($($key:ident $response:ty,)*) => {
+        /// The answer as it will be if the change succeeds.
+        #[derive(Clone, Debug, PartialEq)]
+        pub(crate) enum Answer {
+            $($key($response),)*
+        }
+
+        $(impl From<$response> for Answer {
+            fn from(response: $response) -> Self {
+                Self::$key(response)
+            }
+        })*
+
+        impl Answer {
+            pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
+                match self {
+                    $(Self::$key(answer) => answer.encode(writer, version),)*
+                }
+            }
+        }
+    };
+}
+
+answers! {
+    CreateTopics CreateTopicsResponse<'static>,
+    DeleteTopics DeleteTopicsResponse<'static>,
+    CreatePartitions CreatePartitionsResponse<'static>,
+    AlterConfigs AlterConfigsResponse<'static>,
+    IncrementalAlterConfigs IncrementalAlterConfigsResponse<'static>,
+    ElectLeaders ElectLeadersResponse<'static>,
+    AlterPartitionReassignments AlterPartitionReassignmentsResponse<'static>,
+    ListPartitionReassignments ListPartitionReassignmentsResponse<'static>,
+    AlterPartition AlterPartitionResponse,
+    UpdateFeatures UpdateFeaturesResponse<'static>,
+    BrokerRegistration BrokerRegistrationResponse,
+    BrokerHeartbeat BrokerHeartbeatResponse,
+    UnregisterBroker UnregisterBrokerResponse<'static>,
+    AllocateProducerIds AllocateProducerIdsResponse,
+    ControllerRegistration ControllerRegistrationResponse<'static>,
+    AssignReplicasToDirs AssignReplicasToDirsResponse,
 }
 
 impl Answer {
-    /// The change failed: everything that would have succeeded did not.
-    pub(crate) fn fail(&mut self, code: ErrorCode) {
-        let fail = |error_code: &mut i16, message: &mut Option<protocol::Str<'static>>| {
-            if *error_code == ErrorCode::None.code() {
-                *error_code = code.code();
-                *message = Some("The change could not be recorded, or not in time".into());
+    /// The change failed: everything that would have succeeded did not, and where there was no controller nothing else is sure either.
+    pub(crate) fn fail(&mut self, why: &Rejection) {
+        let error_code = why.code.code();
+        let fail = |code: &mut i16, message: &mut Option<Str<'static>>| {
+            if *code == ErrorCode::None.code() || why.code == ErrorCode::NotController {
+                (*code, *message) = (error_code, Some(why.message.clone().into()));
             }
         };
+        macro_rules! each {
+            ($results:expr) => {
+                $results.into_iter().for_each(|it| fail(&mut it.error_code, &mut it.error_message))
+            };
+        }
         match self {
-            Self::CreateTopics(answer) => {
-                answer.topics.iter_mut().for_each(|topic| fail(&mut topic.error_code, &mut topic.error_message));
+            Self::CreateTopics(answer) => each!(&mut answer.topics),
+            Self::DeleteTopics(answer) => each!(&mut answer.responses),
+            Self::CreatePartitions(answer) => each!(&mut answer.results),
+            Self::AlterConfigs(answer) => each!(&mut answer.responses),
+            Self::IncrementalAlterConfigs(answer) => each!(&mut answer.responses),
+            Self::ElectLeaders(answer) => {
+                each!(answer.replica_election_results.iter_mut().flat_map(|topic| &mut topic.partition_result));
             }
-            Self::DeleteTopics(answer) => {
-                answer.responses.iter_mut().for_each(|topic| fail(&mut topic.error_code, &mut topic.error_message));
+            Self::AlterPartitionReassignments(answer) => {
+                each!(answer.responses.iter_mut().flat_map(|topic| &mut topic.partitions));
+                each!([answer]);
             }
-            Self::CreatePartitions(answer) => {
-                answer.results.iter_mut().for_each(|topic| fail(&mut topic.error_code, &mut topic.error_message));
+            Self::ListPartitionReassignments(answer) => each!([answer]),
+            Self::UpdateFeatures(answer) => each!([answer]),
+            Self::UnregisterBroker(answer) => each!([answer]),
+            Self::ControllerRegistration(answer) => each!([answer]),
+            Self::AlterPartition(answer) => *answer = AlterPartitionResponse { error_code, ..Default::default() },
+            Self::BrokerRegistration(answer) => {
+                *answer = BrokerRegistrationResponse { error_code, ..Default::default() }
             }
-            Self::AlterConfigs(answer) => {
-                let resources = answer.responses.iter_mut();
-                resources.for_each(|resource| fail(&mut resource.error_code, &mut resource.error_message));
+            Self::BrokerHeartbeat(answer) => *answer = BrokerHeartbeatResponse { error_code, ..Default::default() },
+            Self::AllocateProducerIds(answer) => {
+                *answer = AllocateProducerIdsResponse { error_code, ..Default::default() }
             }
-            Self::IncrementalAlterConfigs(answer) => {
-                let resources = answer.responses.iter_mut();
-                resources.for_each(|resource| fail(&mut resource.error_code, &mut resource.error_message));
+            Self::AssignReplicasToDirs(answer) => {
+                *answer = AssignReplicasToDirsResponse { error_code, ..Default::default() }
             }
         }
     }
+}
 
-    pub(crate) fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
-        match self {
-            Self::CreateTopics(answer) => answer.encode(writer, version),
-            Self::DeleteTopics(answer) => answer.encode(writer, version),
-            Self::CreatePartitions(answer) => answer.encode(writer, version),
-            Self::AlterConfigs(answer) => answer.encode(writer, version),
-            Self::IncrementalAlterConfigs(answer) => answer.encode(writer, version),
-        }
-    }
+/// Code and message of an outcome.
+pub(crate) fn error_of(outcome: Result<(), Rejection>) -> (i16, Option<Str<'static>>) {
+    outcome.map_or_else(|why| (why.code.code(), Some(why.message.into())), |()| (ErrorCode::None.code(), None))
 }

@@ -2,7 +2,8 @@
 //! their version is listed all the same (KAFKA-18659) and the connection is closed.
 //!
 //! Behaviour: each partition succeeds or fails for itself. The answer waits until the records are durable by the topic's setting,
-//! for acks=1 as for acks=all. acks=0 gets no answer; if a part of it fails the connection is closed, so that the producer
+//! on the leader for acks=1 and on all replicas in sync for acks=all.
+//! acks=0 gets no answer; if a part of it fails the connection is closed, so that the producer
 //! notices. Record sets are borrowed from the request's frame all the way to storage; the message sets of versions 0 to 2 are
 //! made batches by the partition's shard.
 //!
@@ -16,18 +17,20 @@
 //! | UNKNOWN_SERVER_ERROR | its records do not decompress, or not in Kafka's consumers |
 //! | OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH | idempotent producers |
 //! | KAFKA_STORAGE_ERROR | disk full, or the log was fenced by an I/O error |
+//! | NOT_LEADER_OR_FOLLOWER | another broker leads, or none |
+//! | NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND | acks=all, and the ISR is or became too small |
 //! | REQUEST_TIMED_OUT | not durable within `timeout_ms`; the records may become so later |
 //!
-//! KIPs: 98 (idempotence), 467 (record errors), 516 (topic ids), 951 (leader hints: none to give on one node).
+//! KIPs: 98 (idempotence), 467 (record errors), 516 (topic ids), 951 (leader hints).
 //!
-//! Deviations: acks=1 is as durable as acks=all. A batch older than the five remembered ones of its producer is
+//! Deviations: acks=1 waits for the leader's disk. A batch older than the five remembered ones of its producer is
 //! DUPLICATE_SEQUENCE_NUMBER, which clients take for success; Kafka 4.3.1 says OUT_OF_ORDER_SEQUENCE_NUMBER. A repeated
 //! batch that is not durable yet waits for its original. The first thousand bad records are listed, Kafka lists all. Producers
 //! expire by the time of their last append, in Kafka by their last record's timestamp. A `timeout_ms` below five seconds counts as five.
 
 use crate::limits::PRODUCE_WAIT_MIN_MS;
 use crate::metadata::TopicImage;
-use crate::partition::ask::{Ask, Failure, ProduceAsk, Produced, Tell};
+use crate::partition::ask::{Acks, Ask, Failure, ProduceAsk, Produced, Tell};
 use crate::partition::convert::PRODUCE_BATCHES_SINCE;
 use crate::request::{Disconnect, Request};
 use crate::serve::effects::Effect;
@@ -36,14 +39,17 @@ use crate::store::{Chunk, LogId};
 use crate::{Broker, Store};
 use protocol::large_produce::TopicRef;
 use protocol::messages::produce::{
-    BatchIndexAndErrorMessage, PartitionProduceData, PartitionProduceResponse, ProduceRequest, ProduceResponse,
-    TopicProduceData, TopicProduceResponse,
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData, PartitionProduceResponse,
+    ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
 };
 use protocol::{ApiKey, ErrorCode, supported};
 use std::sync::Arc;
 
 /// Kafka's own admin tools may write to internal topics under this client id (`AdminUtils.ADMIN_CLIENT_ID`).
 const ADMIN_CLIENT: &str = "__admin_client";
+
+/// From this version on an answer can name the leader.
+const HINTS_SINCE: i16 = 10;
 
 /// Appends the record sets of one request.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
@@ -137,7 +143,12 @@ fn add_topic<S: Store>(
                 let records = apart.take().unwrap_or_else(|| records_of(&request.frame, partition));
                 let zstd_allowed = request.header.version >= 7;
                 let message_set = request.header.version < PRODUCE_BATCHES_SINCE;
-                let ask = ProduceAsk { records, durable: terms.acks != 0, zstd_allowed, message_set };
+                let acks = match terms.acks {
+                    0 => Acks::None,
+                    1 => Acks::Leader,
+                    _ => Acks::All,
+                };
+                let ask = ProduceAsk { records, acks, zstd_allowed, message_set };
                 parts.ask(owner, key, Ask::Produce(ask));
             }
         }
@@ -169,8 +180,38 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
             topic.partitions.iter().zip(&mut results).map(|(index, result)| encode(*index, result)).collect();
         responses.push(TopicProduceResponse { name: name_of(topic), topic_id: topic.id, partition_responses });
     }
-    let response = ProduceResponse { responses, ..ProduceResponse::default() };
+    let mut response = ProduceResponse { responses, ..ProduceResponse::default() };
+    if gather.header.version >= HINTS_SINCE && !broker.image.is_alone() {
+        name_leaders(broker, gather, &mut response);
+    }
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
+}
+
+/// Tells a producer that has asked the wrong broker which is the right one, which spares it a pause and a Metadata request.
+fn name_leaders<S: Store>(broker: &Broker<S>, gather: &Gather<S::Chunk>, response: &mut ProduceResponse<'_>) {
+    let leader_of = |topic: &str, index| {
+        let state =
+            broker.image.topic(topic)?.partition(index).filter(|state| state.leader != broker.settings.node_id)?;
+        let listener = broker.settings.listener_at(broker.connections.by_id.get(&gather.origin.conn)?.client.local);
+        Some((broker.image.endpoint(state.leader, listener)?, state.leader_epoch))
+    };
+    for topic in &mut response.responses {
+        for partition in
+            topic.partition_responses.iter_mut().filter(|it| it.error_code == ErrorCode::NotLeaderOrFollower.code())
+        {
+            let Some((at, leader_epoch)) = leader_of(&topic.name, partition.index) else { continue };
+            partition.current_leader = LeaderIdAndEpoch { leader_id: at.id, leader_epoch };
+            if response.node_endpoints.iter().all(|known| known.node_id != at.id) {
+                let rack = broker.image.rack(at.id).map(|rack| rack.to_owned().into());
+                response.node_endpoints.push(NodeEndpoint {
+                    node_id: at.id,
+                    host: at.host.into(),
+                    port: at.port.into(),
+                    rack,
+                });
+            }
+        }
+    }
 }
 
 fn name_of(topic: &AskedTopic) -> protocol::Str<'_> {

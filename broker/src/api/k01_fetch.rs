@@ -1,6 +1,6 @@
 //! Fetch, key 1, versions 4 to 18; 0 to 3 for clients before 0.11, see `partition::convert`.
 //!
-//! Behaviour: returns whole batches from the asked offset up to the high watermark, which is what is durable. The first batch found
+//! Behaviour: returns whole batches from the asked offset up to the high watermark, for a follower to the end. The first batch found
 //! comes whole even beyond the limits. With fewer than `min_bytes` the answer waits, at most `max_wait_ms`, for partitions to
 //! grow; nothing polls. Any error ends the wait, but not a topic or partition that is not there beside others that are: a consumer
 //! with assigned partitions asks for it until it is told to stop. Records are pieces of the log, sent as they are; an empty set is empty, never null.
@@ -14,9 +14,10 @@
 //! | OFFSET_OUT_OF_RANGE | below the log's start or above its end |
 //! | FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH | the client's epoch is older or newer than ours |
 //! | CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR | what the disk has is damaged, or cannot be read |
-//! | TOPIC_AUTHORIZATION_FAILED | a follower's fetch (replica id 0 and above): replication does not go through here |
+//! | TOPIC_AUTHORIZATION_FAILED | a follower's fetch (replica id 0 and above) at a node that is alone |
+//! | NOT_LEADER_OR_FOLLOWER | another broker has to be asked; or a follower has an old broker epoch |
 //!
-//! KIPs: 74 (limits), 227, 320 (epochs), 392 (no preferred replica on one node), 516 (topic ids), 595 (diverging epoch), 951.
+//! KIPs: 74 (limits), 227, 320 (epochs), 392 (nearest replica), 516 (topic ids), 595 (diverging epoch).
 //!
 //! Versions 0 to 3 answer message sets (magic 0 to 1, magic 1 from 2 on), converted at the connection's shard; batches of zstd are
 //! UNSUPPORTED_COMPRESSION_TYPE there. Where all that was read of a partition is nothing for such a client (control batches), what
@@ -26,6 +27,7 @@
 //! open were ended when its log was taken over. Readers of committed records are told which of its transactions were aborted. Batches are never cut at a limit, they are left out. With several shards each may read up to the limit; what
 //! does not fit the answer is left for the next fetch.
 
+use super::fetchers::Sender;
 use crate::connections::sessions::{FINAL_EPOCH, INITIAL_EPOCH, News, Place, Told, TopicRef, Want};
 use crate::io::ShardId;
 use crate::partition::ask::{Ask, FetchAsk, Fetched, Tell};
@@ -60,6 +62,8 @@ pub(crate) struct FetchWait {
     pub(crate) expired: bool,
     /// How often it may still be read on, where there was nothing for an old client.
     skips_left: u8,
+    /// A follower asks.
+    pub(crate) is_replica: bool,
 }
 
 /// How often one fetch of an old client reads on: beyond so many limits full of control batches it is answered with nothing.
@@ -81,9 +85,13 @@ enum SessionUse {
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(FetchRequest::decode)?;
     let by_id = request.header.version >= IDS_SINCE;
-    let replica_id = if request.header.version >= 15 { body.replica_state.replica_id } else { body.replica_id };
-    let planned =
-        if replica_id >= 0 { Ok((SessionUse::None, wants(&body, by_id))) } else { plan(broker, &body, by_id) };
+    let sender = Sender::of(&body, request.header.version);
+    let is_replica = matches!(sender, Sender::Replica { .. });
+    let planned = if is_replica && broker.image.is_alone() {
+        Ok((SessionUse::None, wants(&body, by_id)))
+    } else {
+        plan(broker, &body, by_id)
+    };
     let (session, places) = match planned {
         Ok(planned) => planned,
         Err(code) => {
@@ -104,10 +112,14 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         watchers: Vec::new(),
         expired: !waits,
         skips_left: SKIPS_MAX,
+        is_replica,
     };
-    let parts = ask(broker, &mut wait, request.header.version, replica_id >= 0);
+    let parts = ask(broker, &mut wait, request.header.version, sender);
     let deadline_ms = waits.then(|| broker.now.mono_ms + u64::from(body.max_wait_ms.unsigned_abs()));
-    broker.gather(request.origin, &request.header, deadline_ms, parts, GatherKind::Fetch(wait));
+    let gather = broker.gather(request.origin, &request.header, deadline_ms, parts, GatherKind::Fetch(wait));
+    if is_replica && let Some(conn) = broker.connections.by_id.get_mut(&request.origin.conn) {
+        conn.replica_fetch = Some(gather);
+    }
     Ok(())
 }
 
@@ -158,6 +170,9 @@ fn wants(body: &FetchRequest<'_>, by_id: bool) -> Vec<(Place, Want)> {
                 bytes_max: partition.partition_max_bytes,
                 current_epoch: partition.current_leader_epoch,
                 last_epoch: partition.last_fetched_epoch,
+                flushed: if partition.flushed_offset < 0 { partition.fetch_offset } else { partition.flushed_offset },
+                log_start: partition.log_start_offset,
+                high_watermark: partition.high_watermark,
             };
             ((name.clone(), partition.partition), want)
         }));
@@ -166,7 +181,7 @@ fn wants(body: &FetchRequest<'_>, by_id: bool) -> Vec<(Place, Want)> {
 }
 
 /// The parts of a fetch, in order; consecutive partitions of one topic share its entry in the answer.
-fn ask<S: Store>(broker: &Broker<S>, wait: &mut FetchWait, version: i16, is_follower: bool) -> Parts<S::Chunk> {
+fn ask<S: Store>(broker: &Broker<S>, wait: &mut FetchWait, version: i16, sender: Sender<'_>) -> Parts<S::Chunk> {
     let mut parts = Parts::new();
     let mut last: Option<&TopicRef> = None;
     let mut topic = Err(ErrorCode::UnknownTopicOrPartition);
@@ -183,16 +198,20 @@ fn ask<S: Store>(broker: &Broker<S>, wait: &mut FetchWait, version: i16, is_foll
             }
         }
         let place = match &topic {
-            _ if is_follower => Err(ErrorCode::TopicAuthorizationFailed),
-            Ok(topic) => broker.locate(topic, *index),
+            _ if wait.is_replica && broker.image.is_alone() => Err(ErrorCode::TopicAuthorizationFailed),
+            Ok(topic) => {
+                broker.locate(topic, *index).and_then(|at| Ok((at, sender.at(&broker.image, topic, *index, want)?)))
+            }
             Err(code) => Err(*code),
         };
         match place {
             Err(code) => {
-                wait.absent.push(parts.slots.len());
+                if !wait.is_replica {
+                    wait.absent.push(parts.slots.len());
+                }
                 parts.told(*index, Tell::Fetched(Fetched::failed(code)));
             }
-            Ok((owner, key)) => {
+            Ok(((owner, key), fetcher)) => {
                 if wait.bytes_min > 0 && !wait.watchers.contains(&owner) {
                     wait.watchers.push(owner);
                 }
@@ -205,6 +224,7 @@ fn ask<S: Store>(broker: &Broker<S>, wait: &mut FetchWait, version: i16, is_foll
                     bytes_min: wait.bytes_min,
                     first_of_each: version < FETCH_WHOLE_FIRST_SINCE,
                     read_committed: wait.read_committed,
+                    fetcher,
                 };
                 parts.ask(owner, key, Ask::Fetch(ask));
             }
@@ -221,7 +241,7 @@ fn fetched_of<C>(slot: &Option<Tell<C>>) -> Option<&Fetched<C>> {
 }
 
 fn is_trouble<C>(fetched: &Fetched<C>) -> bool {
-    fetched.code != ErrorCode::None || fetched.diverging.is_some()
+    fetched.code != ErrorCode::None || fetched.diverging.is_some() || fetched.is_urgent
 }
 
 impl FetchWait {
@@ -341,12 +361,13 @@ fn down_convert_all<S: Store>(
         watchers: Vec::new(),
         expired,
         skips_left: wait.skips_left - 1,
+        is_replica: false,
     })
 }
 
 /// Begins an old client's fetch again, further on.
 fn read_on<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>, mut wait: FetchWait) {
-    let parts = ask(broker, &mut wait, gather.header.version, false);
+    let parts = ask(broker, &mut wait, gather.header.version, Sender::OldConsumer);
     broker.gather(gather.origin, &gather.header, gather.deadline_ms, parts, GatherKind::Fetch(wait));
 }
 
@@ -413,7 +434,7 @@ fn encode<C: Chunk>(
         diverging_epoch: diverging.unwrap_or_default(),
         aborted_transactions: read_committed
             .then(|| fetched.aborted.iter().filter(|_| bytes > 0).map(aborted).collect()),
-        preferred_read_replica: -1,
+        preferred_read_replica: fetched.preferred_replica.unwrap_or(-1),
         records: Records::External { tag: slot as u32, len: bytes as u32 },
         ..PartitionData::default()
     }

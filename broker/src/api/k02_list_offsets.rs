@@ -11,7 +11,7 @@
 //! watermark before them, for -2 the log's start.
 //!
 //! Deviations: a segment's age is its largest timestamp where Kafka 3.9 took its file's. The isolation level changes nothing, since no transaction
-//! is ever open (see Fetch); `timeout_ms` neither, since nothing is remote. Followers (replica id 0 and above) get TOPIC_AUTHORIZATION_FAILED: replication does not go through here.
+//! is ever open (see Fetch); `timeout_ms` neither, since nothing is remote. Followers (replica id 0 and above) get TOPIC_AUTHORIZATION_FAILED from a node that is alone.
 
 use crate::partition::ask::{Ask, ListAsk, Listed, Tell};
 use crate::partition::lookup;
@@ -47,7 +47,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         parts.topic(Arc::from(&*asked.name), Uuid::ZERO);
         let topic = broker.topic_by_name(&asked.name);
         for partition in &asked.partitions {
-            let checked = if body.replica_id >= 0 {
+            let checked = if body.replica_id >= 0 && broker.image.is_alone() {
                 Err(ErrorCode::TopicAuthorizationFailed)
             } else if twice.contains(&(asked.name.clone(), partition.partition_index)) {
                 Err(ErrorCode::InvalidRequest)
@@ -59,7 +59,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
                 .and_then(|topic| broker.locate(topic, partition.partition_index));
             match place {
                 Err(code) => parts.told(partition.partition_index, Tell::Listed(Err(code))),
-                Ok((owner, key)) => parts.ask(owner, key, ask(partition, request.header.version)),
+                Ok((owner, key)) => parts.ask(owner, key, ask(partition, body.replica_id, request.header.version)),
             }
         }
     }
@@ -67,12 +67,12 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     Ok(())
 }
 
-fn ask<C>(partition: &ListOffsetsPartition, version: i16) -> Ask<C> {
+fn ask<C>(partition: &ListOffsetsPartition, replica_id: i32, version: i16) -> Ask<C> {
     let timestamp = partition.timestamp;
     if version < ONE_OFFSET_SINCE {
         return Ask::ListSegments { timestamp, count_max: partition.max_num_offsets.max(0).unsigned_abs() as usize };
     }
-    Ask::ListOffset(ListAsk { timestamp, current_epoch: partition.current_leader_epoch })
+    Ask::ListOffset(ListAsk { timestamp, current_epoch: partition.current_leader_epoch, replica_id })
 }
 
 fn check_timestamp(timestamp: i64, version: i16) -> Result<(), ErrorCode> {
@@ -112,6 +112,9 @@ fn encode<C>(version: i16, partition_index: i32, slot: &Option<Tell<C>>) -> List
     let (code, listed) = match slot {
         Some(Tell::Segments(Err(code))) => (*code, Listed::NONE),
         Some(Tell::Listed(Ok(listed))) => (ErrorCode::None, *listed),
+        Some(Tell::Listed(Err(ErrorCode::OffsetNotAvailable))) if version < 5 => {
+            (ErrorCode::LeaderNotAvailable, Listed::NONE)
+        }
         Some(Tell::Listed(Err(code))) => (*code, Listed::NONE),
         _ => (ErrorCode::UnknownServerError, Listed::NONE),
     };

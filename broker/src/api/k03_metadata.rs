@@ -10,7 +10,8 @@
 //! 1102 (top-level error code from 13 on).
 //!
 //! Deviations: Kafka answers LEADER_NOT_AVAILABLE or UNKNOWN_TOPIC_OR_PARTITION while a topic is made; here the answer
-//! comes once the topic can be written to. Every broker is a controller. With `core.endpoints` each core is a broker, and
+//! comes once the topic can be written to. The controller is the active one, if that is a broker too.
+//! With `core.endpoints` each core is a broker, and
 //! shown as leader and replica of what it owns ([`cores`](crate::cores)).
 
 use super::rights;
@@ -77,7 +78,6 @@ fn response<'a>(
     version: i16,
     local: SocketAddr,
 ) -> MetadataResponse<'a> {
-    let settings = image.settings();
     let own = rights::asked(body.include_topic_authorized_operations, rights::TOPIC);
     let all = match &body.topics {
         None => true,
@@ -88,17 +88,17 @@ fn response<'a>(
     } else {
         body.topics.iter().flatten().map(|asked| one(image, asked, version, own)).collect()
     };
-    let brokers = settings.core_endpoints(local).into_iter().map(|at| MetadataResponseBroker {
+    let brokers = image.live_endpoints(local).into_iter().map(|at| MetadataResponseBroker {
         node_id: at.id,
         host: at.host.into(),
         port: i32::from(at.port),
-        rack: settings.rack.as_deref().map(Str::Borrowed),
+        rack: image.rack(at.id).map(Str::Borrowed),
     });
     MetadataResponse {
         throttle_time_ms: 0,
         brokers: brokers.collect(),
         cluster_id: image.cluster_id().map(Str::Borrowed),
-        controller_id: settings.node_id,
+        controller_id: image.controller_for_clients(),
         topics,
         cluster_authorized_operations: rights::asked(body.include_cluster_authorized_operations, rights::CLUSTER),
         error_code: ErrorCode::None.code(),
@@ -152,7 +152,7 @@ fn found<'a>(image: &MetadataImage, topic: &'a TopicImage, own: i32) -> Metadata
             leader_epoch: partition.leader_epoch,
             replica_nodes: settings.shown_all(&partition.replicas, topic.id, partition_index),
             isr_nodes: settings.shown_all(&partition.isr, topic.id, partition_index),
-            offline_replicas: Vec::new(),
+            offline_replicas: image.offline_replicas(partition),
         }
     });
     MetadataResponseTopic {

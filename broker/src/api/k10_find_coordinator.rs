@@ -1,6 +1,6 @@
 //! FindCoordinator, key 10, versions 0 to 6.
 //!
-//! Behaviour: there is one node, so it coordinates every group, and is named as the client reached it; with `core.endpoints`
+//! Behaviour: a group's coordinator is the leader of its partition of `__consumer_offsets`; with `core.endpoints`
 //! that is the core which owns the group. The first question
 //! about a group has `__consumer_offsets` made; until that is there the answer is COORDINATOR_NOT_AVAILABLE, and clients ask
 //! again, as with Kafka. From version 4 on several keys at once.
@@ -78,12 +78,19 @@ fn named<S: Store>(
     outcome: Result<(), Refused>,
 ) -> (Endpoint, Refused) {
     let owner = outcome.and_then(|()| broker.owner_of_group(group).map_err(plain));
+    let nobody = |refused| (Endpoint { id: NO_NODE, host: String::new(), port: 0 }, refused);
     match owner {
+        Ok(_) if !broker.image.is_alone() => {
+            let leader = broker
+                .leader_of_group(group)
+                .and_then(|id| broker.image.endpoint(id, broker.settings.listener_at(local)));
+            leader.map_or_else(|| nobody(plain(ErrorCode::CoordinatorNotAvailable)), |at| (at, (ErrorCode::None, "")))
+        }
         Ok(owner) if broker.settings.has_core_endpoints() => {
             (broker.settings.core_endpoint(local, owner.0), (ErrorCode::None, ""))
         }
         Ok(_) => (broker.settings.core_endpoint(local, 0), (ErrorCode::None, "")),
-        Err(refused) => (Endpoint { id: NO_NODE, host: String::new(), port: 0 }, refused),
+        Err(refused) => nobody(refused),
     }
 }
 

@@ -12,18 +12,25 @@
 //! says otherwise; Produce is listed from 0 in any case (KAFKA-18659). To an unknown
 //! version Kafka lists ApiVersions alone; we list everything.
 
-use super::row;
 use crate::connections::HeartbeatWait;
 use crate::limits::CLIENT_SOFTWARE_BYTES_MAX;
+use crate::metadata::features;
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::{Broker, Client, Store};
+use protocol::client::Api;
 use protocol::messages::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
 use protocol::messages::keys::VERSIONS;
+use protocol::messages::{
+    AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest,
+    BrokerRegistrationRequest, ControllerRegistrationRequest, EnvelopeRequest,
+};
 use protocol::{ApiVersionRow, ErrorCode};
+use std::collections::BTreeMap;
 
 /// A feature level of Kafka: what is supported, and what is switched on.
+#[derive(Clone, Copy)]
 struct Feature {
     name: &'static str,
     min: i16,
@@ -32,7 +39,7 @@ struct Feature {
 }
 
 /// Tools derive the cluster's version from metadata.version; 30 is 4.3-IV0, 7 is 3.3-IV3, the lowest that 4.3 supports. What we
-/// do not have yet is supported at level 0, which is "off".
+/// do not have yet is supported at level 0, which is "off". These are the levels of a node that is alone.
 const FEATURES: &[Feature] = &[
     Feature { name: "metadata.version", min: 7, max: 30, finalized: 30 },
     Feature { name: "kraft.version", min: 0, max: 0, finalized: 0 },
@@ -43,11 +50,26 @@ const FEATURES: &[Feature] = &[
     Feature { name: "streams.version", min: 0, max: 0, finalized: 0 },
 ];
 
+/// The keys that only a controller has, beside those of the quorum.
+const OF_CONTROLLERS: [ApiVersionRow; 7] = [
+    row_of::<AlterPartitionRequest>(),
+    row_of::<EnvelopeRequest<'_>>(),
+    row_of::<BrokerRegistrationRequest<'_>>(),
+    row_of::<BrokerHeartbeatRequest>(),
+    row_of::<AllocateProducerIdsRequest>(),
+    row_of::<ControllerRegistrationRequest<'_>>(),
+    row_of::<AssignReplicasToDirsRequest>(),
+];
+
+const fn row_of<Q: Api>() -> ApiVersionRow {
+    ApiVersionRow { key: Q::KEY, min: Q::VERSIONS.min, max: Q::VERSIONS.max }
+}
+
 /// Answers an ApiVersions request of any version.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let known = ApiVersionsRequest::VERSIONS.contains(request.header.version);
     if !known {
-        let response = response(broker, ErrorCode::UnsupportedVersion, 0, -1);
+        let response = response(broker, &request.client, ErrorCode::UnsupportedVersion, 0, -1);
         broker.respond(request.origin, &request.header, |writer, _| response.encode(writer, 0));
         return Ok(());
     }
@@ -58,7 +80,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         if let Some(conn) = broker.connections.by_id.get_mut(&request.origin.conn) {
             conn.client.heartbeat_wait = HeartbeatWait::of(&body.client_software_name, &body.client_software_version);
         }
-        response(broker, ErrorCode::None, request.header.version, broker.image.version())
+        response(broker, &request.client, ErrorCode::None, request.header.version, broker.image.version())
     } else {
         ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..ApiVersionsResponse::default() }
     };
@@ -68,13 +90,22 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 
 fn response<S: Store>(
     broker: &Broker<S>,
+    client: &Client,
     code: ErrorCode,
     version: i16,
     features_epoch: i64,
 ) -> ApiVersionsResponse<'static> {
     let lowest = |row: &ApiVersionRow| broker.settings.legacy_clients.advertised_min(row.key, row.min);
-    let served = VERSIONS.iter().filter(|known| row::<S>(known.key).is_advertised());
-    let listed = FEATURES.iter().filter(|feature| version >= 4 || feature.min > 0);
+    let of_controllers = raft::VERSIONS.iter().chain(&OF_CONTROLLERS).filter(|_| client.is_at_controller);
+    let known: BTreeMap<i16, &ApiVersionRow> =
+        VERSIONS.iter().chain(of_controllers).map(|row| (row.key as i16, row)).collect();
+    let served = known.into_values().filter(|known| super::of(broker, client, known.key).is_advertised());
+    let in_cluster = |(name, min, max)| {
+        let finalized = broker.image.levels().find(|(known, _)| *known == name).map_or(0, |(_, level)| level);
+        Feature { name, min, max, finalized }
+    };
+    let features = if broker.image.is_alone() { FEATURES } else { &features::SUPPORTED.map(in_cluster) };
+    let listed = features.iter().filter(|feature| version >= 4 || feature.min > 0);
     ApiVersionsResponse {
         error_code: code.code(),
         api_keys: served
@@ -88,7 +119,7 @@ fn response<S: Store>(
             })
             .collect(),
         finalized_features_epoch: features_epoch,
-        finalized_features: FEATURES
+        finalized_features: features
             .iter()
             .filter(|feature| feature.finalized > 0)
             .map(|feature| FinalizedFeatureKey {

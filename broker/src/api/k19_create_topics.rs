@@ -8,14 +8,14 @@
 //!
 //! Deviations: `remote.storage.enable=true` is refused until there is tiered storage.
 
-use super::answer::Answer;
+use super::answer::{Change, Planning};
 use super::description::topic_entries;
 use crate::config::Values;
 use crate::controller::Controller;
 use crate::controller::plan::{Layout, NewTopic, Plan, Rejection};
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::store::Chunk;
 use protocol::ErrorCode;
 use protocol::messages::create_topics::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, CreateTopicsRequest,
@@ -24,16 +24,15 @@ use protocol::messages::create_topics::{
 use std::collections::BTreeMap;
 
 /// Makes topics.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
-    if broker.forward_to_controller(request) {
-        return Ok(());
-    }
+pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(CreateTopicsRequest::decode)?;
-    let Some(controller) = broker.controller_host.controller() else { return Ok(()) };
+    let controller = &mut *planning.controller;
     let (plan, response) = plan(controller, &body);
-    let ticket = if body.validate_only { None } else { controller.stage(plan) };
-    broker.answer_after(ticket, body.timeout_ms, request, Answer::CreateTopics(response));
-    Ok(())
+    Ok(Change {
+        plan: (!body.validate_only).then_some(plan),
+        answer: response.into(),
+        timeout_ms: Some(body.timeout_ms),
+    })
 }
 
 fn plan(controller: &mut Controller, body: &CreateTopicsRequest<'_>) -> (Plan, CreateTopicsResponse<'static>) {

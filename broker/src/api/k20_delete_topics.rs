@@ -6,12 +6,12 @@
 //! KIPs: 4, 516 (ids). Deviations: the broker's own topics are refused with INVALID_TOPIC_EXCEPTION; Kafka leaves that
 //! check to its command line.
 
-use super::answer::Answer;
+use super::answer::{Change, Planning};
 use crate::controller::Controller;
 use crate::controller::plan::{Plan, Rejection};
 use crate::metadata::TopicImage;
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::store::Chunk;
 use protocol::messages::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
 use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
@@ -24,10 +24,7 @@ struct Named {
 }
 
 /// Deletes topics.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
-    if broker.forward_to_controller(request) {
-        return Ok(());
-    }
+pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(DeleteTopicsRequest::decode)?;
     let version = request.header.version;
     let named: Vec<Named> = if version >= 6 {
@@ -36,8 +33,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     } else {
         body.topic_names.iter().map(|name| Named { name: Some(name.to_string()), id: Uuid::ZERO }).collect()
     };
-    let allowed = broker.settings.delete_topic_enable;
-    let Some(controller) = broker.controller_host.controller() else { return Ok(()) };
+    let allowed = planning.controller.newest().settings().delete_topic_enable;
+    let controller = &mut *planning.controller;
     let (plan, responses) = if allowed {
         plan(controller, &named)
     } else {
@@ -46,10 +43,10 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         let refused = named.iter().map(|topic| result(topic, None, Some(disabled.clone()))).collect();
         (controller.plan(), refused)
     };
-    let ticket = controller.stage(plan);
-    let answer = Answer::DeleteTopics(DeleteTopicsResponse { throttle_time_ms: 0, responses });
-    broker.answer_after(ticket, body.timeout_ms, request, answer);
-    Ok(())
+    Ok(Change {
+        timeout_ms: Some(body.timeout_ms),
+        ..Change::of(plan, DeleteTopicsResponse { throttle_time_ms: 0, responses })
+    })
 }
 
 fn plan(controller: &Controller, named: &[Named]) -> (Plan, Vec<DeletableTopicResult<'static>>) {

@@ -4,7 +4,7 @@
 //! as it is then. An offset above the high watermark or below -1 is OFFSET_OUT_OF_RANGE, an internal topic
 //! INVALID_TOPIC_EXCEPTION, a topic that is compacted and not deleted POLICY_VIOLATION.
 //!
-//! KIPs: 107. Deviations: with one replica the answer waits for nothing, so `timeout_ms` is not looked at.
+//! KIPs: 107. Deviations: the answer waits for the replicas in sync; in Kafka, for all that run.
 
 use crate::metadata::TopicImage;
 use crate::partition::ask::{Ask, Tell};
@@ -33,7 +33,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             }
         }
     }
-    broker.gather(request.origin, &request.header, None, parts, GatherKind::DeleteRecords);
+    let deadline_ms =
+        (!broker.image.is_alone()).then(|| broker.now.mono_ms + u64::from(body.timeout_ms.max(0).unsigned_abs()));
+    broker.gather(request.origin, &request.header, deadline_ms, parts, GatherKind::DeleteRecords);
     Ok(())
 }
 
@@ -60,7 +62,7 @@ fn encode<C>(partition_index: i32, slot: &Option<Tell<C>>) -> DeleteRecordsParti
     let (code, low_watermark) = match slot {
         Some(Tell::Deleted(Ok(start))) => (ErrorCode::None, *start),
         Some(Tell::Deleted(Err(code))) => (*code, -1),
-        _ => (ErrorCode::UnknownServerError, -1),
+        _ => (ErrorCode::RequestTimedOut, -1),
     };
     DeleteRecordsPartitionResult { partition_index, low_watermark, error_code: code.code() }
 }

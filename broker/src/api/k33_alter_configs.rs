@@ -6,18 +6,15 @@
 //! KIPs: 133, 226. Deviations: none known.
 
 use super::alteration::{self, Asked, AskedConfig, Mode, Planned};
-use super::answer::Answer;
+use super::answer::{Change, Planning};
 use crate::config::alter::Operation;
 use crate::loggers::Loggers;
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::store::Chunk;
 use protocol::messages::alter_configs::{AlterConfigsRequest, AlterConfigsResourceResponse, AlterConfigsResponse};
 
 /// Replaces configurations.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
-    if broker.forward_to_controller(request) {
-        return Ok(());
-    }
+pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(AlterConfigsRequest::decode)?;
     let asked: Vec<Asked<'_>> = body
         .resources
@@ -36,9 +33,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
                 .collect(),
         })
         .collect();
-    let Some(controller) = broker.controller_host.controller() else { return Ok(()) };
+    let controller = &mut *planning.controller;
     let Planned { plan, outcomes, .. } = alteration::plan(controller, &Loggers::default(), &asked, Mode::Replace);
-    let ticket = if body.validate_only { None } else { controller.stage(plan) };
+
     let responses = outcomes
         .into_iter()
         .map(|outcome| AlterConfigsResourceResponse {
@@ -49,7 +46,6 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         })
         .collect();
     let answer = AlterConfigsResponse { throttle_time_ms: 0, responses };
-    let timeout_ms = broker.settings.request_timeout_ms;
-    broker.answer_after(ticket, timeout_ms, request, Answer::AlterConfigs(answer));
-    Ok(())
+    let change = Change::of(plan, answer);
+    Ok(Change { plan: change.plan.filter(|_| !body.validate_only), ..change })
 }

@@ -5,10 +5,10 @@
 //!
 //! KIPs: 195, 599 (version 3 says that clients understand throttling). Deviations: none known.
 
-use super::answer::Answer;
+use super::answer::{Change, Planning};
 use crate::controller::plan::Rejection;
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::store::Chunk;
 use protocol::ErrorCode;
 use protocol::messages::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic, CreatePartitionsTopicResult,
@@ -16,12 +16,9 @@ use protocol::messages::create_partitions::{
 use std::collections::BTreeMap;
 
 /// Adds partitions to topics.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
-    if broker.forward_to_controller(request) {
-        return Ok(());
-    }
+pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(CreatePartitionsRequest::decode)?;
-    let Some(controller) = broker.controller_host.controller() else { return Ok(()) };
+    let controller = &mut *planning.controller;
     let mut plan = controller.plan();
     let mut results = Vec::new();
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
@@ -36,10 +33,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         };
         results.push(result(&topic.name, outcome));
     }
-    let ticket = if body.validate_only { None } else { controller.stage(plan) };
-    let answer = Answer::CreatePartitions(CreatePartitionsResponse { throttle_time_ms: 0, results });
-    broker.answer_after(ticket, body.timeout_ms, request, answer);
-    Ok(())
+    let answer = CreatePartitionsResponse { throttle_time_ms: 0, results }.into();
+    Ok(Change { plan: (!body.validate_only).then_some(plan), answer, timeout_ms: Some(body.timeout_ms) })
 }
 
 fn manual(topic: &CreatePartitionsTopic<'_>) -> Option<Vec<Vec<i32>>> {

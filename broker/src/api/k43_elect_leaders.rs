@@ -1,44 +1,46 @@
 //! ElectLeaders, key 43, versions 0 to 2.
 //!
-//! Behaviour: one node leads every partition, so none needs an election: ELECTION_NOT_NEEDED for each that is named, and nothing
-//! but the topics where all are meant. What is not there is UNKNOWN_TOPIC_OR_PARTITION.
+//! Behaviour: type 0 gives a partition to its first replica if that is in sync; type 1 gives one without a leader to any replica that
+//! runs, which can lose records. Where all partitions are meant, those with ELECTION_NOT_NEEDED are left out.
 //!
 //! KIPs: 183, 460 (unclean elections, version 1). Deviations: none known.
 
+use super::answer::{Change, Planning, error_of};
+use crate::controller::elect::Election;
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::store::Chunk;
+use protocol::ErrorCode;
 use protocol::messages::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
 };
-use protocol::{ErrorCode, Str};
 
-/// Says that every partition has its leader.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
-    if !broker.is_ready() {
-        broker.keep_early(request);
-        return Ok(());
-    }
+/// Elects leaders.
+pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(ElectLeadersRequest::decode)?;
-    let image = broker.image.clone();
-    let result = |topic: &str, partition_id: i32| {
-        let is_there = image.topic(topic).is_some_and(|topic| topic.partition(partition_id).is_some());
-        let code = if is_there { ErrorCode::ElectionNotNeeded } else { ErrorCode::UnknownTopicOrPartition };
-        PartitionResult { partition_id, error_code: code.code(), error_message: Some(code.message().into()) }
-    };
-    let replica_election_results = match &body.topic_partitions {
-        None => {
-            let all = image.topics().map(|topic| Str::from(&*topic.name));
-            all.map(|topic| ReplicaElectionResult { topic, partition_result: Vec::new() }).collect()
-        }
-        Some(topics) => topics
-            .iter()
-            .map(|asked| ReplicaElectionResult {
-                topic: asked.topic.clone(),
-                partition_result: asked.partitions.iter().map(|index| result(&asked.topic, *index)).collect(),
-            })
+    let mut plan = planning.controller.plan();
+    let asked: Vec<(String, Vec<i32>)> = match &body.topic_partitions {
+        None => plan
+            .image()
+            .topics()
+            .map(|topic| (topic.name.to_string(), (0..).take(topic.partitions.len()).collect()))
             .collect(),
+        Some(topics) => topics.iter().map(|asked| (asked.topic.to_string(), asked.partitions.clone())).collect(),
     };
-    let response = ElectLeadersResponse { replica_election_results, ..ElectLeadersResponse::default() };
-    broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
-    Ok(())
+    let mut response = ElectLeadersResponse::default();
+    for (topic, partitions) in asked {
+        let mut partition_result = Vec::new();
+        for partition_id in partitions {
+            let outcome = match body.election_type {
+                0 => plan.elect_leader(&topic, partition_id, Election::Preferred),
+                1 => plan.elect_leader(&topic, partition_id, Election::Unclean),
+                _ => Err(ErrorCode::InvalidRequest),
+            };
+            if body.topic_partitions.is_some() || outcome != Err(ErrorCode::ElectionNotNeeded) {
+                let (error_code, error_message) = error_of(outcome.map_err(Into::into));
+                partition_result.push(PartitionResult { partition_id, error_code, error_message });
+            }
+        }
+        response.replica_election_results.push(ReplicaElectionResult { topic: topic.into(), partition_result });
+    }
+    Ok(Change::of(plan, response))
 }

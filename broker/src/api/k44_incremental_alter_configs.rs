@@ -9,30 +9,25 @@
 //! INVALID_REQUEST; Kafka answers UNKNOWN_SERVER_ERROR.
 
 use super::alteration::{self, Asked, AskedConfig, Mode, Planned};
-use super::answer::Answer;
-use crate::loggers::Loggers;
+use super::answer::{Change, Planning};
+use crate::config::resource::ResourceType;
 use crate::request::{Disconnect, Request};
-use crate::serve::effects::Effect;
-use crate::{Broker, Store};
+
+use crate::store::Chunk;
 use protocol::messages::incremental_alter_configs::{
     AlterConfigsResourceResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 
-impl<S: Store> Broker<S> {
-    /// Gives our loggers other levels. On the controller's shard.
-    fn set_loggers(&mut self, loggers: Loggers) {
-        if loggers != self.controller_host.loggers {
-            self.controller_host.loggers = loggers.clone();
-            self.effects.push_back(Effect::Loggers(loggers));
-        }
-    }
+/// Whether a request is about loggers alone, which each node alters for itself.
+pub(crate) fn is_of_loggers<C: Chunk>(request: &Request<C>) -> bool {
+    request.header.key == IncrementalAlterConfigsRequest::KEY
+        && request
+            .body(IncrementalAlterConfigsRequest::decode)
+            .is_ok_and(|body| body.resources.iter().all(|it| it.resource_type == ResourceType::BrokerLogger as i8))
 }
 
 /// Alters configurations.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
-    if broker.forward_to_controller(request) {
-        return Ok(());
-    }
+pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(IncrementalAlterConfigsRequest::decode)?;
     let asked: Vec<Asked<'_>> = body
         .resources
@@ -51,13 +46,13 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
                 .collect(),
         })
         .collect();
-    let loggers = broker.controller_host.loggers.clone();
-    let Some(controller) = broker.controller_host.controller() else { return Ok(()) };
-    let planned = alteration::plan(controller, &loggers, &asked, Mode::Incremental);
+
+    let controller = &mut *planning.controller;
+    let planned = alteration::plan(controller, planning.loggers, &asked, Mode::Incremental);
     let Planned { plan, loggers, outcomes } = planned;
-    let ticket = if body.validate_only { None } else { controller.stage(plan) };
+
     if !body.validate_only {
-        broker.set_loggers(loggers);
+        *planning.loggers = loggers;
     }
     let responses = outcomes
         .into_iter()
@@ -69,7 +64,6 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         })
         .collect();
     let answer = IncrementalAlterConfigsResponse { throttle_time_ms: 0, responses };
-    let timeout_ms = broker.settings.request_timeout_ms;
-    broker.answer_after(ticket, timeout_ms, request, Answer::IncrementalAlterConfigs(answer));
-    Ok(())
+    let change = Change::of(plan, answer);
+    Ok(Change { plan: change.plan.filter(|_| !body.validate_only), ..change })
 }

@@ -1,56 +1,51 @@
 //! AlterPartitionReassignments, key 45, versions 0 and 1.
 //!
-//! Behaviour: replicas have nowhere else to go on one node. To ask for them where they are succeeds, any other place is
-//! INVALID_REPLICA_ASSIGNMENT, and nothing can be cancelled: NO_REASSIGNMENT_IN_PROGRESS.
+//! Behaviour: begins to move each partition to the brokers that are named, or cancels its move where none are. The answer leaves when
+//! that is written down; ListPartitionReassignments says when the records have been copied.
 //!
-//! KIPs: 455, 860 (replication factor, version 1). Deviations: none known.
+//! KIPs: 455, 860 (replication factor, version 1). Deviations: a cancellation that would lose records is refused even where unclean
+//! elections are allowed.
 
-use crate::metadata::MetadataImage;
+use super::answer::{Change, Planning, error_of};
+use crate::controller::plan::Rejection;
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::store::Chunk;
+use protocol::ErrorCode;
 use protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartition,
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };
-use protocol::{ErrorCode, Str};
 
-/// Leaves every replica where it is.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
-    if !broker.is_ready() {
-        broker.keep_early(request);
-        return Ok(());
-    }
+/// Begins and cancels moves.
+pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(AlterPartitionReassignmentsRequest::decode)?;
-    let image = broker.image.clone();
-    let answered = |topic: &str, asked: &ReassignablePartition| {
-        let code = judge(&image, topic, asked);
-        ReassignablePartitionResponse {
-            partition_index: asked.partition_index,
-            error_code: code.code(),
-            error_message: (code != ErrorCode::None).then(|| Str::from(code.message())),
+    let (mut plan, allow_replication_factor_change) =
+        (planning.controller.plan(), body.allow_replication_factor_change);
+    let mut alter = |topic: &str, asked: &ReassignablePartition| {
+        let old = plan.partition_by_name(topic, asked.partition_index)?;
+        let factor = old.replicas.len().saturating_sub(old.removing_replicas.len());
+        match &asked.replicas {
+            None => plan.cancel_reassignment(&old),
+            Some(target) if !allow_replication_factor_change && target.len() != factor => {
+                let message = format!("The replication factor is changed from {factor} to {}", target.len());
+                Err(Rejection::new(ErrorCode::InvalidReplicationFactor, message))
+            }
+            Some(target) => plan.reassign(&old, target),
         }
     };
-    let responses = body.topics.iter().map(|topic| ReassignableTopicResponse {
-        name: topic.name.clone(),
-        partitions: topic.partitions.iter().map(|asked| answered(&topic.name, asked)).collect(),
-    });
-    let response = AlterPartitionReassignmentsResponse {
-        allow_replication_factor_change: body.allow_replication_factor_change,
+    let mut response = AlterPartitionReassignmentsResponse {
+        allow_replication_factor_change,
         error_message: None,
-        responses: responses.collect(),
-        ..AlterPartitionReassignmentsResponse::default()
+        ..Default::default()
     };
-    broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
-    Ok(())
-}
-
-fn judge(image: &MetadataImage, topic: &str, asked: &ReassignablePartition) -> ErrorCode {
-    let settings = image.settings();
-    let is_there = image.topic(topic).is_some_and(|topic| topic.partition(asked.partition_index).is_some());
-    match asked.replicas.as_deref() {
-        _ if !is_there => ErrorCode::UnknownTopicOrPartition,
-        None => ErrorCode::NoReassignmentInProgress,
-        Some([id]) if settings.node_of(*id) == settings.node_id => ErrorCode::None,
-        Some(_) => ErrorCode::InvalidReplicaAssignment,
+    for topic in &body.topics {
+        let partitions = topic.partitions.iter().map(|asked| {
+            let (error_code, error_message) = error_of(alter(&topic.name, asked));
+            ReassignablePartitionResponse { partition_index: asked.partition_index, error_code, error_message }
+        });
+        response
+            .responses
+            .push(ReassignableTopicResponse { name: topic.name.to_string().into(), partitions: partitions.collect() });
     }
+    Ok(Change::of(plan, response))
 }

@@ -1,4 +1,4 @@
-//! DescribeQuorum, key 55, versions 0 to 2.
+//! DescribeQuorum, key 55, versions 0 to 2, at a node that is alone. In a cluster the quorum answers.
 //!
 //! Behaviour: the metadata's quorum is this node alone: it leads, votes, and has caught up with itself. Anything but
 //! `__cluster_metadata`, partition 0, is UNKNOWN_TOPIC_OR_PARTITION.

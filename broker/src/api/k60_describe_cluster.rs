@@ -1,7 +1,8 @@
 //! DescribeCluster, key 60, versions 0 to 2.
 //!
 //! Behaviour: the cluster's id, its brokers as this listener's clients reach them, and the controller. Endpoint type 2 asks
-//! a controller's listener, which this is not: MISMATCHED_ENDPOINT_TYPE. Other types are UNSUPPORTED_ENDPOINT_TYPE.
+//! a controller's listener for the controllers. At the wrong listener it is MISMATCHED_ENDPOINT_TYPE.
+//! Other types are UNSUPPORTED_ENDPOINT_TYPE.
 //!
 //! KIPs: 700, 919 (endpoint type), 1073 (fenced brokers). Deviations: none known.
 
@@ -16,24 +17,41 @@ const CONTROLLERS: i8 = 2;
 
 /// Describes the cluster.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
-    if !broker.is_ready() {
+    // A new node asks a controller for the cluster's id, before there may be a quorum.
+    let is_at_controller = request.client.is_at_controller;
+    if !broker.is_ready() && !is_at_controller {
         broker.keep_early(request);
         return Ok(());
     }
     let body = request.body(DescribeClusterRequest::decode)?;
     let image = broker.image.clone();
     let refused = match body.endpoint_type {
+        BROKERS if is_at_controller => {
+            Some((ErrorCode::MismatchedEndpointType, "Controllers listen here, not brokers"))
+        }
         BROKERS => None,
+        CONTROLLERS if is_at_controller => None,
         CONTROLLERS => Some((ErrorCode::MismatchedEndpointType, "Brokers listen here, not controllers")),
         _ => Some((ErrorCode::UnsupportedEndpointType, "Endpoint types are 1 for brokers and 2 for controllers")),
     };
     let settings = image.settings();
-    let brokers = settings.core_endpoints(request.client.local).into_iter().map(|at| DescribeClusterBroker {
+    let (controller_id, nodes) = if is_at_controller {
+        broker.controllers()
+    } else if body.include_fenced_brokers && !image.is_alone() {
+        let listener = settings.listener_at(request.client.local);
+        (
+            image.controller_for_clients(),
+            image.brokers().into_iter().filter_map(|id| image.endpoint(id, listener)).collect(),
+        )
+    } else {
+        (image.controller_for_clients(), image.live_endpoints(request.client.local))
+    };
+    let brokers = nodes.into_iter().map(|at| DescribeClusterBroker {
         broker_id: at.id,
         host: at.host.into(),
         port: i32::from(at.port),
-        rack: settings.rack.as_deref().map(Str::Borrowed),
-        is_fenced: false,
+        rack: image.rack(at.id).filter(|_| !is_at_controller).map(Str::Borrowed),
+        is_fenced: !is_at_controller && image.broker(at.id).is_some_and(|known| known.fenced),
     });
     let response = match refused {
         Some((code, message)) => DescribeClusterResponse {
@@ -48,9 +66,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             throttle_time_ms: 0,
             error_code: ErrorCode::None.code(),
             error_message: None,
-            endpoint_type: BROKERS,
-            cluster_id: Str::Borrowed(image.cluster_id().unwrap_or_default()),
-            controller_id: settings.node_id,
+            endpoint_type: body.endpoint_type,
+            cluster_id: Str::Borrowed(image.cluster_id().or(settings.cluster_id.as_deref()).unwrap_or_default()),
+            controller_id,
             brokers: brokers.collect(),
             cluster_authorized_operations: rights::asked(body.include_cluster_authorized_operations, rights::CLUSTER),
         },

@@ -5,26 +5,28 @@
 //! KIPs: 500. Deviations: a broker that is running is not taken out (INVALID_REQUEST): Kafka does that, and leaves its
 //! partitions without a leader until it is started again.
 
+use super::answer::{Change, Planning, error_of};
+use crate::controller::plan::Rejection;
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::store::Chunk;
 use protocol::ErrorCode;
-use protocol::messages::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+use protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
-/// Answers a request to unregister a broker.
-pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
-    if broker.forward_to_controller(request) {
-        return Ok(());
-    }
-    let body = request.body(UnregisterBrokerRequest::decode)?;
-    let node = broker.image.settings().node_of(body.broker_id);
-    let (code, message) = if broker.image.brokers().contains(&node) {
-        let message = format!("Broker {} is running: stop it before it is unregistered", body.broker_id);
-        (ErrorCode::InvalidRequest, message)
+/// Unregisters a broker.
+pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
+    let id = request.body(UnregisterBrokerRequest::decode)?.broker_id;
+    let mut plan = planning.controller.plan();
+    let outcome = if plan.image().is_alive(plan.image().settings().node_of(id)) {
+        Err(Rejection::new(
+            ErrorCode::InvalidRequest,
+            format!("Broker {id} is running: stop it before it is unregistered"),
+        ))
+    } else if plan.image().broker(id).is_none() {
+        Err(Rejection::new(ErrorCode::BrokerIdNotRegistered, format!("Broker ID {id} is not currently registered")))
     } else {
-        (ErrorCode::BrokerIdNotRegistered, format!("Broker ID {} is not currently registered", body.broker_id))
+        plan.unregister_broker(id);
+        Ok(())
     };
-    let response =
-        UnregisterBrokerResponse { throttle_time_ms: 0, error_code: code.code(), error_message: Some(message.into()) };
-    broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
-    Ok(())
+    let (error_code, error_message) = error_of(outcome);
+    Ok(Change::of(plan, UnregisterBrokerResponse { throttle_time_ms: 0, error_code, error_message }))
 }

@@ -4,7 +4,7 @@
 //! middle, the answer carries a cursor from which the next request goes on. A negative cursor partition or a limit below 1 is
 //! INVALID_REQUEST for every topic. An unknown topic is UNKNOWN_TOPIC_OR_PARTITION.
 //!
-//! KIPs: 966. Deviations: eligible leader replicas are empty until there are replicas.
+//! KIPs: 966. Deviations: none known.
 
 use super::rights;
 use crate::controller::names;
@@ -107,9 +107,9 @@ fn page<'a>(
             leader_epoch: partition.leader_epoch,
             replica_nodes: settings.shown_all(&partition.replicas, topic.id, partition_index),
             isr_nodes: settings.shown_all(&partition.isr, topic.id, partition_index),
-            eligible_leader_replicas: Some(Vec::new()),
-            last_known_elr: Some(Vec::new()),
-            offline_replicas: Vec::new(),
+            eligible_leader_replicas: Some(partition.eligible_leader_replicas.clone().unwrap_or_default()),
+            last_known_elr: Some(partition.last_known_elr.clone().unwrap_or_default()),
+            offline_replicas: image.offline_replicas(partition),
         }
     });
     DescribeTopicPartitionsResponseTopic {

@@ -34,24 +34,33 @@ pub mod k47_offset_delete;
 pub mod k48_describe_client_quotas;
 pub mod k50_describe_user_scram_credentials;
 pub mod k55_describe_quorum;
+pub mod k56_alter_partition;
+pub mod k57_update_features;
+pub mod k58_envelope;
 pub mod k60_describe_cluster;
 pub mod k61_describe_producers;
+pub mod k62_broker_registration;
+pub mod k63_broker_heartbeat;
 pub mod k64_unregister_broker;
 pub mod k65_describe_transactions;
 pub mod k66_list_transactions;
+pub mod k67_allocate_producer_ids;
 pub mod k68_consumer_group_heartbeat;
 pub mod k69_consumer_group_describe;
+pub mod k70_controller_registration;
+pub mod k73_assign_replicas_to_dirs;
 pub mod k74_list_config_resources;
 pub mod k75_describe_topic_partitions;
 
 pub(crate) mod alteration;
 pub(crate) mod answer;
 pub(crate) mod description;
+pub(crate) mod fetchers;
 pub(crate) mod rights;
 pub(crate) mod unserved;
 
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Store};
+use crate::{Broker, Client, Store};
 use protocol::messages::keys::ApiKey;
 use protocol::messages::*;
 use unserved::{AUTHORIZER, DELEGATION_TOKENS, Refused, SASL, as_kafka, each, unserved, whole, without};
@@ -63,6 +72,10 @@ pub(crate) type Handler<S> = fn(&mut Broker<S>, &Request<<S as Store>::Chunk>) -
 pub(crate) enum Api<S: Store> {
     /// They are served in the versions that Kafka 4.3.1 has and, where `legacy.clients` says so, in those that it removed.
     Served(Handler<S>),
+    /// The same, by the active controller.
+    Change(answer::Planner<S::Chunk>),
+    /// The quorum of the controllers serves them.
+    Quorum,
     /// They are served in any version.
     AnyVersion(Handler<S>),
     /// They are refused in an answer of their own.
@@ -76,14 +89,52 @@ impl<S: Store> Api<S> {
     /// whose refusal is what Kafka says, too.
     pub(crate) fn is_advertised(&self) -> bool {
         match self {
-            Api::Served(_) | Api::AnyVersion(_) => true,
+            Api::Served(_) | Api::Change(_) | Api::Quorum | Api::AnyVersion(_) => true,
             Api::Refused(refused) => refused.as_kafka,
             Api::Foreign => false,
         }
     }
 }
 
-/// The one table of keys: what serves each, or what its refusal says and how that is written.
+/// What becomes of a key that this client sends to this node.
+pub(crate) fn of<S: Store>(broker: &Broker<S>, client: &Client, key: ApiKey) -> Api<S> {
+    match broker.settings.cluster {
+        None => row(key),
+        Some(_) if client.is_at_controller => controller_row(key),
+        Some(_) => cluster_row(key),
+    }
+}
+
+/// What differs from [`row`] at a broker of a cluster.
+pub(crate) fn cluster_row<S: Store>(key: ApiKey) -> Api<S> {
+    match key {
+        ApiKey::DescribeQuorum | ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter => Api::Quorum,
+        ApiKey::UpdateFeatures => Api::Change(k57_update_features::change),
+        _ => row(key),
+    }
+}
+
+/// The keys of a controller's listener.
+fn controller_row<S: Store>(key: ApiKey) -> Api<S> {
+    use ApiKey as Key;
+    match key {
+        Key::ApiVersions | Key::DescribeConfigs | Key::DescribeCluster => row(key),
+        _ if raft::VERSIONS.iter().any(|known| known.key == key) => Api::Quorum,
+        Key::AlterPartition => Api::Change(k56_alter_partition::change),
+        Key::Envelope => Api::AnyVersion(k58_envelope::handle),
+        Key::BrokerRegistration => Api::Change(k62_broker_registration::change),
+        Key::BrokerHeartbeat => Api::Change(k63_broker_heartbeat::change),
+        Key::AllocateProducerIds => Api::Change(k67_allocate_producer_ids::change),
+        Key::ControllerRegistration => Api::Change(k70_controller_registration::change),
+        Key::AssignReplicasToDirs => Api::Change(k73_assign_replicas_to_dirs::change),
+        _ => match cluster_row(key) {
+            Api::Served(_) => Api::Foreign,
+            other => other,
+        },
+    }
+}
+
+/// The keys of a node that is alone: what serves each, or what its refusal says and how that is written.
 pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
     use ApiKey as Key;
     match key {
@@ -102,8 +153,8 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::ListGroups => Api::Served(k16_list_groups::handle),
         Key::SaslHandshake => without(SASL, whole!(SaslHandshakeRequest => SaslHandshakeResponse)),
         Key::ApiVersions => Api::AnyVersion(k18_api_versions::handle),
-        Key::CreateTopics => Api::Served(k19_create_topics::handle),
-        Key::DeleteTopics => Api::Served(k20_delete_topics::handle),
+        Key::CreateTopics => Api::Change(k19_create_topics::change),
+        Key::DeleteTopics => Api::Change(k20_delete_topics::change),
         Key::DeleteRecords => Api::Served(k21_delete_records::handle),
         Key::InitProducerId => Api::Served(k22_init_producer_id::handle),
         Key::OffsetForLeaderEpoch => Api::Served(k23_offset_for_leader_epoch::handle),
@@ -116,11 +167,11 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::CreateAcls => as_kafka(AUTHORIZER, each::create_acls),
         Key::DeleteAcls => as_kafka(AUTHORIZER, each::delete_acls),
         Key::DescribeConfigs => Api::Served(k32_describe_configs::handle),
-        Key::AlterConfigs => Api::Served(k33_alter_configs::handle),
+        Key::AlterConfigs => Api::Change(k33_alter_configs::change),
         Key::AlterReplicaLogDirs => Api::Served(k34_alter_replica_log_dirs::handle),
         Key::DescribeLogDirs => Api::Served(k35_describe_log_dirs::handle),
         Key::SaslAuthenticate => without(SASL, whole!(SaslAuthenticateRequest => SaslAuthenticateResponse, text)),
-        Key::CreatePartitions => Api::Served(k37_create_partitions::handle),
+        Key::CreatePartitions => Api::Change(k37_create_partitions::change),
         Key::CreateDelegationToken => {
             as_kafka(DELEGATION_TOKENS, whole!(CreateDelegationTokenRequest => CreateDelegationTokenResponse))
         }
@@ -134,10 +185,10 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
             as_kafka(DELEGATION_TOKENS, whole!(DescribeDelegationTokenRequest => DescribeDelegationTokenResponse))
         }
         Key::DeleteGroups => Api::Served(k42_delete_groups::handle),
-        Key::ElectLeaders => Api::Served(k43_elect_leaders::handle),
-        Key::IncrementalAlterConfigs => Api::Served(k44_incremental_alter_configs::handle),
-        Key::AlterPartitionReassignments => Api::Served(k45_alter_partition_reassignments::handle),
-        Key::ListPartitionReassignments => Api::Served(k46_list_partition_reassignments::handle),
+        Key::ElectLeaders => Api::Change(k43_elect_leaders::change),
+        Key::IncrementalAlterConfigs => Api::Change(k44_incremental_alter_configs::change),
+        Key::AlterPartitionReassignments => Api::Change(k45_alter_partition_reassignments::change),
+        Key::ListPartitionReassignments => Api::Change(k46_list_partition_reassignments::change),
         Key::OffsetDelete => Api::Served(k47_offset_delete::handle),
         Key::DescribeClientQuotas => Api::Served(k48_describe_client_quotas::handle),
         Key::AlterClientQuotas => unserved(each::quotas),
@@ -147,7 +198,7 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::UpdateFeatures => unserved(whole!(UpdateFeaturesRequest => UpdateFeaturesResponse, text)),
         Key::DescribeCluster => Api::Served(k60_describe_cluster::handle),
         Key::DescribeProducers => Api::Served(k61_describe_producers::handle),
-        Key::UnregisterBroker => Api::Served(k64_unregister_broker::handle),
+        Key::UnregisterBroker => Api::Change(k64_unregister_broker::change),
         Key::DescribeTransactions => Api::Served(k65_describe_transactions::handle),
         Key::ListTransactions => Api::Served(k66_list_transactions::handle),
         Key::ConsumerGroupHeartbeat => Api::Served(k68_consumer_group_heartbeat::handle),

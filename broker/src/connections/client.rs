@@ -11,6 +11,8 @@ pub struct Client {
     pub peer: SocketAddr,
     /// Our address as the client reached it: what a wildcard listener advertises.
     pub local: SocketAddr,
+    /// It came to the controller's listener.
+    pub(crate) is_at_controller: bool,
     /// What it does while a heartbeat is not answered.
     pub(crate) heartbeat_wait: HeartbeatWait,
 }
@@ -18,6 +20,11 @@ pub struct Client {
 impl Client {
     /// A client that has said nothing yet.
     pub fn new(peer: SocketAddr, local: SocketAddr) -> Client {
-        Client { peer, local, heartbeat_wait: HeartbeatWait::None }
+        Client { peer, local, is_at_controller: false, heartbeat_wait: HeartbeatWait::None }
+    }
+
+    /// The same at the controller's listener.
+    pub fn at_controller(peer: SocketAddr, local: SocketAddr) -> Client {
+        Client { is_at_controller: true, ..Client::new(peer, local) }
     }
 }

@@ -30,11 +30,13 @@ pub(crate) struct Conn {
     pub(crate) session: Option<i32>,
     /// Its heartbeat that may be waiting.
     pub(crate) open_heartbeat: Option<OpenHeartbeat>,
+    /// The gather of a follower's fetch, which waits only until the next request: so a follower adds partitions at once.
+    pub(crate) replica_fetch: Option<u64>,
 }
 
 impl Conn {
     pub(crate) fn new(client: Client) -> Conn {
-        Conn { client, traffic: Traffic::default(), session: None, open_heartbeat: None }
+        Conn { client, traffic: Traffic::default(), session: None, open_heartbeat: None, replica_fetch: None }
     }
 }
 

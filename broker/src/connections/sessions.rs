@@ -24,12 +24,16 @@ pub(crate) enum TopicRef {
 }
 
 /// What a consumer wants of one partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Want {
     pub(crate) offset: i64,
     pub(crate) bytes_max: i32,
     pub(crate) current_epoch: i32,
     pub(crate) last_epoch: i32,
+    /// These three say where a follower stands.
+    pub(crate) flushed: i64,
+    pub(crate) log_start: i64,
+    pub(crate) high_watermark: i64,
 }
 
 /// One partition of a fetch, by its topic and index.
@@ -270,7 +274,7 @@ impl Session {
 mod tests {
     use super::*;
 
-    const WANT: Want = Want { offset: 0, bytes_max: 100, current_epoch: -1, last_epoch: -1 };
+    const WANT: Want = Want { offset: 0, bytes_max: 100, current_epoch: -1, last_epoch: -1, ..Want::default() };
     const QUIET: News = News { told: Told { high_watermark: 5, log_start: 0 }, has_records: false, is_trouble: false };
 
     fn place(index: i32) -> Place {

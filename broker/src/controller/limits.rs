@@ -22,3 +22,21 @@ pub const CONFIG_VALUE_BYTES_MAX: usize = i16::MAX as usize;
 /// Partitions in one answer to DescribeTopicPartitions, whatever the client would take (Kafka's
 /// `max.request.partition.size.limit` lowers or raises it).
 pub const DESCRIBE_PARTITIONS_DEFAULT: i32 = 2_000;
+
+/// Milliseconds between two looks for brokers that have fallen silent.
+pub const SESSION_CHECK_MS: u64 = 50;
+
+/// Milliseconds in which a broker of ours has to be back when its connection was closed: one heartbeat and a few tries to connect.
+pub const RECONNECT_MS: u64 = 400;
+
+/// Partitions that go back to their preferred leaders in one change, as in Kafka.
+pub const REBALANCED_MAX: usize = 1_000;
+
+/// In a cluster a change goes on in another batch behind so many bytes. Only a change of some 100,000 leaders does, and a new
+/// controller completes that.
+pub const BATCH_BYTES: usize = 6 << 20;
+
+const _: () = assert!(BATCH_BYTES + (1 << 20) < raft::limits::BATCH_BYTES_MAX, "the last record fits, too");
+
+/// Bytes of a node's registration, which every node keeps: room for a thousand directories, and no text too long for Kafka.
+pub const REGISTRATION_BYTES_MAX: usize = i16::MAX as usize;

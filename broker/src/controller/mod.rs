@@ -3,11 +3,13 @@
 //! What it writes is [`metadata`](crate::metadata)'s; [`plan`] decides what a request comes to.
 //! How the broker drives it is in `serve::controller_host`; what clients ask and are answered is in `api`.
 
+pub mod elect;
 pub mod limits;
 pub mod names;
 pub mod plan;
 pub mod producer_ids;
 pub mod random;
+pub mod sessions;
 
 use crate::io::ShardId;
 use crate::metadata::MetadataImage;
@@ -17,6 +19,7 @@ use plan::Plan;
 use protocol::batch::BatchBuilder;
 use protocol::{ErrorCode, Uuid};
 use random::Random;
+use sessions::Sessions;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -65,6 +68,8 @@ struct Staged {
 /// asked until it is `None`. Changes may overlap: each is planned on top of those staged before it.
 #[derive(Debug)]
 pub struct Controller {
+    /// Of the brokers of a cluster.
+    pub sessions: Sessions,
     random: Random,
     next_ticket: u64,
     /// With everything that was staged. Never older than `durable`.
@@ -85,6 +90,7 @@ impl Controller {
     /// A controller for `shards` shards. `image` is what its log comes to.
     pub fn new(image: Arc<MetadataImage>, shards: u16, seed: u64) -> Self {
         Self {
+            sessions: Sessions::default(),
             random: Random::new(seed),
             next_ticket: 0,
             newest: Arc::clone(&image),
@@ -105,6 +111,14 @@ impl Controller {
         }
         plan.lead_own_partitions();
         self.stage(plan);
+    }
+
+    /// Goes on from what the log has committed, if no change is under way: the quorum writes records of its own in between.
+    pub fn follow(&mut self, committed: &MetadataImage) {
+        if self.in_flight.is_empty() && committed.version() > self.durable.version() {
+            self.durable = Arc::new(committed.clone());
+            self.newest = Arc::clone(&self.durable);
+        }
     }
 
     /// The newest metadata, with changes that are not durable yet: what the next change is checked against.
@@ -194,13 +208,18 @@ impl Controller {
     }
 }
 
-/// The batch behind what `image` has.
+/// The batch behind what `image` has. Of several, the quorum sets the offsets.
 fn encode_batch(image: &MetadataImage, records: &[Record]) -> Vec<u8> {
-    let mut builder = BatchBuilder::new().position(image.version(), image.quorum().epoch);
+    let empty = || BatchBuilder::new().position(image.version(), image.quorum().epoch);
+    let (mut bytes, mut builder) = (Vec::new(), empty());
     for record in records {
+        if !image.is_alone() && builder.plain_size_bytes() > limits::BATCH_BYTES {
+            bytes.extend(std::mem::replace(&mut builder, empty()).build());
+        }
         builder.append(NO_TIMESTAMP, None, Some(&record::encode(record, image.metadata_version())), &[]);
     }
-    builder.build()
+    bytes.extend(builder.build());
+    bytes
 }
 
 #[cfg(test)]

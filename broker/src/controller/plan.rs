@@ -2,14 +2,20 @@
 //!
 //! A plan is made on top of an image and sees its own records: the second topic of a request collides with the first.
 
+mod brokers;
 mod configs;
 mod differences;
+mod features;
 mod inherited;
 mod internal;
+mod leaders;
+mod place;
+mod reassign;
 mod takeover;
 
 pub use configs::{How, Target};
 pub(crate) use inherited::passed_over;
+pub(crate) use internal::defaults as internal_defaults;
 pub use takeover::{FoundTopic, TakeOver, first_image, listed};
 
 use super::limits::PARTITIONS_PER_REQUEST_MAX;
@@ -19,7 +25,7 @@ use crate::config::resource::ResourceType;
 use crate::config::{InvalidValue, Values};
 use crate::metadata::record::{self, Record};
 use crate::metadata::{INTERNAL_TOPICS, MetadataImage, TopicImage, cluster_id, random_uuid};
-use protocol::messages::PartitionChangeRecord;
+use protocol::messages::{PartitionChangeRecord, PartitionRecord};
 use protocol::metadata_record::Note;
 use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
@@ -38,6 +44,12 @@ impl Rejection {
     /// A rejection with its reason.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
+    }
+}
+
+impl From<ErrorCode> for Rejection {
+    fn from(code: ErrorCode) -> Self {
+        Self::new(code, code.message())
     }
 }
 
@@ -84,11 +96,13 @@ pub struct Plan {
     image: MetadataImage,
     records: Vec<Record>,
     new_partitions: usize,
+    /// For the operator, if the plan is carried out.
+    warnings: Vec<String>,
 }
 
 impl Plan {
     pub(super) fn new(image: MetadataImage) -> Self {
-        Self { image, records: Vec::new(), new_partitions: 0 }
+        Self { image, records: Vec::new(), new_partitions: 0, warnings: Vec::new() }
     }
 
     /// The metadata with what is planned so far.
@@ -96,8 +110,24 @@ impl Plan {
         &self.image
     }
 
+    /// Has the operator told this, if the plan is carried out.
+    pub fn warn(&mut self, text: String) {
+        self.warnings.push(text);
+    }
+
+    /// Whether nothing is planned.
+    pub fn is_empty(&self) -> bool {
+        self.records.is_empty()
+    }
+
+    /// The offset that the next record will have.
+    fn next_offset(&self) -> i64 {
+        self.image.version() + self.records.len() as i64
+    }
+
     /// The records, and the image that they lead to; `None` without records.
     pub(super) fn finish(mut self) -> Option<(Vec<Record>, MetadataImage)> {
+        self.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         if self.records.is_empty() {
             return None;
         }
@@ -147,6 +177,7 @@ impl Plan {
         configs.extend(new.configs.clone());
         internal::check(&self.image, &new.name, &configs)?;
         let assignments = self.assign(&new.layout)?;
+        self.check_leaders(&assignments)?;
         self.check_size(assignments.len())?;
         let id = self.fresh_id(random);
         self.push(record::topic(&new.name, id));
@@ -185,13 +216,14 @@ impl Plan {
         self.check_size(more)?;
         let factor = topic.partitions.first().map_or(1, |partition| partition.replicas.len());
         let assignments = match manual {
-            None => vec![self.replicas(factor); more],
+            None => place::place(&self.image, factor, have..have + more)?,
             Some(manual) if manual.len() == more => self.check_manual(manual, Some(factor))?,
             Some(manual) => {
                 let message = format!("{more} partition(s) are to be added, and {} are assigned", manual.len());
                 return Err(Rejection::new(ErrorCode::InvalidReplicaAssignment, message));
             }
         };
+        self.check_leaders(&assignments)?;
         self.push_partitions(topic.id, have, assignments);
         Ok(())
     }
@@ -251,7 +283,7 @@ impl Plan {
                     let message = format!("One request makes at most {PARTITIONS_PER_REQUEST_MAX} partitions");
                     Err(Rejection::new(ErrorCode::PolicyViolation, message))
                 }
-                Ok(partitions) => Ok(vec![self.replicas(factor); partitions]),
+                Ok(partitions) => place::place(&self.image, factor, 0..partitions),
             },
         }
     }
@@ -284,14 +316,29 @@ impl Plan {
         Ok(manual)
     }
 
-    /// The brokers of a partition that nobody assigned. One broker, until there is a cluster.
-    fn replicas(&self, factor: usize) -> Vec<i32> {
-        self.image.brokers().into_iter().take(factor).collect()
+    /// A new partition needs a broker that can lead it.
+    fn check_leaders(&self, assignments: &[Vec<i32>]) -> Result<(), Rejection> {
+        let leaderless = assignments.iter().find(|replicas| !replicas.iter().any(|id| self.image.is_active(*id)));
+        leaderless.map_or(Ok(()), |replicas| {
+            let message = format!("The brokers {replicas:?} of the assignment are all fenced or shutting down");
+            Err(Rejection::new(ErrorCode::InvalidReplicaAssignment, message))
+        })
     }
 
     fn push_partitions(&mut self, topic: Uuid, first: usize, assignments: Vec<Vec<i32>>) {
         for (index, replicas) in (first..).zip(assignments) {
-            self.push(record::partition(topic, i32::try_from(index).unwrap_or(i32::MAX), replicas, 0));
+            let isr: Vec<i32> = replicas.iter().copied().filter(|id| self.image.is_active(*id)).collect();
+            self.push(Record::Partition(PartitionRecord {
+                topic_id: topic,
+                partition_id: i32::try_from(index).unwrap_or(i32::MAX),
+                leader: isr.first().copied().unwrap_or(-1),
+                leader_epoch: 0,
+                partition_epoch: 0,
+                directories: replicas.iter().filter_map(|id| place::first_directory(&self.image, *id)).collect(),
+                isr,
+                replicas,
+                ..PartitionRecord::default()
+            }));
         }
     }
 
@@ -320,10 +367,8 @@ pub fn auto_topic(image: &MetadataImage, name: &str) -> NewTopic {
     if name != INTERNAL_TOPICS[0] {
         return NewTopic { name, layout: Layout::Count { partitions: None, replication_factor: None }, configs };
     }
-    // Kafka fails to make its internal topics where fewer brokers are registered than the factor asks for. Here the factor
-    // is what the brokers allow.
-    let brokers = i16::try_from(image.brokers().len()).unwrap_or(i16::MAX);
-    let factor = settings.offsets_topic_replication_factor.min(brokers);
+    // A cluster waits for as many brokers as the factor asks for, as in Kafka; a node that is alone would wait for ever.
+    let factor = settings.offsets_topic_replication_factor.min(if image.is_alone() { 1 } else { i16::MAX });
     let partitions = Some(settings.offsets_topic_num_partitions);
     NewTopic { name, layout: Layout::Count { partitions, replication_factor: Some(factor) }, configs }
 }

@@ -4,6 +4,7 @@
 use super::limits::PRODUCER_IDS_PER_BLOCK;
 use super::plan::Plan;
 use crate::metadata::record;
+use protocol::messages::ProducerIdsRecord;
 
 /// Ids that one shard may hand out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,6 +33,13 @@ pub fn reserve(plan: &mut Plan) -> i64 {
     let first = plan.image().next_producer_id();
     let given = if marks::planted!("broker: give a block of producer ids again") { 0 } else { PRODUCER_IDS_PER_BLOCK };
     plan.push(record::producer_ids(first + given));
+    first
+}
+
+/// As [`reserve`], for a broker of a cluster.
+pub fn reserve_for(plan: &mut Plan, broker_id: i32, broker_epoch: i64) -> i64 {
+    let first = plan.image().next_producer_id();
+    plan.push(ProducerIdsRecord { broker_id, broker_epoch, next_producer_id: first + PRODUCER_IDS_PER_BLOCK }.into());
     first
 }
 

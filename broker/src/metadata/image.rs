@@ -5,6 +5,7 @@
 //! record copies the maps it touches, once, and only while somebody else still holds them.
 
 mod apply;
+mod brokers;
 mod diff;
 mod id;
 mod kept;
@@ -23,6 +24,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 pub use apply::ApplyError;
+pub use brokers::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, directory_of};
 pub use diff::{Change, PartitionChange, diff};
 pub use id::{cluster_id, random_uuid};
 pub use kept::Kept;
@@ -61,6 +63,11 @@ pub struct TopicImage {
 }
 
 impl TopicImage {
+    /// Replicas that must be in sync for a partition's high watermark to move.
+    pub fn min_isr(&self, partition: &PartitionImage) -> usize {
+        (self.settings.min_insync_replicas.unsigned_abs() as usize).min(partition.replicas.len()).max(1)
+    }
+
     /// The partition of that index.
     pub fn partition(&self, index: i32) -> Option<&PartitionImage> {
         self.partitions.get(usize::try_from(index).ok()?)
@@ -89,6 +96,8 @@ pub struct MetadataImage {
     quorum: Arc<QuorumState>,
     kept: Arc<Kept>,
     next_producer_id: i64,
+    /// Id and address of the active controller. No record says it: the quorum does.
+    controller: Option<Arc<(i32, raft::Address)>>,
 }
 
 impl Default for MetadataImage {
@@ -114,6 +123,7 @@ impl MetadataImage {
             quorum: Arc::default(),
             kept: Arc::default(),
             next_producer_id: 0,
+            controller: None,
         }
     }
 
@@ -130,11 +140,6 @@ impl MetadataImage {
     /// The static configuration that topic settings rest on.
     pub fn settings(&self) -> &Arc<BrokerSettings> {
         &self.settings
-    }
-
-    /// Ids of all brokers. One, until there is a cluster.
-    pub fn brokers(&self) -> Vec<i32> {
-        vec![self.settings.node_id]
     }
 
     /// The levels of all features that are switched on.

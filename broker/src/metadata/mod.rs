@@ -6,6 +6,7 @@
 //! follows images `serve`'s.
 
 pub mod batches;
+pub mod features;
 pub mod first_segment;
 pub mod image;
 pub mod quorum;

@@ -44,6 +44,11 @@ impl QuorumState {
         voters.map(|voter| (voter.voter_id, voter.voter_directory_id)).collect()
     }
 
+    /// The level of `kraft.version`.
+    pub fn kraft_version(&self) -> i16 {
+        self.version
+    }
+
     /// Who could vote in the last election, as far as the log has it.
     pub fn electorate(&self) -> &[i32] {
         &self.electorate

@@ -9,7 +9,7 @@ use protocol::batch::{BatchError, BatchView, Limits, iter_batches};
 use protocol::messages::PartitionRecord;
 use protocol::metadata_record::{MetadataRecord, QuorumRecord};
 use protocol::{DecodeError, Uuid};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Why a metadata log or a snapshot cannot be understood. A broker must not start on what is left of its own.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -99,6 +99,16 @@ impl Replay {
         self.unknown.is_none() && self.early.is_empty()
     }
 
+    /// Fails once the log has had a record that this version does not know.
+    pub fn check_known(&self) -> Result<(), ReplayError> {
+        self.unknown.map_or(Ok(()), |offset| Err(ReplayError::Unknown { offset }))
+    }
+
+    /// The ids of these deleted topics need not be remembered.
+    pub fn forget_deleted(&mut self, gone: &BTreeSet<Uuid>) {
+        self.both().for_each(|image| image.forget_deleted(gone));
+    }
+
     /// Whether a transaction was begun and not ended.
     pub fn is_in_transaction(&self) -> bool {
         self.before.is_some()
@@ -146,9 +156,7 @@ impl Replay {
 
     /// What the log comes to, if all of it is understood.
     pub fn finish(mut self) -> Result<MetadataImage, ReplayError> {
-        if let Some(offset) = self.unknown {
-            return Err(ReplayError::Unknown { offset });
-        }
+        self.check_known()?;
         for (offset, record) in std::mem::take(&mut self.early).into_values() {
             self.image.apply(&record.into()).map_err(|error| ReplayError::Apply { offset, error })?;
         }

@@ -2,10 +2,10 @@
 
 use super::accept::{Accepted, Verdict, accept};
 use super::append_then::CallBack;
-use super::ask::{Failure, PartTicket, ProduceAsk, Produced, Tell};
+use super::ask::{Acks, Failure, PartTicket, ProduceAsk, Produced, Tell};
 use super::convert::{UpConverted, up_convert};
 use super::producers::Sequenced;
-use super::state::{Parked, Partition, Waiter};
+use super::state::{Health, Parked, Partition, Role, Waiter, wait};
 use super::{PartitionKey, Partitions, snapshot};
 use crate::io::Now;
 use crate::limits::{SNAPSHOT_INTERVAL_BYTES, SPARSE_BYTES_MAX};
@@ -33,7 +33,7 @@ impl<S: Store> Partitions<S> {
     /// Appends a record set; the ticket is told how it ended.
     pub(super) fn produce(&mut self, now: Now, ticket: PartTicket, key: PartitionKey, mut ask: ProduceAsk<S::Chunk>) {
         let Some(partition) = self.by_key.get_mut(&key) else {
-            return self.tell_produced(ticket, Err(ErrorCode::UnknownTopicOrPartition.into()));
+            return self.tell_produced(ticket, Err(self.absent().into()));
         };
         if !partition.parked.is_empty() {
             keep(&mut ask);
@@ -91,9 +91,13 @@ impl<S: Store> Partitions<S> {
         ask: &mut ProduceAsk<S::Chunk>,
     ) -> Outcome {
         let Some(partition) = self.by_key.get_mut(&key) else {
-            self.tell_produced(ticket, Err(ErrorCode::UnknownTopicOrPartition.into()));
+            self.tell_produced(ticket, Err(self.absent().into()));
             return Outcome::Settled;
         };
+        if let Err(failure) = partition.check_appends(ask.acks) {
+            self.tell_produced(ticket, Err(failure));
+            return Outcome::Settled;
+        }
         if ask.message_set {
             match up_convert(&mut self.store, &self.settings, &ask.records, &partition.rules) {
                 // If it is zstd by now, that is the topic's choice and not the client's.
@@ -122,6 +126,17 @@ impl<S: Store> Partitions<S> {
             }
             Ok(Verdict::Append(accepted)) => {
                 let taken = Taken::from(accepted);
+                if self.settings.cluster.is_some()
+                    && taken.sequenced.is_some_and(|batch| partition.producers.doubts(&batch))
+                {
+                    let message =
+                        Some("this leader has not seen the producer's earlier batches: send again".to_owned());
+                    self.tell_produced(ticket, Err(Failure { message, ..ErrorCode::NotLeaderOrFollower.into() }));
+                    return Outcome::Settled;
+                }
+                if partition.is_replicated {
+                    self.unsent.insert(key);
+                }
                 match store_taken(&mut self.store, partition, &mut ask.records, &taken, now_ms) {
                     Ok(produced) => (partition.offsets.end, produced),
                     Err(AppendRefused::Busy) => {
@@ -135,8 +150,12 @@ impl<S: Store> Partitions<S> {
                 }
             }
         };
-        if ask.durable && end > partition.offsets.durable && !marks::planted!("broker: acknowledge what is appended") {
-            partition.wait(end, Waiter::Produce(ticket, produced));
+        let (queue, done) = match ask.acks {
+            Acks::Leader => (&mut partition.flushing, partition.offsets.durable),
+            Acks::All | Acks::None => (&mut partition.pending, partition.high_watermark),
+        };
+        if ask.acks != Acks::None && end > done && !marks::planted!("broker: acknowledge what is appended") {
+            wait(queue, end, Waiter::Produce(ticket, produced));
         } else {
             self.tell_produced(ticket, Ok(produced));
         }
@@ -148,6 +167,10 @@ impl<S: Store> Partitions<S> {
             self.appended.push_back((then, Err(ErrorCode::NotLeaderOrFollower)));
             return Outcome::Settled;
         };
+        if let Err(failure) = partition.check_appends(Acks::All) {
+            self.appended.push_back((then, Err(failure.code)));
+            return Outcome::Settled;
+        }
         let Ok((view, _)) = BatchView::parse(batch) else {
             self.appended.push_back((then, Err(ErrorCode::UnknownServerError)));
             return Outcome::Settled;
@@ -163,7 +186,10 @@ impl<S: Store> Partitions<S> {
         match self.store.append(partition.log, append) {
             Ok(()) => {
                 partition.offsets.end = append.last_offset + 1;
-                partition.wait(partition.offsets.end, Waiter::CallBack(then));
+                wait(&mut partition.pending, partition.offsets.end, Waiter::CallBack(then));
+                if partition.is_replicated {
+                    self.unsent.insert(key);
+                }
                 Outcome::Settled
             }
             Err(AppendRefused::Busy) => Outcome::Busy,
@@ -197,29 +223,31 @@ impl<S: Store> Partitions<S> {
             partition.snapshots.kept = Some(covers);
             self.store.put_snapshot(partition.log, covers, state);
         }
-        let ready = partition.pending.partition_point(|pending| pending.end <= upto);
-        let ready: Vec<_> = partition.pending.drain(..ready).collect();
-        for pending in ready {
-            match pending.waiter {
-                Waiter::Produce(ticket, produced) => self.tell_produced(ticket, Ok(produced)),
-                Waiter::CallBack(then) => self.appended.push_back((then, Ok(()))),
-            }
+        if let Role::Follower(_) = partition.role {
+            self.progressed.insert(key);
         }
-        self.wake(key);
+        let ready = partition.flushing.partition_point(|pending| pending.end <= upto);
+        for pending in partition.flushing.drain(..ready).collect::<Vec<_>>() {
+            self.release(key, pending.waiter);
+        }
+        self.commit(key);
     }
 
     /// Storage dropped everything from `from` on before it was acknowledged.
     pub(super) fn rejected(&mut self, key: PartitionKey, from: i64, why: AppendRefused) {
         let Some(partition) = self.by_key.get_mut(&key) else { return };
-        partition.offsets.end = from;
-        partition.producers.forget_from(from);
-        partition.snapshots.taken.take_if(|(covers, _)| *covers > from);
-        let kept = partition.pending.partition_point(|pending| pending.end <= from);
-        let lost: Vec<_> = partition.pending.drain(kept..).collect();
-        for pending in lost {
-            match pending.waiter {
+        partition.cut(from);
+        match partition.role {
+            Role::Leader(_) if partition.is_replicated => {
+                (partition.is_stepping_down, self.wants_review) = (true, true)
+            }
+            Role::Leader(_) => {}
+            Role::Follower(_) => _ = self.progressed.insert(key),
+        }
+        for waiter in partition.take_waiters(from) {
+            match waiter {
                 Waiter::Produce(ticket, _) => self.tell_produced(ticket, Err(storage_failure(why))),
-                waiter @ Waiter::CallBack(_) => self.fail_waiter(waiter, ErrorCode::KafkaStorageError),
+                waiter => self.fail_waiter(waiter, ErrorCode::KafkaStorageError),
             }
         }
     }
@@ -228,10 +256,10 @@ impl<S: Store> Partitions<S> {
     pub(super) fn fenced(&mut self, now: Now, key: PartitionKey) {
         let Some(partition) = self.by_key.get_mut(&key) else { return };
         partition.snapshots.taken = None;
-        let lost: Vec<_> = partition.pending.drain(..).collect();
-        for pending in lost {
-            self.fail_waiter(pending.waiter, ErrorCode::KafkaStorageError);
+        for waiter in partition.take_waiters(-1) {
+            self.fail_waiter(waiter, ErrorCode::KafkaStorageError);
         }
+        self.worsen(key, Health::Fenced);
         self.retry_parked_of(now, key);
     }
 }
@@ -276,10 +304,7 @@ fn store_taken<S: Store>(
     partition.offsets.end = last_offset + 1;
     if let Some(sequenced) = &taken.sequenced {
         partition.producers.record(sequenced, base_offset, max_timestamp, now_ms);
-        partition.snapshots.bytes_since += taken.bytes as u64;
-        if partition.snapshots.bytes_since >= SNAPSHOT_INTERVAL_BYTES {
-            partition.take_snapshot();
-        }
+        partition.count_for_snapshot(taken.bytes);
     }
     Ok(Produced { base_offset, append_time_ms: taken.append_time_ms, log_start: partition.offsets.start })
 }
@@ -289,6 +314,31 @@ fn storage_failure(refused: AppendRefused) -> Failure {
 }
 
 impl<C> Partition<C> {
+    /// Whether it takes appends that wait for `acks`.
+    fn check_appends(&self, acks: Acks) -> Result<(), Failure> {
+        let leader = self.leader()?;
+        if acks == Acks::All && !leader.has_min_isr() {
+            return Err(Failure { message: Some(leader.shortfall()), ..ErrorCode::NotEnoughReplicas.into() });
+        }
+        Ok(())
+    }
+
+    /// The log ends at `end` now: forgets what was known of the batches behind it.
+    pub(super) fn cut(&mut self, end: i64) {
+        self.offsets.end = end;
+        self.producers.forget_from(end);
+        self.snapshots.taken.take_if(|(covers, _)| *covers > end);
+        self.snapshots.kept.take_if(|covers| *covers > end);
+    }
+
+    /// An idempotent producer's batch of so many bytes was appended.
+    pub(super) fn count_for_snapshot(&mut self, bytes: usize) {
+        self.snapshots.bytes_since += bytes as u64;
+        if self.snapshots.bytes_since >= SNAPSHOT_INTERVAL_BYTES {
+            self.take_snapshot();
+        }
+    }
+
     /// Takes the producers' state as of the log's end; it is kept once all of that is durable. A crash in between must not
     /// find state of records that are gone.
     pub(super) fn take_snapshot(&mut self) {

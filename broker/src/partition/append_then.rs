@@ -28,10 +28,21 @@ impl<S: Store> Partitions<S> {
         self.append_own(target, batch, then);
     }
 
+    /// Tells a waiter that its records are as safe as it wanted them.
+    pub(super) fn release(&mut self, key: PartitionKey, waiter: Waiter) {
+        match waiter {
+            Waiter::Produce(ticket, produced) => self.tell_produced(ticket, Ok(produced)),
+            Waiter::CallBack(then) => self.appended.push_back((then, Ok(()))),
+            Waiter::Replay(of) => self.start_replay(key, of, 0),
+        }
+    }
+
     pub(super) fn fail_waiter(&mut self, waiter: Waiter, code: ErrorCode) {
         match waiter {
             Waiter::Produce(ticket, _) => self.tell_produced(ticket, Err(code.into())),
             Waiter::CallBack(then) => self.appended.push_back((then, Err(code))),
+            // The next leader reads the log.
+            Waiter::Replay(_) => {}
         }
     }
 }

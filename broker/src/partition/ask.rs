@@ -85,12 +85,23 @@ pub enum Tell<C> {
 pub struct ProduceAsk<C> {
     /// The record set, shared with the request's frame.
     pub records: C,
-    /// Answer once durable; otherwise once appended (acks=0).
-    pub durable: bool,
+    /// When to answer.
+    pub acks: Acks,
     /// Whether zstd is allowed: from Produce 7 on.
     pub zstd_allowed: bool,
     /// Whether the records may be a message set: up to Produce 2. They are made a batch before anything else.
     pub message_set: bool,
+}
+
+/// What a producer waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Acks {
+    /// Nothing.
+    None,
+    /// The leader's disk.
+    Leader,
+    /// The disks of all replicas in sync.
+    All,
 }
 
 /// An append that succeeded, now or earlier.
@@ -142,6 +153,41 @@ pub struct FetchAsk {
     pub first_of_each: bool,
     /// The reader wants committed records only, and to be told which of those it gets are not.
     pub read_committed: bool,
+    /// Who reads.
+    pub fetcher: Fetcher,
+}
+
+/// Who fetches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fetcher {
+    /// A consumer that only the leader serves.
+    OfLeader,
+    /// One that a follower may serve, too (KIP-392).
+    OfAnyReplica {
+        /// A follower in its rack, to which the leader sends it.
+        nearest: Option<i32>,
+    },
+    /// A follower.
+    Replica(ReplicaFetch),
+}
+
+/// What a follower's fetch says of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReplicaFetch {
+    /// Its broker.
+    pub id: i32,
+    /// The epoch of that broker's registration, or -1.
+    pub broker_epoch: i64,
+    /// What it acknowledges.
+    pub flushed: i64,
+    /// Where its log starts.
+    pub log_start: i64,
+    /// It is answered at once if the high watermark is above this.
+    pub high_watermark: i64,
+    /// The metadata allows it into the ISR.
+    pub may_join: bool,
+    /// What it gets counts against `leader.replication.throttled.rate`.
+    pub is_throttled: bool,
 }
 
 /// What a partition had to read.
@@ -159,6 +205,10 @@ pub struct Fetched<C> {
     pub aborted: Vec<AbortedTransaction>,
     /// Some may have been appended before this process began, by a release that took more than this one.
     pub is_inherited: bool,
+    /// The broker that the consumer should read from instead.
+    pub preferred_replica: Option<i32>,
+    /// The answer is not to wait for records.
+    pub is_urgent: bool,
     /// Whole batches.
     pub pieces: Vec<C>,
 }
@@ -173,6 +223,8 @@ impl<C: Chunk> Fetched<C> {
             diverging: None,
             aborted: Vec::new(),
             is_inherited: false,
+            preferred_replica: None,
+            is_urgent: false,
             pieces: Vec::new(),
         }
     }
@@ -190,6 +242,8 @@ pub struct ListAsk {
     pub timestamp: i64,
     /// The epoch that the client believes current, -1 for none.
     pub current_epoch: i32,
+    /// -1 for a consumer, -2 for a tool that may ask any replica, or the follower that asks.
+    pub replica_id: i32,
 }
 
 /// An offset that was found; all -1 when there is none.

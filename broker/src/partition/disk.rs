@@ -36,6 +36,11 @@ impl<C> Disk<C> {
         ticket
     }
 
+    /// What is being read for the replay of a log is not wanted any more.
+    pub(super) fn forget_replay(&mut self, log: LogId) {
+        self.waits.retain(|_, wait| !matches!(wait, DiskWait::Replay(of) if *of == log));
+    }
+
     fn close(&mut self, ticket: u64) -> Option<DiskWait<C>> {
         self.waits.remove(&ticket)
     }

@@ -1,15 +1,16 @@
 //! How partitions come and go, what recovery found of them, and what storage reports.
 
 use super::accept::AppendRules;
-use super::ask::{Fetched, Tell};
+
+use super::follow::Follower;
 use super::producers::{Producers, Sequenced};
-use super::state::Partition;
+use super::state::{Health, Partition, Role};
 use super::{METADATA_LOG, PartitionKey, Partitions, snapshot};
 use crate::io::Now;
 use crate::limits::PRODUCER_CHECK_INTERVAL_MS;
 use crate::store::{Home, LogId, LogSettings, LogSpec, Store, StoreEvent};
-use protocol::batch::{BatchHeader, HEADER_LEN, NO_PRODUCER_ID};
-use protocol::{ErrorCode, Uuid};
+use protocol::Uuid;
+use protocol::batch::{BatchHeader, HEADER_LEN};
 use std::sync::Arc;
 
 /// A log that recovery found, for [`Broker::adopt`](crate::Broker::adopt).
@@ -108,24 +109,33 @@ impl<S: Store> Partitions<S> {
         partition.producers = adopted.producers;
         partition.snapshots.kept = adopted.snapshot;
         partition.is_offline = adopted.is_offline;
+        if self.settings.cluster.is_some() {
+            let checkpointed = self.checkpointed.0.remove(&key).map_or(0, |(_, offset)| offset);
+            partition.high_watermark = checkpointed.min(partition.offsets.durable).max(partition.offsets.start);
+            self.store.retain_from(log, partition.high_watermark);
+            partition.role = Role::Follower(Follower::default());
+            if adopted.is_offline {
+                partition.health = Health::OutOfService;
+            } else if self.store.is_fenced(log) {
+                partition.health = Health::Fenced;
+            }
+        }
         self.by_log.insert(log, key);
         self.by_key.insert(key, partition);
     }
 
-    /// Gives a partition these settings and this epoch from now on.
-    pub(crate) fn configure(
-        &mut self,
-        key: &PartitionKey,
-        settings: &LogSettings,
-        rules: AppendRules,
-        leader_epoch: i32,
-    ) {
+    /// Gives a partition these settings from now on.
+    pub(crate) fn configure(&mut self, key: &PartitionKey, settings: &LogSettings, rules: AppendRules) {
         let Some(partition) = self.by_key.get_mut(key) else { return };
         partition.rules = rules;
-        partition.leader_epoch = leader_epoch;
         if !marks::planted!("broker: keep the settings of logs as they were") {
             self.store.configure(partition.log, settings);
         }
+    }
+
+    /// Whether a partition is open.
+    pub(crate) fn has(&self, key: &PartitionKey) -> bool {
+        self.by_key.contains_key(key)
     }
 
     /// What is appended from now on has this epoch.
@@ -138,20 +148,19 @@ impl<S: Store> Partitions<S> {
     /// Deletes a partition with its log, which is returned: it leaves its name later ([`StoreEvent::Left`]). Whoever waits is
     /// told.
     pub(crate) fn remove(&mut self, key: &PartitionKey) -> Option<LogId> {
-        let partition = self.by_key.remove(key)?;
+        self.close(*key).inspect(|log| self.store.delete(*log))
+    }
+
+    /// As [`Partitions::remove`], but the files stay, under another name. The partition is to be opened with a new log.
+    pub(crate) fn put_aside(&mut self, key: PartitionKey) -> Option<LogId> {
+        self.replaced.insert(key);
+        self.close(key).inspect(|log| self.store.put_aside(*log))
+    }
+
+    fn close(&mut self, key: PartitionKey) -> Option<LogId> {
+        self.dismiss(key, self.absent());
+        let partition = self.by_key.remove(&key)?;
         self.by_log.remove(&partition.log);
-        self.parked.remove(key);
-        self.replays.remove(&partition.log);
-        self.store.delete(partition.log);
-        for pending in partition.pending {
-            self.fail_waiter(pending.waiter, ErrorCode::UnknownTopicOrPartition);
-        }
-        for parked in partition.parked {
-            self.fail_parked(parked, ErrorCode::UnknownTopicOrPartition);
-        }
-        for ticket in partition.watches.into_keys() {
-            self.tell(ticket, Tell::Fetched(Fetched::failed(ErrorCode::UnknownTopicOrPartition)));
-        }
         Some(partition.log)
     }
 
@@ -164,6 +173,8 @@ impl<S: Store> Partitions<S> {
             StoreEvent::StartMoved { start, .. } => self.start_moved(key, start),
             StoreEvent::Sealed { .. } => self.sealed(key),
             StoreEvent::Uncompacted { .. } => self.compact(key),
+            StoreEvent::Truncated { .. } => self.truncated(key),
+            StoreEvent::Damaged { .. } => self.worsen(key, Health::Damaged),
             // It is not this partition's any more.
             StoreEvent::Left { .. } => {}
         }
@@ -183,7 +194,7 @@ impl<S: Store> Partitions<S> {
         }
         let Some(partition) = self.by_key.get_mut(&key) else { return };
         let end = partition.offsets.end;
-        if partition.snapshots.kept == Some(end) {
+        if partition.snapshots.kept == Some(end) || partition.is_truncating {
             return;
         }
         partition.take_snapshot();
@@ -196,7 +207,7 @@ impl<S: Store> Partitions<S> {
     fn compact(&mut self, key: PartitionKey) {
         let Some(partition) = self.by_key.get_mut(&key) else { return };
         let last_batches = partition.producers.last_offsets().collect();
-        self.store.compact(partition.log, partition.offsets.durable, last_batches);
+        self.store.compact(partition.log, partition.high_watermark, last_batches);
     }
 
     fn keep_snapshot(&mut self, key: PartitionKey) {
@@ -255,17 +266,9 @@ pub(super) fn recover_producers(found: &RecoveredLog, now_ms: i64) -> Producers 
         if marks::planted!("broker: forget the batches behind a snapshot") && from > 0 {
             continue;
         }
-        if header.base_offset < from || header.producer_id == NO_PRODUCER_ID || header.base_sequence < 0 {
-            continue;
+        if let Some(batch) = Sequenced::of(&header).filter(|_| header.base_offset >= from) {
+            producers.record(&batch, header.base_offset, header.max_timestamp, now_ms);
         }
-        let last = header.base_sequence.wrapping_add(header.last_offset_delta) & i32::MAX;
-        let batch = Sequenced {
-            producer_id: header.producer_id,
-            epoch: header.producer_epoch,
-            first: header.base_sequence,
-            last,
-        };
-        producers.record(&batch, header.base_offset, header.max_timestamp, now_ms);
     }
     if marks::planted!("broker: forget the producers at a start") { Producers::default() } else { producers }
 }

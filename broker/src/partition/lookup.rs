@@ -2,7 +2,7 @@
 
 use super::ask::{ListAsk, Listed, PartTicket, Tell};
 use super::disk::DiskWait;
-use super::read::fault_code;
+use super::read::{end_of_epoch, fault_code};
 use super::state::Partition;
 use super::{PartitionKey, Partitions};
 use crate::io::ReadFault;
@@ -19,6 +19,9 @@ pub(crate) const EARLIEST_LOCAL: i64 = -4;
 pub(crate) const LATEST_TIERED: i64 = -5;
 pub(crate) const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
+/// The replica id of a tool that may ask any replica.
+pub(crate) const DEBUGGING_REPLICA: i32 = -2;
+
 /// What looking into one batch came to.
 enum Look {
     Found(Listed),
@@ -30,10 +33,10 @@ impl<S: Store> Partitions<S> {
     /// Finds an offset; the ticket is told.
     pub(super) fn list_offset(&mut self, ticket: PartTicket, key: PartitionKey, ask: ListAsk) {
         let listed = match self.by_key.get(&key) {
-            None => Err(ErrorCode::UnknownTopicOrPartition),
-            Some(partition) => match partition.check_epoch(ask.current_epoch) {
+            None => Err(self.absent()),
+            Some(partition) => match check_listing(partition, &ask) {
                 Err(code) => Err(code),
-                Ok(()) => match named(&self.store, partition, ask.timestamp) {
+                Ok(()) => match named(&self.store, partition, &ask) {
                     Some(listed) => Ok(listed),
                     None => return self.look_up(ticket, key, &ask),
                 },
@@ -49,7 +52,7 @@ impl<S: Store> Partitions<S> {
         if ask.timestamp >= 0 {
             return self.find_time(log, ask.timestamp, DiskWait::Lookup { ticket, key, ask: *ask });
         }
-        match self.store.max_timestamp(log).filter(|(_, offset)| *offset < partition.offsets.durable) {
+        match self.store.max_timestamp(log).filter(|(_, offset)| *offset < partition.high_watermark) {
             Some((_, offset)) => self.look_from(ticket, key, ask, offset),
             None => self.tell(ticket, Tell::Listed(Ok(Listed::NONE))),
         }
@@ -59,9 +62,9 @@ impl<S: Store> Partitions<S> {
     fn look_from(&mut self, ticket: PartTicket, key: PartitionKey, ask: &ListAsk, mut offset: i64) {
         loop {
             let Some(partition) = self.by_key.get(&key) else {
-                return self.tell(ticket, Tell::Listed(Err(ErrorCode::UnknownTopicOrPartition)));
+                return self.tell(ticket, Tell::Listed(Err(self.absent())));
             };
-            let upto = partition.offsets.durable;
+            let upto = partition.high_watermark;
             let range = ReadRange { from: offset, upto, max_bytes: LOOKUP_BYTES, at_least_one: true };
             let look = match self.store.read(partition.log, range) {
                 StoreRead::Bytes(pieces) => look_into(partition, ask, &pieces),
@@ -90,7 +93,7 @@ impl<S: Store> Partitions<S> {
         result: Result<Vec<S::Chunk>, ReadFault>,
     ) {
         let look = match (self.by_key.get(&key), result) {
-            (None, _) => Err(ErrorCode::UnknownTopicOrPartition),
+            (None, _) => Err(self.absent()),
             (Some(partition), Ok(pieces)) => look_into(partition, ask, &pieces),
             (Some(_), Err(fault)) => Err(fault_code(&fault)),
         };
@@ -104,48 +107,50 @@ impl<S: Store> Partitions<S> {
     /// Lists where segments begin that had begun by a time, newest first, the end of what may be read as the newest of all.
     pub(super) fn list_segments(&mut self, ticket: PartTicket, key: PartitionKey, timestamp: i64, count_max: usize) {
         let listed = match self.by_key.get(&key) {
-            None => Err(ErrorCode::UnknownTopicOrPartition),
-            Some(partition) => partition.check_online().map(|()| {
+            None => Err(self.absent()),
+            Some(partition) => partition.check_leader(-1).map(|_| {
                 let segments = self.store.segments(partition.log);
-                segment_offsets(partition.offsets, &segments, timestamp, count_max)
+                segment_offsets(
+                    LogOffsets { durable: partition.high_watermark, ..partition.offsets },
+                    &segments,
+                    timestamp,
+                    count_max,
+                )
             }),
         };
         self.tell(ticket, Tell::Segments(listed));
     }
 
-    /// Raises the log's start.
+    /// Raises the log's start; the ticket is told when all replicas in sync have.
     pub(super) fn delete_records(&mut self, ticket: PartTicket, key: PartitionKey, offset: i64) {
-        let result = match self.by_key.get_mut(&key) {
-            None => Err(ErrorCode::UnknownTopicOrPartition),
-            Some(partition) if partition.is_offline => Err(ErrorCode::KafkaStorageError),
-            Some(partition) => {
-                let to = if offset == -1 { partition.offsets.durable } else { offset };
-                if to < 0 || to > partition.offsets.durable {
-                    Err(ErrorCode::OffsetOutOfRange)
-                } else {
-                    if to > partition.offsets.start {
-                        self.store.advance_start(partition.log, to);
-                        partition.offsets.start = to;
-                    }
-                    Ok(partition.offsets.start)
-                }
-            }
+        let Some(partition) = self.by_key.get_mut(&key) else {
+            return self.tell(ticket, Tell::Deleted(Err(self.absent())));
         };
-        self.tell(ticket, Tell::Deleted(result));
+        let to = if offset == -1 { partition.high_watermark } else { offset };
+        let out_of_range = (to < 0 || to > partition.high_watermark).then_some(ErrorCode::OffsetOutOfRange);
+        if let Some(code) = partition.check_leader(-1).err().or(out_of_range) {
+            return self.tell(ticket, Tell::Deleted(Err(code)));
+        }
+        if to > partition.offsets.start {
+            self.store.advance_start(partition.log, to);
+            partition.offsets.start = to;
+        }
+        partition.deleting.push((ticket, to));
+        self.commit(key);
         self.wake(key);
     }
 
     /// Finds where an epoch ended.
     pub(super) fn epoch_end(&mut self, ticket: PartTicket, key: PartitionKey, current_epoch: i32, epoch: i32) {
         let result = match self.by_key.get(&key) {
-            None => Err(ErrorCode::UnknownTopicOrPartition),
-            Some(partition) => partition.check_epoch(current_epoch).map(|()| {
+            None => Err(self.absent()),
+            Some(partition) => partition.check_leader(current_epoch).map(|_| {
                 if epoch == partition.leader_epoch {
                     (epoch, partition.offsets.end)
-                } else if epoch > partition.leader_epoch {
+                } else if epoch > partition.leader_epoch || epoch < 0 {
                     (-1, -1)
                 } else {
-                    self.store.end_of_epoch(partition.log, epoch).unwrap_or((-1, -1))
+                    end_of_epoch(&self.store, partition, epoch)
                 }
             }),
         };
@@ -155,24 +160,40 @@ impl<S: Store> Partitions<S> {
     /// Says what is remembered of a partition's producers.
     pub(super) fn describe_producers(&mut self, ticket: PartTicket, key: PartitionKey) {
         let told = match self.by_key.get(&key) {
-            None => Err(ErrorCode::UnknownTopicOrPartition),
+            None => Err(self.absent()),
             Some(partition) => partition.check_online().map(|()| partition.producers.active().collect()),
         };
         self.tell(ticket, Tell::Producers(told));
     }
 }
 
+/// A new leader tells consumers no end that may be below what the last leader told (KIP-207).
+fn check_listing<C>(partition: &Partition<C>, ask: &ListAsk) -> Result<(), ErrorCode> {
+    if ask.replica_id == DEBUGGING_REPLICA {
+        return partition.check_epoch(ask.current_epoch);
+    }
+    let is_behind = partition.high_watermark < partition.check_leader(ask.current_epoch)?.epoch_start;
+    if is_behind && ask.replica_id < 0 && !matches!(ask.timestamp, EARLIEST | EARLIEST_LOCAL) {
+        Err(ErrorCode::OffsetNotAvailable)
+    } else {
+        Ok(())
+    }
+}
+
 /// The answers that need no batch.
-fn named<S: Store>(store: &S, partition: &Partition<S::Chunk>, timestamp: i64) -> Option<Listed> {
+fn named<S: Store>(store: &S, partition: &Partition<S::Chunk>, ask: &ListAsk) -> Option<Listed> {
     let offsets = partition.offsets;
-    match timestamp {
-        LATEST => Some(Listed { timestamp: -1, offset: offsets.durable, epoch: partition.leader_epoch }),
+    match ask.timestamp {
+        LATEST if ask.replica_id >= 0 => {
+            Some(Listed { timestamp: -1, offset: offsets.end, epoch: partition.leader_epoch })
+        }
+        LATEST => Some(Listed { timestamp: -1, offset: partition.high_watermark, epoch: partition.leader_epoch }),
         EARLIEST | EARLIEST_LOCAL => {
             let epoch = epoch_at(store, partition, offsets.start);
             Some(Listed { timestamp: -1, offset: offsets.start, epoch })
         }
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Some(Listed::NONE),
-        _ if offsets.start >= offsets.durable => Some(Listed::NONE),
+        _ if offsets.start >= partition.high_watermark => Some(Listed::NONE),
         _ => None,
     }
 }
@@ -229,7 +250,7 @@ fn look_into<C: Chunk>(partition: &Partition<C>, ask: &ListAsk, pieces: &[C]) ->
     let mut best: Option<Listed> = None;
     batch
         .each_timestamp(&Limits::default(), |offset, timestamp| {
-            if offset < partition.offsets.start || offset >= partition.offsets.durable {
+            if offset < partition.offsets.start || offset >= partition.high_watermark {
                 return;
             }
             let is_better = match ask.timestamp {
@@ -244,7 +265,7 @@ fn look_into<C: Chunk>(partition: &Partition<C>, ask: &ListAsk, pieces: &[C]) ->
     let next = batch.next_offset();
     match best {
         Some(best) => Ok(Look::Found(best)),
-        None if ask.timestamp >= 0 && next < partition.offsets.durable => Ok(Look::Onward(next)),
+        None if ask.timestamp >= 0 && next < partition.high_watermark => Ok(Look::Onward(next)),
         None => Ok(Look::Found(Listed::NONE)),
     }
 }

@@ -4,7 +4,7 @@
 //! [`ask`] has the words. [`state`] is what is known of one partition. [`accept`] decides whether a record set may be
 //! appended, [`append`] does it, [`read`] serves fetches, [`lookup`] finds offsets, [`replay`] reads an internal log for its
 //! owner. [`lifecycle`] opens and removes partitions and hears of storage. [`convert`] and [`restore`] rebuild batches for
-//! clients that cannot have them as they are.
+//! clients that cannot have them as they are. In a cluster [`role`] says what a replica is, [`lead`] commits and [`follow`] copies.
 
 pub mod ask;
 
@@ -13,7 +13,9 @@ mod append;
 pub mod append_then;
 pub(crate) mod convert;
 mod disk;
+pub(crate) mod follow;
 pub mod kafka_snapshot;
+mod lead;
 pub(crate) mod lifecycle;
 pub(crate) mod lookup;
 pub mod producers;
@@ -21,11 +23,14 @@ mod read;
 pub mod replay;
 mod replicas;
 pub(crate) mod restore;
+mod role;
 pub mod snapshot;
 mod state;
 
 use crate::io::{Now, ReadFault, ShardId};
 use crate::limits::{PARKED_RETRY_MS, PRODUCER_CHECK_INTERVAL_MS};
+use crate::replication::checkpoint::HighWatermarks;
+use crate::replication::throttle::Throttle;
 use crate::settings::BrokerSettings;
 use crate::store::{LogId, ReadRange, Store};
 use append_then::CallBack;
@@ -95,6 +100,19 @@ pub(crate) struct Partitions<S: Store> {
     /// Appends of our own that ended and whose asker was not called yet.
     appended: VecDeque<(CallBack, Result<(), ErrorCode>)>,
     producers_checked_ms: u64,
+    /// The time of this turn, in monotonic milliseconds.
+    pub(crate) now_ms: u64,
+    /// What the last run wrote down, of partitions that are not open yet.
+    pub(crate) checkpointed: HighWatermarks,
+    /// Partitions that were appended to in this turn. Their followers get all of it together, at its end.
+    unsent: BTreeSet<PartitionKey>,
+    /// Partitions whose followers here have flushed or truncated since this was last taken.
+    pub(crate) progressed: BTreeSet<PartitionKey>,
+    /// An ISR or a replica has to be looked at.
+    pub(crate) wants_review: bool,
+    /// Replicas that were copied anew in this run. That is done once, so that a bad disk does not fill up with copies.
+    replaced: BTreeSet<PartitionKey>,
+    pub(crate) leader_throttle: Throttle,
     outputs: VecDeque<PartitionOutput<S::Chunk>>,
 }
 
@@ -114,6 +132,13 @@ impl<S: Store> Partitions<S> {
             replays: BTreeMap::new(),
             appended: VecDeque::new(),
             producers_checked_ms: 0,
+            now_ms: 0,
+            checkpointed: HighWatermarks::default(),
+            unsent: BTreeSet::new(),
+            progressed: BTreeSet::new(),
+            wants_review: false,
+            replaced: BTreeSet::new(),
+            leader_throttle: Throttle::default(),
             outputs: VecDeque::new(),
         }
     }
@@ -138,11 +163,14 @@ impl<S: Store> Partitions<S> {
         let partition = self.by_key.get(key)?;
         let rules = &partition.rules;
         let as_it_comes = !rules.log_append_time && rules.codec.is_none() && bytes <= rules.batch_bytes_max;
-        (as_it_comes && partition.parked.is_empty()).then_some(partition.log)
+        (as_it_comes && partition.parked.is_empty() && partition.leader().is_ok()).then_some(partition.log)
     }
 
     /// When to look at the time again, in monotonic milliseconds.
     pub(crate) fn next_deadline(&self, now: Now) -> u64 {
+        if !self.unsent.is_empty() || !self.progressed.is_empty() || self.wants_review {
+            return now.mono_ms;
+        }
         let producers = self.producers_checked_ms + PRODUCER_CHECK_INTERVAL_MS;
         if self.parked.is_empty() { producers } else { producers.min(now.mono_ms + PARKED_RETRY_MS) }
     }
@@ -171,6 +199,15 @@ impl<S: Store> Partitions<S> {
             }
         }
         self.fetch(&fetches);
+    }
+
+    /// What is said of a partition that is not open here.
+    fn absent(&self) -> ErrorCode {
+        if self.settings.cluster.is_some() {
+            ErrorCode::NotLeaderOrFollower
+        } else {
+            ErrorCode::UnknownTopicOrPartition
+        }
     }
 
     fn tell(&mut self, ticket: PartTicket, tell: Tell<S::Chunk>) {

@@ -4,6 +4,7 @@
 //! The bytes of a snapshot are in `snapshot`; transactions are not here.
 
 use crate::limits::{PRODUCER_BATCHES_MAX, PRODUCERS_PER_PARTITION_MAX};
+use protocol::batch::{BatchHeader, NO_PRODUCER_ID};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The producer fields of one batch.
@@ -17,6 +18,18 @@ pub struct Sequenced {
     pub first: i32,
     /// Sequence of the last record.
     pub last: i32,
+}
+
+impl Sequenced {
+    /// Those of a batch that is stored; `None` unless its producer is idempotent.
+    pub fn of(header: &BatchHeader) -> Option<Sequenced> {
+        (header.producer_id != NO_PRODUCER_ID && header.base_sequence >= 0).then(|| Sequenced {
+            producer_id: header.producer_id,
+            epoch: header.producer_epoch,
+            first: header.base_sequence,
+            last: header.base_sequence.wrapping_add(header.last_offset_delta) & i32::MAX,
+        })
+    }
 }
 
 /// A batch that was appended.
@@ -99,6 +112,8 @@ pub struct Producers {
     /// Producers of which storage dropped everything that was remembered: when they were seen, their epoch, and the sequence
     /// of the first batch dropped. What comes behind it must not be taken before it.
     dropped: BTreeMap<i64, (i64, i16, i32)>,
+    /// Unknown producers that were told to send again, with the epoch and sequence that they began at.
+    doubted: BTreeMap<i64, (i16, i32)>,
 }
 
 /// The sequence after `last`.
@@ -145,6 +160,26 @@ impl Producers {
             return Ok(Some(*same));
         }
         known.check_next(batch).map(|()| None)
+    }
+
+    /// Whether `batch` has to be sent again before it is believed to be its producer's next.
+    ///
+    /// In a cluster a producer's first batches may have gone to an earlier leader, or been refused, while later ones arrive. Clients send
+    /// again in order: so an unknown producer may start above 0 only with the lowest batch that it has sent, the second time.
+    pub fn doubts(&mut self, batch: &Sequenced) -> bool {
+        let start = (batch.epoch, batch.first);
+        if batch.first == 0
+            || self.by_id.contains_key(&batch.producer_id)
+            || self.doubted.get(&batch.producer_id) == Some(&start)
+        {
+            return false;
+        }
+        if self.doubted.len() >= PRODUCERS_PER_PARTITION_MAX {
+            self.doubted.clear();
+        }
+        let lowest = self.doubted.entry(batch.producer_id).or_insert(start);
+        *lowest = if lowest.0 == batch.epoch { start.min(*lowest) } else { start };
+        true
     }
 
     fn check_dropped(&self, batch: &Sequenced) -> Result<(), SequenceError> {
@@ -199,6 +234,7 @@ impl Producers {
         {
             self.take(id);
         }
+        self.doubted.clear();
         self.dropped.retain(|_, (seen_ms, ..)| now_ms.saturating_sub(*seen_ms) < expiration_ms);
     }
 
@@ -232,6 +268,7 @@ impl Producers {
             self.take(oldest);
         }
         self.dropped.remove(&id);
+        self.doubted.remove(&id);
         self.by_age.insert((producer.seen_ms, id));
         self.by_id.insert(id, producer);
     }

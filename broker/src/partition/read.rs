@@ -1,8 +1,8 @@
 //! Serving fetches from one shard's partitions: what can be read now, reads from disk, and watches for what comes later.
 
-use super::ask::{FetchAsk, Fetched, PartTicket, Tell};
+use super::ask::{FetchAsk, Fetched, Fetcher, PartTicket, Tell};
 use super::disk::DiskWait;
-use super::state::Partition;
+use super::state::{Health, Partition, Role};
 use super::{PartitionKey, Partitions};
 use crate::io::{ReadFault, ShardId};
 use crate::store::{LogId, ReadRange, Store, StoreRead};
@@ -32,6 +32,13 @@ impl<S: Store> Partitions<S> {
         let Some((_, _, first)) = parts.first() else { return };
         let mut budget = Budget { left: first.budget, found: 0, failed: false };
         for (ticket, key, ask) in parts {
+            if let Fetcher::Replica(fetch) = ask.fetcher
+                && let Err(code) = self.replica_fetched(*key, ask, fetch)
+            {
+                budget.failed = true;
+                self.tell(*ticket, Tell::Fetched(Fetched::failed(code)));
+                continue;
+            }
             self.read_part(*ticket, *key, ask, &mut budget);
         }
         if budget.found < first.bytes_min && !budget.failed {
@@ -43,9 +50,13 @@ impl<S: Store> Partitions<S> {
 
     /// Reads one part and tells it, unless it has to come from the disk.
     fn read_part(&mut self, ticket: PartTicket, key: PartitionKey, ask: &FetchAsk, budget: &mut Budget) {
+        let is_throttled = matches!(ask.fetcher, Fetcher::Replica(fetch) if fetch.is_throttled);
+        let is_held_back = is_throttled && self.leader_throttle.free_ms() > self.now_ms;
+        let (ask, found_before) =
+            (&FetchAsk { bytes_max: if is_held_back { 0 } else { ask.bytes_max }, ..*ask }, budget.found);
         let found = match self.by_key.get(&key) {
             Some(partition) => find(&mut self.store, partition, ask, budget),
-            None => Err(ErrorCode::UnknownTopicOrPartition),
+            None => Err(self.absent()),
         };
         match found {
             Ok(Found::Now(fetched)) => {
@@ -68,6 +79,9 @@ impl<S: Store> Partitions<S> {
                 self.tell(ticket, Tell::Fetched(Fetched::failed(code)));
             }
         }
+        if is_throttled {
+            self.leader_throttle.charge(budget.found - found_before, self.now_ms);
+        }
     }
 
     /// The disk answered a fetch.
@@ -81,6 +95,13 @@ impl<S: Store> Partitions<S> {
     ) {
         let failed = matches!(result, Err(ReadFault::Io(_) | ReadFault::Corrupt(_)));
         self.by_key.get_mut(&key).into_iter().for_each(|partition| partition.refused_by_disk = failed);
+        if let Err(ReadFault::Corrupt(_)) = result {
+            self.worsen(key, Health::Damaged);
+        }
+        if self.settings.cluster.is_some() && self.by_key.get(&key).is_none_or(|it| check_fetcher(it, ask).is_err()) {
+            // The log may have been cut while it was read.
+            return self.tell(ticket, Tell::Fetched(Fetched::failed(ErrorCode::NotLeaderOrFollower)));
+        }
         match result {
             Ok(pieces) => {
                 fetched.pieces = pieces;
@@ -90,7 +111,7 @@ impl<S: Store> Partitions<S> {
             }
             // Its topic was deleted meanwhile; to be told of an offset, a consumer would look for another one.
             Err(ReadFault::Gone) if !self.by_key.contains_key(&key) => {
-                fetched = Fetched::failed(ErrorCode::UnknownTopicOrPartition);
+                fetched = Fetched::failed(self.absent());
             }
             Err(fault) => {
                 let name = self.by_key.get(&key).map_or("deleted", |partition| &partition.name);
@@ -140,32 +161,41 @@ fn find<S: Store>(
     ask: &FetchAsk,
     budget: &Budget,
 ) -> Result<Found<S::Chunk>, ErrorCode> {
-    partition.check_epoch(ask.current_epoch)?;
+    check_fetcher(partition, ask)?;
     let offsets = partition.offsets;
+    let is_replica = matches!(ask.fetcher, Fetcher::Replica(_));
     let mut fetched = Fetched {
         code: ErrorCode::None,
         high_watermark: if marks::planted!("broker: publish the watermark early") {
             offsets.end
         } else {
-            offsets.durable
+            partition.high_watermark
         },
         log_start: offsets.start,
         diverging: diverging(store, partition, ask),
         aborted: Vec::new(),
-        is_inherited: ask.offset < partition.inherited_end,
+        is_inherited: ask.offset < partition.inherited_end && !is_replica,
+        preferred_replica: None,
+        is_urgent: matches!(ask.fetcher, Fetcher::Replica(fetch) if fetch.high_watermark < partition.high_watermark),
         pieces: Vec::new(),
     };
-    if fetched.diverging.is_some() {
+    if fetched.diverging.is_some() && ask.offset >= offsets.start {
         return Ok(Found::Now(fetched));
     }
     if ask.offset < offsets.start || ask.offset > offsets.end {
         return Err(ErrorCode::OffsetOutOfRange);
     }
+    if let (Fetcher::OfAnyReplica { nearest: Some(id) }, Role::Leader(leader)) = (ask.fetcher, &partition.role)
+        && leader.can_serve(id, ask.offset)
+    {
+        return Ok(Found::Now(Fetched { preferred_replica: Some(id), is_urgent: true, ..fetched }));
+    }
     let range = ReadRange {
         from: ask.offset,
-        upto: offsets.durable,
+        upto: if is_replica { offsets.end } else { partition.high_watermark },
         max_bytes: ask.bytes_max.min(budget.left),
-        at_least_one: budget.found == 0 || ask.first_of_each,
+        // A follower that wants no bytes only acknowledges.
+        at_least_one: (budget.found == 0 || ask.first_of_each) && !(is_replica && ask.bytes_max == 0),
     };
     if range.from >= range.upto || (range.max_bytes == 0 && !range.at_least_one) {
         return Ok(Found::Now(fetched));
@@ -196,12 +226,27 @@ fn tell_aborted<S: Store>(store: &S, log: LogId, ask: &FetchAsk, fetched: &mut F
 }
 
 /// Where the epoch of the client's last record ended, if that is before what the client has.
-fn diverging<S: Store>(store: &S, partition: &Partition<S::Chunk>, ask: &FetchAsk) -> Option<(i32, i64)> {
+pub(super) fn diverging<S: Store>(store: &S, partition: &Partition<S::Chunk>, ask: &FetchAsk) -> Option<(i32, i64)> {
     if ask.last_epoch < 0 {
         return None;
     }
-    let (epoch, end) = store.end_of_epoch(partition.log, ask.last_epoch).unwrap_or((-1, -1));
+    let (epoch, end) = end_of_epoch(store, partition, ask.last_epoch);
     (epoch < ask.last_epoch || end < ask.offset).then_some((epoch, end))
+}
+
+/// The largest epoch of the log that is not above `epoch`, and its end. One that is older than all of the log ended at its start.
+pub(super) fn end_of_epoch<S: Store>(store: &S, partition: &Partition<S::Chunk>, epoch: i32) -> (i32, i64) {
+    store.end_of_epoch(partition.log, epoch).unwrap_or((epoch, partition.offsets.start))
+}
+
+/// Whether this replica serves the fetch. Only the leader says that an offset is out of range, since a consumer gives it up then.
+fn check_fetcher<C>(partition: &Partition<C>, ask: &FetchAsk) -> Result<(), ErrorCode> {
+    partition.check_epoch(ask.current_epoch)?;
+    let has_offset = partition.is_serving() && (partition.offsets.start..=partition.offsets.end).contains(&ask.offset);
+    match ask.fetcher {
+        Fetcher::OfAnyReplica { .. } if has_offset => Ok(()),
+        _ => partition.leader().map(drop),
+    }
 }
 
 /// Kafka's code for a failed read.

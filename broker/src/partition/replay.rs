@@ -2,6 +2,7 @@
 //! owner is loading and says so to its clients.
 
 use super::disk::DiskWait;
+use super::state::{Waiter, wait};
 use super::{PartitionKey, PartitionOutput, Partitions};
 use crate::io::ReadFault;
 use crate::limits::REPLAY_STEP_BYTES;
@@ -31,7 +32,13 @@ impl<S: Store> Partitions<S> {
     /// Begins to replay a log from offset `from` on, or from its start if that is later. Its owner gets the batches by
     /// [`PartitionOutput::Replay`], and [`PartitionOutput::ReplayDone`] at the end.
     pub(crate) fn start_replay(&mut self, key: PartitionKey, of: ReplayOf, from: i64) {
-        let Some(partition) = self.by_key.get(&key) else { return };
+        let Some(partition) = self.by_key.get_mut(&key) else { return };
+        if self.settings.cluster.is_some()
+            && (partition.is_truncating || partition.high_watermark < partition.offsets.end)
+        {
+            // Another leader may do without what is not committed. This is looked at again whenever more is.
+            return wait(&mut partition.pending, partition.high_watermark + 1, Waiter::Replay(of));
+        }
         if partition.is_offline {
             let fault = ReadFault::Io("its log could not be read at the start".to_owned());
             return self.outputs.push_back(PartitionOutput::ReplayDone(of, Err(fault)));

@@ -40,7 +40,7 @@ impl<S: Store> Partitions<S> {
     /// Begins to move a partition's log; the ticket is told that it has begun.
     pub(super) fn move_replica(&mut self, ticket: PartTicket, key: PartitionKey, to: DirId) {
         let told = match self.by_key.get(&key) {
-            None => Err(ErrorCode::UnknownTopicOrPartition),
+            None => Err(self.absent()),
             // A copy made by an earlier start may lie in the directory that cannot be read: there must not be two.
             Some(_) if self.settings.log_dirs.iter().any(|dir| dir.is_offline) => Err(ErrorCode::KafkaStorageError),
             Some(partition) => partition.check_online().map(|()| partition.log),

@@ -3,13 +3,16 @@
 use super::accept::AppendRules;
 use super::append_then::CallBack;
 use super::ask::{FetchAsk, PartTicket, ProduceAsk, Produced};
+use super::follow::Follower;
 use super::producers::Producers;
+use super::replay::ReplayOf;
+use crate::replication::leader::Leader;
 use crate::store::{LogId, LogOffsets};
 use protocol::ErrorCode;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// An append that is in the log but not durable yet.
+/// An append that is in the log and not acknowledged yet.
 #[derive(Clone, Debug)]
 pub(crate) struct PendingAppend {
     /// The offset past its last record.
@@ -25,6 +28,8 @@ pub(crate) enum Waiter {
     Produce(PartTicket, Produced),
     /// This shard's coordinator or controller.
     CallBack(CallBack),
+    /// The owner of an internal log, which reads it once all of it is committed.
+    Replay(ReplayOf),
 }
 
 /// An append that storage had no memory for; it is tried again in this order.
@@ -34,6 +39,26 @@ pub(crate) enum Parked<C> {
     Produce(PartTicket, ProduceAsk<C>),
     /// A batch of this shard's coordinator or controller.
     Own(Vec<u8>, CallBack),
+}
+
+/// What this broker is to a partition.
+#[derive(Debug)]
+pub(crate) enum Role {
+    Leader(Leader),
+    /// Also while there is no leader.
+    Follower(Follower),
+}
+
+/// What is wrong with a replica, the worst last. A replica that is the only one goes on as well as it can.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Health {
+    Good,
+    /// Some records cannot be read. It is copied anew if another replica is in sync.
+    Damaged,
+    /// Its log takes no appends, and may lack acknowledged records. It never leads, and is copied anew.
+    Fenced,
+    /// The same, where a new copy is not possible or would be no better.
+    OutOfService,
 }
 
 /// State of one partition.
@@ -47,13 +72,27 @@ pub(crate) struct Partition<C> {
     pub(crate) is_offline: bool,
     /// The last read from disk failed.
     pub(crate) refused_by_disk: bool,
-    /// `durable` is the high watermark, `end` the log end. Kept here, because storage hears of both from us.
+    /// Kept here, because storage hears of them from us.
     pub(crate) offsets: LogOffsets,
+    /// Exclusive end of what is committed; between the log's start and what is durable.
+    pub(crate) high_watermark: i64,
+    pub(crate) role: Role,
+    /// It has replicas on other brokers.
+    pub(crate) is_replicated: bool,
+    pub(crate) health: Health,
+    /// Storage dropped records that followers may have: other records must not get their offsets in this epoch.
+    pub(crate) is_stepping_down: bool,
+    /// Storage is cutting the log, whose end is unknown meanwhile.
+    pub(crate) is_truncating: bool,
     /// Where the log ended when this process began.
     pub(crate) inherited_end: i64,
     pub(crate) producers: Producers,
-    /// Ordered by `end`.
+    /// Who waits for the high watermark, ordered by `end`.
     pub(crate) pending: VecDeque<PendingAppend>,
+    /// Who waits for this disk alone (acks=1), ordered by `end`.
+    pub(crate) flushing: VecDeque<PendingAppend>,
+    /// DeleteRecords that wait for the followers to start at this offset.
+    pub(crate) deleting: Vec<(PartTicket, i64)>,
     /// In order of arrival. While there is one, later appends queue behind it.
     pub(crate) parked: VecDeque<Parked<C>>,
     /// Fetches that wait for more, and what they want.
@@ -82,9 +121,17 @@ impl<C> Partition<C> {
             is_offline: false,
             refused_by_disk: false,
             offsets,
+            high_watermark: offsets.durable,
+            role: Role::Leader(Leader::default()),
+            is_replicated: false,
+            health: Health::Good,
+            is_stepping_down: false,
+            is_truncating: false,
             inherited_end: offsets.end,
             producers: Producers::default(),
             pending: VecDeque::new(),
+            flushing: VecDeque::new(),
+            deleting: Vec::new(),
             parked: VecDeque::new(),
             watches: BTreeMap::new(),
             snapshots: SnapshotClock::default(),
@@ -108,9 +155,32 @@ impl<C> Partition<C> {
         }
     }
 
-    /// Adds a waiter where its offset belongs: a repeated batch waits for an offset before the log's end.
-    pub(crate) fn wait(&mut self, end: i64, waiter: Waiter) {
-        let at = self.pending.partition_point(|pending| pending.end <= end);
-        self.pending.insert(at, PendingAppend { end, waiter });
+    /// Whether its log can be believed and used now, as far as other replicas are concerned.
+    pub(crate) fn is_serving(&self) -> bool {
+        !self.is_truncating && !self.is_stepping_down && (self.health < Health::Fenced || !self.is_replicated)
     }
+
+    /// The leader's state, if this replica can act as the leader now.
+    pub(crate) fn leader(&self) -> Result<&Leader, ErrorCode> {
+        match &self.role {
+            Role::Leader(leader) if self.is_serving() => Ok(leader),
+            _ => Err(ErrorCode::NotLeaderOrFollower),
+        }
+    }
+
+    /// As [`Partition::check_epoch`], for what only the leader answers.
+    pub(crate) fn check_leader(&self, current_epoch: i32) -> Result<&Leader, ErrorCode> {
+        self.check_epoch(current_epoch).and_then(|()| self.leader())
+    }
+
+    /// Takes out who waits for records from offset `from` on.
+    pub(crate) fn take_waiters(&mut self, from: i64) -> Vec<Waiter> {
+        let behind = |queue: &mut VecDeque<PendingAppend>| queue.split_off(queue.partition_point(|it| it.end <= from));
+        behind(&mut self.pending).into_iter().chain(behind(&mut self.flushing)).map(|it| it.waiter).collect()
+    }
+}
+
+/// Adds a waiter where its offset belongs: a repeated batch waits for an offset before the log's end.
+pub(crate) fn wait(queue: &mut VecDeque<PendingAppend>, end: i64, waiter: Waiter) {
+    queue.insert(queue.partition_point(|pending| pending.end <= end), PendingAppend { end, waiter });
 }

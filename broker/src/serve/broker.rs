@@ -12,6 +12,7 @@ use crate::metadata::MetadataImage;
 use crate::partition::Partitions;
 use crate::partition::ask::TellPart;
 use crate::request::{Disconnect, Request};
+use crate::serve::cluster::Cluster;
 use crate::serve::controller_host::ControllerHost;
 use crate::serve::effects::{Effect, Input};
 use crate::serve::gather::Gathers;
@@ -55,6 +56,7 @@ pub struct Broker<S: Store> {
     pub(crate) dirs: LogDirs,
     /// Administration.
     pub(crate) controller_host: ControllerHost<S::Chunk>,
+    pub(crate) cluster: Cluster<S::Chunk>,
     pub(crate) effects: VecDeque<Effect<S::Chunk>>,
 }
 
@@ -79,6 +81,7 @@ impl<S: Store> Broker<S> {
             groups: Groups::new(&settings, me, shards),
             dirs: LogDirs::default(),
             controller_host: ControllerHost::new(settings.loggers.clone()),
+            cluster: Cluster::new(settings.node_id),
             effects: VecDeque::new(),
             settings,
         }
@@ -89,14 +92,17 @@ impl<S: Store> Broker<S> {
         self.now = now;
         self.partitions.start(now);
         if self.me == ShardId(0) {
-            self.open_metadata();
+            match &Arc::clone(&self.settings).cluster {
+                None => self.open_metadata(),
+                Some(cluster) => self.start_quorum(cluster),
+            }
         }
         self.settle();
     }
 
     /// Takes one input, as of `now`.
     pub fn handle(&mut self, input: Input<S::Chunk>, now: Now) {
-        self.now = now;
+        (self.now, self.partitions.now_ms) = (now, now.mono_ms);
         match input {
             Input::Opened { conn, client } => {
                 self.connections.by_id.insert(conn, Conn::new(client));
@@ -106,6 +112,9 @@ impl<S: Store> Broker<S> {
                 self.end_wait(conn, Ending::Closed);
                 self.connections.by_id.remove(&conn);
                 self.drop_polls(conn);
+                if let Some(controller) = self.controller_host.controller() {
+                    controller.sessions.disconnected(conn, now.mono_ms);
+                }
             }
             Input::Frame { conn, seq, frame } => self.frame(conn, seq, frame),
             Input::SplitFrame { conn, seq, frame, records } => self.split_frame(conn, seq, frame, records),
@@ -120,7 +129,11 @@ impl<S: Store> Broker<S> {
                 self.drain_partitions();
             }
             Input::DirsMeasured { ticket, volumes } => self.dirs_measured(ticket, volumes),
-            Input::Stopping => self.end_all_holds(),
+            Input::Cluster(input) => self.cluster_input(input),
+            Input::Stopping => {
+                self.end_all_holds();
+                self.store_high_watermarks();
+            }
             Input::Tick => self.tick(),
         }
         self.settle();
@@ -169,7 +182,8 @@ impl<S: Store> Broker<S> {
         let waits = self.gathers.next_deadline();
         let partitions = Some(self.partitions.next_deadline(self.now));
         let groups = self.groups.coordinator.next_deadline();
-        [waits, partitions, groups, self.controller_host.deadline()].into_iter().flatten().min()
+        let cluster = self.settings.cluster.as_ref().map(|_| self.cluster.wake_ms);
+        [waits, partitions, groups, cluster, self.controller_host.deadline()].into_iter().flatten().min()
     }
 
     fn tick(&mut self) {
@@ -179,12 +193,14 @@ impl<S: Store> Broker<S> {
         self.retry_parked();
         self.expire_producers();
         self.groups_on_time();
+        self.drive_cluster();
     }
 
     /// Ends a turn: calls back our own askers and sends what is to be told.
     fn settle(&mut self) {
         self.call_back();
         self.settle_admin();
+        self.answer_followers();
         self.flush_outbox();
     }
 
@@ -201,8 +217,12 @@ impl<S: Store> Broker<S> {
 
     fn frame(&mut self, conn: ConnId, seq: u64, frame: S::Chunk) {
         self.end_wait(conn, Ending::NextRequest);
-        let Some(known) = self.connections.by_id.get(&conn) else { return };
-        self.serve(Origin { shard: self.me, conn, seq }, known.client.clone(), frame);
+        let Some(known) = self.connections.by_id.get_mut(&conn) else { return };
+        let client = known.client.clone();
+        if let Some(gather) = known.replica_fetch.take() {
+            self.late(gather);
+        }
+        self.serve(Origin { shard: self.me, conn, seq }, client, frame);
     }
 
     fn split_frame(&mut self, conn: ConnId, seq: u64, frame: S::Chunk, records: S::Chunk) {
@@ -233,10 +253,14 @@ impl<S: Store> Broker<S> {
     fn dispatch(&mut self, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
         let key = request.header.key;
         let version = request.header.version;
-        match api::row(key) {
+        // The keys that only controllers have are in no table for clients; their decoders know their versions.
+        let is_served = request.client.is_at_controller || self.settings.legacy_clients.serves(key, version);
+        match api::of(self, &request.client, key) {
             Api::AnyVersion(handle) => handle(self, request),
-            Api::Served(handle) if self.settings.legacy_clients.serves(key, version) => handle(self, request),
-            Api::Served(_) | Api::Foreign => Err(Disconnect::Version { key, version }),
+            Api::Served(handle) if is_served => handle(self, request),
+            Api::Change(planner) if is_served => self.change(request, planner),
+            Api::Quorum => self.ask_quorum(request),
+            Api::Served(_) | Api::Change(_) | Api::Foreign => Err(Disconnect::Version { key, version }),
             Api::Refused(refused) => refused.handle(self, request),
         }
     }
@@ -269,7 +293,9 @@ impl<S: Store> Broker<S> {
                 self.apply_image(image);
                 self.effects.push_back(Effect::Send { to: from, msg: Message::ImageApplied { version } });
             }
-            Message::ImageApplied { version } => self.image_applied(from, version),
+            Message::ImageApplied { version } if self.image.is_alone() => self.image_applied(from, version),
+            Message::ImageApplied { version } => self.shard_applied(from, version),
+            Message::Left => self.cluster.has_left = true,
             Message::AllLeft { version } => self.all_left(from, version),
             Message::EnsureTopic { name } => self.ensure_topic(&name),
             Message::WantProducerIds => self.reserve_ids(from),

@@ -1,19 +1,22 @@
 //! How a broker drives the controller, and what it keeps for requests that wait for a change of the metadata.
 //!
-//! Shard 0 has the controller; the others forward what changes metadata and receive images and blocks of producer ids.
+//! Shard 0 has the controller; the others forward what changes metadata and receive images and blocks of producer ids. In a
+//! cluster it has one only while the node leads the quorum, and clients reach it through `cluster::forward`.
 
 use super::metadata_snapshots::MetadataSnapshots;
 use crate::Message;
-use crate::api::{answer::Answer, k03_metadata, k22_init_producer_id};
+use crate::api::answer::{Answer, Change, Planner, Planning};
+use crate::api::{k03_metadata, k22_init_producer_id, k44_incremental_alter_configs, k58_envelope};
 use crate::controller::plan::{Rejection, TakeOver, auto_topic};
 use crate::controller::producer_ids::{Block, reserve};
 use crate::controller::{CONTROLLER, ChangeTicket, Controller, ControllerOutput};
 use crate::io::ReadFault;
 use crate::loggers::Loggers;
 use crate::metadata::replay::Replay;
+use crate::metadata::{MetadataImage, OFFSETS_TOPIC};
 use crate::partition::METADATA_LOG;
 use crate::partition::append_then::CallBack;
-use crate::request::{Header, Request};
+use crate::request::{Disconnect, Header, Request};
 use crate::serve::effects::Effect;
 use crate::{Broker, Origin, ShardId, Store};
 use protocol::batch::BatchView;
@@ -45,11 +48,13 @@ pub(crate) struct ControllerHost<C> {
     /// On shard 0, while the log is replayed.
     pub(super) replay: Option<Replay>,
     /// On shard 0, after that.
-    controller: Option<Controller>,
+    pub(super) controller: Option<Controller>,
+    /// The headers of the envelopes whose requests are being served.
+    pub(crate) envelopes: BTreeMap<Origin, Header>,
     /// What the log has beyond its last snapshot.
     pub(crate) snapshots: MetadataSnapshots,
     /// Why the metadata log cannot be served.
-    failure: Option<String>,
+    pub(super) failure: Option<String>,
     /// By order of arrival.
     waiting: BTreeMap<u64, Waiting<C>>,
     next_waiting: u64,
@@ -69,6 +74,7 @@ impl<C> ControllerHost<C> {
     pub(crate) fn new(loggers: Loggers) -> Self {
         Self {
             controller: None,
+            envelopes: BTreeMap::new(),
             replay: None,
             snapshots: MetadataSnapshots::default(),
             failure: None,
@@ -85,14 +91,18 @@ impl<C> ControllerHost<C> {
 
     /// A topic was not made on demand. The client hears no reason and asks again and again, so that the operator has to hear
     /// it, and once is enough. A topic that exists by now is none.
-    fn note_refused(&mut self, topic: &str, rejection: &Rejection) {
+    pub(super) fn note_refused(&mut self, image: &MetadataImage, topic: &str, rejection: &Rejection) {
         if rejection.code == ErrorCode::TopicAlreadyExists || self.refusals_told.contains(&rejection.code) {
             tracing::debug!(topic, %rejection, "topic not made on demand");
             return;
         }
         self.refusals_told.push(rejection.code);
         let advice = match rejection.code {
-            ErrorCode::InvalidReplicationFactor => " Set default.replication.factor=1",
+            ErrorCode::InvalidReplicationFactor if image.is_alone() => " Set default.replication.factor=1",
+            ErrorCode::InvalidReplicationFactor if topic == OFFSETS_TOPIC => {
+                " Start more brokers, or lower offsets.topic.replication.factor"
+            }
+            ErrorCode::InvalidReplicationFactor => " Start more brokers, or lower default.replication.factor",
             _ => "",
         };
         tracing::warn!("topic {topic}, which a client asks for, cannot be made: {rejection}{advice}");
@@ -140,6 +150,9 @@ impl<S: Store> Broker<S> {
             self.effects.push_back(Effect::Send { to: CONTROLLER, msg });
             return;
         }
+        if !self.image.is_alone() {
+            return self.request_topics(&[name.to_owned()], None);
+        }
         self.create_missing(&[name.to_owned()]);
         self.drive_controller();
     }
@@ -150,7 +163,9 @@ impl<S: Store> Broker<S> {
     /// must not be given out again.
     pub fn take_over(&mut self, found: &TakeOver, producer_id: Option<i64>) -> Vec<Uuid> {
         assert!(self.me == CONTROLLER, "only the controller's shard changes metadata");
-        let Some(controller) = self.controller_host.controller() else { return Vec::new() };
+        let Some(controller) = self.controller_host.controller().filter(|_| self.image.is_alone()) else {
+            return Vec::new();
+        };
         let mut plan = controller.plan();
         let report = plan.take_over_all(found, producer_id);
         controller.stage(plan);
@@ -171,12 +186,16 @@ impl<S: Store> Broker<S> {
             }
         }
         let ticket = controller.stage(plan).or_else(|| controller.last_unfinished());
-        refused.iter().for_each(|(name, rejection)| self.controller_host.note_refused(name, rejection));
+        refused.iter().for_each(|(name, rejection)| self.controller_host.note_refused(&self.image, name, rejection));
         ticket
     }
 
     /// Makes the missing topics of a Metadata request and answers it when they are there. On shard 0.
     pub(crate) fn metadata_after(&mut self, request: &Request<S::Chunk>, names: &[String]) -> bool {
+        if !self.image.is_alone() {
+            self.request_topics(names, Some(request));
+            return true;
+        }
         let Some(ticket) = self.create_missing(names) else { return false };
         let deadline_ms = self.now.mono_ms.saturating_add(u64::from(self.settings.request_timeout_ms.unsigned_abs()));
         self.controller_host.wait(ticket, deadline_ms, WhenDone::Metadata(request.clone()));
@@ -195,16 +214,77 @@ impl<S: Store> Broker<S> {
             self.forward(CONTROLLER, request);
             return true;
         }
-        if !self.is_ready() || self.controller_host.controller.is_none() {
+        if !self.is_ready() || (self.image.is_alone() && self.controller_host.controller.is_none()) {
             self.keep_early(request);
             return true;
         }
         false
     }
 
+    /// Has the active controller serve a request, wherever that is.
+    pub(super) fn change(&mut self, request: &Request<S::Chunk>, planner: Planner<S::Chunk>) -> Result<(), Disconnect> {
+        if !request.client.is_at_controller && self.forward_to_controller(request) {
+            return Ok(());
+        }
+        if !self.image.is_alone() && k44_incremental_alter_configs::is_of_loggers(request) {
+            return self.answer_without_controller(request, planner, None);
+        }
+        if !self.image.is_alone() && !request.client.is_at_controller {
+            self.forward_request(request);
+            return Ok(());
+        }
+        let mut loggers = self.controller_host.loggers.clone();
+        let Some(controller) = self.controller_host.controller() else {
+            return self.answer_without_controller(request, planner, Some(&ErrorCode::NotController.into()));
+        };
+        let Change { plan, answer, timeout_ms } =
+            planner(&mut Planning { controller, loggers: &mut loggers, now_ms: self.now.mono_ms }, request)?;
+        let ticket = plan.and_then(|plan| controller.stage(plan));
+        self.set_loggers(loggers);
+        match timeout_ms {
+            Some(timeout_ms) => self.answer_after(ticket, timeout_ms, request, answer),
+            None => self.respond_admin(request.origin, &request.header, &answer),
+        }
+        Ok(())
+    }
+
+    /// Answers a request by this node's image, and writes nothing: it needs no record, or has failed for the reason `why`.
+    pub(super) fn answer_without_controller(
+        &mut self,
+        request: &Request<S::Chunk>,
+        planner: Planner<S::Chunk>,
+        why: Option<&Rejection>,
+    ) -> Result<(), Disconnect> {
+        let (controller, mut loggers) =
+            (&mut Controller::new(Arc::clone(&self.image), 1, 0), self.controller_host.loggers.clone());
+        let planning = &mut Planning { controller, loggers: &mut loggers, now_ms: self.now.mono_ms };
+        let mut answer = planner(planning, request)?.answer;
+        match why {
+            Some(why) => answer.fail(why),
+            None => self.set_loggers(loggers),
+        }
+        self.respond_admin(request.origin, &request.header, &answer);
+        Ok(())
+    }
+
+    fn set_loggers(&mut self, loggers: Loggers) {
+        if loggers != self.controller_host.loggers {
+            self.controller_host.loggers = loggers.clone();
+            self.effects.push_back(Effect::Loggers(loggers));
+        }
+    }
+
+    /// This node is not the active controller any more. Whether its changes count, the next one decides.
+    pub(super) fn resign_controller(&mut self) {
+        self.controller_host.controller = None;
+        for waiter in self.controller_host.take(|_| true) {
+            self.resolve(waiter, Err(ErrorCode::NotController));
+        }
+    }
+
     /// Answers when the change is done or `timeout_ms` have passed. An answer that changed nothing was found in the newest metadata, so
     /// that it waits for the changes before it, as in Kafka: a topic that exists already may not be durable yet.
-    pub(crate) fn answer_after(
+    fn answer_after(
         &mut self,
         ticket: Option<ChangeTicket>,
         timeout_ms: i32,
@@ -245,7 +325,9 @@ impl<S: Store> Broker<S> {
         if std::mem::replace(&mut self.controller_host.ids_asked, true) {
             return;
         }
-        if self.me == CONTROLLER {
+        if !self.image.is_alone() {
+            self.allocate_producer_ids();
+        } else if self.me == CONTROLLER {
             self.reserve_ids(self.me);
         } else {
             self.effects.push_back(Effect::Send { to: CONTROLLER, msg: Message::WantProducerIds });
@@ -338,6 +420,16 @@ impl<S: Store> Broker<S> {
     pub(crate) fn drive_controller(&mut self) {
         while let Some(output) = self.controller_host.controller().and_then(Controller::poll) {
             match output {
+                ControllerOutput::Append { ticket, batch } if !self.image.is_alone() => {
+                    self.append_to_quorum(ticket, &batch)
+                }
+                // The shards get what the quorum commits, as those of every other node do.
+                ControllerOutput::Publish(image) if !self.image.is_alone() => {
+                    self.controller_host
+                        .controller()
+                        .into_iter()
+                        .for_each(|controller| controller.applied(CONTROLLER, image.version()));
+                }
                 ControllerOutput::Append { ticket, batch } => {
                     self.controller_host.snapshots.appended(batch.len());
                     self.append_then(METADATA_LOG, batch, CallBack::Controller(ticket.0));
@@ -362,8 +454,13 @@ impl<S: Store> Broker<S> {
     fn resolve(&mut self, waiter: WhenDone<S::Chunk>, result: Result<(), ErrorCode>) {
         match waiter {
             WhenDone::Answer { origin, header, mut answer } => {
+                if result == Err(ErrorCode::NotController)
+                    && let Some(envelope) = self.controller_host.envelopes.remove(&origin)
+                {
+                    return k58_envelope::answer(self, origin, &envelope, Err(ErrorCode::NotController));
+                }
                 if let Err(code) = result {
-                    answer.fail(code);
+                    answer.fail(&Rejection::new(code, "The change could not be recorded, or not in time"));
                 }
                 self.respond_admin(origin, &header, &answer);
             }
@@ -384,7 +481,7 @@ impl<S: Store> Broker<S> {
                 self.resolve(waiter, Err(ErrorCode::RequestTimedOut));
             }
         }
-        let serving = self.me != CONTROLLER || self.controller_host.controller.is_some();
+        let serving = self.me != CONTROLLER || !self.image.is_alone() || self.controller_host.controller.is_some();
         if self.is_ready() && serving && !self.controller_host.early.is_empty() {
             for request in std::mem::take(&mut self.controller_host.early) {
                 self.serve_request(&request);

@@ -1,6 +1,7 @@
 //! What goes into the machine and what comes out of it.
 
 use super::message::Message;
+use crate::cluster::{ClusterEffect, ClusterInput};
 use crate::connections::Client;
 use crate::connections::MovedState;
 use crate::io::{ConnId, ReadFault, ReplyPart, ShardId};
@@ -80,6 +81,8 @@ pub enum Input<C: Chunk> {
         /// Of each directory of `log.dirs`, in order; none where the system does not say.
         volumes: Vec<Option<Volume>>,
     },
+    /// Only on a node of a cluster.
+    Cluster(ClusterInput<C>),
     /// The process stops: what may wait for long is answered.
     Stopping,
     /// Time has passed.
@@ -123,6 +126,10 @@ pub enum Effect<C: Chunk> {
     },
     /// Broker configuration that others than the broker act on is another now; the image has it. On shard 0.
     Reconfigured,
+    /// Only on a node of a cluster.
+    Cluster(ClusterEffect),
+    /// There is a newer image. On shard 0.
+    Published,
     /// Our loggers have these levels from now on. On shard 0.
     Loggers(Loggers),
     /// A message for another shard's broker.

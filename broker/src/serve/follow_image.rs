@@ -61,11 +61,20 @@ impl<S: Store> Broker<S> {
                 continue;
             }
             let key = PartitionKey { topic: topic.id, index: partition };
-            match what {
-                Change::Created => self.create_partition(key, &topic),
-                Change::Changed => self.configure_partition(key, &topic),
-                Change::Removed => self.remove_partition(key),
+            let (is_wanted, led) =
+                (what != Change::Removed && self.has_replica(&topic, partition), self.partitions.leads(&key));
+            match (is_wanted, self.partitions.has(&key)) {
+                (true, false) => self.create_partition(key, &topic),
+                (true, true) => self.configure_partition(key, &topic),
+                (false, _) => self.remove_partition(key),
             }
+            if &*topic.name == OFFSETS_TOPIC && led != self.partitions.leads(&key) {
+                self.coordinate(key);
+            }
+            self.drain_partitions();
+        }
+        if !self.image.is_alone() {
+            self.cluster_follows_image(&old);
         }
         self.has_image = true;
         self.tell_left();
@@ -74,6 +83,7 @@ impl<S: Store> Broker<S> {
     /// Makes `image` current here and sends it to all other shards, each of which answers `ImageApplied`.
     pub fn publish_image(&mut self, image: &Arc<MetadataImage>) {
         self.apply_image(Arc::clone(image));
+        self.effects.push_back(Effect::Published);
         for to in (0..self.shards).map(ShardId).filter(|shard| *shard != self.me) {
             self.effects.push_back(Effect::Send { to, msg: Message::Image(Arc::clone(image)) });
         }
@@ -89,11 +99,47 @@ impl<S: Store> Broker<S> {
         };
         let epoch = topic.partition(key.index).map_or(0, |partition| partition.leader_epoch);
         self.partitions.open(key, Arc::clone(&topic.name), &spec, AppendRules::of(&topic.settings), epoch);
-        if &*topic.name == OFFSETS_TOPIC {
+        self.assign_role(key, topic);
+    }
+
+    /// Whether this broker is to have a replica of the partition.
+    pub(super) fn has_replica(&self, topic: &TopicImage, index: i32) -> bool {
+        topic
+            .partition(index)
+            .is_some_and(|state| self.image.is_alone() || state.replicas.contains(&self.settings.node_id))
+    }
+
+    fn assign_role(&mut self, key: PartitionKey, topic: &TopicImage) {
+        match topic.partition(key.index) {
+            Some(state) if self.image.is_alone() => self.partitions.lead(&key, state.leader_epoch),
+            Some(state) => self.partitions.assign(key, state, topic.min_isr(state)),
+            None => {}
+        }
+    }
+
+    /// The groups of a partition of `__consumer_offsets` come and go with its lead.
+    fn coordinate(&mut self, key: PartitionKey) {
+        if self.partitions.leads(&key) {
             self.group_load_begins(key.index);
             self.partitions.start_replay(key, ReplayOf::Offsets(key.index), 0);
-            self.drain_partitions();
+        } else {
+            self.groups.transactions.forget(key.index);
+            self.groups.coordinator.unload(self.now, key.index);
+            self.drain_groups();
         }
+    }
+
+    /// Puts a replica that is not well aside, and begins an empty one, which its leader fills.
+    pub(super) fn replace_replica(&mut self, key: PartitionKey) {
+        let Some(topic) = self.image.topic_by_id(key.topic).cloned() else { return };
+        marks::reached!("follower: a damaged replica was copied anew");
+        tracing::warn!(
+            "{}-{} is copied anew from its leader. The old folder ends in -stray; remove it once the replica is in sync",
+            topic.name,
+            key.index
+        );
+        self.partitions.put_aside(key).into_iter().for_each(|log| self.note_leaving(log));
+        self.create_partition(key, &topic);
     }
 
     /// Where the log of a partition goes that was not found. One that the metadata knew at the start may lie in a directory
@@ -108,15 +154,13 @@ impl<S: Store> Broker<S> {
     }
 
     fn configure_partition(&mut self, key: PartitionKey, topic: &TopicImage) {
-        let Some(partition) = topic.partition(key.index) else { return };
-        let settings = topic.settings.log_settings();
-        self.partitions.configure(&key, &settings, AppendRules::of(&topic.settings), partition.leader_epoch);
+        self.partitions.configure(&key, &topic.settings.log_settings(), AppendRules::of(&topic.settings));
+        self.assign_role(key, topic);
     }
 
     fn remove_partition(&mut self, key: PartitionKey) {
         if let Some(log) = self.partitions.remove(&key) {
             self.note_leaving(log);
-            self.drain_partitions();
         }
     }
 }

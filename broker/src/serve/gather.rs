@@ -1,5 +1,6 @@
 //! The parts of one request while they are out at the shards that own their partitions: split, gathered, answered.
 
+use super::cluster::NO_CONTROLLER;
 use crate::Broker;
 use crate::Message;
 use crate::api;
@@ -63,11 +64,13 @@ pub(crate) struct Gathers<C> {
     /// When each gives up waiting: (monotonic ms, gather).
     deadlines: BTreeSet<(u64, u64)>,
     next: u64,
+    /// Followers' fetches that have enough. They are answered when the input is done with, so that more partitions come along.
+    ready: BTreeSet<u64>,
 }
 
 impl<C> Gathers<C> {
     pub(crate) fn new() -> Self {
-        Gathers { by_id: BTreeMap::new(), deadlines: BTreeSet::new(), next: 0 }
+        Gathers { by_id: BTreeMap::new(), deadlines: BTreeSet::new(), next: 0, ready: BTreeSet::new() }
     }
 
     /// Keeps a gather until its last part or its deadline.
@@ -248,12 +251,18 @@ impl<S: Store> Broker<S> {
     /// All parts are there: answers, unless it is a fetch that may still wait for more.
     fn gathered(&mut self, id: u64) {
         let Some(gather) = self.gathers.by_id.get(&id) else { return };
-        if let GatherKind::Fetch(wait) = &gather.kind
-            && !wait.is_enough(&gather.slots)
-        {
-            return;
+        match &gather.kind {
+            GatherKind::Fetch(wait) if self.gathers.ready.contains(&id) || !wait.is_enough(&gather.slots) => {}
+            GatherKind::Fetch(wait) if wait.is_replica => _ = self.gathers.ready.insert(id),
+            _ => self.finish(id),
         }
-        self.finish(id);
+    }
+
+    /// Answers the followers that have enough.
+    pub(super) fn answer_followers(&mut self) {
+        while let Some(id) = self.gathers.ready.pop_first() {
+            self.finish(id);
+        }
     }
 
     /// The deadline of a gather has come: answers with what there is.
@@ -269,8 +278,16 @@ impl<S: Store> Broker<S> {
             }
             GatherKind::Fetch(_) => self.finish(id),
             _ => {
+                let message = self
+                    .image
+                    .controller_id()
+                    .is_none()
+                    .then(|| format!("A replica does not answer, and stays in the ISR. {NO_CONTROLLER}"));
                 for slot in gather.slots.iter_mut().filter(|slot| slot.is_none()) {
-                    *slot = Some(Tell::Produced(Err(Failure::from(ErrorCode::RequestTimedOut))));
+                    *slot = Some(Tell::Produced(Err(Failure {
+                        message: message.clone(),
+                        ..ErrorCode::RequestTimedOut.into()
+                    })));
                 }
                 self.finish(id);
             }

@@ -97,6 +97,12 @@ impl<S: Store> Broker<S> {
         }
     }
 
+    /// The broker that coordinates the group; -1 while its partition has no leader.
+    pub(crate) fn leader_of_group(&self, group: &str) -> Option<i32> {
+        let topic = self.image.topic(OFFSETS_TOPIC).filter(|topic| !topic.partitions.is_empty())?;
+        Some(topic.partition(hash::partition_of(group, partition_count(topic)))?.leader)
+    }
+
     /// Sends a request to its group's shard unless that is this one. Without an owner it is served here: the coordinator has
     /// the right error.
     pub(crate) fn route_group(&mut self, request: &Request<S::Chunk>, group: &str) -> Route {

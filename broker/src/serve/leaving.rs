@@ -45,7 +45,7 @@ impl<S: Store> Broker<S> {
     /// that is listed are put aside. All others are left alone: nobody has said that they may go.
     pub(super) fn settle_strays(&mut self) {
         let is_listed = |key: &PartitionKey| {
-            self.image.topic_by_id(key.topic).is_some_and(|topic| topic.partition(key.index).is_some())
+            self.image.topic_by_id(key.topic).is_some_and(|topic| self.has_replica(topic, key.index))
         };
         let strays = self.partitions.adopted().filter(|(key, _)| !is_listed(key));
         let strays: Vec<(PartitionKey, String)> = strays.map(|(key, topic)| (key, topic.to_owned())).collect();
@@ -53,6 +53,10 @@ impl<S: Store> Broker<S> {
             let other = self.image.topic(&name).filter(|topic| topic.partition(key.index).is_some());
             let was_deleted =
                 self.image.was_deleted(key.topic) && !marks::planted!("broker: leave the logs of deleted topics");
+            if !was_deleted && !self.image.is_alone() {
+                self.settle_stray_replica(key, &name);
+                continue;
+            }
             if !was_deleted && other.is_none() {
                 continue;
             }
@@ -72,6 +76,23 @@ impl<S: Store> Broker<S> {
             }
             self.note_leaving(log);
         }
+    }
+
+    /// In a cluster, a replica that was moved to other brokers goes. A log that the metadata knows nothing of may be the only copy.
+    fn settle_stray_replica(&mut self, key: PartitionKey, name: &str) {
+        let Some(log) = self.partitions.disown(&key) else { return };
+        if self.image.topic_by_id(key.topic).is_some_and(|topic| topic.partition(key.index).is_some()) {
+            tracing::info!("{name}-{} was moved to other brokers, so it is removed here", key.index);
+            self.partitions.store_mut().delete(log);
+        } else {
+            tracing::warn!(
+                "{name}-{}: the cluster has no topic of the id {}; the folder is kept, and ends in -stray",
+                key.index,
+                key.topic
+            );
+            self.partitions.store_mut().put_aside(log);
+        }
+        self.note_leaving(log);
     }
 
     /// A log has left its name.

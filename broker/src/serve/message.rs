@@ -108,6 +108,8 @@ pub enum Message<C: Chunk> {
         /// Its name.
         name: Arc<str>,
     },
+    /// The node has handed over to the cluster what it could, and may stop.
+    Left,
     /// A shard has no producer ids left.
     WantProducerIds,
     /// A block of producer ids from `first` on; `None` when none can be had now.

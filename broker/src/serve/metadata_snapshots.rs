@@ -70,7 +70,10 @@ impl<S: Store> Broker<S> {
     pub(crate) fn snapshot_metadata(&mut self) {
         let upto = self.image.version();
         // Before the controller serves, the image here is empty and not what the log says.
-        if self.controller_host.controller().is_none() || upto <= self.controller_host.snapshots.upto {
+        if !self.image.is_alone()
+            || self.controller_host.controller().is_none()
+            || upto <= self.controller_host.snapshots.upto
+        {
             return;
         }
         let bytes = crate::metadata::snapshot::encode(&self.image);

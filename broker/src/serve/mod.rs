@@ -3,9 +3,10 @@
 //!
 //! [`broker`] is the loop's side, [`message`] what shards say to each other, [`gather`] collects the parts of one request.
 //! `partitions` drives the partitions, [`groups`] the coordinator, [`controller_host`] the controller; `follow_image` does
-//! what newer metadata says.
+//! what newer metadata says. [`cluster`] drives all that speaks to other nodes.
 
 pub(crate) mod broker;
+pub(crate) mod cluster;
 pub(crate) mod controller_host;
 pub mod effects;
 mod follow_image;

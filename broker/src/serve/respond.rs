@@ -4,11 +4,12 @@
 use super::effects::Effect;
 use super::message::Message;
 use crate::Broker;
+use crate::api::k58_envelope;
 use crate::io::{Origin, ReplyPart, ShardId};
 use crate::request::{Disconnect, Header, Request};
 use crate::store::{Chunk, Store};
 use protocol::header::ResponseHeader;
-use protocol::{EncodeError, Piece, Writer};
+use protocol::{EncodeError, ErrorCode, Piece, Writer};
 
 impl<S: Store> Broker<S> {
     /// Answers a request with what `encode` writes; it is given the request's version.
@@ -52,6 +53,15 @@ impl<S: Store> Broker<S> {
     pub(crate) fn answer(&mut self, origin: Origin, parts: Vec<ReplyPart<S::Chunk>>) {
         if origin.shard != self.me {
             self.effects.push_back(Effect::Send { to: origin.shard, msg: Message::Answer { origin, parts } });
+        } else if let Some(header) = self.controller_host.envelopes.remove(&origin) {
+            let frame: Vec<&[u8]> = parts
+                .iter()
+                .map(|part| match part {
+                    ReplyPart::Bytes(bytes) => &bytes[..],
+                    ReplyPart::Chunk(chunk) => chunk,
+                })
+                .collect();
+            k58_envelope::answer(self, origin, &header, Ok(&frame.concat()[size_of::<u32>()..]));
         } else if let Some(conn) = self.connections.by_id.get_mut(&origin.conn) {
             conn.open_heartbeat.take_if(|open_heartbeat| open_heartbeat.seq == origin.seq);
             self.effects.push_back(Effect::Reply { conn: origin.conn, seq: origin.seq, parts });
@@ -60,6 +70,10 @@ impl<S: Store> Broker<S> {
 
     /// Ends the connection of a request, after the answers before it.
     pub(crate) fn close(&mut self, origin: Origin, refusal: &Disconnect) {
+        if let Some(header) = self.controller_host.envelopes.remove(&origin) {
+            // The connection is a broker's, and the fault its client's.
+            return k58_envelope::answer(self, origin, &header, Err(ErrorCode::InvalidRequest));
+        }
         let reason = refusal.to_string();
         let effect = if origin.shard == self.me {
             Effect::Close { conn: origin.conn, seq: origin.seq, reason }

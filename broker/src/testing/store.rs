@@ -5,9 +5,9 @@ use crate::io::ReadFault;
 use crate::log_dirs::DirId;
 use crate::store::{
     AbortedTransaction, Append, AppendRefused, Chunk, Future, Home, LogId, LogOffsets, LogPlace, LogSettings, LogSpec,
-    MoveRefused, ReadRange, Store, StoreEvent, StoreRead,
+    MoveRefused, ReadRange, Store, StoreEvent, StoreRead, VerbatimRefused,
 };
-use protocol::batch::{HEADER_LEN, patch};
+use protocol::batch::{BatchView, HEADER_LEN, patch};
 use std::collections::BTreeMap;
 use std::ops::{Deref, Range};
 use std::sync::{Arc, Weak};
@@ -347,6 +347,46 @@ impl Store for Memory {
             self.events.push(StoreEvent::Durable { log: id, upto: log.offsets.end });
         }
         Ok(())
+    }
+
+    fn append_verbatim(&mut self, id: LogId, batch: &BatchView<'_>) -> Result<(), VerbatimRefused> {
+        let (base_offset, last_offset, leader_epoch) = (batch.base_offset(), batch.last_offset(), batch.leader_epoch());
+        if base_offset != self.offsets(id).end || batch.check_crc().is_err() {
+            return Err(VerbatimRefused::Batch("damaged, or not at the end".to_owned()));
+        }
+        Ok(self.append(
+            id,
+            Append {
+                bytes: batch.bytes(),
+                base_offset,
+                last_offset,
+                leader_epoch,
+                max_timestamp: batch.max_timestamp(),
+            },
+        )?)
+    }
+
+    fn truncate_by_epoch(&mut self, id: LogId, epoch: i32, end: i64) -> Result<(), AppendRefused> {
+        let log = self.logs.get_mut(&id).ok_or(AppendRefused::Fenced)?;
+        log.batches.retain(|batch| batch.epoch <= epoch && batch.last < end);
+        let end = log.batches.last().map_or(log.offsets.start.min(end), |batch| batch.last + 1);
+        log.offsets = LogOffsets { start: log.offsets.start.min(end), durable: end, end };
+        self.events.push(StoreEvent::Truncated { log: id });
+        Ok(())
+    }
+
+    fn empty_at(&mut self, id: LogId, offset: i64) -> Result<(), AppendRefused> {
+        let log = self.logs.get_mut(&id).ok_or(AppendRefused::Fenced)?;
+        (log.batches, log.offsets) = (Vec::new(), LogOffsets { start: offset, durable: offset, end: offset });
+        self.events.push(StoreEvent::Truncated { log: id });
+        Ok(())
+    }
+
+    /// There is no retention here.
+    fn retain_from(&mut self, _: LogId, _: i64) {}
+
+    fn is_fenced(&self, log: LogId) -> bool {
+        self.logs[&log].fenced
     }
 
     fn read(&mut self, log: LogId, range: ReadRange) -> StoreRead<MemoryChunk> {

@@ -326,7 +326,8 @@ impl World {
                 }
                 Effect::NoReply { conn, seq } => self.end(conn, seq, Outcome::NoReply),
                 Effect::Close { conn, seq, reason } => self.end(conn, seq, Outcome::Close(reason)),
-                Effect::Move { .. } => {}
+                Effect::Move { .. } | Effect::Published => {}
+                Effect::Cluster(effect) => unreachable!("a node that is alone wants {effect:?}"),
                 Effect::Reconfigured => self.reconfigured += 1,
                 Effect::Loggers(loggers) => self.loggers = loggers,
                 Effect::Send { to, msg } => {

@@ -1,33 +1,211 @@
-//! Files of a cluster's brokers. Ringlog is one node: it starts with such a file, and says that it is alone.
+//! Whether a start is that of a cluster's node, and what its file says of the others.
+//!
+//! | data folder | the file names other controllers | it does not |
+//! |---|---|---|
+//! | unused | a node of their cluster | alone |
+//! | served alone | alone, with a warning | alone |
+//! | a member's | a node of their cluster | the same, if the file names a quorum at all |
 
-use super::{Gathered, Notice};
+use super::listeners::{self, Listener};
+use super::{ConfigError, Gathered, Notice, node_id};
+use crate::cluster::join::Past;
+use crate::listen;
 use broker::config::value::words_of;
+use broker::settings::{ClusterSettings, ControllerListener};
+use raft::Address;
+use std::collections::BTreeMap;
+use std::net::UdpSocket;
 
-/// Keys that list the nodes which a cluster agrees by.
-const NODES: [&str; 3] = ["controller.quorum.voters", "controller.quorum.bootstrap.servers", "zookeeper.connect"];
+const VOTERS: &str = "controller.quorum.voters";
+const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
+const ROLES: &str = "process.roles";
+const NAMES: &str = "controller.listener.names";
+const INTER_BROKER: &str = "inter.broker.listener.name";
+const ZOOKEEPER: &str = "zookeeper.connect";
+
+/// The settings of a cluster's node, without what `meta.properties` says; `None` for a node that is alone.
+pub(super) fn plan(
+    from: &Gathered,
+    past: Past,
+    notices: &mut Vec<Notice>,
+) -> Result<Option<ClusterSettings>, ConfigError> {
+    match (past, key_with_others(from)) {
+        (Past::Newer, _) => {
+            return Err(
+                from.unfit("log.dirs", "the first folder was written by a newer version of Ringlog; start that one")
+            );
+        }
+        (Past::Member | Past::Joined, _) | (Past::Unused, Some(_)) => return settings(from, past).map(Some),
+        (Past::Alone, Some(key)) => {
+            let text = "it names other controllers, but the data folder has been served by a node alone: this node stays a cluster of \
+                        its own. To join them, start it with an empty folder in log.dirs";
+            notices.push(from.warning(key, text.to_owned()));
+        }
+        (Past::Alone | Past::Unused, None) => {}
+    }
+    warn_alone(from, notices);
+    Ok(None)
+}
+
+fn words<'a>(from: &'a Gathered, key: &str) -> Vec<&'a str> {
+    words_of(from.value(key).unwrap_or_default()).collect()
+}
+
+/// The key by which there are nodes besides this one.
+fn key_with_others(from: &Gathered) -> Option<&'static str> {
+    let key = [VOTERS, BOOTSTRAP].into_iter().find(|key| from.is_set(key))?;
+    let has_others = match words(from, key)[..] {
+        _ if words(from, ROLES).len() == 1 => true,
+        [only] if key == VOTERS => {
+            voter(only).zip(node_id(from).ok().flatten()).is_some_and(|((id, _), own)| id != own)
+        }
+        [only] => {
+            address(only).zip(listeners::of_controller(from).ok().flatten()).is_some_and(|(at, own)| !is_own(&at, &own))
+        }
+        _ => true,
+    };
+    has_others.then_some(key)
+}
+
+fn is_own(at: &Address, own: &Listener) -> bool {
+    // Only an address of this machine can be bound.
+    let is_here = |ip| ip == own.bind.ip() || (own.bind.ip().is_unspecified() && UdpSocket::bind((ip, 0)).is_ok());
+    own.advertised == Some((at.host.clone(), at.port))
+        || own.bind.port() == 0
+        || (own.bind.port() == at.port && listen::addresses_of(&at.host).unwrap_or_default().into_iter().any(is_here))
+}
+
+fn settings(from: &Gathered, past: Past) -> Result<ClusterSettings, ConfigError> {
+    if !from.is_set(VOTERS) && !from.is_set(BOOTSTRAP) {
+        return Err(ConfigError::Missing { key: VOTERS, example: "1@HOST1:9093,2@HOST2:9093,3@HOST3:9093" });
+    }
+    let id = node_id(from)?.ok_or(ConfigError::Missing { key: "node.id", example: "1" })?;
+    let name = words(from, NAMES).first().map(|name| name.to_ascii_uppercase());
+    let name = name.ok_or(ConfigError::Missing { key: NAMES, example: "CONTROLLER" })?;
+    listeners::check_plaintext(from, &name)?;
+    if !from.transports.tcp {
+        return Err(
+            from.unfit(NAMES, "the nodes of a cluster speak TCP to each other: start with --transport tcp,quic")
+        );
+    }
+    if super::core_endpoints(from)? {
+        return Err(from.unfit("core.endpoints", "in a cluster a node is one broker; leave the setting out"));
+    }
+    let voters: Option<BTreeMap<i32, Address>> = words(from, VOTERS).into_iter().map(voter).collect();
+    let voters = voters.filter(|all| all.len() == words(from, VOTERS).len());
+    let voters = voters.ok_or_else(|| from.unexpected(VOTERS, "a list of ID@HOST:PORT, each id once"))?;
+    let bootstrap: Option<Vec<Address>> = words(from, BOOTSTRAP).into_iter().map(address).collect();
+    let has_role = |role| !from.is_set(ROLES) || words(from, ROLES).contains(&role);
+    if !voters.is_empty() && voters.contains_key(&id) != has_role("controller") {
+        let roles = if has_role("controller") { "broker" } else { "broker,controller" };
+        return Err(from.unfit(
+            VOTERS,
+            format!("it has to name exactly the controllers, and this is node {id}: change it, or set {ROLES}={roles}"),
+        ));
+    }
+    let controller = match listeners::of_controller(from)? {
+        _ if !has_role("controller") => None,
+        Some(own) if own.bind.port() != 0 => {
+            let (host, port) = reachable(&own);
+            Some(ControllerListener {
+                bind: own.bind,
+                advertised: voters.get(&id).cloned().unwrap_or(Address { host, port }),
+            })
+        }
+        _ => {
+            return Err(from.unfit(
+                "listeners",
+                format!("a controller needs a listener with a port of its own: add {name}://:9093"),
+            ));
+        }
+    };
+    let statics = from.settings.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect();
+    let base = ClusterSettings::new(&statics);
+    let is_meant_to_vote = past == Past::Joined || voters.contains_key(&id);
+    Ok(ClusterSettings {
+        is_broker: has_role("broker"),
+        controller,
+        controller_listener_name: name,
+        bootstrap_servers: bootstrap.ok_or_else(|| from.unexpected(BOOTSTRAP, "a list of HOST:PORT"))?,
+        auto_join: base.auto_join || (is_meant_to_vote && !from.is_set("controller.quorum.auto.join.enable")),
+        voters,
+        ..base
+    })
+}
+
+/// The listeners for clients and other brokers; none on a node that is only a controller.
+pub(super) fn listeners(from: &Gathered, cluster: &mut ClusterSettings) -> Result<Vec<Listener>, ConfigError> {
+    if !cluster.is_broker {
+        return Ok(Vec::new());
+    }
+    let mut all = listeners::plan(from)?;
+    all.iter_mut().for_each(|listener| listener.advertised = Some(reachable(listener)));
+    if let Some(name) = words(from, INTER_BROKER).first() {
+        cluster.inter_broker_listener_name = name.to_ascii_uppercase();
+    }
+    if all.iter().all(|listener| listener.name != cluster.inter_broker_listener_name) {
+        let why = format!(
+            "brokers reach each other at {}, which is not among them: set {INTER_BROKER}={}",
+            cluster.inter_broker_listener_name, all[0].name
+        );
+        return Err(from.unfit("listeners", why));
+    }
+    Ok(all)
+}
+
+/// What other nodes are told of a listener: the machine's name where nothing else is said, as in Kafka.
+fn reachable(listener: &Listener) -> (String, u16) {
+    let (host, port) = listener.advertised.clone().unwrap_or_default();
+    let host = match listener.bind.ip() {
+        _ if !host.is_empty() => host,
+        ip if ip.is_unspecified() => {
+            std::fs::read_to_string("/proc/sys/kernel/hostname").as_deref().unwrap_or("localhost").trim().to_owned()
+        }
+        ip => ip.to_string(),
+    };
+    (host, if port == 0 { listener.bind.port() } else { port })
+}
+
+/// `ID@HOST:PORT`.
+pub(crate) fn voter(word: &str) -> Option<(i32, Address)> {
+    let (id, at) = word.split_once('@')?;
+    Some((id.parse().ok().filter(|id| *id >= 0)?, address(at)?))
+}
+
+/// `HOST:PORT`; Kafka lets a listener's name stand before it.
+fn address(word: &str) -> Option<Address> {
+    let (host, port) = word.split_once("://").map_or(word, |(_, rest)| rest).rsplit_once(':')?;
+    let (host, port) = (host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?);
+    (!host.is_empty() && !host.contains('@') && port != 0).then_some(Address { host, port })
+}
 
 /// Warns of settings that take several nodes for granted.
-pub(super) fn warn(from: &Gathered, notices: &mut Vec<Notice>) {
-    let count = |key: &str| words_of(from.value(key).unwrap_or_default()).count();
-    let roles: Vec<&str> = words_of(from.value("process.roles").unwrap_or_default()).collect();
-    let sign = match NODES.into_iter().find(|key| count(key) > 1) {
-        Some(key) => Some((key, format!("it names {} nodes", count(key)))),
-        None => (roles == ["broker"]).then(|| ("process.roles", "the controllers are other nodes".to_owned())),
-    };
-    if let Some((key, sign)) = sign {
+fn warn_alone(from: &Gathered, notices: &mut Vec<Notice>) {
+    let number = |key: &str| from.optional::<i32>(key).unwrap_or(1);
+    let zookeepers = words(from, ZOOKEEPER);
+    let has_siblings = ["broker.id", "default.replication.factor", "offsets.topic.replication.factor"]
+        .into_iter()
+        .any(|key| number(key) > 1);
+    if zookeepers.len() > 1 || (zookeepers.len() == 1 && has_siblings) {
         let text = format!(
-            "{sign}, but Ringlog has no clusters yet: this node is a cluster of its own. Started with the files of several \
-             brokers, each would take records that the others do not have"
+            "there is no ZooKeeper here, so this node is a cluster of its own. To make one cluster of several, empty their data \
+             folders and write these lines in its place, with the broker.id and host of each of three brokers:\n\
+             {VOTERS}=1@HOST1:9093,2@HOST2:9093,3@HOST3:9093\n{NAMES}=CONTROLLER\nlisteners={},CONTROLLER://:9093",
+            from.value("listeners")
+                .map_or_else(|| format!("PLAINTEXT://:{}", from.value("port").unwrap_or("9092")), str::to_owned)
         );
-        notices.push(from.warning(key, text));
+        notices.push(from.warning(ZOOKEEPER, text));
+    } else if words(from, ROLES) == ["broker"] && !from.is_set(VOTERS) && !from.is_set(BOOTSTRAP) {
+        notices.push(
+            from.warning(ROLES, format!("no controller is named in {BOOTSTRAP}, so this node is a cluster of its own")),
+        );
     }
-    let copies = |key: &str| from.value(key).and_then(|text| text.parse::<i32>().ok()).unwrap_or(1);
-    if copies("default.replication.factor") > 1 {
+    if number("default.replication.factor") > 1 {
         let text =
             "there is one broker, so that topics whose maker asks for no other number cannot be made; set it to 1";
         notices.push(from.warning("default.replication.factor", text.to_owned()));
     }
-    if copies("min.insync.replicas") > 1 {
+    if number("min.insync.replicas") > 1 {
         let text = "there is one broker, and what it acknowledges is on its disk alone";
         notices.push(from.warning("min.insync.replicas", text.to_owned()));
     }

@@ -105,20 +105,18 @@ pub(super) fn plan(from: &Gathered) -> Result<Vec<Listener>, ConfigError> {
     let (key, endpoints) = served(from)?;
     let advertised = advertised(from, &endpoints)?;
     let mut listeners: Vec<Listener> = Vec::new();
-    // Nodes that control a cluster have a listener for each other: there is none here, and no client may come that way.
+    // No client may come to the listener that controllers have for each other.
     for endpoint in endpoints.iter().filter(|endpoint| !controllers.contains(&endpoint.name)) {
         check_protocol(from, &protocols, &endpoint.name)?;
-        let bind = bind_address(from, endpoint).map_err(|error| from.unfit(key, error))?;
-        let told = advertised.iter().find(|other| other.name == endpoint.name);
-        let advertised = told.map(|endpoint| (endpoint.host.clone(), endpoint.port)).or_else(|| own_name(endpoint));
-        if let Some(other) = listeners.iter().find(|other| overlap(other.bind, bind)) {
+        let listener = opened(from, key, endpoint, &advertised)?;
+        if let Some(other) = listeners.iter().find(|other| overlap(other.bind, listener.bind)) {
             let why = format!("{} and {} need different ports", other.name, endpoint.name);
             return Err(from.unfit(key, why));
         }
-        listeners.push(Listener { name: endpoint.name.clone(), bind, advertised });
+        listeners.push(listener);
     }
     if listeners.is_empty() {
-        let why = "these are the settings of a controller alone, which Ringlog does not need; start it with those of a broker";
+        let why = "none is for clients: add one or, for a controller alone, set process.roles=controller and name the controllers";
         return Err(from.unfit(key, why));
     }
     for other in &advertised {
@@ -129,6 +127,29 @@ pub(super) fn plan(from: &Gathered) -> Result<Vec<Listener>, ConfigError> {
         }
     }
     Ok(listeners)
+}
+
+/// The listener of the first of `controller.listener.names`, if there is one.
+pub(super) fn of_controller(from: &Gathered) -> Result<Option<Listener>, ConfigError> {
+    let names = words(from.value("controller.listener.names").unwrap_or_default());
+    let (key, endpoints) = served(from)?;
+    let Some(endpoint) = endpoints.iter().find(|endpoint| Some(&endpoint.name) == names.first()) else {
+        return Ok(None);
+    };
+    opened(from, key, endpoint, &advertised(from, &endpoints)?).map(Some)
+}
+
+/// Refuses a controllers' listener with TLS or SASL. One that the map leaves out is plaintext.
+pub(super) fn check_plaintext(from: &Gathered, name: &str) -> Result<(), ConfigError> {
+    let map = protocol_map(from)?;
+    if map.contains_key(name) { check_protocol(from, &map, name) } else { Ok(()) }
+}
+
+fn opened(from: &Gathered, key: &str, endpoint: &Endpoint, advertised: &[Endpoint]) -> Result<Listener, ConfigError> {
+    let bind = bind_address(from, endpoint).map_err(|error| from.unfit(key, error))?;
+    let told = advertised.iter().find(|other| other.name == endpoint.name);
+    let advertised = told.map(|endpoint| (endpoint.host.clone(), endpoint.port)).or_else(|| own_name(endpoint));
+    Ok(Listener { name: endpoint.name.clone(), bind, advertised })
 }
 
 /// Of listeners that let more clients in than the operator may think, or fewer. `tls` is theirs, if they have any.

@@ -1,9 +1,10 @@
 //! What a start comes to: flags, then `--override`, then the properties file or, where none is named, variables of the environment,
 //! then defaults. Which keys there are and what becomes of each is a table of the `broker` crate; here they get their file and line.
 //!
-//! Nothing is printed and nothing is read but the file and the certificates that it names: notices are returned, an error stops the start.
+//! Nothing is printed and nothing is read but the file, the certificates that it names and whose the data folder is:
+//! notices are returned, an error stops the start.
 
-mod cluster;
+pub(crate) mod cluster;
 pub mod environment;
 mod expected;
 mod folders;
@@ -21,11 +22,13 @@ mod images;
 mod tests;
 
 use crate::args::{StartArgs, Transport};
+use crate::cluster::join::Past;
 use crate::listen;
 use broker::config::Values;
 use broker::config::broker::dynamic::{PER_IP_OVERRIDES, per_ip_overrides};
 use broker::config::broker::{self as table, Fate, Standing};
 use broker::config::value::decimal;
+use broker::settings::ClusterSettings;
 use listeners::Listener;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -74,6 +77,16 @@ pub enum ConfigError {
     /// `--listen` with something else than an address.
     #[error("--listen {0} is not HOST:PORT, as in --listen 127.0.0.1:9092")]
     Listen(String),
+    /// A node of a cluster cannot do without this key.
+    #[error(
+        "this is a node of a cluster, by its settings or its data folder, and has no {key}: start it with a file that has a line like {key}={example}"
+    )]
+    Missing {
+        /// The key.
+        key: &'static str,
+        /// A value of the right form.
+        example: &'static str,
+    },
     /// Not an assignment.
     #[error("--override {0:?} is not KEY=VALUE")]
     Override(String),
@@ -127,7 +140,9 @@ pub struct Transports {
 /// Everything that a start needs to know.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
-    /// Where to listen; at least one.
+    /// `None`: the node is alone.
+    pub cluster: Option<ClusterSettings>,
+    /// Where to listen for clients; at least one, unless the node is only a controller.
     pub listeners: Vec<Listener>,
     /// Over what.
     pub transports: Transports,
@@ -222,21 +237,31 @@ impl Config {
             && !args.overrides.iter().any(|word| word.starts_with("log.retention."));
         from.add_overrides(&args.overrides)?;
         from.judge(&mut notices)?;
-        cluster::warn(&from, &mut notices);
+
         if from.value("log.cleaner.enable").is_some_and(|word| word.eq_ignore_ascii_case("false")) {
             let text =
                 "compacted topics keep every record and grow for ever; only those of the broker itself are compacted";
             notices.push(from.warning("log.cleaner.enable", text.to_owned()));
         }
         from.add_flags(args, &mut notices)?;
-        let listeners = listeners::plan(&from)?;
+        let data_dirs = folders::data_dirs(&from, &mut notices)?;
+        let past = match Past::of(&data_dirs[0]) {
+            Past::Unused if args.is_member => Past::Member,
+            past => past,
+        };
+        let mut cluster = cluster::plan(&from, past, &mut notices)?;
+        let listeners = match &mut cluster {
+            Some(cluster) => cluster::listeners(&from, cluster)?,
+            None => listeners::plan(&from)?,
+        };
         let tls = if quic { tls::plan(&from, &listeners, &mut notices)? } else { Vec::new() };
         listeners::warn(&from, &listeners, &tls, &mut notices);
         Ok(Self {
             listeners,
             transports,
             tls,
-            data_dirs: folders::data_dirs(&from, &mut notices)?,
+            data_dirs,
+            cluster,
             is_set_up,
             is_in_kafkas_place: environment.is_a_brokers(),
             cluster_id,

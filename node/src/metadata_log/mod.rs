@@ -124,6 +124,11 @@ impl MetadataLog {
 
 /// The metadata of a stopped node whose first data folder is `data`, in either format; `empty` where it never served. Changes nothing.
 pub async fn read_at_rest(io: &Io, data: &Path, empty: MetadataImage) -> Result<MetadataImage, MetadataLogError> {
+    if log::read_whole(io, &data.join(crate::cluster::join::MEMBER), FILE_BYTES_MAX).await.is_ok() {
+        return Err(at(data)(
+            "it belongs to a node of a cluster, whose metadata only its running controllers can say; this works on the folders of a node that was alone",
+        ));
+    }
     match MetadataLog::find(io, data).await? {
         Some(ours) => ours.read(io, empty).await,
         None => released::read(io, data, empty).await,
@@ -159,7 +164,7 @@ fn marked_offset(name: &str) -> Option<i64> {
 }
 
 /// What a folder holds; nothing where there is none.
-async fn list(io: &Io, path: &Path) -> Result<Vec<DirEntry>, MetadataLogError> {
+pub(crate) async fn list(io: &Io, path: &Path) -> Result<Vec<DirEntry>, MetadataLogError> {
     let done = io.call(Op::List { path: path.to_owned(), entries: Vec::new() }).await;
     match (done.result, done.op) {
         (Ok(_), Op::List { entries, .. }) => Ok(entries),
@@ -181,7 +186,7 @@ fn segment_base(name: &str) -> Option<i64> {
     name.strip_suffix(".log").filter(|digits| digits.len() == 20)?.parse().ok()
 }
 
-fn segment_name(base: i64) -> String {
+pub(crate) fn segment_name(base: i64) -> String {
     format!("{base:020}.log")
 }
 

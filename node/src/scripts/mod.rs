@@ -23,7 +23,7 @@ pub enum Script {
     /// Stop the brokers that run this program, this user's or for root everybody's, and wait for their end.
     #[command(name = "kafka-server-stop")]
     ServerStop(stop::ServerStopArgs),
-    /// Print a cluster id, give one to new data folders, or show whose they are. There is no need to format any.
+    /// Print a cluster id, give one to new data folders, or show whose they are. Only a cluster needs formatting.
     #[command(name = "kafka-storage")]
     Storage(storage::StorageArgs),
     /// Print batches and records of log files as Kafka's tool does.

@@ -1,6 +1,8 @@
-//! `kafka-storage`: what scripts and tutorials do before a first start. Ringlog formats nothing; a cluster id that is given is kept.
+//! `kafka-storage`: what scripts and tutorials do before a first start. A node that is alone needs none of it, and keeps a cluster id
+//! that is given; for the others see [`format`](crate::cluster::format).
 
 use crate::args::StartArgs;
+use crate::cluster::format::{Founding, check_id};
 use crate::config::Config;
 use crate::identity::{self, Identity};
 use clap::{Args, Subcommand};
@@ -40,9 +42,8 @@ struct FormatArgs {
     /// The broker's settings.
     #[arg(short, long, value_name = "server.properties")]
     config: PathBuf,
-    /// The id that the cluster shall have; a random one if it is left out.
-    #[arg(short = 't', long, value_name = "ID", allow_hyphen_values = true)]
-    cluster_id: Option<String>,
+    #[command(flatten)]
+    founding: Founding,
     /// Without effect: folders that have an id keep it and are no error.
     #[arg(short = 'g', long)]
     ignore_formatted: bool,
@@ -55,15 +56,6 @@ struct FormatArgs {
     /// Without effect: feature levels are fixed.
     #[arg(short, long, value_name = "NAME=LEVEL")]
     feature: Vec<String>,
-    /// Without effect: each broker is its own controller.
-    #[arg(short, long)]
-    standalone: bool,
-    /// Without effect: each broker is its own controller.
-    #[arg(short = 'N', long)]
-    no_initial_controllers: bool,
-    /// Without effect: each broker is its own controller.
-    #[arg(short = 'I', long, value_name = "ID@HOST:PORT:DIRECTORY,…")]
-    initial_controllers: Option<String>,
 }
 
 pub(super) fn run(args: &StorageArgs, io: &mut Io<'_>) -> Outcome {
@@ -94,17 +86,20 @@ fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
         return Err(Failure::usage("--add-scram: there are no users and passwords yet").hint("leave the option out"));
     }
     let config = load(&args.config)?;
+    if config.cluster.is_some() {
+        return args.founding.format(&config, io);
+    }
     for dir in &config.data_dirs {
         let stored = identity::stored(dir).map_err(failed)?;
         let shown = dir.display();
-        match (&args.cluster_id, stored) {
+        match (&args.founding.cluster_id, stored) {
             (Some(id), Some(stored)) if stored.cluster_id != *id => {
                 io.notice(format!("{shown} belongs to cluster {} already, and stays there", stored.cluster_id));
             }
             (_, Some(stored)) => io.notice(format!("{shown} belongs to cluster {} already", stored.cluster_id)),
             (None, None) => {}
             (Some(id), None) => {
-                check(id)?;
+                check_id(id)?;
                 if has_more(dir) {
                     io.notice(format!("{shown} is in use and has no cluster id yet; a start gives it one"));
                     continue;
@@ -118,16 +113,6 @@ fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
         }
     }
     Ok(writeln!(io.out, "Nothing has to be formatted: start the broker.")?)
-}
-
-/// Kafka's ids are 16 bytes in base64 for addresses; others are kept too, if they fit into a line.
-fn check(id: &str) -> Result<(), Failure> {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-    if !id.is_empty() && id.chars().all(is_plain) {
-        return Ok(());
-    }
-    let text = format!("--cluster-id {id:?}: expected letters, digits, - and _");
-    Err(Failure::usage(text).hint("kafka-storage random-uuid prints one"))
 }
 
 /// Whether something else than an empty file system is there.

@@ -3,6 +3,7 @@
 use super::{Shard, Turn};
 use crate::stages::{DRAIN_MS, STUCK_MS, Stages};
 use broker::Input;
+use broker::cluster::ClusterInput;
 use engine::log::{Shutdown, ShutdownError};
 use engine::time::Mono;
 use transport::Transport;
@@ -10,6 +11,8 @@ use transport::Transport;
 /// How far stopping has come.
 pub(super) enum Phase {
     Serving,
+    /// Clients are still served, while other nodes take over.
+    Leaving,
     /// No new connection; open ones may get their answers until then. None once they were told to go.
     Draining {
         until: Option<Mono>,
@@ -76,7 +79,9 @@ impl Shard {
             self.turn_away(mail);
         }
         let Phase::Closing(closing) = &mut self.phase else { return Turn::Finished };
-        let is_writing = self.broker.store().metadata.as_ref().is_some_and(|(_, writer)| writer.is_writing());
+        let store = self.broker.store();
+        let is_writing = store.metadata.as_ref().is_some_and(|(_, writer)| writer.is_writing())
+            || store.cluster.as_ref().is_some_and(|files| files.is_writing());
         if is_writing && now < closing.snapshot_until {
             return Turn::Park(Some(closing.snapshot_until));
         }
@@ -96,8 +101,13 @@ impl Shard {
 
     pub(super) fn advance_stop(&mut self, now: Mono) {
         if matches!(self.phase, Phase::Serving) && self.stages.is_stop_requested() {
+            self.broker.handle(Input::Cluster(ClusterInput::Leave), self.clock(now));
+            self.phase = Phase::Leaving;
+        }
+        if matches!(self.phase, Phase::Leaving) && self.broker.may_stop() {
             self.transports.iter_mut().for_each(Transport::stop);
             self.broker.handle(Input::Stopping, self.clock(now));
+            self.settle(now);
             self.phase = Phase::Draining { until: Some(now.plus_millis(DRAIN_MS)) };
         }
         if let Phase::Draining { until } = &mut self.phase {

@@ -18,10 +18,10 @@ pub(super) const NO_TIER: &str =
     "tiered storage is not there yet, and going on without it would keep or delete the wrong data";
 pub(super) const NO_TLS: &str = "TLS is not there yet, and going on without it would expose data";
 pub(super) const OFFSETS: &str = "offsets are written through the same log as everything else";
-pub(super) const ONE_NODE: &str = "takes effect with clusters; a single node has nobody to talk to";
+pub(super) const PEERS: &str = "nodes use their own sizes and times for this";
 pub(super) const OTHER_TOKENS: &str = "takes effect with delegation tokens";
 pub(super) const PURGATORY: &str = "waiting requests are kept without purgatories";
-pub(super) const QUORUM: &str = "takes effect with clusters; a single node is its own controller";
+pub(super) const QUORUM: &str = "the controllers use their own sizes and times for this";
 pub(super) const QUOTAS: &str = "takes effect with quotas";
 pub(super) const RATE: &str = "connections are accepted as fast as they come";
 pub(super) const RECOVERY: &str = "checkpoints and recovery follow the engine's own rhythm";

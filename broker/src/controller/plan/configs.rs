@@ -3,6 +3,7 @@
 
 use super::super::limits::CONFIG_VALUE_BYTES_MAX;
 use super::super::names;
+use super::features::MIN_ISR;
 use super::{Plan, Rejection, internal};
 use crate::config::alter::{self, Keys, NotAList, Step};
 use crate::config::broker::dynamic::{self, Whose};
@@ -10,6 +11,7 @@ use crate::config::client_metrics::{self, Fault};
 use crate::config::resource::ResourceType;
 use crate::config::value::Kind;
 use crate::config::{InvalidValue, TopicSettings, Values, broker, group, topic};
+use crate::controller::elect::Election;
 use crate::metadata::record::{self, config_changes};
 use crate::metadata::{MetadataImage, TopicImage};
 use protocol::ErrorCode;
@@ -20,8 +22,8 @@ use std::sync::Arc;
 pub enum Target {
     /// A topic, by name.
     Topic(String),
-    /// This broker.
-    Broker,
+    /// One broker, by id.
+    Broker(i32),
     /// All brokers that say nothing themselves.
     AllBrokers,
     /// A group, by name; it need not exist.
@@ -56,6 +58,12 @@ impl Plan {
         }
         let (kind, name) = resource?;
         self.push_configs(kind, &name, &before, &after);
+        let is_about_elections = |key: &str| key == MIN_ISR || key == "unclean.leader.election.enable";
+        if !self.image.is_alone() && config_changes(&before, &after).any(|(key, _)| is_about_elections(key)) {
+            self.elect_all(Election::AsNeeded, |partition| {
+                partition.isr.len() < partition.replicas.len() || partition.leader < 0
+            });
+        }
         checked
     }
 
@@ -70,7 +78,9 @@ impl Plan {
         let layers = self.image.layers();
         match target {
             Target::Topic(_) => self.topic_of(target).map(|topic| Values::clone(&topic.overrides)).unwrap_or_default(),
-            Target::Broker => layers.broker.clone(),
+            Target::Broker(id) => {
+                self.image.configs(ResourceType::Broker, &id.to_string()).cloned().unwrap_or_default()
+            }
             Target::AllBrokers => layers.cluster.clone(),
             Target::Group(name) => self.image.group_configs(name).cloned().unwrap_or_default(),
             Target::ClientMetrics(name) => self.image.client_metrics(name).cloned().unwrap_or_default(),
@@ -84,7 +94,7 @@ impl Plan {
                 return Err(Rejection::new(ErrorCode::UnknownTopicOrPartition, message));
             }
             Target::Topic(name) => (ResourceType::Topic, name.clone()),
-            Target::Broker => (ResourceType::Broker, self.image.settings().node_id.to_string()),
+            Target::Broker(id) => (ResourceType::Broker, id.to_string()),
             Target::AllBrokers => (ResourceType::Broker, String::new()),
             Target::Group(name) => (ResourceType::Group, name.clone()),
             Target::ClientMetrics(name) => (ResourceType::ClientMetrics, name.clone()),
@@ -94,11 +104,21 @@ impl Plan {
     fn check_configs(&self, target: &Target, values: &Values) -> Result<(), Rejection> {
         check_sizes(values)?;
         match target {
+            // Controller and leader must agree on when the high watermark stands still.
+            Target::Broker(_) if self.image.has_elr() && values.contains_key(MIN_ISR) => {
+                let message =
+                    "With eligible leader replicas, min.insync.replicas is set for a topic or for all brokers";
+                Err(Rejection::new(ErrorCode::InvalidConfig, message))
+            }
+            Target::AllBrokers if self.image.has_elr() && !values.contains_key(MIN_ISR) => {
+                let message = "With eligible leader replicas, min.insync.replicas of all brokers cannot be removed";
+                Err(Rejection::new(ErrorCode::InvalidConfig, message))
+            }
             Target::Topic(name) => {
                 check_topic_configs(&self.image, values)?;
                 internal::check(&self.image, name, values)
             }
-            Target::Broker => dynamic::validate(values, Whose::One).map_err(of_request),
+            Target::Broker(_) => dynamic::validate(values, Whose::One).map_err(of_request),
             Target::AllBrokers => dynamic::validate(values, Whose::All).map_err(of_request),
             Target::Group(_) => group::validate(self.image.layers(), values).map_err(Rejection::from),
             Target::ClientMetrics(_) => client_metrics::validate(values).map_err(|fault| match fault {
@@ -125,7 +145,7 @@ fn check_name(target: &Target) -> Result<(), Rejection> {
         Target::Group(name) if name.is_empty() => Err(invalid_request("Default group resources are not allowed.")),
         Target::ClientMetrics(name) if name.is_empty() => Err(invalid_request("Subscription name can't be empty")),
         Target::Topic(name) => Ok(names::validate(name)?),
-        Target::Broker | Target::AllBrokers | Target::Group(_) | Target::ClientMetrics(_) => Ok(()),
+        Target::Broker(_) | Target::AllBrokers | Target::Group(_) | Target::ClientMetrics(_) => Ok(()),
     }
 }
 
@@ -172,8 +192,8 @@ fn not_a_list(target: &Target, error: &NotAList) -> Rejection {
     let key = &error.key;
     let operation = error.operation.name();
     let message = match target {
-        Target::Broker | Target::AllBrokers if broker::find(key).is_none() => format!("Unknown config name: {key}"),
-        Target::Broker | Target::AllBrokers => {
+        Target::Broker(_) | Target::AllBrokers if broker::find(key).is_none() => format!("Unknown config name: {key}"),
+        Target::Broker(_) | Target::AllBrokers => {
             format!("Config value {} is not allowed for config key: {key}", operation.to_ascii_lowercase())
         }
         _ => format!("Can't {operation} to key {key} because its type is not LIST."),
@@ -191,7 +211,7 @@ impl Keys for KeysOf<'_> {
     fn kind(&self, key: &str) -> Option<Kind> {
         match self.target {
             Target::Topic(_) => topic::find(key).map(|key| key.kind),
-            Target::Broker | Target::AllBrokers => broker::find(key).map(|key| key.kind),
+            Target::Broker(_) | Target::AllBrokers => broker::find(key).map(|key| key.kind),
             Target::Group(_) => group::find(key).map(|key| key.kind),
             // Kafka takes no single words here either, although two keys are lists.
             Target::ClientMetrics(_) => None,
@@ -202,7 +222,7 @@ impl Keys for KeysOf<'_> {
         let none = Values::new();
         match self.target {
             Target::Topic(_) => topic::find(key).map(|key| self.image.layers().topic_value(key, &none).0.into_owned()),
-            Target::Broker | Target::AllBrokers => {
+            Target::Broker(_) | Target::AllBrokers => {
                 self.image.layers().broker_value(key).map(|(value, _)| value.into_owned())
             }
             Target::Group(_) | Target::ClientMetrics(_) => None,

@@ -22,7 +22,7 @@ fn must_compact(name: &str) -> Option<bool> {
 }
 
 /// What an internal topic gets when it is made; nothing for all others.
-pub(super) fn defaults(image: &MetadataImage, name: &str) -> Values {
+pub(crate) fn defaults(image: &MetadataImage, name: &str) -> Values {
     let own = |key: &str, value: &str| (key.to_owned(), value.to_owned());
     let broker = |key: &'static str| image.layers().broker_value(key).map(|(value, _)| value.into_owned());
     let taken = |key: &str, from| broker(from).map(|value| (key.to_owned(), value));

@@ -157,7 +157,7 @@ impl Plan {
     }
 
     fn push_found_partitions(&mut self, topic: &FoundTopic, have: usize) {
-        let replicas = self.replicas(1);
+        let replicas = self.image.brokers();
         for (index, leader_epoch) in topic.leader_epochs.iter().enumerate().skip(have) {
             let index = i32::try_from(index).unwrap_or(i32::MAX);
             self.push(record::partition(topic.id, index, replicas.clone(), leader_epoch.unwrap_or(0)));

@@ -9,7 +9,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     string("metadata.log.dir", None, Any, Fixed)
         .unused(METADATA, "Folder of the metadata log, where it is not the first of log.dirs."),
     long("metadata.log.max.record.bytes.between.snapshots", Some("20971520"), Min(1), Fixed)
-        .unused(METADATA, "Bytes of changes after which the metadata is written as a whole."),
+        .used("Bytes of changes after which the metadata is written as a whole. In a cluster; 1 MiB unless set."),
     long("metadata.log.max.snapshot.interval.ms", Some("3600000"), Min(0), Fixed)
         .unused(METADATA, "Time after which the metadata is written as a whole."),
     int("metadata.log.segment.bytes", Some("1073741824"), Min(8_388_608), Fixed)

@@ -27,7 +27,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("num.replica.fetchers", Some("1"), Min(1), Cluster)
         .unused(THREADS, "Threads that fetch from each other broker."),
     list("process.roles", None, AnyOf(&["broker", "controller"]), Fixed)
-        .used("Accepted for compatibility: a node is always broker and controller."),
+        .used("What the node is in a cluster; both unless set."),
     long("replica.alter.log.dirs.io.max.bytes.per.second", Some("9223372036854775807"), Min(0), Cluster)
         .used("How fast replicas are copied to other log directories of this broker, in bytes a second."),
     boolean("unstable.api.versions.enable", Some("false"), Any, Fixed)

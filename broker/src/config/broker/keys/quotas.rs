@@ -17,9 +17,9 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("controller.quota.window.size.seconds", Some("1"), Min(1), Fixed)
         .unused(QUOTAS, "Length of a sample of changes of topics."),
     long("follower.replication.throttled.rate", Some("9223372036854775807"), Min(0), Cluster)
-        .unused(QUOTAS, "Bytes a second that throttled replicas may fetch."),
+        .used("Bytes a second that throttled replicas may fetch."),
     long("leader.replication.throttled.rate", Some("9223372036854775807"), Min(0), Cluster)
-        .unused(QUOTAS, "Bytes a second that leaders may send to throttled replicas."),
+        .used("Bytes a second that leaders may send to throttled replicas."),
     int("quota.window.num", Some("11"), Min(1), Fixed)
         .unused(QUOTAS, "Samples over which the traffic of clients is measured."),
     int("quota.window.size.seconds", Some("1"), Min(1), Fixed)

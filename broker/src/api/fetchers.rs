@@ -1,0 +1,65 @@
+//! Who sends a Fetch, and what the metadata says of that for each partition.
+
+use crate::connections::sessions::Want;
+use crate::metadata::{MetadataImage, TopicImage};
+use crate::partition::ask::{Fetcher, ReplicaFetch};
+use crate::partition::lookup::DEBUGGING_REPLICA;
+use protocol::ErrorCode;
+use protocol::messages::FetchRequest;
+
+/// From this version on a consumer can be served by a follower.
+const FOLLOWERS_SINCE: i16 = 11;
+/// From this version on a follower names its broker epoch.
+pub(crate) const REPLICA_STATE_SINCE: i16 = 15;
+
+/// Who sent a request.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Sender<'a> {
+    OldConsumer,
+    Consumer { rack: &'a str },
+    Replica { id: i32, broker_epoch: i64 },
+}
+
+impl<'a> Sender<'a> {
+    pub(super) fn of(body: &'a FetchRequest<'_>, version: i16) -> Self {
+        match if version >= REPLICA_STATE_SINCE { body.replica_state.replica_id } else { body.replica_id } {
+            id @ 0.. => Sender::Replica { id, broker_epoch: body.replica_state.replica_epoch },
+            id if id == DEBUGGING_REPLICA || version >= FOLLOWERS_SINCE => Sender::Consumer { rack: &body.rack_id },
+            _ => Sender::OldConsumer,
+        }
+    }
+
+    /// What it is to one partition.
+    pub(super) fn at(
+        self,
+        image: &MetadataImage,
+        topic: &TopicImage,
+        index: i32,
+        want: &Want,
+    ) -> Result<Fetcher, ErrorCode> {
+        let state = topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let me = image.settings().node_id;
+        match self {
+            Sender::OldConsumer => Ok(Fetcher::OfLeader),
+            // At a replica that has fallen behind it would wait for records that the leader has.
+            Sender::Consumer { .. } if !state.isr.contains(&me) => Ok(Fetcher::OfLeader),
+            Sender::Consumer { rack } => {
+                let selects = image.settings().cluster.as_ref().is_some_and(|cluster| cluster.selects_by_rack);
+                let is_nearer = |id: &i32| selects && image.rack(me) != Some(rack) && image.rack(*id) == Some(rack);
+                Ok(Fetcher::OfAnyReplica { nearest: state.isr.iter().copied().find(is_nearer) })
+            }
+            Sender::Replica { id, broker_epoch } if broker_epoch != -1 && broker_epoch < image.broker_epoch(id) => {
+                Err(ErrorCode::NotLeaderOrFollower)
+            }
+            Sender::Replica { id, broker_epoch } => Ok(Fetcher::Replica(ReplicaFetch {
+                id,
+                broker_epoch,
+                flushed: want.flushed,
+                log_start: want.log_start,
+                high_watermark: want.high_watermark,
+                may_join: image.is_usable(state, id) && [-1, image.broker_epoch(id)].contains(&broker_epoch),
+                is_throttled: !state.isr.contains(&id) && topic.settings.leader_throttled_replicas.has(index, me),
+            })),
+        }
+    }
+}

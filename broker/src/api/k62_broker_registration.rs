@@ -1,0 +1,70 @@
+//! BrokerRegistration, key 62, versions 0 to 4, at a controller.
+//!
+//! Behaviour: a broker's process is given an epoch, and is fenced until its heartbeats say that it has read the metadata. Another process
+//! with its id is DUPLICATE_BROKER_REGISTRATION until the session has ended. The answer has no room for a reason; the log has it.
+//!
+//! KIPs: 631, 858 (directories), 966 (previous epoch). Deviations: none known.
+
+use super::answer::{Change, Planning};
+use crate::controller::limits::REGISTRATION_BYTES_MAX;
+use crate::controller::plan::Rejection;
+use crate::request::{Disconnect, Request};
+use crate::store::Chunk;
+use protocol::ErrorCode;
+use protocol::messages::metadata_records::{BrokerEndpoint, BrokerFeature};
+use protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse, RegisterBrokerRecord};
+
+/// Registers a broker.
+pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
+    let body = request.body(BrokerRegistrationRequest::decode)?;
+    let end_points = body.listeners.iter().map(|at| BrokerEndpoint {
+        name: at.name.to_string().into(),
+        host: at.host.to_string().into(),
+        port: at.port,
+        security_protocol: at.security_protocol,
+    });
+    let features = body.features.iter().map(|it| BrokerFeature {
+        name: it.name.to_string().into(),
+        min_supported_version: it.min_supported_version,
+        max_supported_version: it.max_supported_version,
+    });
+    let record = RegisterBrokerRecord {
+        broker_id: body.broker_id,
+        is_migrating_zk_broker: body.is_migrating_zk_broker,
+        incarnation_id: body.incarnation_id,
+        end_points: end_points.collect(),
+        features: features.collect(),
+        rack: body.rack.as_ref().map(|rack| rack.to_string().into()),
+        log_dirs: body.log_dirs.clone(),
+        ..Default::default()
+    };
+    let (mut plan, sessions) = (planning.controller.plan(), &mut planning.controller.sessions);
+    let outcome = if request.frame.len() > REGISTRATION_BYTES_MAX {
+        Err(Rejection::new(
+            ErrorCode::InvalidRegistration,
+            format!("its request has over {REGISTRATION_BYTES_MAX} bytes"),
+        ))
+    } else if plan.image().cluster_id() != Some(&body.cluster_id) {
+        Err(Rejection::new(
+            ErrorCode::InconsistentClusterId,
+            format!("it belongs to the cluster {:?}", body.cluster_id),
+        ))
+    } else {
+        plan.register_broker(sessions, record, body.previous_broker_epoch)
+    };
+    let mut response = BrokerRegistrationResponse::default();
+    match outcome {
+        Ok(epoch) => {
+            sessions.touch(plan.image(), body.broker_id, Some(request.origin.conn), planning.now_ms);
+            response.broker_epoch = epoch;
+        }
+        Err(why) => {
+            // Every broker that is started again at once hears that one.
+            if why.code != ErrorCode::DuplicateBrokerRegistration {
+                plan.warn(format!("broker {} from {} is not registered: {why}", body.broker_id, request.client.peer));
+            }
+            response.error_code = why.code.code();
+        }
+    }
+    Ok(Change::of(plan, response))
+}

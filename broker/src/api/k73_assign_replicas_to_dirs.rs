@@ -1,0 +1,40 @@
+//! AssignReplicasToDirs, key 73, version 0, at a controller.
+//!
+//! Behaviour: a broker says in which directories its replicas lie. One in a directory that the broker does not have leaves the ISR and
+//! the lead, which is how a broker gives up a replica that it cannot serve.
+//!
+//! KIPs: 858. Deviations: a partition without a leader gets one as soon as an eligible replica has a directory again.
+
+use super::answer::{Change, Planning};
+use crate::metadata::features::DIRECTORIES_SINCE;
+use crate::request::{Disconnect, Request};
+use crate::store::Chunk;
+use protocol::ErrorCode;
+use protocol::messages::assign_replicas_to_dirs::{
+    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, DirectoryResult, PartitionResult, TopicResult,
+};
+
+/// Writes the directories down.
+pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
+    let body = request.body(AssignReplicasToDirsRequest::decode)?;
+    let (mut plan, mut response) = (planning.controller.plan(), AssignReplicasToDirsResponse::default());
+    let too_old = (plan.image().metadata_version() < DIRECTORIES_SINCE).then_some(ErrorCode::UnsupportedVersion);
+    if let Some(code) = too_old.or(plan.check_broker_epoch(body.broker_id, body.broker_epoch).err()) {
+        return Ok(Change::of(plan, AssignReplicasToDirsResponse { error_code: code.code(), ..response }));
+    }
+    for directory in &body.directories {
+        let topics = directory.topics.iter().map(|topic| {
+            let partitions = topic.partitions.iter().map(|asked| {
+                let outcome =
+                    plan.assign_directory(body.broker_id, topic.topic_id, asked.partition_index, directory.id);
+                PartitionResult {
+                    partition_index: asked.partition_index,
+                    error_code: outcome.err().unwrap_or(ErrorCode::None).code(),
+                }
+            });
+            TopicResult { topic_id: topic.topic_id, partitions: partitions.collect() }
+        });
+        response.directories.push(DirectoryResult { id: directory.id, topics: topics.collect() });
+    }
+    Ok(Change::of(plan, response))
+}

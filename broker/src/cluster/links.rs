@@ -1,0 +1,240 @@
+//! Requests to other nodes: one connection for each address and lane, made when it is needed, with versions negotiated first. Each
+//! call ends exactly once. Trying again is the caller's business.
+
+use super::{ClusterEffect, LinkId};
+use crate::io::Timer;
+use crate::store::Chunk;
+use protocol::client::{Api, InFlight};
+use protocol::messages::ApiVersionsResponse;
+use protocol::messages::api_versions::ApiVersion;
+use protocol::{ApiKey, DecodeError, EncodeError, Reader, VersionRange, Writer};
+use raft::Address;
+use std::collections::{BTreeMap, VecDeque};
+use std::{fmt, io};
+
+/// The operator hears of an address that has failed for so many milliseconds: longer than a restart takes.
+const WARN_MS: u64 = 3_000;
+/// And again after so many.
+const WARN_AGAIN_MS: u64 = 60_000;
+/// The first request of every connection.
+const HELLO: InFlight = InFlight { key: ApiKey::ApiVersions, version: 0, correlation_id: 0 };
+
+/// Answers come in order, so what may wait has a connection of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lane {
+    Elections,
+    Metadata,
+    Heartbeats,
+    /// What a broker asks of the controller for itself.
+    Changes,
+    /// What it asks for clients.
+    Forwarding,
+    /// Fetches of replicas in the ISR.
+    InSync,
+    /// Those of the others, which read old records from disk.
+    CatchingUp,
+    Throttled,
+    /// What a follower asks that is answered at once.
+    Acknowledgements,
+}
+
+/// Why a call has no answer. The peer may have acted on it all the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CallError {
+    /// Nothing listens there.
+    Refused,
+    /// The connection broke, took too long, or carried nonsense.
+    Broken,
+    /// The peer has no version in which the request can be written.
+    Version,
+}
+
+type Encode = Box<dyn FnOnce(&mut Writer, i16) -> Result<(), EncodeError>>;
+
+/// A request whose version is not known yet.
+pub(crate) struct Call {
+    pub(crate) key: ApiKey,
+    pub(crate) versions: VersionRange,
+    pub(crate) encode: Encode,
+}
+
+impl Call {
+    pub(crate) fn of<Q: Api + 'static>(request: Q) -> Call {
+        Call::fitted(request, |_, _| {})
+    }
+
+    /// Of a request that has to be made to `fit` older versions.
+    pub(crate) fn fitted<Q: Api + 'static>(mut request: Q, fit: fn(&mut Q, i16)) -> Call {
+        let encode = move |w: &mut Writer, version| {
+            fit(&mut request, version);
+            request.encode(w, version)
+        };
+        Call { key: Q::KEY, versions: Q::VERSIONS, encode: Box::new(encode) }
+    }
+}
+
+impl fmt::Debug for Call {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.key.fmt(f)
+    }
+}
+
+/// How a call ended: with the request and the body of its answer, or without.
+#[derive(Debug)]
+pub(crate) struct Outcome<C>(Result<(InFlight, C), CallError>);
+
+impl<C: Chunk> Outcome<C> {
+    /// The answer, read by `decode`.
+    pub(crate) fn read<'a, T>(
+        &'a self,
+        decode: impl FnOnce(&mut Reader<'a>, i16) -> Result<T, DecodeError>,
+    ) -> Result<T, CallError> {
+        let (request, body) = self.0.as_ref().map_err(|error| *error)?;
+        decode(&mut Reader::new(body), request.version).map_err(|_| CallError::Broken)
+    }
+}
+
+/// One connection. Each call has its purpose and its deadline.
+#[derive(Debug)]
+struct Link<P> {
+    to: Address,
+    lane: Lane,
+    /// The peer's, once it has said them.
+    versions: Option<Vec<ApiVersion>>,
+    unsent: VecDeque<(Call, P, u64)>,
+    sent: VecDeque<(InFlight, P, u64)>,
+    correlation_id: i32,
+}
+
+/// The connections of one shard. `P` is the caller's note of what a call is for.
+///
+/// After each method the caller drains `effects` and `ended`.
+#[derive(Debug)]
+pub(crate) struct Links<P, C> {
+    client_id: String,
+    by_id: BTreeMap<LinkId, Link<P>>,
+    next_id: u64,
+    /// Addresses that fail: when they last did, and when the operator is told.
+    failing: BTreeMap<Address, (u64, u64)>,
+    pub(crate) effects: VecDeque<ClusterEffect>,
+    pub(crate) ended: VecDeque<(P, Outcome<C>)>,
+}
+
+impl<P, C: Chunk> Links<P, C> {
+    pub(crate) fn new(node_id: i32) -> Self {
+        Links {
+            client_id: format!("ringlog-{node_id}"),
+            by_id: BTreeMap::new(),
+            next_id: 0,
+            failing: BTreeMap::new(),
+            effects: VecDeque::new(),
+            ended: VecDeque::new(),
+        }
+    }
+
+    /// Sends a request. Without an answer by `deadline_ms` its connection is given up.
+    pub(crate) fn call(&mut self, to: &Address, lane: Lane, call: Call, purpose: P, deadline_ms: u64) {
+        let known = self.by_id.iter().find(|(_, link)| link.lane == lane && link.to == *to).map(|(id, _)| *id);
+        let id = known.unwrap_or(LinkId(self.next_id));
+        let link = self.by_id.entry(id).or_insert_with(|| {
+            self.next_id += 1;
+            self.effects.push_back(ClusterEffect::Connect(id, to.clone()));
+            self.effects.extend(HELLO.frame(&self.client_id, |_| Ok(())).map(|frame| ClusterEffect::Send(id, frame)));
+            Link {
+                to: to.clone(),
+                lane,
+                versions: None,
+                unsent: VecDeque::new(),
+                sent: VecDeque::new(),
+                correlation_id: 0,
+            }
+        });
+        link.unsent.push_back((call, purpose, deadline_ms));
+        self.send(id);
+    }
+
+    fn send(&mut self, id: LinkId) {
+        let Some(Link { versions: Some(theirs), unsent, sent, correlation_id, .. }) = self.by_id.get_mut(&id) else {
+            return;
+        };
+        for (Call { key, versions, encode }, purpose, deadline_ms) in unsent.drain(..) {
+            *correlation_id = correlation_id.wrapping_add(1);
+            let overlaps = |it: &&ApiVersion| {
+                it.api_key == key as i16 && it.min_version <= versions.max && versions.min <= it.max_version
+            };
+            let framed = theirs.iter().find(overlaps).and_then(|it| {
+                let request =
+                    InFlight { key, version: it.max_version.min(versions.max), correlation_id: *correlation_id };
+                Some((request, request.frame(&self.client_id, |w| encode(w, request.version)).ok()?))
+            });
+            match framed {
+                Some((request, frame)) => {
+                    sent.push_back((request, purpose, deadline_ms));
+                    self.effects.push_back(ClusterEffect::Send(id, frame));
+                }
+                None => self.ended.push_back((purpose, Outcome(Err(CallError::Version)))),
+            }
+        }
+    }
+
+    /// A frame came.
+    pub(crate) fn handle_frame(&mut self, id: LinkId, frame: &C, now_ms: u64) {
+        let Some(link) = self.by_id.get_mut(&id) else { return };
+        if link.versions.is_none()
+            && let Ok(body) = HELLO.body(frame)
+            && let Ok(answer) = ApiVersionsResponse::decode(&mut Reader::new(body), HELLO.version)
+        {
+            link.versions = Some(answer.api_keys);
+            self.failing.remove(&link.to);
+            self.send(id);
+        } else if let Some(Ok(body)) = link.sent.front().map(|(request, ..)| request.body(frame))
+            && let Some((request, purpose, _)) = link.sent.pop_front()
+        {
+            self.ended.push_back((purpose, Outcome(Ok((request, frame.slice(frame.len() - body.len()..frame.len()))))));
+        } else {
+            self.handle_closed(id, &io::Error::other("what it sends is not Kafka's protocol"), now_ms);
+        }
+    }
+
+    /// A connection has failed.
+    pub(crate) fn handle_closed(&mut self, id: LinkId, error: &io::Error, now_ms: u64) {
+        let Some(Link { to, .. }) = self.by_id.get(&id) else { return };
+        self.failing.retain(|_, (failed_ms, _)| now_ms < *failed_ms + WARN_AGAIN_MS);
+        let (failed_ms, warn_ms) = self.failing.entry(to.clone()).or_insert((now_ms, now_ms + WARN_MS));
+        *failed_ms = now_ms;
+        if now_ms >= *warn_ms {
+            *warn_ms = now_ms + WARN_AGAIN_MS;
+            tracing::warn!(
+                "{to} cannot be reached: {error}. If the node there runs, check that other machines can use this address \
+                 (advertised.listeners, controller.quorum.voters)"
+            );
+        }
+        self.close(
+            id,
+            if error.kind() == io::ErrorKind::ConnectionRefused { CallError::Refused } else { CallError::Broken },
+        );
+    }
+
+    /// Gives up the connections on which an answer is overdue.
+    pub(crate) fn expire(&mut self, timer: &mut Timer) {
+        let late = self.by_id.iter().filter(|(_, link)| {
+            link.unsent.iter().map(|it| it.2).chain(link.sent.iter().map(|it| it.2)).any(|ms| timer.is_due(ms))
+        });
+        for id in late.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.handle_closed(id, &io::Error::other("it does not answer in time"), timer.now_ms);
+        }
+    }
+
+    /// Closes the connections that are `unwanted`.
+    pub(crate) fn hang_up(&mut self, unwanted: impl Fn(&Address, Lane) -> bool) {
+        let links = self.by_id.iter().filter(|(_, link)| unwanted(&link.to, link.lane));
+        links.map(|(id, _)| *id).collect::<Vec<_>>().into_iter().for_each(|id| self.close(id, CallError::Broken));
+    }
+
+    fn close(&mut self, id: LinkId, error: CallError) {
+        let Some(link) = self.by_id.remove(&id) else { return };
+        self.effects.push_back(ClusterEffect::Close(id));
+        let purposes = link.sent.into_iter().map(|it| it.1).chain(link.unsent.into_iter().map(|it| it.1));
+        self.ended.extend(purposes.map(|purpose| (purpose, Outcome(Err(error)))));
+    }
+}

@@ -1,0 +1,259 @@
+//! A node's side of its membership (KIP-631): what it tells the controller, and when.
+//!
+//! ```text
+//! metadata read ─► registration ─► it is in the image ─► all shards have their roles ─► unfenced ─► controlled shutdown
+//! ```
+
+use super::incarnation_id;
+use super::links::{Call, CallError};
+use crate::io::Timer;
+use crate::limits::CONTROLLER_RETRY_MS;
+use crate::metadata::{MetadataImage, features};
+use crate::settings::{BrokerSettings, ClusterSettings};
+use crate::store::Durability;
+use protocol::messages::{
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
+    ControllerRegistrationRequest, broker_registration, controller_registration,
+};
+use protocol::{ErrorCode, Uuid};
+
+/// Milliseconds between heartbeats while the broker waits to be unfenced or to be let go.
+const HURRIED_MS: u64 = 20;
+/// A stop waits so many milliseconds for a controller that is silent: one election.
+const LEAVE_SILENCE_MS: u64 = 2_000;
+/// And so many for one that answers: longer than it waits for a Kafka broker that is dead.
+const LEAVE_MS_MAX: u64 = 20_000;
+
+/// The broker's standing with the controller. On shard 0.
+#[derive(Debug)]
+pub(crate) struct Member {
+    pub(crate) incarnation: Uuid,
+    /// Those of earlier processes on the same data folders.
+    earlier: Vec<Uuid>,
+    /// Once the image has the registration.
+    pub(crate) epoch: Option<i64>,
+    /// Registrations and heartbeats that are not answered yet.
+    unanswered: usize,
+    sent_ms: Option<u64>,
+    has_failed: bool,
+    /// Since when the controller says that another process has this id, and whether the operator knows.
+    duplicate: Option<(u64, bool)>,
+    /// In a controlled shutdown: when it began, and when it ends at the latest.
+    leaving: Option<(u64, u64)>,
+}
+
+impl Member {
+    pub(crate) fn new(settings: &BrokerSettings, earlier: Vec<Uuid>) -> Member {
+        Member {
+            incarnation: incarnation_id(settings),
+            earlier,
+            epoch: None,
+            unanswered: 0,
+            sent_ms: None,
+            has_failed: false,
+            duplicate: None,
+            leaving: None,
+        }
+    }
+
+    /// Looks for the registration in the committed metadata. The error says why the broker cannot go on.
+    pub(crate) fn follow(&mut self, image: &MetadataImage) -> Result<(), String> {
+        let id = image.settings().node_id;
+        match image.broker(id) {
+            Some(own) if own.incarnation_id == self.incarnation => self.epoch = Some(own.broker_epoch),
+            _ if self.epoch.is_none() => {}
+            Some(_) => {
+                return Err(format!(
+                    "another process has registered as broker {id}; give each node a node.id of its own"
+                ));
+            }
+            None => return Err(format!("broker {id} was unregistered; start it again to let it register anew")),
+        }
+        Ok(())
+    }
+
+    /// Whether a registration or a heartbeat is due; it counts as sent then. Heartbeats do not wait for each other's answers.
+    pub(crate) fn is_due(&mut self, image: &MetadataImage, cluster: &ClusterSettings, timer: &mut Timer) -> bool {
+        let is_waiting = self.leaving.is_some() || !image.is_alive(image.settings().node_id);
+        let pause_ms = match self.unanswered {
+            0 if self.has_failed => CONTROLLER_RETRY_MS,
+            0 if is_waiting => HURRIED_MS,
+            _ => cluster.heartbeat_interval_ms,
+        };
+        let is_due = self.sent_ms.is_none_or(|ms| timer.is_due(ms + pause_ms));
+        if is_due {
+            (self.sent_ms, self.unanswered) = (Some(timer.now_ms), self.unanswered + 1);
+            timer.after(cluster.heartbeat_interval_ms);
+        }
+        is_due
+    }
+
+    /// There is another controller, which is to hear from this broker at once.
+    pub(crate) fn controller_changed(&mut self) {
+        self.sent_ms = None;
+    }
+
+    /// The registration, by metadata that is up to date.
+    pub(crate) fn registration(&self, image: &MetadataImage, cluster: &ClusterSettings) -> Call {
+        let (settings, broker_id) = (image.settings(), image.settings().node_id);
+        // Logs that flush before they acknowledge lose nothing in a crash, so unlike Kafka this needs no clean stop.
+        let mut unsynced = image
+            .topics()
+            .filter(|topic| topic.settings.durability != Durability::Fsync)
+            .flat_map(|topic| &topic.partitions);
+        let may_have_lost =
+            unsynced.any(|partition| partition.replicas.len() > 1 && partition.replicas.contains(&broker_id));
+        let previous =
+            image.broker(broker_id).filter(|last| !may_have_lost && self.earlier.contains(&last.incarnation_id));
+        let listeners = settings.listeners.iter().map(|listener| {
+            let (host, port) = listener.endpoint(listener.bind);
+            broker_registration::Listener {
+                name: listener.name.clone().into(),
+                host: host.into(),
+                port,
+                security_protocol: 0,
+            }
+        });
+        let features = features::registered().map(|(name, min, max)| broker_registration::Feature {
+            name: name.into(),
+            min_supported_version: min,
+            max_supported_version: max,
+        });
+        Call::of(BrokerRegistrationRequest {
+            broker_id,
+            cluster_id: image.cluster_id().unwrap_or_default().to_owned().into(),
+            incarnation_id: self.incarnation,
+            listeners: listeners.collect(),
+            features: features.collect(),
+            rack: settings.rack.clone().map(Into::into),
+            is_migrating_zk_broker: false,
+            log_dirs: cluster.directory_ids.iter().copied().filter(|id| !id.is_zero()).collect(),
+            previous_broker_epoch: previous.map_or(-1, |last| last.broker_epoch),
+        })
+    }
+
+    /// The controller's answer to it. The error says why the broker cannot go on.
+    pub(crate) fn registered(
+        &mut self,
+        answer: Result<BrokerRegistrationResponse, CallError>,
+        image: &MetadataImage,
+        cluster: &ClusterSettings,
+        now_ms: u64,
+    ) -> Result<(), String> {
+        let code = answer.ok().and_then(|answer| ErrorCode::try_from(answer.error_code).ok());
+        (self.unanswered, self.has_failed) = (self.unanswered - 1, code != Some(ErrorCode::None));
+        let id = image.settings().node_id;
+        match code {
+            Some(ErrorCode::DuplicateBrokerRegistration) => {
+                let at = image
+                    .endpoint(id, &cluster.inter_broker_listener_name)
+                    .map(|at| format!(" at {}:{}", at.host, at.port));
+                let text = format!(
+                    "broker {id} is running already{}; give each node a node.id of its own",
+                    at.unwrap_or_default()
+                );
+                let (since_ms, is_told) = self.duplicate.get_or_insert((now_ms, false));
+                if now_ms >= *since_ms + cluster.initial_broker_registration_timeout_ms {
+                    return Err(text);
+                } else if now_ms >= *since_ms + 2 * cluster.session_timeout_ms && !std::mem::replace(is_told, true) {
+                    tracing::warn!("{text}. If that process has just ended, its session is waited for");
+                }
+                Ok(())
+            }
+            Some(ErrorCode::InvalidRegistration) => Err(format!(
+                "the controller refuses broker {id}: a directory.id of its data folders is there twice, or is another broker's. A \
+                 folder cannot be copied to make a new node: start with an empty one"
+            )),
+            Some(
+                code @ (ErrorCode::UnsupportedVersion
+                | ErrorCode::InconsistentClusterId
+                | ErrorCode::ClusterAuthorizationFailed),
+            ) => check_levels(image).and(Err(format!("the controller refuses broker {id}: {code}"))),
+            _ => Ok(()),
+        }
+    }
+
+    /// The heartbeat, when all shards act on the metadata below `applied`.
+    pub(crate) fn heartbeat(&self, settings: &BrokerSettings, cluster: &ClusterSettings, applied: i64) -> Call {
+        let directories = settings.log_dirs.iter().zip(&cluster.directory_ids);
+        let cordoned =
+            directories.filter(|(dir, id)| !id.is_zero() && settings.is_cordoned(&dir.path)).map(|(_, id)| *id);
+        let request = BrokerHeartbeatRequest {
+            broker_id: settings.node_id,
+            broker_epoch: self.epoch.unwrap_or(-1),
+            current_metadata_offset: applied - 1,
+            want_fence: applied == 0,
+            want_shut_down: self.leaving.is_some(),
+            offline_log_dirs: Vec::new(),
+            cordoned_log_dirs: Some(cordoned.collect()),
+        };
+        Call::fitted(request, |request, version| _ = request.cordoned_log_dirs.take_if(|_| version < 2))
+    }
+
+    /// The controller's answer to it.
+    pub(crate) fn heard(&mut self, answer: Result<BrokerHeartbeatResponse, CallError>, now_ms: u64) {
+        let answer = answer.ok().filter(|answer| answer.error_code == ErrorCode::None.code());
+        (self.unanswered, self.has_failed) = (self.unanswered - 1, answer.is_none());
+        if let (Some(answer), Some((begin_ms, end_ms))) = (answer, &mut self.leaving)
+            && now_ms < *end_ms
+        {
+            *end_ms = if answer.should_shut_down {
+                now_ms
+            } else {
+                (now_ms + LEAVE_SILENCE_MS).min(*begin_ms + LEAVE_MS_MAX)
+            };
+        }
+    }
+
+    /// Begins a controlled shutdown.
+    pub(crate) fn leave(&mut self, now_ms: u64) {
+        self.leaving.get_or_insert((now_ms, now_ms + if self.epoch.is_some() { LEAVE_SILENCE_MS } else { 0 }));
+    }
+
+    /// Whether that is over, well or not.
+    pub(crate) fn has_left(&self, timer: &mut Timer) -> bool {
+        self.leaving.is_some_and(|(_, end_ms)| timer.is_due(end_ms))
+    }
+
+    /// The registration of this node's controller, unless the metadata has it.
+    pub(crate) fn controller_registration(&self, image: &MetadataImage, cluster: &ClusterSettings) -> Option<Call> {
+        let (controller_id, at) = (image.settings().node_id, &cluster.controller.as_ref()?.advertised);
+        let is_known =
+            image.members().controllers.get(&controller_id).is_some_and(|own| own.incarnation_id == self.incarnation);
+        if is_known || image.metadata_version() < features::CONTROLLERS_SINCE {
+            return None;
+        }
+        let (name, host) = (cluster.controller_listener_name.clone().into(), at.host.clone().into());
+        let features = features::registered().map(|(name, min, max)| controller_registration::Feature {
+            name: name.into(),
+            min_supported_version: min,
+            max_supported_version: max,
+        });
+        Some(Call::of(ControllerRegistrationRequest {
+            controller_id,
+            incarnation_id: self.incarnation,
+            zk_migration_ready: false,
+            listeners: vec![controller_registration::Listener { name, host, port: at.port, security_protocol: 0 }],
+            features: features.collect(),
+        }))
+    }
+}
+
+/// Whether this version has all feature levels that are in force; if not, what the operator can do.
+pub(crate) fn check_levels(image: &MetadataImage) -> Result<(), String> {
+    let lacking: Vec<(&str, i16)> =
+        image.levels().filter(|(name, level)| !features::has(features::SUPPORTED, name, *level)).collect();
+    if lacking.is_empty() {
+        return Ok(());
+    }
+    let highest =
+        |name: &str| features::SUPPORTED.iter().find(|(known, ..)| *known == name).map_or(0, |(.., max)| *max);
+    let levels: Vec<String> = lacking.iter().map(|(name, level)| format!("{name}={level}")).collect();
+    let options: Vec<String> = lacking.iter().map(|(name, _)| format!("--feature {name}={}", highest(name))).collect();
+    Err(format!(
+        "the cluster has {}, which this version lacks. Use a version that has it or, if no client needs it: kafka-features \
+         --bootstrap-server HOST:PORT downgrade {}",
+        levels.join(", "),
+        options.join(" ")
+    ))
+}

@@ -1,0 +1,195 @@
+//! A node's copy of the metadata log: the [`Quorum`], and the image that its committed records come to.
+//!
+//! Records are kept from the moment they go to the disk until they are applied, so nothing is read back.
+
+use super::{FoundMetadata, empty_image};
+use crate::controller::limits::SNAPSHOT_EVERY_BYTES;
+use crate::io::Now;
+use crate::metadata::replay::{Replay, ReplayError};
+use crate::metadata::{MetadataImage, snapshot};
+use crate::settings::{BrokerSettings, ClusterSettings};
+use protocol::Uuid;
+use protocol::batch::iter_batches;
+use raft::{
+    Address, DiskOp, Effect, Endpoints, OffsetAndEpoch, Quorum, Recovery, ReplicaKey, SnapshotReader, Voter, VoterSet,
+};
+use std::collections::{BTreeSet, VecDeque};
+use std::error::Error;
+use std::sync::Arc;
+
+impl From<Now> for raft::Now {
+    fn from(Now { mono_ms, wall_ms }: Now) -> Self {
+        raft::Now { mono_ms, wall_ms }
+    }
+}
+
+/// The quorum with what it has committed. After each call of the quorum, [`MetadataReplica::poll`] is asked until it is `None`.
+#[derive(Debug)]
+pub(crate) struct MetadataReplica {
+    pub(crate) quorum: Quorum,
+    replay: Replay,
+    /// The batches of the log behind the image, each with its end offset.
+    unapplied: VecDeque<(i64, Vec<u8>)>,
+    /// The leader's snapshot, as far as it has come.
+    incoming: Vec<u8>,
+    /// The newest snapshot here, with its size.
+    snapshot: (OffsetAndEpoch, usize),
+    bytes_since_snapshot: usize,
+    /// The deleted topics that it has.
+    deleted: Arc<BTreeSet<Uuid>>,
+}
+
+impl MetadataReplica {
+    /// Goes on from what is on disk.
+    pub(crate) fn new(
+        now: Now,
+        settings: &Arc<BrokerSettings>,
+        cluster: &ClusterSettings,
+        found: &FoundMetadata,
+    ) -> Result<Self, Box<dyn Error>> {
+        let (mut replay, mut checked, mut snapshot) =
+            (Replay::new(empty_image(settings)), raft::Snapshot::default(), Default::default());
+        if let Some((id, bytes)) = &found.snapshot {
+            (checked, snapshot) = (SnapshotReader::new(*id).read(bytes)?.finish()?, (*id, bytes.len()));
+            // What formatting wrote reaches the image through the log.
+            if id.offset > 0 {
+                replay.restore(id.offset, bytes)?;
+            }
+        }
+        let mut recovery = Recovery::new(found.state, checked, found.log_start)?;
+        recovery.replay(&found.log)?;
+        let quorum = Quorum::new(now.into(), config(settings, cluster)?, recovery)?;
+        let mut replica = Self {
+            quorum,
+            replay,
+            unapplied: VecDeque::new(),
+            incoming: Vec::new(),
+            snapshot,
+            bytes_since_snapshot: 0,
+            deleted: Arc::default(),
+        };
+        replica.keep(&found.log);
+        Ok(replica)
+    }
+
+    /// What is committed.
+    pub(crate) fn image(&self) -> &MetadataImage {
+        self.replay.image()
+    }
+
+    /// Whether the committed records end within a transaction.
+    pub(crate) fn is_in_transaction(&self) -> bool {
+        self.replay.is_in_transaction()
+    }
+
+    /// The active controller, if one is known.
+    pub(crate) fn controller(&self) -> Option<(i32, Address)> {
+        let id = self.quorum.leader().leader_id?;
+        Some((id, self.configured_address(id).or(self.quorum.leader_address())?.clone()))
+    }
+
+    /// Where a request for `address` goes. `controller.quorum.voters` counts above the log, so that voters can all be moved at once.
+    pub(crate) fn route<'a>(&'a self, address: &'a Address, listener: &str) -> &'a Address {
+        let voter = self.quorum.voters().iter().find(|voter| voter.endpoints.address(listener) == Some(address));
+        voter.and_then(|voter| self.configured_address(voter.key.id)).unwrap_or(address)
+    }
+
+    fn configured_address(&self, id: i32) -> Option<&Address> {
+        self.image().settings().cluster.as_ref()?.voters.get(&id)
+    }
+
+    /// The quorum's next effect, with what it says of records applied already.
+    pub(crate) fn poll(&mut self, now: Now) -> Result<Option<Effect>, ReplayError> {
+        let Some(effect) = self.quorum.poll_effect() else { return Ok(None) };
+        match &effect {
+            Effect::Disk(DiskOp::Append(batches)) => self.keep(batches),
+            Effect::Disk(DiskOp::Truncate(offset)) => self.unapplied.retain(|(end, _)| end <= offset),
+            Effect::Disk(DiskOp::Reset(_)) => self.unapplied.clear(),
+            Effect::Disk(DiskOp::WriteSnapshot { position, bytes }) => {
+                self.incoming.truncate(*position as usize);
+                self.incoming.extend(bytes);
+            }
+            Effect::Committed(offset) => {
+                while let Some((_, batch)) = self.unapplied.pop_front_if(|(end, _)| *end <= *offset) {
+                    self.bytes_since_snapshot += self.replay.batches(&batch)?;
+                }
+                self.applied(now)?;
+            }
+            Effect::LoadSnapshot(id) => {
+                marks::reached!("quorum: a node took its leader's snapshot");
+                let bytes = std::mem::take(&mut self.incoming);
+                self.replay = Replay::new(empty_image(self.image().settings()));
+                self.replay.restore(id.offset, &bytes)?;
+                (self.snapshot, self.bytes_since_snapshot) = ((*id, bytes.len()), 0);
+                self.applied(now)?;
+            }
+            _ => {}
+        }
+        Ok(Some(effect))
+    }
+
+    fn keep(&mut self, batches: &[u8]) {
+        let new = iter_batches(batches).flatten().filter(|batch| batch.next_offset() > self.replay.next_offset());
+        self.unapplied.extend(new.map(|batch| (batch.next_offset(), batch.bytes().to_vec())));
+    }
+
+    fn applied(&mut self, now: Now) -> Result<(), ReplayError> {
+        self.replay.check_known()?;
+        self.quorum.handle_applied(now.into(), self.replay.next_offset());
+        Ok(())
+    }
+
+    /// A snapshot to be stored, if enough has changed since the last one.
+    pub(crate) fn take_snapshot(&mut self, bytes_between: Option<usize>) -> Option<(OffsetAndEpoch, Vec<u8>)> {
+        let is_due = self.bytes_since_snapshot >= bytes_between.unwrap_or(self.snapshot.1.max(SNAPSHOT_EVERY_BYTES));
+        if !is_due || self.is_in_transaction() || !self.replay.is_understood() {
+            return None;
+        }
+        let (id, _) = self.quorum.snapshot_header(self.image().version(), 0)?;
+        // A broker that is away needs the ids of deleted topics to remove their folders.
+        if self.image().brokers().into_iter().all(|id| self.image().is_alive(id)) {
+            self.replay.forget_deleted(&self.deleted);
+        }
+        (self.deleted, self.bytes_since_snapshot) = (Arc::clone(self.image().deleted()), 0);
+        Some((id, snapshot::encode(self.image())))
+    }
+
+    /// It is durable. The log is kept from the snapshot before it on, for followers that are a little behind.
+    pub(crate) fn snapshot_stored(&mut self, id: OffsetAndEpoch, size_bytes: u64) {
+        self.quorum.handle_snapshot_written(id, size_bytes);
+        if id > self.snapshot.0 {
+            self.quorum.delete_before(std::mem::replace(&mut self.snapshot, (id, size_bytes as usize)).0);
+        }
+    }
+}
+
+fn config(settings: &BrokerSettings, cluster: &ClusterSettings) -> Result<raft::Config, raft::VotersError> {
+    let listener = cluster.controller_listener_name.as_str();
+    let endpoints = |at: Option<&Address>| Endpoints::new(at.map(|at| (listener, at.host.as_str(), at.port)));
+    let voter = |(id, at): (&i32, &Address)| {
+        Ok(Voter {
+            key: ReplicaKey { id: *id, directory_id: Uuid::ZERO },
+            endpoints: endpoints(Some(at))?,
+            kraft_versions: 0..=0,
+        })
+    };
+    let voters = cluster.voters.iter().map(voter).collect::<Result<Vec<_>, _>>()?;
+    let mut timeouts = cluster.quorum_timeouts;
+    // Followers hear from their leader at the same moments. They must not give it up at the same moment, and split the vote.
+    timeouts.fetch_ms += u64::from(settings.node_id.unsigned_abs() % 7) * timeouts.fetch_ms / 25;
+    Ok(raft::Config {
+        cluster_id: settings.cluster_id.clone().unwrap_or_default(),
+        local: ReplicaKey {
+            id: settings.node_id,
+            directory_id: cluster.directory_ids.first().copied().unwrap_or_default(),
+        },
+        listener: listener.to_owned(),
+        endpoints: endpoints(cluster.controller.as_ref().map(|own| &own.advertised))?,
+        static_voters: if voters.is_empty() { VoterSet::default() } else { VoterSet::new(voters)? },
+        bootstrap_servers: cluster.bootstrap_servers.clone(),
+        auto_join: cluster.auto_join && !cluster.is_broker,
+        fetch_bytes_max: cluster.quorum_fetch_max_bytes,
+        timeouts,
+        seed: settings.incarnation,
+    })
+}

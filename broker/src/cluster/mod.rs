@@ -1,0 +1,79 @@
+//! A node among others: the words between its broker and the host, and the machines that only such a node has.
+//!
+//! [`links`] are its connections to other nodes, [`metadata_replica`] its copy of the metadata log, [`member`] its registration and
+//! heartbeats. `serve::cluster` drives them; docs/design/cluster.md has the whole picture.
+
+pub(crate) mod links;
+pub(crate) mod member;
+pub(crate) mod metadata_replica;
+
+use crate::controller::random::Random;
+use crate::metadata::{MetadataImage, random_uuid};
+use crate::settings::BrokerSettings;
+use protocol::Uuid;
+use raft::{Address, DiskOp, OffsetAndEpoch, QuorumState};
+use std::sync::Arc;
+
+/// One connection from a shard to another node. Never reused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LinkId(pub u64);
+
+/// What a node of a cluster wants of its host.
+#[derive(Debug)]
+pub enum ClusterEffect {
+    /// Open a connection.
+    Connect(LinkId, Address),
+    /// Send this frame, with its length, behind those before it.
+    Send(LinkId, Vec<u8>),
+    /// Close a connection; nothing more is to be said of it.
+    Close(LinkId),
+    /// Do this to the files of the metadata log, then give [`ClusterInput::Disk`]. On shard 0.
+    Disk(DiskOp),
+    /// Store this snapshot durably, then give [`ClusterInput::SnapshotStored`]. On shard 0.
+    StoreSnapshot(OffsetAndEpoch, Vec<u8>),
+    /// Keep this shard's [high watermarks](crate::replication::checkpoint) for the next start.
+    StoreHighWatermarks(Vec<u8>),
+}
+
+/// What the host tells it.
+#[derive(Debug)]
+pub enum ClusterInput<C> {
+    /// A frame came, without its length.
+    Frame(LinkId, C),
+    /// A connection could not be made, or has ended.
+    Closed(LinkId, std::io::Error),
+    /// A [`DiskOp`] is done, and has read these bytes.
+    Disk(Vec<u8>),
+    /// A snapshot of so many bytes is durable.
+    SnapshotStored(OffsetAndEpoch, u64),
+    /// The files of the metadata log cannot be used any more.
+    DiskFailed(String),
+    /// The process is to end: hand everything over, until [`Broker::may_stop`](crate::Broker::may_stop). On shard 0.
+    Leave,
+}
+
+/// What a start found of the metadata log, for shard 0.
+#[derive(Clone, Debug, Default)]
+pub struct FoundMetadata {
+    /// `quorum-state`.
+    pub state: QuorumState,
+    /// The newest snapshot.
+    pub snapshot: Option<(OffsetAndEpoch, Vec<u8>)>,
+    /// Where `log` starts.
+    pub log_start: i64,
+    /// Whole batches.
+    pub log: Vec<u8>,
+    /// The last processes that had these data folders.
+    pub incarnations: Vec<Uuid>,
+}
+
+/// What this process registers as.
+pub fn incarnation_id(settings: &BrokerSettings) -> Uuid {
+    let mut random = Random::new(!settings.incarnation);
+    random_uuid(&mut || random.draw())
+}
+
+/// The image before the first record. The log does not say the cluster's id; `meta.properties` does.
+pub(crate) fn empty_image(settings: &Arc<BrokerSettings>) -> MetadataImage {
+    MetadataImage::new(Arc::clone(settings)).of_cluster(settings.cluster_id.as_deref().unwrap_or_default())
+}

@@ -1,0 +1,142 @@
+//! Who leads a partition and which replicas stay eligible: one pure function, which every change of a partition goes through.
+//!
+//! | the leader is | among |
+//! |---|---|
+//! | the preferred one if that is asked for, else the present one, else the first replica | the ISR |
+//! | the first replica; it becomes the ISR | the eligible leader replicas (KIP-966), if the ISR is empty |
+//! | the last leader, if it still has its directory | all, if both are empty |
+//! | the first replica that runs | all, in an unclean election |
+
+use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, directory_of};
+use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
+use protocol::messages::PartitionChangeRecord;
+
+/// `LeaderRecoveryState` after an election that may have lost records.
+pub const RECOVERING: i8 = 1;
+
+/// What is asked for beyond having a leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Election {
+    /// Nothing.
+    AsNeeded,
+    /// The first replica leads if it can.
+    Preferred,
+    /// Any replica leads rather than none.
+    Unclean,
+    /// This broker may have lost records, and is no longer eligible.
+    Without(i32),
+}
+
+/// What becomes of `old` when `new` is wanted of its replicas and its ISR, with brokers as `image` has them.
+pub fn elect(
+    image: &MetadataImage,
+    topic: &TopicImage,
+    old: &PartitionImage,
+    mut new: PartitionImage,
+    election: Election,
+) -> PartitionImage {
+    new.isr = new.isr.iter().copied().filter(|id| image.is_usable(&new, *id)).collect();
+    finish_reassignment(topic, &mut new);
+    // All of these have every committed record: the high watermark stands still while the ISR is too small.
+    let mut eligible: Vec<i32> = old.isr.iter().chain(old.eligible_leader_replicas.iter().flatten()).copied().collect();
+    eligible.retain(|id| new.replicas.contains(id) && !new.isr.contains(id));
+    if image.has_elr() {
+        eligible.retain(|id| election != Election::Without(*id));
+    }
+    let is_kept = |id: &i32| directory_of(&new, *id) != LOST_DIRECTORY;
+    if !new.isr.is_empty() || eligible.iter().any(is_kept) {
+        eligible.retain(is_kept);
+    }
+
+    let usable = || new.replicas.iter().copied().filter(|id| image.is_usable(&new, *id));
+    let preferred = new.replicas.first().copied().filter(|_| election == Election::Preferred);
+    let in_sync = preferred.into_iter().chain([old.leader]).chain(usable()).find(|id| new.isr.contains(id));
+    let clean = in_sync.or_else(|| usable().find(|id| eligible.contains(id)));
+    let last = usable().find(|id| eligible.is_empty() && old.last_known_elr.as_deref() == Some(&[*id]));
+    let may_lose = election == Election::Unclean || topic.settings.unclean_leader_election_enable;
+    let running = new.replicas.iter().copied().filter(|id| image.is_active(*id) && is_kept(id));
+    let unclean = last.or_else(|| usable().chain(running).next().filter(|_| may_lose));
+
+    new.leader = clean.or(unclean).unwrap_or(-1);
+    if new.leader >= 0 && in_sync.is_none() {
+        marks::reached!("controller: a replica outside the ISR was elected");
+        new.isr = vec![new.leader];
+        eligible.retain(|id| *id != new.leader && clean.is_some());
+        if clean.is_none() {
+            new.leader_recovery_state = RECOVERING;
+        }
+        if !image.is_usable(&new, new.leader) {
+            let leader = new.leader;
+            assign_directory(&mut new, leader, UNASSIGNED_DIRECTORY);
+        }
+    }
+    if !image.has_elr() && new.isr.is_empty() {
+        // Without the feature, the last members stay in the ISR.
+        new.isr.clone_from(&eligible);
+    }
+    let keeps_eligible = image.has_elr() && new.isr.len() < topic.min_isr(&new) && !eligible.is_empty();
+    eligible.sort_unstable();
+    new.eligible_leader_replicas = keeps_eligible.then_some(eligible);
+    if new.leader >= 0 {
+        new.last_known_elr = None;
+    } else if old.leader >= 0 && image.has_elr() {
+        new.last_known_elr = Some(vec![old.leader]);
+    }
+    new
+}
+
+/// The record that makes `new` of `old`.
+pub fn change(old: &PartitionImage, new: &PartitionImage) -> PartitionChangeRecord {
+    fn changed<T: Clone + PartialEq>(old: &T, new: &T) -> Option<T> {
+        (old != new).then(|| new.clone())
+    }
+    let same = PartitionChangeRecord::default();
+    // Naming the leader raises its epoch, which fences the fetches of a replica that was removed.
+    let has_new_epoch = old.leader != new.leader || old.replicas.iter().any(|id| !new.replicas.contains(id));
+    let replicas = changed(&old.replicas, &new.replicas);
+    let has_directories = !new.directories.is_empty() && (replicas.is_some() || old.directories != new.directories);
+    PartitionChangeRecord {
+        partition_id: old.partition_id,
+        topic_id: old.topic_id,
+        isr: changed(&old.isr, &new.isr),
+        leader: if has_new_epoch { new.leader } else { same.leader },
+        replicas,
+        removing_replicas: changed(&old.removing_replicas, &new.removing_replicas),
+        adding_replicas: changed(&old.adding_replicas, &new.adding_replicas),
+        leader_recovery_state: changed(&old.leader_recovery_state, &new.leader_recovery_state)
+            .unwrap_or(same.leader_recovery_state),
+        directories: has_directories.then(|| new.directories.clone()),
+        eligible_leader_replicas: changed(&old.eligible_leader_replicas, &new.eligible_leader_replicas)
+            .map(Option::unwrap_or_default),
+        last_known_elr: changed(&old.last_known_elr, &new.last_known_elr).map(Option::unwrap_or_default),
+    }
+}
+
+/// Says in which directory a broker has its replica.
+pub fn assign_directory(partition: &mut PartitionImage, broker: i32, directory: protocol::Uuid) {
+    let of = |id: &i32| if *id == broker { directory } else { directory_of(partition, *id) };
+    partition.directories = partition.replicas.iter().map(of).collect();
+}
+
+/// Ends a reassignment without the replicas that `go`.
+pub fn end_reassignment(partition: &mut PartitionImage, go: &[i32]) {
+    let pairs = partition.replicas.iter().zip(&partition.directories);
+    partition.directories = pairs.filter(|(id, _)| !go.contains(id)).map(|(_, directory)| *directory).collect();
+    partition.replicas.retain(|id| !go.contains(id));
+    partition.isr.retain(|id| !go.contains(id));
+    (partition.adding_replicas, partition.removing_replicas) = (Vec::new(), Vec::new());
+}
+
+/// The old replicas go once the new ones are in sync, and enough are in sync without them.
+fn finish_reassignment(topic: &TopicImage, partition: &mut PartitionImage) {
+    let PartitionImage { adding_replicas: adding, removing_replicas: removing, .. } = &*partition;
+    if (adding.is_empty() && removing.is_empty()) || adding.iter().any(|id| !partition.isr.contains(id)) {
+        return;
+    }
+    let mut done = partition.clone();
+    end_reassignment(&mut done, removing);
+    let needed = if adding.len() < removing.len() { done.replicas.len() } else { topic.min_isr(&done) };
+    if done.isr.len() >= needed.min(partition.isr.len()).max(1) {
+        *partition = done;
+    }
+}

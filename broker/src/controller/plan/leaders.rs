@@ -1,0 +1,124 @@
+//! Changes of leaders, ISRs and directories. Each says what is wanted of a partition, and [`elect`] says what comes of it.
+
+use super::Plan;
+use crate::controller::elect::{self, Election, RECOVERING};
+use crate::controller::limits::REBALANCED_MAX;
+use crate::metadata::PartitionImage;
+use protocol::messages::alter_partition::PartitionData;
+use protocol::{ErrorCode, Uuid};
+
+impl Plan {
+    /// A partition with what is planned so far.
+    pub fn partition(&self, topic: Uuid, index: i32) -> Result<PartitionImage, ErrorCode> {
+        let topic = self.image.topic_by_id(topic).ok_or(ErrorCode::UnknownTopicId)?;
+        topic.partition(index).cloned().ok_or(ErrorCode::UnknownTopicOrPartition)
+    }
+
+    /// The same by its topic's name.
+    pub fn partition_by_name(&self, topic: &str, index: i32) -> Result<PartitionImage, ErrorCode> {
+        self.partition(self.image.topic(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?.id, index)
+    }
+
+    /// Plans what comes of `wanted`, if that is a change, and says who leads then.
+    pub(super) fn change_partition(&mut self, old: &PartitionImage, wanted: PartitionImage, election: Election) -> i32 {
+        let Some(topic) = self.image.topic_by_id(old.topic_id) else { return -1 };
+        let new = elect::elect(&self.image, topic, old, wanted, election);
+        if new.leader != old.leader && new.leader_recovery_state > old.leader_recovery_state && new.replicas.len() > 1 {
+            self.warn(format!(
+                "{}-{}: broker {} leads, and may lack acknowledged records",
+                topic.name, old.partition_id, new.leader
+            ));
+        }
+        if new != *old {
+            self.push(elect::change(old, &new).into());
+        }
+        new.leader
+    }
+
+    /// Holds the partitions that are `concerned` against the brokers as they are now.
+    pub fn elect_all(&mut self, election: Election, mut concerned: impl FnMut(&PartitionImage) -> bool) {
+        let before = self.image.clone();
+        for partition in before.topics().flat_map(|topic| &topic.partitions).filter(|partition| concerned(partition)) {
+            self.change_partition(partition, partition.clone(), election);
+        }
+    }
+
+    /// Gives partitions back to their preferred leaders; true if there may be more.
+    pub fn rebalance_leaders(&mut self) -> bool {
+        let mut count = 0;
+        self.elect_all(Election::Preferred, |partition| {
+            let first = partition.replicas.first().filter(|id| partition.leader >= 0 && **id != partition.leader);
+            let is_due = count < REBALANCED_MAX && first.is_some_and(|id| partition.isr.contains(id));
+            count += usize::from(is_due);
+            is_due
+        });
+        count == REBALANCED_MAX
+    }
+
+    /// An election that an operator asks for.
+    pub fn elect_leader(&mut self, topic: &str, index: i32, election: Election) -> Result<(), ErrorCode> {
+        let old = self.partition_by_name(topic, index)?;
+        let is_met = |leader: i32| {
+            if election == Election::Preferred { old.replicas.first() == Some(&leader) } else { leader >= 0 }
+        };
+        if is_met(old.leader) {
+            return Err(ErrorCode::ElectionNotNeeded);
+        }
+        match election {
+            _ if is_met(self.change_partition(&old, old.clone(), election)) => Ok(()),
+            Election::Preferred => Err(ErrorCode::PreferredLeaderNotAvailable),
+            _ => Err(ErrorCode::EligibleLeadersNotAvailable),
+        }
+    }
+
+    /// A leader's proposal for its ISR; the answer is the partition as it will be.
+    pub fn alter_partition(
+        &mut self,
+        leader: i32,
+        topic: Uuid,
+        asked: &PartitionData,
+    ) -> Result<PartitionImage, ErrorCode> {
+        let old = self.partition(topic, asked.partition_index)?;
+        let with_epochs = &asked.new_isr_with_epochs;
+        let isr: Vec<i32> = asked.new_isr.iter().copied().chain(with_epochs.iter().map(|it| it.broker_id)).collect();
+        let is_subset = old.replicas.iter().filter(|id| isr.contains(id)).count() == isr.len();
+        let state = asked.leader_recovery_state;
+        let may_have_state =
+            state == 0 || (state == RECOVERING && state == old.leader_recovery_state && isr.len() == 1);
+        if asked.leader_epoch > old.leader_epoch || asked.partition_epoch > old.partition_epoch {
+            return Err(ErrorCode::NotController);
+        } else if asked.leader_epoch < old.leader_epoch {
+            return Err(ErrorCode::FencedLeaderEpoch);
+        } else if leader != old.leader {
+            return Err(ErrorCode::InvalidRequest);
+        } else if asked.partition_epoch < old.partition_epoch {
+            return Err(ErrorCode::InvalidUpdateVersion);
+        } else if !is_subset || !isr.contains(&leader) || !may_have_state {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        let has_restarted =
+            with_epochs.iter().any(|it| ![-1, self.image.broker_epoch(it.broker_id)].contains(&it.broker_epoch));
+        if has_restarted || isr.iter().any(|id| !self.image.is_usable(&old, *id)) {
+            // The leader gives the proposal up. A new partition epoch keeps a delayed copy of it from being accepted later.
+            self.push(elect::change(&old, &old).into());
+            return Err(ErrorCode::IneligibleReplica);
+        }
+        let wanted = PartitionImage { isr, leader_recovery_state: state, ..old.clone() };
+        if self.change_partition(&old, wanted, Election::AsNeeded) != leader {
+            return Err(ErrorCode::NewLeaderElected);
+        }
+        self.partition(topic, asked.partition_index)
+    }
+
+    /// A broker says where its replica lies.
+    pub fn assign_directory(&mut self, broker: i32, topic: Uuid, index: i32, directory: Uuid) -> Result<(), ErrorCode> {
+        let old = self.partition(topic, index)?;
+        if !old.replicas.contains(&broker) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        let mut wanted = old.clone();
+        elect::assign_directory(&mut wanted, broker, directory);
+        self.change_partition(&old, wanted, Election::AsNeeded);
+        Ok(())
+    }
+}

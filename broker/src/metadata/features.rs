@@ -1,0 +1,43 @@
+//! The feature levels (KIP-584) that a node of a cluster has. Which are in force is in the image.
+
+use super::record::{METADATA_VERSION, METADATA_VERSIONS};
+
+/// Eligible leader replicas (KIP-966).
+pub const ELR_VERSION: &str = "eligible.leader.replicas.version";
+/// Voters in the log (KIP-853).
+pub const KRAFT_VERSION: &str = "kraft.version";
+/// Ours, and never in force: a node that registers with it sends quick heartbeats and understands `FlushedOffset` in Fetch.
+pub const RINGLOG_REPLICATION: &str = "ringlog.replication";
+
+/// The first `metadata.version` in which controllers register (3.7-IV0).
+pub const CONTROLLERS_SINCE: i16 = 15;
+/// The first in which replicas have directories (3.7-IV2).
+pub const DIRECTORIES_SINCE: i16 = 17;
+/// The first in which partitions have eligible leader replicas (4.0-IV1).
+pub const ELR_SINCE: i16 = 23;
+/// The first in which directories can be cordoned (4.3-IV0).
+pub const CORDONS_SINCE: i16 = 30;
+
+/// Name, lowest and highest level.
+pub const SUPPORTED: [(&str, i16, i16); 7] = [
+    (METADATA_VERSION, *METADATA_VERSIONS.start(), *METADATA_VERSIONS.end()),
+    (KRAFT_VERSION, 0, 1),
+    ("transaction.version", 0, 0),
+    ("group.version", 0, 1),
+    (ELR_VERSION, 0, 1),
+    ("share.version", 0, 0),
+    ("streams.version", 0, 0),
+];
+
+/// What a node registers with.
+pub fn registered() -> impl Iterator<Item = (&'static str, i16, i16)> {
+    SUPPORTED.into_iter().filter(|(_, _, max)| *max > 0).chain([(RINGLOG_REPLICATION, 0, 1)])
+}
+
+/// Whether `ranges` have a level. A feature that they do not name is there at level 0.
+pub fn has<'a>(ranges: impl IntoIterator<Item = (&'a str, i16, i16)>, feature: &str, level: i16) -> bool {
+    ranges
+        .into_iter()
+        .find(|(name, ..)| *name == feature)
+        .map_or(level == 0, |(_, min, max)| (min..=max).contains(&level))
+}

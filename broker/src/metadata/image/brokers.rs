@@ -1,0 +1,135 @@
+//! What the image says of brokers: which there are, which may have replicas in sync, and where they are reached. A node that is alone
+//! is the one broker, whatever its log says of a Kafka before it.
+
+use super::{MetadataImage, PartitionImage};
+use crate::cores::Endpoint;
+use crate::metadata::features::{self, ELR_VERSION, KRAFT_VERSION};
+use protocol::Uuid;
+use protocol::messages::RegisterBrokerRecord;
+use raft::Address;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+/// The directory of a replica whose broker has not chosen one yet.
+pub const UNASSIGNED_DIRECTORY: Uuid = Uuid(1u128.to_be_bytes());
+/// The directory of a replica that its broker cannot serve.
+pub const LOST_DIRECTORY: Uuid = Uuid(2u128.to_be_bytes());
+
+/// The directory of a broker's replica; zero where the partition is older than directories.
+pub fn directory_of(partition: &PartitionImage, broker: i32) -> Uuid {
+    let mut pairs = partition.replicas.iter().zip(&partition.directories);
+    pairs.find(|(id, _)| **id == broker).map_or(Uuid::ZERO, |(_, directory)| *directory)
+}
+
+impl MetadataImage {
+    /// Whether this node is all that there is.
+    pub fn is_alone(&self) -> bool {
+        self.settings.cluster.is_none()
+    }
+
+    /// Ids of all brokers, alive or not.
+    pub fn brokers(&self) -> Vec<i32> {
+        if self.is_alone() { vec![self.settings.node_id] } else { self.members.brokers.keys().copied().collect() }
+    }
+
+    /// A broker's registration.
+    pub fn broker(&self, id: i32) -> Option<&RegisterBrokerRecord<'static>> {
+        self.members.brokers.get(&id).filter(|_| !self.is_alone())
+    }
+
+    /// The epoch of that registration, or -1.
+    pub fn broker_epoch(&self, id: i32) -> i64 {
+        self.broker(id).map_or(-1, |broker| broker.broker_epoch)
+    }
+
+    /// Whether a broker is registered and not fenced.
+    pub fn is_alive(&self, id: i32) -> bool {
+        self.broker(id).map_or(self.is_alone() && id == self.settings.node_id, |broker| !broker.fenced)
+    }
+
+    /// Whether it is alive and not shutting down.
+    pub fn is_active(&self, id: i32) -> bool {
+        self.is_alive(id) && !self.broker(id).is_some_and(|broker| broker.in_controlled_shutdown)
+    }
+
+    /// Whether it is a Ringlog.
+    pub fn is_ringlog(&self, id: i32) -> bool {
+        self.broker(id).is_some_and(|broker| broker.features.iter().any(|it| it.name == features::RINGLOG_REPLICATION))
+    }
+
+    /// Whether a broker's replica may be in sync, and lead.
+    pub fn is_usable(&self, partition: &PartitionImage, id: i32) -> bool {
+        self.is_active(id) && self.has_directory(partition, id)
+    }
+
+    /// The replicas whose brokers or directories are gone.
+    pub fn offline_replicas(&self, partition: &PartitionImage) -> Vec<i32> {
+        let is_offline = |id: &i32| !self.is_alive(*id) || !self.has_directory(partition, *id);
+        partition.replicas.iter().copied().filter(is_offline).collect()
+    }
+
+    fn has_directory(&self, partition: &PartitionImage, id: i32) -> bool {
+        self.broker(id).is_none_or(|broker| match directory_of(partition, id) {
+            LOST_DIRECTORY => false,
+            Uuid::ZERO | UNASSIGNED_DIRECTORY => true,
+            directory => broker.log_dirs.is_empty() || broker.log_dirs.contains(&directory),
+        })
+    }
+
+    /// A broker's rack.
+    pub fn rack(&self, id: i32) -> Option<&str> {
+        if self.is_alone() { self.settings.rack.as_deref() } else { self.broker(id)?.rack.as_deref() }
+    }
+
+    /// Where a registered broker has the listener of that name.
+    pub fn endpoint(&self, id: i32, listener: &str) -> Option<Endpoint> {
+        let at = self.broker(id)?.end_points.iter().find(|at| at.name.eq_ignore_ascii_case(listener))?;
+        Some(Endpoint { id, host: at.host.to_string(), port: at.port })
+    }
+
+    /// The brokers that are alive, as a client that reached us at `local` is told them.
+    pub fn live_endpoints(&self, local: SocketAddr) -> Vec<Endpoint> {
+        if self.is_alone() {
+            return self.settings.core_endpoints(local);
+        }
+        let alive = self.brokers().into_iter().filter(|id| self.is_alive(*id));
+        alive.filter_map(|id| self.endpoint(id, self.settings.listener_at(local))).collect()
+    }
+
+    /// The active controller, if this node knows one.
+    pub fn controller_id(&self) -> Option<i32> {
+        if self.is_alone() { Some(self.settings.node_id) } else { self.controller.as_ref().map(|known| known.0) }
+    }
+
+    /// Where it is reached.
+    pub(crate) fn controller_address(&self) -> Option<&Address> {
+        self.controller.as_ref().map(|known| &known.1)
+    }
+
+    /// The broker that clients are to send administration to. Any that is alive will do, since all forward it.
+    pub(crate) fn controller_for_clients(&self) -> i32 {
+        let mut candidates = self.controller_id().into_iter().chain([self.settings.node_id]).chain(self.brokers());
+        candidates.find(|id| self.is_alive(*id)).unwrap_or(-1)
+    }
+
+    /// This image, as one of that cluster.
+    pub(crate) fn of_cluster(self, id: &str) -> Self {
+        Self { cluster_id: Some(id.into()), ..self }
+    }
+
+    /// This image, under that controller.
+    pub(crate) fn under(&self, controller: Option<(i32, Address)>) -> Self {
+        Self { controller: controller.map(Arc::new), ..self.clone() }
+    }
+
+    /// All features above level 0, `kraft.version` among them.
+    pub fn levels(&self) -> impl Iterator<Item = (&str, i16)> {
+        let levels = self.features.iter().map(|(name, level)| (name.as_str(), *level));
+        levels.chain([(KRAFT_VERSION, self.quorum.kraft_version())]).filter(|(_, level)| *level > 0)
+    }
+
+    /// Whether partitions have eligible leader replicas.
+    pub fn has_elr(&self) -> bool {
+        !self.is_alone() && self.features.contains_key(ELR_VERSION)
+    }
+}

@@ -1,0 +1,232 @@
+//! Following: what a replica asks its leader for, and what it does with the answer. It cuts its log by epochs alone, and takes a high
+//! watermark only from an answer that found no difference between the logs.
+
+use super::producers::{Producers, Sequenced};
+use super::state::{Health, Partition, Role};
+use super::{PartitionKey, Partitions};
+use crate::io::{Now, Timer};
+use crate::limits::FETCH_PAUSE_MS;
+use crate::store::{AppendRefused, Store, VerbatimRefused};
+use protocol::ErrorCode;
+use protocol::batch::iter_batches;
+use protocol::messages::fetch::{FetchPartition, PartitionData};
+
+/// A follower's state in one leader epoch.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Follower {
+    /// The leader's high watermark, as far as the two logs are known to agree.
+    pub(super) committed: i64,
+    /// The same as it was told.
+    told: i64,
+    /// The leader's start, where that lies within the batch that this empty log is to begin with.
+    first_offset: i64,
+    /// The last pause; 0 while all goes well.
+    pause_ms: u64,
+    paused_until_ms: u64,
+    /// The operator knows why it does not get on.
+    has_warned: bool,
+}
+
+/// Why an answer was not taken whole.
+#[derive(Debug, thiserror::Error)]
+enum Setback {
+    #[error("its leader answers {0}")]
+    Leader(ErrorCode),
+    #[error(transparent)]
+    Store(#[from] VerbatimRefused),
+    #[error("it has transactions, which are not supported")]
+    Transactions,
+}
+
+impl From<AppendRefused> for Setback {
+    fn from(refused: AppendRefused) -> Self {
+        Setback::Store(refused.into())
+    }
+}
+
+impl<S: Store> Partitions<S> {
+    /// What a follower would ask for now, but for how much; `None` while it cannot take an answer.
+    pub(crate) fn position(&self, key: &PartitionKey, timer: &mut Timer) -> Option<FetchPartition> {
+        let partition = self.by_key.get(key).filter(|partition| partition.is_serving())?;
+        let Role::Follower(follower) = &partition.role else { return None };
+        timer.is_due(follower.paused_until_ms).then(|| FetchPartition {
+            partition: key.index,
+            current_leader_epoch: partition.leader_epoch,
+            fetch_offset: partition.offsets.end.max(follower.first_offset),
+            flushed_offset: partition.offsets.durable.max(follower.first_offset),
+            last_fetched_epoch: self.store.end_of_epoch(partition.log, i32::MAX).map_or(-1, |(epoch, _)| epoch),
+            log_start_offset: partition.offsets.start,
+            high_watermark: follower.told,
+            ..FetchPartition::default()
+        })
+    }
+
+    /// Whether the follower still is where it was when it asked.
+    fn is_at(&self, key: &PartitionKey, asked: &FetchPartition) -> bool {
+        let place = |it: &FetchPartition| (it.current_leader_epoch, it.fetch_offset, it.last_fetched_epoch);
+        self.position(key, &mut Timer { now_ms: u64::MAX, wake_ms: 0 }).is_some_and(|now| place(&now) == place(asked))
+    }
+
+    /// The leader's answer to `asked`.
+    pub(crate) fn follow(&mut self, now: Now, key: PartitionKey, asked: &FetchPartition, answer: &PartitionData<'_>) {
+        if !self.is_at(&key, asked) {
+            return;
+        }
+        let Some(partition) = self.by_key.get_mut(&key) else { return };
+        let outcome = take(&mut self.store, partition, answer, now);
+        self.hear_committed(key, asked.current_leader_epoch, i64::MAX, answer);
+        self.note_outcome(key, outcome);
+    }
+
+    /// Takes the high watermark and the start of an answer which speaks for the log below `upto`.
+    pub(crate) fn hear_committed(
+        &mut self,
+        key: PartitionKey,
+        leader_epoch: i32,
+        upto: i64,
+        answer: &PartitionData<'_>,
+    ) {
+        let Some(partition) = self.by_key.get_mut(&key).filter(|it| it.leader_epoch == leader_epoch && it.is_serving())
+        else {
+            return;
+        };
+        let Role::Follower(follower) = &mut partition.role else { return };
+        if answer.error_code != ErrorCode::None.code() || answer.diverging_epoch.epoch >= 0 {
+            return;
+        }
+        follower.told = follower.told.max(answer.high_watermark);
+        follower.committed = follower.committed.max(answer.high_watermark.min(upto).min(partition.offsets.end));
+        let start = answer.log_start_offset.min(follower.committed).min(partition.offsets.durable);
+        if start > partition.offsets.start {
+            self.store.advance_start(partition.log, start);
+            partition.offsets.start = start;
+        }
+        self.commit(key);
+    }
+
+    /// The leader, for which `asked` was out of range, starts at `start`. A log that has nothing in common with it begins again there.
+    pub(crate) fn leader_starts_at(&mut self, key: PartitionKey, asked: &FetchPartition, start: i64) {
+        let is_apart = start > asked.fetch_offset || (asked.last_fetched_epoch < 0 && start != asked.fetch_offset);
+        if start >= 0
+            && is_apart
+            && self.is_at(&key, asked)
+            && let Some(partition) = self.by_key.get_mut(&key)
+        {
+            marks::reached!("follower: a log began again at its leader's start");
+            tracing::info!("{}-{} begins again at offset {start}, where its leader starts", partition.name, key.index);
+            let outcome = begin_again(&mut self.store, partition, start, start);
+            self.note_outcome(key, outcome);
+        }
+    }
+
+    fn note_outcome(&mut self, key: PartitionKey, outcome: Result<(), Setback>) {
+        let Some(Partition { name, role: Role::Follower(follower), .. }) = self.by_key.get_mut(&key) else { return };
+        let longest_ms = self.settings.cluster.as_ref().map_or(0, |cluster| cluster.replica_fetch_backoff_ms);
+        match outcome {
+            Ok(()) => (follower.pause_ms, follower.has_warned) = (0, false),
+            Err(Setback::Store(VerbatimRefused::Log(AppendRefused::Busy))) => {
+                follower.paused_until_ms = self.now_ms + FETCH_PAUSE_MS
+            }
+            Err(setback @ Setback::Transactions) => {
+                tracing::error!(
+                    "{name}-{} is not replicated here: {setback}. Move the replica to another broker",
+                    key.index
+                );
+                self.worsen(key, Health::OutOfService);
+            }
+            Err(setback) => {
+                if follower.pause_ms == longest_ms && !std::mem::replace(&mut follower.has_warned, true) {
+                    tracing::warn!("{name}-{} does not catch up: {setback}", key.index);
+                }
+                follower.pause_ms = (follower.pause_ms * 2).max(FETCH_PAUSE_MS).min(longest_ms);
+                follower.paused_until_ms = self.now_ms + follower.pause_ms;
+            }
+        }
+    }
+
+    /// Storage has cut or emptied the log.
+    pub(super) fn truncated(&mut self, key: PartitionKey) {
+        let Some(partition) = self.by_key.get_mut(&key) else { return };
+        let offsets = self.store.offsets(partition.log);
+        if offsets.end < partition.high_watermark {
+            let (name, from, to) = (&partition.name, offsets.end, partition.high_watermark - 1);
+            tracing::error!(
+                "{name}-{}: the records {from} to {to} were committed, and the leader lacks them: they are lost",
+                key.index
+            );
+        }
+        partition.cut(offsets.end);
+        (partition.offsets, partition.is_truncating) = (offsets, false);
+        partition.high_watermark = partition.high_watermark.min(offsets.durable).max(offsets.start);
+        self.store.retain_from(partition.log, partition.high_watermark);
+        match &mut partition.role {
+            Role::Leader(leader) => leader.epoch_start = offsets.end,
+            Role::Follower(follower) => follower.committed = follower.committed.min(offsets.end),
+        }
+        // It may have been elected meanwhile. Nothing was appended, so only a replay can be waiting.
+        for waiter in partition.take_waiters(-1) {
+            self.release(key, waiter);
+        }
+        self.progressed.insert(key);
+        self.commit(key);
+    }
+}
+
+/// Cuts the log or appends to it, as the answer says.
+fn take<S: Store>(
+    store: &mut S,
+    partition: &mut Partition<S::Chunk>,
+    answer: &PartitionData<'_>,
+    now: Now,
+) -> Result<(), Setback> {
+    if answer.error_code != ErrorCode::None.code() {
+        return Err(Setback::Leader(answer.error_code.try_into().unwrap_or(ErrorCode::UnknownServerError)));
+    }
+    let (epoch, end) = (answer.diverging_epoch.epoch, answer.diverging_epoch.end_offset);
+    if epoch >= 0 && end < 0 {
+        return Err(Setback::Leader(ErrorCode::UnknownLeaderEpoch));
+    } else if epoch >= 0 {
+        marks::reached!("follower: a log was cut to its leader's");
+        store.truncate_by_epoch(partition.log, epoch, end)?;
+        partition.is_truncating = true;
+        partition.snapshots.taken = None;
+        return Ok(());
+    }
+    for batch in iter_batches(answer.records.bytes().unwrap_or_default()) {
+        let batch = match batch {
+            // Kafka's answers may end within a batch.
+            Err(error) if error.is_partial() => break,
+            batch => batch.map_err(|error| VerbatimRefused::Batch(error.to_string()))?,
+        };
+        let offsets = partition.offsets;
+        if batch.leader_epoch() > partition.leader_epoch {
+            return Err(Setback::Leader(ErrorCode::FencedLeaderEpoch));
+        } else if batch.is_transactional() {
+            return Err(Setback::Transactions);
+        } else if offsets.start == offsets.end && (0..offsets.end).contains(&batch.base_offset()) {
+            return begin_again(store, partition, batch.base_offset(), offsets.end);
+        }
+        store.append_verbatim(partition.log, &batch)?;
+        partition.offsets.end = batch.next_offset();
+        if let Some(sequenced) = Sequenced::of(batch.header()) {
+            partition.producers.record(&sequenced, batch.base_offset(), batch.max_timestamp(), now.wall_ms);
+            partition.count_for_snapshot(batch.size_bytes());
+        }
+    }
+    Ok(())
+}
+
+/// Empties the log, which then starts at `start`; the leader is asked for `first_offset`.
+fn begin_again<S: Store>(
+    store: &mut S,
+    partition: &mut Partition<S::Chunk>,
+    start: i64,
+    first_offset: i64,
+) -> Result<(), Setback> {
+    store.empty_at(partition.log, start)?;
+    (partition.is_truncating, partition.producers, partition.snapshots) =
+        (true, Producers::default(), Default::default());
+    partition.high_watermark = partition.high_watermark.min(start);
+    partition.role = Role::Follower(Follower { first_offset, ..Follower::default() });
+    Ok(())
+}

@@ -1,0 +1,108 @@
+//! Committing: from what replicas have flushed to the high watermark, and to who waited for it. The rules are
+//! [`Leader`](crate::replication::leader::Leader)'s.
+
+use super::ask::{FetchAsk, Fetcher, ReplicaFetch, Tell};
+use super::read::diverging;
+use super::state::Role;
+use super::{PartitionKey, Partitions};
+use crate::limits::REVIEW_MS;
+use crate::store::Store;
+use protocol::ErrorCode;
+use protocol::messages::alter_partition::{BrokerState, PartitionData};
+
+impl<S: Store> Partitions<S> {
+    /// Raises the high watermark as far as it may go now.
+    pub(super) fn commit(&mut self, key: PartitionKey) {
+        let Some(partition) = self.by_key.get_mut(&key).filter(|partition| partition.is_serving()) else { return };
+        let committed = match &partition.role {
+            Role::Leader(leader) => {
+                let start = leader.lowest_start(partition.offsets.start);
+                let deleted = partition.deleting.extract_if(.., |(_, offset)| *offset <= start);
+                self.outputs
+                    .extend(deleted.map(|(ticket, _)| super::PartitionOutput::Tell(ticket, Tell::Deleted(Ok(start)))));
+                leader.committed(partition.offsets.durable, self.now_ms)
+            }
+            Role::Follower(follower) => Some(follower.committed.min(partition.offsets.durable)),
+        };
+        let Some(upto) = committed.filter(|upto| *upto > partition.high_watermark) else { return };
+        partition.high_watermark = upto;
+        if self.settings.cluster.is_some() {
+            self.store.retain_from(partition.log, upto);
+        }
+        let ready = partition.pending.partition_point(|pending| pending.end <= upto);
+        for pending in partition.pending.drain(..ready).collect::<Vec<_>>() {
+            self.release(key, pending.waiter);
+        }
+        self.wake(key);
+    }
+
+    /// Takes a follower's fetch as its acknowledgement, unless its log is not a part of ours.
+    pub(super) fn replica_fetched(
+        &mut self,
+        key: PartitionKey,
+        ask: &FetchAsk,
+        fetch: ReplicaFetch,
+    ) -> Result<(), ErrorCode> {
+        let partition = self.by_key.get_mut(&key).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        partition.check_leader(ask.current_epoch)?;
+        let offsets = partition.offsets;
+        if (offsets.start..=offsets.end).contains(&ask.offset)
+            && diverging(&self.store, partition, ask).is_none()
+            && let Role::Leader(leader) = &mut partition.role
+        {
+            leader.fetched(fetch, ask.offset, offsets.end, self.now_ms)?;
+            self.wants_review |= leader.can_grow(partition.high_watermark, self.now_ms);
+            self.commit(key);
+        }
+        Ok(())
+    }
+
+    /// Gives the followers that wait what was appended in this turn, before it is flushed here.
+    pub(crate) fn wake_followers(&mut self) {
+        for key in std::mem::take(&mut self.unsent) {
+            let watches = self.by_key.get(&key).into_iter().flat_map(|partition| &partition.watches);
+            let followers = watches.filter(|(_, ask)| matches!(ask.fetcher, Fetcher::Replica(_)));
+            self.woken.extend(followers.map(|(ticket, _)| (*ticket, key)));
+        }
+    }
+
+    /// The ISRs that the controller has to be asked for now; `me` is this broker.
+    pub(crate) fn propose(&mut self, me: &BrokerState, lag_ms_max: u64) -> Vec<(PartitionKey, PartitionData)> {
+        let mut proposals = Vec::new();
+        for (key, partition) in self.by_key.iter_mut().filter(|(_, partition)| partition.is_serving()) {
+            let Role::Leader(leader) = &mut partition.role else { continue };
+            let Some(followers) =
+                leader.propose(partition.high_watermark, partition.offsets.end, lag_ms_max, self.now_ms)
+            else {
+                continue;
+            };
+            let proposal = PartitionData {
+                partition_index: key.index,
+                leader_epoch: partition.leader_epoch,
+                partition_epoch: leader.partition_epoch,
+                new_isr_with_epochs: std::iter::once(me.clone()).chain(followers).collect(),
+                ..PartitionData::default()
+            };
+            proposals.push((*key, proposal));
+        }
+        proposals
+    }
+
+    /// Commits what has waited only for a follower that was about to join, and has not.
+    pub(crate) fn commit_all(&mut self) {
+        let behind = self.by_key.iter().filter(|(_, partition)| partition.high_watermark < partition.offsets.durable);
+        for key in behind.map(|(key, _)| *key).collect::<Vec<_>>() {
+            self.commit(key);
+        }
+    }
+
+    /// The controller has refused for good what was proposed on top of that epoch.
+    pub(crate) fn proposal_refused(&mut self, key: PartitionKey, partition_epoch: i32) {
+        if let Some(Role::Leader(leader)) = self.by_key.get_mut(&key).map(|partition| &mut partition.role)
+            && leader.partition_epoch == partition_epoch
+        {
+            leader.withdraw(self.now_ms + REVIEW_MS);
+            self.commit(key);
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! What a replica is to its partition as the metadata changes, and what becomes of one that is not well.
+
+use super::ask::{Failure, Fetched, Tell};
+use super::follow::Follower;
+use super::state::{Health, Role, Waiter};
+use super::{PartitionKey, Partitions};
+use crate::metadata::image::{LOST_DIRECTORY, directory_of};
+use crate::metadata::{MetadataImage, PartitionImage};
+use crate::replication::checkpoint::HighWatermarks;
+use crate::replication::leader::Leader;
+use crate::store::Store;
+use protocol::{ErrorCode, Uuid};
+use std::collections::BTreeMap;
+
+/// What has to be done about the replicas of a shard.
+#[derive(Debug, Default)]
+pub(crate) struct Care {
+    /// Those that the metadata should have in another directory, by that directory.
+    pub(crate) directories: BTreeMap<Uuid, Vec<PartitionKey>>,
+    /// Those that are to be copied anew from their leaders.
+    pub(crate) to_replace: Vec<PartitionKey>,
+}
+
+impl<S: Store> Partitions<S> {
+    /// Leads or follows, as `state` says.
+    pub(crate) fn assign(&mut self, key: PartitionKey, state: &PartitionImage, min_isr: usize) {
+        let Some(partition) = self.by_key.get_mut(&key) else { return };
+        let is_new_epoch = std::mem::replace(&mut partition.leader_epoch, state.leader_epoch) != state.leader_epoch;
+        partition.is_replicated = state.replicas.len() > 1;
+        partition.is_stepping_down &= !is_new_epoch;
+        self.wants_review = true;
+        if state.leader != self.settings.node_id {
+            if is_new_epoch {
+                partition.role = Role::Follower(Follower::default());
+                self.dismiss(key, ErrorCode::NotLeaderOrFollower);
+            }
+            return;
+        }
+        let mut leader = match &mut partition.role {
+            Role::Leader(leader) if !is_new_epoch => std::mem::take(leader),
+            _ => Leader::new(partition.offsets.end),
+        };
+        leader.assign(state, min_isr, self.now_ms);
+        let mut refused = Vec::new();
+        if !leader.has_min_isr() {
+            // The coordinator's appends go on waiting: it would take their failure to mean that they are not in the log.
+            partition.pending.retain(|pending| {
+                let Waiter::Produce(ticket, _) = pending.waiter else { return true };
+                refused.push((ticket, leader.shortfall()));
+                false
+            });
+        }
+        partition.role = Role::Leader(leader);
+        for (ticket, message) in refused {
+            self.tell_produced(
+                ticket,
+                Err(Failure { message: Some(message), ..ErrorCode::NotEnoughReplicasAfterAppend.into() }),
+            );
+        }
+        if is_new_epoch {
+            self.wake(key);
+        }
+        self.commit(key);
+    }
+
+    /// Whether this broker leads the partition.
+    pub(crate) fn leads(&self, key: &PartitionKey) -> bool {
+        self.by_key.get(key).is_some_and(|partition| matches!(partition.role, Role::Leader(_)))
+    }
+
+    /// Answers all that wait at a partition with `code`.
+    pub(super) fn dismiss(&mut self, key: PartitionKey, code: ErrorCode) {
+        let Some(partition) = self.by_key.get_mut(&key) else { return };
+        self.parked.remove(&key);
+        if self.replays.remove(&partition.log).is_some() {
+            self.disk.forget_replay(partition.log);
+        }
+        let (waiters, parked) = (partition.take_waiters(-1), std::mem::take(&mut partition.parked));
+        let (watches, deleting) = (std::mem::take(&mut partition.watches), std::mem::take(&mut partition.deleting));
+        waiters.into_iter().for_each(|waiter| self.fail_waiter(waiter, code));
+        parked.into_iter().for_each(|parked| self.fail_parked(parked, code));
+        watches.into_keys().for_each(|ticket| self.tell(ticket, Tell::Fetched(Fetched::failed(code))));
+        deleting.into_iter().for_each(|(ticket, _)| self.tell(ticket, Tell::Deleted(Err(code))));
+    }
+
+    /// A replica is at best in this state from now on.
+    pub(super) fn worsen(&mut self, key: PartitionKey, health: Health) {
+        if let Some(partition) =
+            self.by_key.get_mut(&key).filter(|it| it.health < health && self.settings.cluster.is_some())
+        {
+            (partition.health, self.wants_review) = (health, true);
+            self.progressed.insert(key);
+        }
+    }
+
+    /// Holds all replicas against what the metadata says of them. One that is not well is first reported as lost, which takes it out of
+    /// the ISR, and replaced only when the metadata says that another leads and this one cannot be elected.
+    pub(crate) fn care(&self, image: &MetadataImage, directory_ids: &[Uuid]) -> Care {
+        let (me, mut care) = (self.settings.node_id, Care::default());
+        for (key, partition) in &self.by_key {
+            let Some(state) = image.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index)) else {
+                continue;
+            };
+            let is_eligible =
+                state.isr.iter().chain(state.eligible_leader_replicas.iter().flatten()).any(|id| *id == me);
+            let may_replace =
+                matches!(partition.health, Health::Damaged | Health::Fenced) && !self.replaced.contains(key);
+            let is_lost = partition.is_stepping_down
+                || (partition.is_replicated && partition.health >= Health::Fenced)
+                || (may_replace && state.isr.iter().any(|id| *id != me));
+            let own =
+                self.store.place(partition.log).dir.and_then(|dir| directory_ids.get(usize::from(dir.0)).copied());
+            // A last leader that comes back with an empty disk must not look as if it had its records.
+            let may_be_found = state.leader >= 0 || is_eligible || !partition.is_replicated;
+            match if is_lost { Some(LOST_DIRECTORY) } else { own.filter(|_| may_be_found) } {
+                Some(wanted) if wanted != directory_of(state, me) => {
+                    care.directories.entry(wanted).or_default().push(*key)
+                }
+                _ if is_lost && may_replace && state.leader >= 0 && !is_eligible => care.to_replace.push(*key),
+                _ => {}
+            }
+        }
+        care
+    }
+
+    /// What a restart should know.
+    pub(crate) fn high_watermarks(&self) -> HighWatermarks {
+        let replicated = self.by_key.iter().filter(|(_, it)| it.is_replicated);
+        HighWatermarks(replicated.map(|(key, it)| (*key, (it.leader_epoch, it.high_watermark))).collect())
+    }
+}

@@ -1,0 +1,37 @@
+//! The high watermarks of a shard as bytes. They are a floor after a restart: without them, a leader whose ISR is too small would show
+//! consumers nothing.
+//!
+//! ```text
+//! for each partition: topic id 16 | index i32 | leader epoch i32 | high watermark i64      big-endian
+//! ```
+
+use crate::PartitionKey;
+use protocol::{DecodeError, Reader};
+use std::collections::BTreeMap;
+
+/// Leader epoch and high watermark, by partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HighWatermarks(pub(crate) BTreeMap<PartitionKey, (i32, i64)>);
+
+impl HighWatermarks {
+    /// Adds what a shard wrote. A partition may have had several shards in turn; its newest entry counts.
+    pub fn read(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
+        let mut r = Reader::new(bytes);
+        while r.position() < bytes.len() {
+            let (key, entry) = (PartitionKey { topic: r.uuid()?, index: r.i32()? }, (r.i32()?, r.i64()?));
+            self.0.entry(key).and_modify(|known| *known = entry.max(*known)).or_insert(entry);
+        }
+        Ok(())
+    }
+
+    /// What [`HighWatermarks::read`] takes.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for (key, (epoch, offset)) in &self.0 {
+            for field in [&key.topic.0[..], &key.index.to_be_bytes(), &epoch.to_be_bytes(), &offset.to_be_bytes()] {
+                bytes.extend_from_slice(field);
+            }
+        }
+        bytes
+    }
+}

@@ -1,0 +1,195 @@
+//! What the leader of a partition knows of its followers in one epoch, and what follows from that.
+//!
+//! The ISR is taken from the metadata alone, never from the controller's answer: so the leader always sees it together with the
+//! `min.insync.replicas` that the controller saw.
+
+use crate::controller::elect::RECOVERING;
+use crate::limits::{JOINING_MS, PROPOSAL_RETRY_MS};
+use crate::metadata::PartitionImage;
+use crate::partition::ask::ReplicaFetch;
+use protocol::ErrorCode;
+use protocol::messages::alter_partition::BrokerState;
+
+/// One follower.
+#[derive(Clone, Copy, Debug, Default)]
+struct Progress {
+    id: i32,
+    is_in_isr: bool,
+    /// Whether it is in the ISR that is proposed. It may be in the controller's already, and so counts as a member.
+    is_proposed: bool,
+    /// Its last fetch, with the most that its process has acknowledged.
+    fetch: Option<ReplicaFetch>,
+    /// When the leader's log last ended where the follower has flushed by now.
+    caught_up_ms: u64,
+    /// An end of the leader's log that it has yet to reach, and when that was the end.
+    goal: Option<(i64, u64)>,
+    /// Outside the ISR: until when the high watermark waits for it.
+    joining_until_ms: u64,
+    /// Outside the ISR: until when its last fetch is fresh enough to propose it by.
+    heard_until_ms: u64,
+}
+
+/// The leader's state. The default is that of a partition with one replica.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Leader {
+    /// Where the log ended when the epoch began. An earlier leader may have committed all of that.
+    pub(crate) epoch_start: i64,
+    pub(crate) partition_epoch: i32,
+    min_isr: usize,
+    is_recovering: bool,
+    followers: Vec<Progress>,
+    /// The followers that are proposed for the ISR on top of `partition_epoch`.
+    proposal: Option<Vec<BrokerState>>,
+    /// Not before this is a proposal sent, or sent again.
+    propose_ms: u64,
+}
+
+impl Progress {
+    fn flushed(&self) -> i64 {
+        self.fetch.map_or(-1, |fetch| fetch.flushed)
+    }
+
+    fn may_join(&self, committed: i64, now_ms: u64) -> bool {
+        now_ms < self.heard_until_ms && self.flushed() >= committed
+    }
+}
+
+impl Leader {
+    /// At the beginning of an epoch, without followers yet.
+    pub(crate) fn new(epoch_start: i64) -> Leader {
+        Leader { epoch_start, ..Leader::default() }
+    }
+
+    /// Takes replicas and ISR as the metadata has them.
+    pub(crate) fn assign(&mut self, state: &PartitionImage, min_isr: usize, now_ms: u64) {
+        if state.partition_epoch != self.partition_epoch {
+            self.withdraw(0);
+        }
+        let follower = |id: &i32| {
+            let new = Progress { id: *id, caught_up_ms: now_ms, ..Progress::default() };
+            let known = self.followers.iter().copied().find(|known| known.id == *id).unwrap_or(new);
+            let is_in_isr = state.isr.contains(id);
+            match (known.is_in_isr, is_in_isr) {
+                // It has to show again what it has.
+                (true, false) => new,
+                (false, true) => Progress { is_in_isr, caught_up_ms: now_ms, ..known },
+                _ => known,
+            }
+        };
+        self.followers = state.replicas.iter().filter(|id| **id != state.leader).map(follower).collect();
+        (self.partition_epoch, self.min_isr) = (state.partition_epoch, min_isr);
+        self.is_recovering = state.leader_recovery_state == RECOVERING;
+    }
+
+    /// Whether the ISR is large enough for records to be committed.
+    pub(crate) fn has_min_isr(&self) -> bool {
+        self.isr_count() >= self.min_isr
+    }
+
+    /// Why it is not, for a producer.
+    pub(crate) fn shortfall(&self) -> String {
+        format!("{} replica(s) are in sync, and min.insync.replicas is {}", self.isr_count(), self.min_isr)
+    }
+
+    fn isr_count(&self) -> usize {
+        1 + self.followers.iter().filter(|it| it.is_in_isr).count()
+    }
+
+    /// Up to where all replicas that count have flushed; `None` while the high watermark stands still.
+    pub(crate) fn committed(&self, own_flushed: i64, now_ms: u64) -> Option<i64> {
+        let counts = |it: &&Progress| it.is_in_isr || it.is_proposed || now_ms < it.joining_until_ms;
+        self.has_min_isr()
+            .then(|| self.followers.iter().filter(counts).map(Progress::flushed).fold(own_flushed, i64::min))
+    }
+
+    /// The lowest start of the logs in sync.
+    pub(crate) fn lowest_start(&self, own: i64) -> i64 {
+        self.followers
+            .iter()
+            .filter(|it| it.is_in_isr)
+            .map(|it| it.fetch.map_or(-1, |fetch| fetch.log_start))
+            .fold(own, i64::min)
+    }
+
+    /// Whether a consumer finds `offset` at this follower.
+    pub(crate) fn can_serve(&self, id: i32, offset: i64) -> bool {
+        let fetch = self.followers.iter().find(|it| it.id == id && it.is_in_isr).and_then(|it| it.fetch);
+        fetch.is_some_and(|fetch| (fetch.log_start..=fetch.flushed).contains(&offset))
+    }
+
+    /// A follower whose log agrees with ours up to `offset` fetches. Ours ends at `end`.
+    pub(crate) fn fetched(
+        &mut self,
+        mut fetch: ReplicaFetch,
+        offset: i64,
+        end: i64,
+        now_ms: u64,
+    ) -> Result<(), ErrorCode> {
+        let follower = self.followers.iter_mut().find(|it| it.id == fetch.id).ok_or(ErrorCode::UnknownLeaderEpoch)?;
+        fetch.flushed = fetch.flushed.min(offset);
+        match follower.fetch {
+            Some(last) if fetch.broker_epoch != -1 && fetch.broker_epoch < last.broker_epoch => {
+                return Err(ErrorCode::NotLeaderOrFollower);
+            }
+            // A follower has several connections, so a fetch may be older than the last one. Outside the ISR it may have begun anew.
+            Some(last) if fetch.broker_epoch == last.broker_epoch && (follower.is_in_isr || offset >= last.flushed) => {
+                fetch.flushed = fetch.flushed.max(last.flushed);
+            }
+            _ => {}
+        }
+        follower.fetch = Some(fetch);
+        let reached_ms = follower.goal.take_if(|(goal, _)| *goal <= fetch.flushed).map(|(_, ms)| ms);
+        if let Some(ms) = if fetch.flushed >= end { Some(now_ms) } else { reached_ms } {
+            (follower.caught_up_ms, follower.joining_until_ms) = (ms, ms + JOINING_MS);
+        }
+        follower.goal.get_or_insert((end, now_ms));
+        follower.heard_until_ms = now_ms + JOINING_MS;
+        if !fetch.may_join {
+            (follower.joining_until_ms, follower.heard_until_ms) = (0, 0);
+        }
+        Ok(())
+    }
+
+    /// Whether [`Leader::propose`] would add a follower now.
+    pub(crate) fn can_grow(&self, high_watermark: i64, now_ms: u64) -> bool {
+        let may_join = |it: &Progress| !it.is_in_isr && it.may_join(high_watermark.max(self.epoch_start), now_ms);
+        self.proposal.is_none() && now_ms >= self.propose_ms && self.followers.iter().any(may_join)
+    }
+
+    /// The followers that should be in the ISR, if the controller has to be told so now.
+    pub(crate) fn propose(
+        &mut self,
+        high_watermark: i64,
+        end: i64,
+        lag_ms_max: u64,
+        now_ms: u64,
+    ) -> Option<Vec<BrokerState>> {
+        if now_ms < self.propose_ms {
+            return None;
+        }
+        if self.proposal.is_none() {
+            let (committed, is_recovering) = (high_watermark.max(self.epoch_start), self.is_recovering);
+            let belongs = |it: &Progress| match it.is_in_isr {
+                true => it.flushed() >= end || now_ms <= it.caught_up_ms.saturating_add(lag_ms_max),
+                false => !is_recovering && it.may_join(committed, now_ms),
+            };
+            if !is_recovering && self.followers.iter().all(|it| it.is_in_isr == belongs(it)) {
+                return None;
+            }
+            self.followers.iter_mut().for_each(|it| it.is_proposed = belongs(it));
+            let state = |it: &Progress| BrokerState {
+                broker_id: it.id,
+                broker_epoch: it.fetch.map_or(-1, |fetch| fetch.broker_epoch),
+            };
+            self.proposal = Some(self.followers.iter().filter(|it| it.is_proposed).map(state).collect());
+        }
+        self.propose_ms = now_ms + PROPOSAL_RETRY_MS;
+        self.proposal.clone()
+    }
+
+    /// The proposal will not be taken any more; the next one is not made before `next_ms`.
+    pub(crate) fn withdraw(&mut self, next_ms: u64) {
+        (self.proposal, self.propose_ms) = (None, next_ms);
+        self.followers.iter_mut().for_each(|it| it.is_proposed = false);
+    }
+}

@@ -1,0 +1,306 @@
+//! A shard's fetches from the leaders of its partitions: for each leader one for the replicas in sync, and others for the rest.
+//!
+//! A Kafka takes the offset that is asked for as acknowledged, so it is asked only when all is flushed. A Ringlog is asked for more at
+//! once, and is told of flushes by fetches of their own, which want no records.
+
+use super::Purpose;
+use crate::api::fetchers::REPLICA_STATE_SINCE;
+use crate::cluster::links::{Call, Lane, Outcome};
+use crate::io::Timer;
+use crate::limits::FETCH_PAUSE_MS;
+use crate::metadata::shard_of;
+use crate::partition::lookup::EARLIEST;
+use crate::replication::session::{self, Positions, Session, by_topic};
+use crate::replication::throttle::Throttle;
+use crate::settings::ClusterSettings;
+use crate::{Broker, PartitionKey, Store};
+use protocol::messages::fetch::{FetchPartition, PartitionData, ReplicaState};
+use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::{ApiVersionsRequest, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
+use protocol::{ErrorCode, VersionRange};
+use raft::Address;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A leader's id, and which of the fetches from it is meant.
+pub(super) type FetcherKey = (i32, Lane);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Step {
+    #[default]
+    Idle,
+    /// A fetch is out, and may be waiting for records.
+    Asked,
+    /// The same, and there is more to ask for.
+    Outdated,
+    /// The leader has been told not to wait.
+    Hurried,
+}
+
+/// One run of fetches.
+#[derive(Debug, Default)]
+struct Fetcher {
+    to: Address,
+    /// Of the leader's process.
+    broker_epoch: i64,
+    /// With their leader epochs.
+    partitions: BTreeMap<PartitionKey, i32>,
+    session: Session,
+    step: Step,
+    pause_ms: u64,
+    paused_until_ms: u64,
+}
+
+/// All of a shard.
+#[derive(Debug, Default)]
+pub(super) struct Fetchers {
+    by_key: BTreeMap<FetcherKey, Fetcher>,
+    /// By leader: where it is, and the partitions that have flushed more than it knows.
+    unacknowledged: BTreeMap<i32, (Address, BTreeSet<PartitionKey>)>,
+    /// Leaders that have yet to answer an acknowledgement. The next one gathers meanwhile.
+    acknowledging: BTreeSet<i32>,
+    /// Leaders without our listener, of which the operator knows.
+    unreachable: BTreeSet<i32>,
+    /// The image has changed since the partitions were dealt out.
+    pub(super) is_outdated: bool,
+    pub(super) throttle: Throttle,
+}
+
+impl<S: Store> Broker<S> {
+    pub(super) fn drive_fetchers(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
+        let progressed = std::mem::take(&mut self.partitions.progressed);
+        if self.cluster.has_left {
+            return;
+        }
+        if std::mem::take(&mut self.cluster.fetchers.is_outdated) {
+            self.deal_partitions(cluster);
+        }
+        let replica_id = self.settings.node_id;
+        let me = ReplicaState { replica_id, replica_epoch: self.image.broker_epoch(replica_id) };
+        let deadline_ms = timer.now_ms + cluster.replica_fetch_wait_max_ms + cluster.replica_socket_timeout_ms;
+        let (fetchers, links) = (&mut self.cluster.fetchers, &mut self.cluster.links);
+        fetchers.by_key.retain(|_, fetcher| fetcher.step != Step::Idle || !fetcher.partitions.is_empty());
+        for (&(leader, lane), fetcher) in &mut fetchers.by_key {
+            let is_ringlog = self.image.is_ringlog(leader);
+            let free_ms = if lane == Lane::Throttled { fetchers.throttle.free_ms() } else { 0 };
+            if fetcher.step == Step::Idle && timer.is_due(fetcher.paused_until_ms.max(free_ms)) {
+                let mut pauses = Timer::new(self.now);
+                let mut wanted: Positions = fetcher
+                    .partitions
+                    .keys()
+                    .filter_map(|key| Some((*key, self.partitions.position(key, &mut pauses)?)))
+                    .collect();
+                timer.is_due(pauses.wake_ms);
+                if wanted.is_empty()
+                    || (!is_ringlog && wanted.iter().any(|(_, at)| at.flushed_offset < at.fetch_offset))
+                {
+                    continue;
+                }
+                for (_, at) in &mut wanted {
+                    at.partition_max_bytes = cluster.replica_fetch_max_bytes;
+                    if !is_ringlog {
+                        at.flushed_offset = -1;
+                    }
+                    // To hear of every new high watermark costs an answer, and matters only where consumers read from followers.
+                    if !cluster.selects_by_rack {
+                        at.high_watermark = i64::MAX;
+                    }
+                }
+                let request = FetchRequest {
+                    replica_state: me.clone(),
+                    max_wait_ms: cluster.replica_fetch_wait_max_ms.min(pauses.wake_ms - timer.now_ms) as i32,
+                    min_bytes: 1,
+                    max_bytes: if lane == Lane::Throttled {
+                        cluster.replica_fetch_max_bytes
+                    } else {
+                        cluster.replica_fetch_response_max_bytes
+                    },
+                    ..fetcher.session.request(wanted)
+                };
+                links.call(&fetcher.to, lane, fetch_call(request), Purpose::Fetch((leader, lane)), deadline_ms);
+                fetcher.step = Step::Asked;
+            } else if is_ringlog {
+                for key in progressed.iter().filter(|key| fetcher.partitions.contains_key(key)) {
+                    fetchers
+                        .unacknowledged
+                        .entry(leader)
+                        .or_insert_with(|| (fetcher.to.clone(), BTreeSet::new()))
+                        .1
+                        .insert(*key);
+                    if fetcher.step == Step::Asked && fetcher.session.asked(key).is_none() {
+                        fetcher.step = Step::Outdated;
+                    }
+                }
+                if fetcher.step == Step::Outdated {
+                    // Any request behind the fetch ends its wait.
+                    let any = Call { versions: VersionRange::new(0, 0), ..Call::of(ApiVersionsRequest::default()) };
+                    links.call(&fetcher.to, lane, any, Purpose::Nothing, deadline_ms);
+                    fetcher.step = Step::Hurried;
+                }
+            }
+        }
+        for (leader, (to, keys)) in
+            fetchers.unacknowledged.extract_if(.., |leader, _| fetchers.acknowledging.insert(*leader))
+        {
+            let asked: Positions =
+                keys.into_iter().filter_map(|key| Some((key, self.partitions.position(&key, timer)?))).collect();
+            let request = FetchRequest {
+                replica_state: me.clone(),
+                topics: session::topics(asked.iter().cloned()),
+                ..FetchRequest::default()
+            };
+            links.call(
+                &to,
+                Lane::Acknowledgements,
+                fetch_call(request),
+                Purpose::Acknowledgement(leader, asked),
+                deadline_ms,
+            );
+        }
+    }
+
+    /// Gives each partition that is followed here to its fetcher.
+    fn deal_partitions(&mut self, cluster: &ClusterSettings) {
+        let (me, image, fetchers) = (self.settings.node_id, &self.image, &mut self.cluster.fetchers);
+        let mut dealt: BTreeMap<FetcherKey, BTreeMap<PartitionKey, i32>> =
+            fetchers.by_key.keys().map(|key| (*key, BTreeMap::new())).collect();
+        for (topic, state) in image.topics().flat_map(|topic| topic.partitions.iter().map(move |state| (topic, state)))
+        {
+            let key = PartitionKey { topic: topic.id, index: state.partition_id };
+            if state.leader < 0
+                || state.leader == me
+                || !state.replicas.contains(&me)
+                || shard_of(key.topic, key.index, self.shards) != self.me
+            {
+                continue;
+            }
+            let behind = if topic.settings.follower_throttled_replicas.has(key.index, me) {
+                Lane::Throttled
+            } else {
+                Lane::CatchingUp
+            };
+            let lane = if state.isr.contains(&me) { Lane::InSync } else { behind };
+            dealt.entry((state.leader, lane)).or_default().insert(key, state.leader_epoch);
+        }
+        for ((leader, lane), mut partitions) in dealt {
+            let listener = &cluster.inter_broker_listener_name;
+            let to = image.endpoint(leader, listener).map(|at| Address { host: at.host, port: at.port });
+            if to.is_none() && !std::mem::take(&mut partitions).is_empty() && fetchers.unreachable.insert(leader) {
+                tracing::error!(
+                    "broker {leader} has no listener {listener}, so nothing is copied from it; see inter.broker.listener.name"
+                );
+            }
+            let fetcher = fetchers.by_key.entry((leader, lane)).or_default();
+            let (to, broker_epoch) = (to.unwrap_or_default(), image.broker_epoch(leader));
+            // A machine that lost its power closes no connection.
+            let is_gone = !image.is_alive(leader) || (fetcher.broker_epoch, &fetcher.to) != (broker_epoch, &to);
+            let is_unwanted =
+                |of| (of == lane && (is_gone || partitions.is_empty())) || (of == Lane::Acknowledgements && is_gone);
+            self.cluster.links.hang_up(|at, of| *at == fetcher.to && is_unwanted(of));
+            if partitions.iter().any(|(key, epoch)| fetcher.partitions.get(key) != Some(epoch)) {
+                (fetcher.pause_ms, fetcher.paused_until_ms) = (0, 0);
+                if fetcher.step == Step::Asked {
+                    fetcher.step = Step::Outdated;
+                }
+            }
+            (fetcher.to, fetcher.broker_epoch, fetcher.partitions) = (to, broker_epoch, partitions);
+        }
+    }
+
+    pub(super) fn fetch_answered(
+        &mut self,
+        (leader, lane): FetcherKey,
+        outcome: &Outcome<S::Chunk>,
+        cluster: &ClusterSettings,
+    ) {
+        let fetchers = &mut self.cluster.fetchers;
+        let Some(fetcher) = fetchers.by_key.get_mut(&(leader, lane)) else { return };
+        fetcher.step = Step::Idle;
+        let Some(response) =
+            outcome.read(FetchResponse::decode).ok().filter(|it| it.error_code == ErrorCode::None.code())
+        else {
+            fetcher.session.reset();
+            fetcher.pause_ms = (fetcher.pause_ms * 2).max(FETCH_PAUSE_MS).min(cluster.replica_fetch_backoff_ms);
+            fetcher.paused_until_ms = self.now.mono_ms + fetcher.pause_ms;
+            return;
+        };
+        fetcher.session.answered(response.session_id);
+        fetcher.pause_ms = 0;
+        let mut out_of_range = Positions::new();
+        for (key, answer) in answers(&response) {
+            let Some(asked) = fetcher.session.asked(&key).filter(|_| fetcher.partitions.contains_key(&key)) else {
+                continue;
+            };
+            self.partitions.follow(self.now, key, asked, answer);
+            if answer.error_code == ErrorCode::OffsetOutOfRange.code() {
+                out_of_range.push((key, asked.clone()));
+            }
+            if lane == Lane::Throttled {
+                fetchers.throttle.charge(answer.records.len(), self.now.mono_ms);
+            }
+        }
+        if out_of_range.is_empty() {
+            return;
+        }
+        out_of_range.sort_by_key(|(key, _)| *key);
+        let earliest = |(key, at): &(PartitionKey, FetchPartition)| {
+            (
+                *key,
+                ListOffsetsPartition {
+                    partition_index: key.index,
+                    current_leader_epoch: at.current_leader_epoch,
+                    timestamp: EARLIEST,
+                    ..Default::default()
+                },
+            )
+        };
+        let name = |id| self.image.topic_by_id(id).map(|topic| topic.name.to_string()).unwrap_or_default();
+        let topics = by_topic(out_of_range.iter().map(earliest), |id, partitions| ListOffsetsTopic {
+            name: name(id).into(),
+            partitions,
+        });
+        let call = Call::of(ListOffsetsRequest { replica_id: self.settings.node_id, topics, ..Default::default() });
+        self.cluster.links.call(
+            &fetcher.to,
+            Lane::Acknowledgements,
+            call,
+            Purpose::LeaderStarts(out_of_range),
+            self.now.mono_ms + cluster.replica_socket_timeout_ms,
+        );
+    }
+
+    /// One that was lost is not sent again: the next fetch says the same.
+    pub(super) fn acknowledgement_answered(&mut self, leader: i32, asked: &Positions, outcome: &Outcome<S::Chunk>) {
+        self.cluster.fetchers.acknowledging.remove(&leader);
+        for (key, answer) in answers(&outcome.read(FetchResponse::decode).unwrap_or_default()) {
+            if let Some(at) = session::find(asked, &key) {
+                self.partitions.hear_committed(key, at.current_leader_epoch, at.fetch_offset, answer);
+            }
+        }
+    }
+
+    pub(super) fn starts_answered(&mut self, asked: &Positions, outcome: &Outcome<S::Chunk>) {
+        for topic in outcome.read(ListOffsetsResponse::decode).unwrap_or_default().topics {
+            let Some(id) = self.image.topic(&topic.name).map(|known| known.id) else { continue };
+            for answer in topic.partitions.iter().filter(|it| it.error_code == ErrorCode::None.code()) {
+                let key = PartitionKey { topic: id, index: answer.partition_index };
+                session::find(asked, &key)
+                    .into_iter()
+                    .for_each(|at| self.partitions.leader_starts_at(key, at, answer.offset));
+            }
+        }
+    }
+}
+
+fn answers<'r, 'a>(response: &'r FetchResponse<'a>) -> impl Iterator<Item = (PartitionKey, &'r PartitionData<'a>)> {
+    response.responses.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|it| (PartitionKey { topic: topic.topic_id, index: it.partition_index }, it))
+    })
+}
+
+fn fetch_call(request: FetchRequest<'static>) -> Call {
+    Call::fitted(request, |request, version| {
+        if version < REPLICA_STATE_SINCE {
+            request.replica_id = std::mem::take(&mut request.replica_state).replica_id;
+        }
+    })
+}

@@ -1,0 +1,258 @@
+//! Administration goes to the active controller in an Envelope (KIP-590), from shard 0.
+//!
+//! Kafka answers as soon as the controller has, so that a client may not find the topic that it has just made. Here the controller is
+//! then asked where its log ends, and the answer waits until this node has applied that much.
+
+use super::{NO_CONTROLLER, Purpose};
+use crate::api::{self, Api, k03_metadata};
+use crate::cluster::links::{Call, Lane, Outcome};
+use crate::controller::plan::{Layout, Rejection, auto_topic, internal_defaults};
+use crate::io::{ReplyPart, Timer};
+use crate::limits::{CONTROLLER_RETRY_MS, CONTROLLER_WAIT_MS, FORWARDED_MAX};
+use crate::request::{Disconnect, Request};
+use crate::{Broker, Chunk, Store};
+use protocol::client::InFlight;
+use protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
+use protocol::messages::describe_quorum::{PartitionData, TopicData};
+use protocol::messages::{
+    CreateTopicsRequest, CreateTopicsResponse, DescribeQuorumRequest, DescribeQuorumResponse, EnvelopeRequest,
+    EnvelopeResponse,
+};
+use protocol::{ApiKey, ErrorCode, Reader};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+
+/// Kafka's DefaultPrincipalData in version 0: User, ANONYMOUS, no token.
+const ANONYMOUS: &[u8] = b"\0\0\x05User\x0aANONYMOUS\0\0";
+/// How this node asks for topics itself; every controller has the version.
+const CREATE_TOPICS: InFlight = InFlight { key: ApiKey::CreateTopics, version: 7, correlation_id: 0 };
+
+/// Who waits for the controller.
+#[derive(Debug)]
+enum Asker<C> {
+    /// A client, for the answer to its request.
+    Client(Request<C>),
+    /// This node, for topics that it needs or that a Metadata request names.
+    Topics(Option<Request<C>>),
+}
+
+#[derive(Debug)]
+enum Step {
+    Unsent {
+        at_ms: u64,
+    },
+    Sent,
+    /// With the answer's header and body, and the version of the metadata that it waits for.
+    Answered(Vec<u8>, i64),
+}
+
+#[derive(Debug)]
+struct Forward<C> {
+    /// Header and body.
+    request: C,
+    asker: Asker<C>,
+    step: Step,
+    /// When it stops waiting for a controller, or for the metadata.
+    deadline_ms: u64,
+}
+
+/// The requests that are on their way, in order of arrival.
+#[derive(Debug)]
+pub(super) struct Forwards<C> {
+    by_id: BTreeMap<u64, Forward<C>>,
+    next_id: u64,
+}
+
+impl<C> Forwards<C> {
+    pub(super) fn new() -> Self {
+        Forwards { by_id: BTreeMap::new(), next_id: 0 }
+    }
+}
+
+impl<S: Store> Broker<S> {
+    /// Has the controller answer a client.
+    pub(in crate::serve) fn forward_request(&mut self, request: &Request<S::Chunk>) {
+        self.begin_forward(request.frame.clone(), Asker::Client(request.clone()));
+    }
+
+    /// Has the controller make topics with the defaults for their names, and then answers a Metadata request.
+    pub(in crate::serve) fn request_topics(&mut self, names: &[String], metadata: Option<&Request<S::Chunk>>) {
+        let settings = &self.settings;
+        let topic = |name: &String| {
+            let (mut partitions, mut factor) = (None, None);
+            if let Layout::Count { partitions: count, replication_factor } = auto_topic(&self.image, name).layout {
+                (partitions, factor) = (count, replication_factor);
+            }
+            // What this broker's file leaves open, the controller's says.
+            let is_set = |key| settings.statics.contains_key(key);
+            let configs = internal_defaults(&self.image, name).into_iter();
+            CreatableTopic {
+                name: name.clone().into(),
+                num_partitions: partitions
+                    .or(is_set("num.partitions").then_some(settings.num_partitions))
+                    .unwrap_or(-1),
+                replication_factor: factor
+                    .or(is_set("default.replication.factor").then_some(settings.default_replication_factor))
+                    .unwrap_or(-1),
+                assignments: Vec::new(),
+                configs: configs
+                    .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) })
+                    .collect(),
+            }
+        };
+        let request = CreateTopicsRequest {
+            topics: names.iter().map(topic).collect(),
+            timeout_ms: settings.request_timeout_ms,
+            validate_only: false,
+        };
+        #[expect(clippy::expect_used, reason = "the names were checked, and the version has every field")]
+        let frame = CREATE_TOPICS
+            .frame("ringlog", |w| request.encode(w, CREATE_TOPICS.version))
+            .expect("it can be written")
+            .split_off(size_of::<u32>());
+        if metadata.is_some() || self.cluster.forwards.by_id.values().all(|other| *other.request != frame) {
+            self.begin_forward(S::Chunk::from_vec(frame), Asker::Topics(metadata.cloned()));
+        }
+    }
+
+    fn begin_forward(&mut self, request: S::Chunk, asker: Asker<S::Chunk>) {
+        let forwards = &mut self.cluster.forwards;
+        // Metadata of other topics is not held up for one that cannot be made.
+        let is_hopeless = matches!(asker, Asker::Topics(_)) && self.image.controller_id().is_none();
+        if is_hopeless || forwards.by_id.len() >= FORWARDED_MAX {
+            return self.end_forward(
+                asker,
+                Err(Rejection::new(ErrorCode::RequestTimedOut, "Too many requests wait for the controller")),
+            );
+        }
+        forwards.next_id += 1;
+        let deadline_ms = self.now.mono_ms + CONTROLLER_WAIT_MS;
+        forwards
+            .by_id
+            .insert(forwards.next_id, Forward { request, asker, step: Step::Unsent { at_ms: 0 }, deadline_ms });
+        self.cluster.wake_ms = 0;
+    }
+
+    pub(super) fn drive_forwards(&mut self, timer: &mut Timer) {
+        let applied = self.cluster.seat.as_ref().map_or(0, |seat| seat.standing.applied());
+        let ended = self.cluster.forwards.by_id.extract_if(.., |_, forward| match forward.step {
+            Step::Sent => false,
+            Step::Answered(_, version) if version <= applied => true,
+            _ => timer.is_due(forward.deadline_ms),
+        });
+        for (_, Forward { asker, step, .. }) in ended.collect::<Vec<_>>() {
+            match step {
+                Step::Answered(answer, _) => self.end_forward(asker, Ok(answer)),
+                _ => self.end_forward(asker, Err(Rejection::new(ErrorCode::RequestTimedOut, NO_CONTROLLER))),
+            }
+        }
+        let Some(to) = self.image.controller_address() else { return };
+        for (id, forward) in &mut self.cluster.forwards.by_id {
+            if !matches!(forward.step, Step::Unsent { at_ms } if timer.is_due(at_ms)) {
+                continue;
+            }
+            forward.step = Step::Sent;
+            let host = match &forward.asker {
+                Asker::Client(request) | Asker::Topics(Some(request)) => request.client.peer.ip().to_canonical(),
+                Asker::Topics(None) => Ipv4Addr::LOCALHOST.into(),
+            };
+            let host = match host {
+                IpAddr::V4(ip) => ip.octets().to_vec(),
+                IpAddr::V6(ip) => ip.octets().to_vec(),
+            };
+            let envelope = EnvelopeRequest {
+                request_data: forward.request.to_vec().into(),
+                request_principal: Some(ANONYMOUS.into()),
+                client_host_address: host.into(),
+            };
+            let deadline_ms = timer.now_ms + u64::from(self.settings.request_timeout_ms.unsigned_abs());
+            self.cluster.links.call(to, Lane::Forwarding, Call::of(envelope), Purpose::Forward(*id), deadline_ms);
+        }
+    }
+
+    pub(super) fn forward_answered(&mut self, id: u64, outcome: &Outcome<S::Chunk>) {
+        let Some(mut forward) = self.cluster.forwards.by_id.remove(&id) else { return };
+        match outcome.read(EnvelopeResponse::decode) {
+            Ok(EnvelopeResponse { error_code: 0, response_data: Some(answer) }) => {
+                let topics = vec![TopicData {
+                    topic_name: raft::TOPIC.into(),
+                    partitions: vec![PartitionData { partition_index: 0 }],
+                }];
+                let is_asked =
+                    self.call_controller(Call::of(DescribeQuorumRequest { topics }), Purpose::MetadataEnd(id));
+                forward.step = Step::Answered(answer.to_vec(), if is_asked { i64::MAX } else { 0 });
+                forward.deadline_ms = self.now.mono_ms + CONTROLLER_WAIT_MS;
+            }
+            Ok(EnvelopeResponse { error_code, .. }) if error_code != ErrorCode::NotController.code() => {
+                let code = ErrorCode::try_from(error_code)
+                    .ok()
+                    .filter(|code| *code != ErrorCode::None)
+                    .unwrap_or(ErrorCode::UnknownServerError);
+                return self.end_forward(
+                    forward.asker,
+                    Err(Rejection::new(code, format!("The controller refuses the request: {code}"))),
+                );
+            }
+            _ => forward.step = Step::Unsent { at_ms: self.now.mono_ms + CONTROLLER_RETRY_MS },
+        }
+        self.cluster.forwards.by_id.insert(id, forward);
+    }
+
+    pub(super) fn metadata_end_told(&mut self, id: u64, outcome: &Outcome<S::Chunk>) {
+        if let Some(Forward { step: Step::Answered(_, version), .. }) = self.cluster.forwards.by_id.get_mut(&id) {
+            let answer = outcome.read(DescribeQuorumResponse::decode).ok();
+            *version = answer.and_then(|it| Some(it.topics.first()?.partitions.first()?.high_watermark)).unwrap_or(0);
+        }
+    }
+
+    fn end_forward(&mut self, asker: Asker<S::Chunk>, answer: Result<Vec<u8>, Rejection>) {
+        let (served, request) = match (asker, answer) {
+            (Asker::Client(request), Ok(answer)) => {
+                let frame = [&(answer.len() as u32).to_be_bytes()[..], &answer].concat();
+                return self.answer(request.origin, vec![ReplyPart::Bytes(frame)]);
+            }
+            (Asker::Client(request), Err(why)) => (self.refuse(&request, &why), request),
+            (Asker::Topics(metadata), answer) => {
+                self.note_refused_topics(&answer.unwrap_or_default());
+                let Some(request) = metadata else { return };
+                (k03_metadata::answer(self, &request), request)
+            }
+        };
+        if let Err(refusal) = served {
+            self.close(request.origin, &refusal);
+        }
+    }
+
+    fn note_refused_topics(&mut self, answer: &[u8]) {
+        let body = CREATE_TOPICS.body(answer).unwrap_or_default();
+        for topic in
+            CreateTopicsResponse::decode(&mut Reader::new(body), CREATE_TOPICS.version).unwrap_or_default().topics
+        {
+            if let Some(code) = ErrorCode::try_from(topic.error_code).ok().filter(|code| *code != ErrorCode::None) {
+                self.controller_host.note_refused(
+                    &self.image,
+                    &topic.name,
+                    &Rejection::new(code, topic.error_message.unwrap_or_default()),
+                );
+            }
+        }
+    }
+
+    /// Answers a request that no controller has served.
+    fn refuse(&mut self, request: &Request<S::Chunk>, why: &Rejection) -> Result<(), Disconnect> {
+        if let Api::Change(planner) = api::cluster_row::<S>(request.header.key) {
+            return self.answer_without_controller(request, planner, Some(why));
+        }
+        let mut response =
+            request.body(|r, version| raft::Request::decode(r, request.header.key, version))?.refusal(why.code);
+        let message = Some(why.message.clone().into());
+        match &mut response {
+            raft::Response::DescribeQuorum(it) => it.error_message = message,
+            raft::Response::AddRaftVoter(it) => it.error_message = message,
+            raft::Response::RemoveRaftVoter(it) => it.error_message = message,
+            _ => {}
+        }
+        self.respond(request.origin, &request.header, |w, version| raft::Reply::from(response).encode(w, version));
+        Ok(())
+    }
+}

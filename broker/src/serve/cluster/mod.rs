@@ -1,0 +1,208 @@
+//! Driving a node of a cluster. Inputs only note what happened; all that follows from them is done once a turn, in
+//! [`Broker::drive_cluster`], so that one request speaks for many partitions.
+//!
+//! Shard 0 has [`quorum`], [`membership`] and [`forward`]. Every shard has [`fetchers`] and [`review`] for its own partitions.
+
+mod fetchers;
+mod forward;
+mod membership;
+mod quorum;
+mod review;
+
+use crate::cluster::links::{Call, Lane, Links, Outcome};
+use crate::cluster::{ClusterInput, FoundMetadata};
+use crate::io::Timer;
+use crate::limits::CONTROLLER_WAIT_MS;
+use crate::replication::checkpoint::HighWatermarks;
+use crate::replication::session::Positions;
+use crate::settings::ClusterSettings;
+use crate::{Broker, Chunk, Effect, PartitionKey, Store};
+use protocol::ApiKey;
+use protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Why nothing can be changed, for clients.
+pub(crate) const NO_CONTROLLER: &str =
+    "There is no active controller: more than half of the controllers must run and reach each other";
+
+/// What a request to another node is for.
+#[derive(Debug)]
+enum Purpose {
+    Quorum(raft::RequestId, ApiKey),
+    Registration,
+    Heartbeat,
+    Forward(u64),
+    /// How far the metadata goes behind that forwarded request.
+    MetadataEnd(u64),
+    ProducerIds,
+    /// ISRs, each on top of that partition epoch.
+    Proposals(BTreeMap<PartitionKey, i32>),
+    Directories,
+    Fetch(fetchers::FetcherKey),
+    /// To that leader.
+    Acknowledgement(i32, Positions),
+    LeaderStarts(Positions),
+    /// The answer says nothing that is needed.
+    Nothing,
+}
+
+/// A shard's part in the cluster; idle on a node that is alone.
+#[derive(Debug)]
+pub(crate) struct Cluster<C> {
+    links: Links<Purpose, C>,
+    /// From recovery until the start.
+    found: FoundMetadata,
+    /// On shard 0, from the start on.
+    seat: Option<Box<quorum::Seat>>,
+    forwards: forward::Forwards<C>,
+    fetchers: fetchers::Fetchers,
+    review: review::Review,
+    /// When to drive again, in monotonic milliseconds; 0 when something has happened.
+    pub(super) wake_ms: u64,
+    /// The node has handed over what it could.
+    pub(super) has_left: bool,
+}
+
+impl<C: Chunk> Cluster<C> {
+    pub(super) fn new(node_id: i32) -> Self {
+        Cluster {
+            links: Links::new(node_id),
+            found: FoundMetadata::default(),
+            seat: None,
+            forwards: forward::Forwards::new(),
+            fetchers: Default::default(),
+            review: Default::default(),
+            wake_ms: 0,
+            has_left: false,
+        }
+    }
+}
+
+impl<S: Store> Broker<S> {
+    /// Takes what recovery found on a node of a cluster. Call it as [`Broker::adopt`]; `metadata` counts on shard 0.
+    pub fn adopt_cluster(&mut self, metadata: FoundMetadata, high_watermarks: HighWatermarks) {
+        (self.cluster.found, self.partitions.checkpointed) = (metadata, high_watermarks);
+    }
+
+    /// Whether the other nodes send clients here, or never will.
+    pub fn has_joined(&self) -> bool {
+        self.is_ready()
+            && self
+                .settings
+                .cluster
+                .as_ref()
+                .is_none_or(|cluster| !cluster.is_broker || self.image.is_alive(self.settings.node_id))
+    }
+
+    /// Whether connections may be closed for a stop: see [`ClusterInput::Leave`].
+    pub fn may_stop(&self) -> bool {
+        self.settings.cluster.is_none() || self.cluster.has_left
+    }
+
+    pub(super) fn cluster_input(&mut self, input: ClusterInput<S::Chunk>) {
+        let (now, cluster) = (self.now, &mut self.cluster);
+        cluster.wake_ms = 0;
+        match (input, &mut cluster.seat) {
+            (ClusterInput::Frame(link, frame), _) => cluster.links.handle_frame(link, &frame, now.mono_ms),
+            (ClusterInput::Closed(link, error), _) => cluster.links.handle_closed(link, &error, now.mono_ms),
+            (ClusterInput::Disk(read), Some(seat)) => seat.replica.quorum.handle_disk(now.into(), read),
+            (ClusterInput::SnapshotStored(id, size_bytes), Some(seat)) => seat.replica.snapshot_stored(id, size_bytes),
+            (ClusterInput::Leave, Some(seat)) => seat.member.leave(now.mono_ms),
+            (ClusterInput::DiskFailed(reason), _) => self.give_up(reason),
+            (_, None) => {}
+        }
+        self.drain_quorum();
+    }
+
+    /// Does all that has become possible or due.
+    pub(super) fn drive_cluster(&mut self) {
+        let settings = Arc::clone(&self.settings);
+        let Some(cluster) = &settings.cluster else { return };
+        let mut timer = Timer::new(self.now);
+        self.cluster.wake_ms = u64::MAX;
+        while let Some((purpose, outcome)) = self.cluster.links.ended.pop_front() {
+            self.call_ended(purpose, &outcome, cluster);
+        }
+        self.drive_quorum(cluster, &mut timer);
+        self.drive_membership(cluster, &mut timer);
+        self.drive_forwards(&mut timer);
+        self.review(cluster, &mut timer);
+        self.drive_fetchers(cluster, &mut timer);
+        self.partitions.wake_followers();
+        self.drain_partitions();
+        let Cluster { links, seat, wake_ms, .. } = &mut self.cluster;
+        links.expire(&mut timer);
+        self.effects.extend(links.effects.drain(..).map(Effect::Cluster));
+        let quorum_ms = seat.as_ref().and_then(|seat| seat.replica.quorum.deadline_ms()).unwrap_or(u64::MAX);
+        *wake_ms = if links.ended.is_empty() { timer.wake_ms.min(quorum_ms).min(*wake_ms) } else { 0 };
+    }
+
+    fn call_ended(&mut self, purpose: Purpose, outcome: &Outcome<S::Chunk>, cluster: &ClusterSettings) {
+        match purpose {
+            Purpose::Quorum(id, key) => self.quorum_answered(id, key, outcome),
+            Purpose::Registration => self.registration_answered(outcome, cluster),
+            Purpose::Heartbeat => self.heartbeat_answered(outcome),
+            Purpose::Forward(id) => self.forward_answered(id, outcome),
+            Purpose::MetadataEnd(id) => self.metadata_end_told(id, outcome),
+            Purpose::ProducerIds => {
+                let is_block = |it: &AllocateProducerIdsResponse| {
+                    it.error_code == 0
+                        && (0..i64::MAX / 2).contains(&it.producer_id_start)
+                        && i64::from(it.producer_id_len) >= crate::controller::limits::PRODUCER_IDS_PER_BLOCK
+                };
+                self.ids_granted(
+                    outcome
+                        .read(AllocateProducerIdsResponse::decode)
+                        .ok()
+                        .filter(is_block)
+                        .map(|it| it.producer_id_start),
+                );
+            }
+            Purpose::Proposals(epochs) => self.proposals_answered(&epochs, outcome),
+            Purpose::Directories => self.directories_answered(),
+            Purpose::Fetch(key) => self.fetch_answered(key, outcome, cluster),
+            Purpose::Acknowledgement(leader, asked) => self.acknowledgement_answered(leader, &asked, outcome),
+            Purpose::LeaderStarts(asked) => self.starts_answered(&asked, outcome),
+            Purpose::Nothing => {}
+        }
+    }
+
+    /// Asks the controller for a block of producer ids for this shard.
+    pub(super) fn allocate_producer_ids(&mut self) {
+        let broker_id = self.settings.node_id;
+        let request = AllocateProducerIdsRequest { broker_id, broker_epoch: self.image.broker_epoch(broker_id) };
+        if !self.call_controller(Call::of(request), Purpose::ProducerIds) {
+            self.ids_granted(None);
+        }
+    }
+
+    /// False where no controller is known.
+    fn call_controller(&mut self, call: Call, purpose: Purpose) -> bool {
+        let Some(to) = self.image.controller_address() else { return false };
+        self.cluster.links.call(to, Lane::Changes, call, purpose, self.now.mono_ms + CONTROLLER_WAIT_MS);
+        self.cluster.wake_ms = 0;
+        true
+    }
+
+    /// This shard has a newer image than `old`.
+    pub(super) fn cluster_follows_image(&mut self, old: &crate::metadata::MetadataImage) {
+        let controller = self.image.controller_address();
+        self.cluster
+            .links
+            .hang_up(|to, lane| matches!(lane, Lane::Changes | Lane::Forwarding) && Some(to) != controller);
+        self.partitions.leader_throttle.configure(&self.image, "leader.replication.throttled.rate", self.shards);
+        self.cluster.fetchers.throttle.configure(&self.image, "follower.replication.throttled.rate", self.shards);
+        if !self.image.has_same_topics(old) || !std::ptr::eq(self.image.members(), old.members()) {
+            self.cluster.fetchers.is_outdated = true;
+        }
+        self.cluster.wake_ms = 0;
+    }
+
+    /// The node cannot be a member any more; the process says why and ends.
+    fn give_up(&mut self, reason: String) {
+        self.cluster.seat = None;
+        self.resign_controller();
+        self.controller_host.failure.get_or_insert(reason);
+    }
+}

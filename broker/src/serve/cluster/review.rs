@@ -1,0 +1,121 @@
+//! A look at all partitions of a shard, now and then and when one asks for it: what the controller has to be told of ISRs and
+//! directories, which replicas are copied anew, and the high watermarks for the next start.
+
+use super::Purpose;
+use crate::cluster::ClusterEffect;
+use crate::cluster::links::{Call, Outcome};
+use crate::io::Timer;
+use crate::limits::{CONTROLLER_RETRY_MS, REVIEW_MS};
+use crate::metadata::features::DIRECTORIES_SINCE;
+use crate::replication::session::by_topic;
+use crate::settings::ClusterSettings;
+use crate::{Broker, Effect, PartitionKey, Store};
+use protocol::ErrorCode;
+use protocol::messages::alter_partition::{AlterPartitionRequest, AlterPartitionResponse, BrokerState, TopicData};
+use protocol::messages::assign_replicas_to_dirs::{self as assign, AssignReplicasToDirsRequest, DirectoryData};
+use std::collections::BTreeMap;
+
+/// Partitions of one request: Kafka's controller takes at most 2,250 assignments at once, and writes at most 10,000 records.
+const PARTITIONS_MAX: usize = 2_000;
+
+/// When each part is due, in monotonic milliseconds.
+#[derive(Debug, Default)]
+pub(super) struct Review {
+    due_ms: u64,
+    /// Requests with proposals that are not answered yet. Further proposals gather meanwhile.
+    proposing: usize,
+    /// Never while a request is out.
+    assign_ms: u64,
+    checkpoint_ms: u64,
+    /// The high watermarks that were stored last.
+    stored: Vec<u8>,
+}
+
+impl<S: Store> Broker<S> {
+    pub(super) fn review(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
+        let review = &mut self.cluster.review;
+        if std::mem::take(&mut self.partitions.wants_review) && review.proposing == 0 {
+            review.due_ms = 0;
+        }
+        if !timer.is_due(review.due_ms) || self.cluster.has_left {
+            return;
+        }
+        review.due_ms = timer.after(REVIEW_MS.min(cluster.replica_lag_time_max_ms.div_ceil(2)));
+        if timer.now_ms >= review.checkpoint_ms {
+            review.checkpoint_ms = timer.now_ms.saturating_add(cluster.replica_high_watermark_checkpoint_interval_ms);
+            self.store_high_watermarks();
+        }
+        self.partitions.commit_all();
+        if self.image.controller_id().is_none() {
+            return;
+        }
+        let broker_id = self.settings.node_id;
+        let me = BrokerState { broker_id, broker_epoch: self.image.broker_epoch(broker_id) };
+        if self.cluster.review.proposing == 0 {
+            self.propose(&me, cluster);
+        }
+        let mut care = self.partitions.care(&self.image, &cluster.directory_ids);
+        if timer.now_ms < self.cluster.review.assign_ms || self.image.metadata_version() < DIRECTORIES_SINCE {
+            return;
+        }
+        care.to_replace.into_iter().for_each(|key| self.replace_replica(key));
+        if let Some((id, keys)) = care.directories.pop_first() {
+            let partitions = keys
+                .into_iter()
+                .take(PARTITIONS_MAX)
+                .map(|key| (key, assign::PartitionData { partition_index: key.index }));
+            let topics = by_topic(partitions, |topic_id, partitions| assign::TopicData { topic_id, partitions });
+            let request = AssignReplicasToDirsRequest {
+                broker_id,
+                broker_epoch: me.broker_epoch,
+                directories: vec![DirectoryData { id, topics }],
+            };
+            self.call_controller(Call::of(request), Purpose::Directories);
+            self.cluster.review.assign_ms = u64::MAX;
+        }
+    }
+
+    fn propose(&mut self, me: &BrokerState, cluster: &ClusterSettings) {
+        for proposals in self.partitions.propose(me, cluster.replica_lag_time_max_ms).chunks(PARTITIONS_MAX) {
+            let epochs = proposals.iter().map(|(key, proposal)| (*key, proposal.partition_epoch)).collect();
+            let topics = by_topic(proposals.iter().cloned(), |topic_id, partitions| TopicData { topic_id, partitions });
+            let request = AlterPartitionRequest { broker_id: me.broker_id, broker_epoch: me.broker_epoch, topics };
+            let call = Call::fitted(request, |request, version| {
+                for partition in
+                    request.topics.iter_mut().flat_map(|topic| &mut topic.partitions).filter(|_| version < 3)
+                {
+                    partition.new_isr = partition.new_isr_with_epochs.drain(..).map(|it| it.broker_id).collect();
+                }
+            });
+            self.cluster.review.proposing += usize::from(self.call_controller(call, Purpose::Proposals(epochs)));
+        }
+    }
+
+    /// Only a refusal is taken from the answer. After anything else the proposal may be in force, and the metadata will say.
+    pub(super) fn proposals_answered(&mut self, epochs: &BTreeMap<PartitionKey, i32>, outcome: &Outcome<S::Chunk>) {
+        self.cluster.review.proposing -= 1;
+        self.partitions.wants_review = true;
+        for topic in outcome.read(AlterPartitionResponse::decode).unwrap_or_default().topics {
+            for refused in topic.partitions.iter().filter(|it| it.error_code == ErrorCode::IneligibleReplica.code()) {
+                let key = PartitionKey { topic: topic.topic_id, index: refused.partition_index };
+                epochs.get(&key).into_iter().for_each(|epoch| self.partitions.proposal_refused(key, *epoch));
+            }
+        }
+    }
+
+    /// The metadata says what has come of it.
+    pub(super) fn directories_answered(&mut self) {
+        let review = &mut self.cluster.review;
+        review.assign_ms = self.now.mono_ms + CONTROLLER_RETRY_MS;
+        review.due_ms = review.assign_ms;
+    }
+
+    /// Has the high watermarks kept, if they have changed.
+    pub(in crate::serve) fn store_high_watermarks(&mut self) {
+        let bytes = self.partitions.high_watermarks().encode();
+        if bytes != self.cluster.review.stored {
+            self.cluster.review.stored.clone_from(&bytes);
+            self.effects.push_back(Effect::Cluster(ClusterEffect::StoreHighWatermarks(bytes)));
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! What a node of a cluster knows of the static configuration. Whether a file describes one is decided by the `node` crate.
+
+use super::Typed;
+use crate::config::Values;
+use protocol::Uuid;
+use raft::{Address, Timeouts};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+/// Silence after which a broker of ours is fenced, unless `broker.session.timeout.ms` is set.
+const SESSION_MS: u64 = 1_500;
+/// Longest time between two heartbeats: a controller of ours counts on it.
+const HEARTBEAT_MS_MAX: u64 = 250;
+/// Unless `controller.quorum.fetch.timeout.ms` is set.
+const QUORUM_FETCH_MS: u64 = 1_000;
+/// Unless `controller.quorum.election.timeout.ms` is set.
+const ELECTION_MS: u64 = 250;
+
+const _: () = assert!(SESSION_MS >= 4 * HEARTBEAT_MS_MAX, "a few late heartbeats fence no broker");
+
+/// Where a controller is reached.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ControllerListener {
+    /// Where it listens.
+    pub bind: SocketAddr,
+    /// What other nodes are told.
+    pub advertised: Address,
+}
+
+/// The static configuration of a node that is not alone.
+#[expect(missing_docs, reason = "each undocumented field is the key of the same name in config::broker")]
+#[derive(Clone, Debug, PartialEq)]
+pub struct ClusterSettings {
+    /// `process.roles` has `broker`.
+    pub is_broker: bool,
+    /// Where `process.roles` has `controller`.
+    pub controller: Option<ControllerListener>,
+    /// The first of `controller.listener.names`.
+    pub controller_listener_name: String,
+    pub inter_broker_listener_name: String,
+    /// `controller.quorum.voters`, by id.
+    pub voters: BTreeMap<i32, Address>,
+    /// `controller.quorum.bootstrap.servers`.
+    pub bootstrap_servers: Vec<Address>,
+    /// The `directory.id` of each folder of `log.dirs`; zero for one that cannot be read. The first has the metadata log.
+    pub directory_ids: Vec<Uuid>,
+
+    /// A controller makes itself a voter, in place of one with its id and another disk.
+    pub auto_join: bool,
+    /// `controller.quorum.*`.
+    pub quorum_timeouts: Timeouts,
+    pub quorum_fetch_max_bytes: i32,
+    /// `metadata.log.max.record.bytes.between.snapshots`, where it is set.
+    pub bytes_between_snapshots: Option<usize>,
+    pub heartbeat_interval_ms: u64,
+    /// `broker.session.timeout.ms` for brokers of ours.
+    pub session_timeout_ms: u64,
+    /// The same for Kafka's brokers.
+    pub kafka_session_timeout_ms: u64,
+    pub initial_broker_registration_timeout_ms: u64,
+    /// `leader.imbalance.check.interval.seconds`, if `auto.leader.rebalance.enable`.
+    pub rebalance_interval_ms: Option<u64>,
+    pub replica_fetch_backoff_ms: u64,
+    pub replica_fetch_max_bytes: i32,
+    pub replica_fetch_response_max_bytes: i32,
+    pub replica_fetch_wait_max_ms: u64,
+    pub replica_high_watermark_checkpoint_interval_ms: u64,
+    pub replica_lag_time_max_ms: u64,
+    pub replica_socket_timeout_ms: u64,
+    /// `replica.selector.class` is set: consumers are sent to a replica in their rack.
+    pub selects_by_rack: bool,
+}
+
+impl ClusterSettings {
+    /// A broker that knows no controller and no folder yet, with the times and sizes of `statics`.
+    pub fn new(statics: &Values) -> Self {
+        let at = Typed(statics);
+        let ms = |key| at.number::<u64>(key).max(1);
+        let rebalance_ms = ms("leader.imbalance.check.interval.seconds").saturating_mul(1000);
+
+        Self {
+            is_broker: true,
+            controller: None,
+            controller_listener_name: "CONTROLLER".to_owned(),
+            inter_broker_listener_name: "PLAINTEXT".to_owned(),
+            voters: BTreeMap::new(),
+            bootstrap_servers: Vec::new(),
+            directory_ids: Vec::new(),
+
+            auto_join: at.flag("controller.quorum.auto.join.enable"),
+            quorum_timeouts: Timeouts {
+                election_ms: at.explicit("controller.quorum.election.timeout.ms").unwrap_or(ELECTION_MS),
+                election_backoff_ms_max: ms("controller.quorum.election.backoff.max.ms"),
+                fetch_ms: at.explicit("controller.quorum.fetch.timeout.ms").unwrap_or(QUORUM_FETCH_MS),
+                request_ms: ms("controller.quorum.request.timeout.ms"),
+                retry_backoff_ms: ms("controller.quorum.retry.backoff.ms"),
+            },
+            quorum_fetch_max_bytes: at.number("controller.quorum.fetch.max.bytes"),
+            bytes_between_snapshots: at.explicit("metadata.log.max.record.bytes.between.snapshots"),
+            heartbeat_interval_ms: ms("broker.heartbeat.interval.ms").min(HEARTBEAT_MS_MAX),
+            session_timeout_ms: at.explicit("broker.session.timeout.ms").unwrap_or(SESSION_MS),
+            kafka_session_timeout_ms: ms("broker.session.timeout.ms"),
+            initial_broker_registration_timeout_ms: ms("initial.broker.registration.timeout.ms"),
+            rebalance_interval_ms: at.flag("auto.leader.rebalance.enable").then_some(rebalance_ms),
+            replica_fetch_backoff_ms: ms("replica.fetch.backoff.ms"),
+            replica_fetch_max_bytes: at.number::<i32>("replica.fetch.max.bytes").max(1),
+            replica_fetch_response_max_bytes: at.number::<i32>("replica.fetch.response.max.bytes").max(1),
+            replica_fetch_wait_max_ms: ms("replica.fetch.wait.max.ms"),
+            replica_high_watermark_checkpoint_interval_ms: ms("replica.high.watermark.checkpoint.interval.ms"),
+            replica_lag_time_max_ms: ms("replica.lag.time.max.ms"),
+            replica_socket_timeout_ms: ms("replica.socket.timeout.ms"),
+            selects_by_rack: statics.get("replica.selector.class").is_some_and(|class| !class.trim().is_empty()),
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! `ringlog format`, and `kafka-storage format` for the file of a cluster's node: the operator's word that a cluster begins.
+
+use super::join::{self, Past};
+use crate::args::StartArgs;
+use crate::config::{self, Config};
+use crate::identity::{self, Identity};
+use crate::metadata_log::FOLDER;
+use broker::metadata::batches::NO_TIMESTAMP;
+use broker::metadata::snapshot::SnapshotId;
+use broker::settings::ClusterSettings;
+use clap::Args;
+use cli::failure::{Failure, Outcome};
+use cli::io::Io;
+use protocol::Uuid;
+use raft::{Address, Endpoints, KRAFT_VERSIONS, ReplicaKey, Voter, VoterSet};
+use std::fs;
+use std::path::PathBuf;
+
+/// The options of `ringlog format`.
+#[derive(Clone, Debug, Args)]
+pub struct FormatArgs {
+    /// The node's settings.
+    #[arg(value_name = "server.properties")]
+    file: PathBuf,
+    #[command(flatten)]
+    founding: Founding,
+}
+
+/// Which cluster, and who votes first.
+#[derive(Clone, Debug, Args)]
+pub struct Founding {
+    /// The id that the cluster shall have; a random one if it is left out.
+    #[arg(short = 't', long, value_name = "ID", allow_hyphen_values = true)]
+    pub cluster_id: Option<String>,
+    /// This node is the only voter, until others join. For one node of a cluster without controller.quorum.voters.
+    #[arg(short, long)]
+    standalone: bool,
+    /// This node joins voters that are there.
+    #[arg(short = 'N', long)]
+    no_initial_controllers: bool,
+    /// The first voters, the same for all of them.
+    #[arg(short = 'I', long, value_name = "ID@HOST:PORT:DIRECTORY,…")]
+    initial_controllers: Option<String>,
+}
+
+impl FormatArgs {
+    /// Formats for a cluster, even where the file names no other node.
+    pub fn run(&self, io: &mut Io<'_>) -> Outcome {
+        let args = StartArgs { properties: Some(self.file.clone()), is_member: true, ..StartArgs::default() };
+        self.founding.format(&Config::load(&args).map_err(failed)?, io)
+    }
+}
+
+impl Founding {
+    /// Gives the data folders their cluster. Folders that have one keep it.
+    pub fn format(&self, config: &Config, io: &mut Io<'_>) -> Outcome {
+        let (data, shown) = (&config.data_dirs[0], config.data_dirs[0].display());
+        let (Some(cluster), Some(node_id)) = (&config.cluster, config.node_id) else {
+            return Err(
+                failed(format!("{shown} has been served by a node alone")).hint("name an empty folder in log.dirs")
+            );
+        };
+        if let Some(stored) = identity::stored(data).map_err(failed)? {
+            io.notice(format!("{shown} belongs to cluster {} already, and stays there", stored.cluster_id));
+            return Ok(());
+        }
+        let running = join::ask_controllers(cluster);
+        if let Some(id) =
+            running.as_ref().filter(|id| self.standalone || self.cluster_id.as_ref().is_some_and(|own| own != *id))
+        {
+            return Err(failed(format!("the controllers of this file run already, as cluster {id}"))
+                .hint("start the node, and it joins them"));
+        }
+        let cluster_id = self.cluster_id.clone().or(running).map_or_else(identity::random_id, Ok).map_err(failed)?;
+        check_id(&cluster_id)?;
+        let drawn: Uuid = identity::random_id().map_err(failed)?.parse().map_err(failed)?;
+        let voters = self.voters(cluster, ReplicaKey { id: node_id, directory_id: drawn })?;
+        let write = || {
+            Past::Member.mark(data)?;
+            let Some(voters) = &voters else { return Ok(()) };
+            let name = SnapshotId { end_offset: 0, epoch: 0 }.file_name();
+            fs::create_dir_all(data.join(FOLDER))?;
+            identity::replace(&data.join(FOLDER).join(name), &raft::bootstrap_snapshot(voters, NO_TIMESTAMP))
+        };
+        write().map_err(|error| failed(format!("{shown}: {error}")))?;
+        // A node that waits goes on when this file is there; it gives further folders theirs.
+        let directory = voters.as_ref().and_then(|all| all.by_id(node_id)).map_or(drawn, |own| own.key.directory_id);
+        identity::write_as(data, &Identity { cluster_id: cluster_id.clone(), node_id }, &directory.to_string())
+            .map_err(failed)?;
+        Ok(writeln!(
+            io.out,
+            "{shown} belongs to cluster {cluster_id}. Nodes with empty data folders join it when they start."
+        )?)
+    }
+
+    /// The first voters, where they go into the log.
+    fn voters(&self, cluster: &ClusterSettings, own: ReplicaKey) -> Result<Option<VoterSet>, Failure> {
+        let chosen = usize::from(self.standalone) + usize::from(self.initial_controllers.is_some());
+        let Some(listener) = cluster.controller.as_ref().filter(|_| cluster.voters.is_empty()) else {
+            let why = "this node is no controller, or controller.quorum.voters names the voters";
+            return if chosen == 0 {
+                Ok(None)
+            } else {
+                Err(Failure::usage(why).hint("leave out --standalone and --initial-controllers"))
+            };
+        };
+        if chosen + usize::from(self.no_initial_controllers) != 1 {
+            let hint =
+                "give one of --standalone (for the first node), --initial-controllers and --no-initial-controllers";
+            return Err(Failure::usage("the file has no controller.quorum.voters, so who votes first has to be said")
+                .hint(hint));
+        }
+        let entries = match &self.initial_controllers {
+            Some(list) => list.split(',').map(entry).collect::<Option<Vec<_>>>(),
+            None if self.standalone => Some(vec![(own, listener.advertised.clone())]),
+            None => return Ok(None),
+        };
+        let expected = || {
+            Failure::usage(format!(
+                "--initial-controllers: expected ID@HOST:PORT:DIRECTORY,… with node {} among them",
+                own.id
+            ))
+        };
+        let entries = entries.filter(|all| all.iter().any(|(key, _)| key.id == own.id)).ok_or_else(expected)?;
+        let voter = |(key, at): &(ReplicaKey, Address)| {
+            let endpoints = Endpoints::new([(cluster.controller_listener_name.as_str(), at.host.as_str(), at.port)])?;
+            Ok(Voter { key: *key, endpoints, kraft_versions: KRAFT_VERSIONS })
+        };
+        entries.iter().map(voter).collect::<Result<_, _>>().and_then(VoterSet::new).map(Some).map_err(failed)
+    }
+}
+
+/// `ID@HOST:PORT:DIRECTORY`.
+fn entry(word: &str) -> Option<(ReplicaKey, Address)> {
+    let (voter, directory) = word.trim().rsplit_once(':')?;
+    let (id, at) = config::cluster::voter(voter)?;
+    Some((ReplicaKey { id, directory_id: directory.parse().ok()? }, at))
+}
+
+/// Kafka's ids are 16 bytes in base64 for addresses; others are kept too, if they fit into a line.
+pub fn check_id(id: &str) -> Result<(), Failure> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
+    if !id.is_empty() && id.chars().all(is_plain) {
+        return Ok(());
+    }
+    let text = format!("--cluster-id {id:?}: expected letters, digits, - and _");
+    Err(Failure::usage(text).hint("kafka-storage random-uuid prints one"))
+}
+
+fn failed(error: impl std::fmt::Display) -> Failure {
+    Failure::failed(error.to_string())
+}

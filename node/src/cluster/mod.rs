@@ -1,0 +1,17 @@
+//! What a node of a cluster needs of files and sockets. [`format`] and [`join`] give empty data folders a cluster, [`files`] and
+//! [`quorum_log`] are what it stores, [`dial`] connects to other nodes. The rules are the `broker` and `raft` crates'.
+
+pub mod dial;
+pub mod files;
+pub mod format;
+pub mod join;
+pub mod quorum_log;
+
+use crate::store::Mem;
+use broker::Input;
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+/// Where tasks leave what the broker is to hear.
+pub type Inbox = Rc<RefCell<VecDeque<Input<Mem>>>>;

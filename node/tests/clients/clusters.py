@@ -1,0 +1,241 @@
+"""Several nodes on loopback, ours and Kafka's, and what tests do with them: load, and a look at every replica."""
+import collections
+import signal
+import struct
+import subprocess
+import threading
+import time
+
+import raw
+import servers
+from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
+from ours import command, ours, wait_for
+
+CLUSTER_ID = "Ringlog_client_suite_A"
+QUIET = {"log_level": 0, "reconnect.backoff.max.ms": 200}
+
+
+class Node:
+    """One process of ours with its file, data folder and log."""
+
+    READY = "ready: "
+
+    def __init__(self, folder, node_id, roles="broker,controller"):
+        self.id, self.roles, self.port, self.controller_port = node_id, roles, servers.free_port(), servers.free_port()
+        self.address = f"127.0.0.1:{self.port}"
+        self.file, self.data, self.log = (folder / f"{node_id}-{self.port}{end}" for end in (".properties", "", ".log"))
+        self.process, self.log_from = None, 0
+
+    def configure(self, settings):
+        listeners = {"broker": f"PLAINTEXT://{self.address}", "controller": f"CONTROLLER://127.0.0.1:{self.controller_port}"}
+        servers.write_properties(self.file, {
+            "node.id": self.id, "process.roles": self.roles, "controller.listener.names": "CONTROLLER", "log.dirs": self.data,
+            "listeners": ",".join(listeners[role] for role in self.roles.split(",")), "broker.rack": f"rack{self.id}", **settings,
+        })
+
+    def format(self, *options, cluster_id=CLUSTER_ID):
+        ours("format", "--cluster-id", cluster_id, *options, self.file)
+
+    def line(self):
+        return command("start", self.file, "--shards", 1 + self.id % 2)
+
+    def start(self):
+        with open(self.log, "ab") as log:
+            self.log_from = log.tell()
+            self.process = subprocess.Popen(self.line(), stdout=log, stderr=log)
+        return self
+
+    def said(self):
+        """Since its last start."""
+        return self.log.read_bytes()[self.log_from:].decode(errors="replace")
+
+    def says(self, text):
+        wait_for(lambda: text in self.said() or not self.runs, seconds=90, every=0.02)
+        assert text in self.said()
+
+    def ready(self):
+        self.says(self.READY)
+
+    def votes(self):
+        """Waits until it is a voter with the disk that it has now."""
+        [directory] = (line for line in (self.data / "meta.properties").read_text().split() if line.startswith("directory.id="))
+        self.says(f"node {self.id} votes with {directory}")
+
+    @property
+    def runs(self):
+        return self.process is not None and self.process.poll() is None
+
+    def kill(self):
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+
+    def stop(self):
+        self.process.send_signal(signal.SIGTERM)
+        assert self.process.wait(60) in (0, 143)
+
+    def batches(self, topic, partition, offset=0):
+        """Base offset, leader epoch and checksum of each batch that this replica has committed; None where it refuses."""
+        found = []
+        while True:
+            asked = raw.array([raw.string(topic) + raw.array([struct.pack(">iqi", partition, offset, 8 << 20)])])
+            answer = raw.ask(self.address, 1, 4, struct.pack(">iiiib", -2, 0, 0, 8 << 20, 0) + asked).data
+            at = answer.index(raw.string(topic)) + len(raw.string(topic)) + 8
+            if struct.unpack_from(">h", answer, at)[0] != 0:
+                return None
+            records, count = memoryview(answer)[at + 26:], len(found)
+            while len(records) >= 27 and len(records) >= 12 + struct.unpack_from(">i", records, 8)[0]:
+                base, size, epoch, _, crc, _, last = struct.unpack_from(">qiibIhi", records)
+                found.append((base, epoch, crc))
+                records, offset = records[12 + size:], base + last + 1
+            if len(found) == count:
+                return found
+
+
+class KafkaNode(Node):
+    """The same of Kafka 4.3.1, with a log."""
+
+    READY = "Kafka Server started"
+
+    def format(self, *options, cluster_id=CLUSTER_ID):
+        servers.java("kafka.tools.StorageTool", "format", "-t", cluster_id, "-c", self.file, *options)
+
+    def line(self):
+        return servers.java_command("kafka.Kafka", self.file, classes=servers.ECOSYSTEM_LIBS.glob("slf4j-simple*"))
+
+    def complaints(self):
+        """What Kafka says of peers that break its protocol."""
+        signs = ("] ERROR ", "Unexpected error", "non-monotonic", "marked as failed", "below high watermark")
+        return [line for line in self.log.read_text(errors="replace").splitlines() if any(sign in line for sign in signs)]
+
+
+class Cluster:
+    """Nodes with one quorum. Leaving the `with` kills them, and shows their logs if a test has failed."""
+
+    def __init__(self, nodes, settings=None, quorum="voters"):
+        voters = [node for node in nodes if "controller" in node.roles]
+        named = ",".join(f"{f'{node.id}@' if quorum == 'voters' else ''}127.0.0.1:{node.controller_port}" for node in voters)
+        self.settings = {f"controller.quorum.{quorum}": named, "min.insync.replicas": 2, "offsets.topic.num.partitions": 3,
+                         "group.initial.rebalance.delay.ms": 0, **(settings or {})}
+        self.nodes = []
+        for node in nodes:
+            self.add(node)
+
+    def add(self, node, settings=None):
+        node.configure({**self.settings, **(settings or {})})
+        self.nodes.append(node)
+        return node
+
+    def start(self):
+        """Only the first node and Kafka's are formatted; the others join."""
+        for node in self.nodes:
+            if not node.data.exists() and (node is self.nodes[0] or isinstance(node, KafkaNode)):
+                node.format()
+        for node in [node if node.runs else node.start() for node in self.nodes]:
+            node.ready()
+        return self
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, failure, *_):
+        for node in self.nodes:
+            node.kill()
+        logs = {node.log.name: node.log.read_text(errors="replace") for node in self.nodes if node.log.exists()}
+        for name, text in logs.items():
+            if failure or "panicked" in text:
+                print(f"--- {name}\n{text[-3000:]}")
+        assert not any("panicked" in text for text in logs.values())
+
+    def __getitem__(self, node_id):
+        return next(node for node in self.nodes if node.id == node_id)
+
+    @property
+    def client(self):
+        """The settings of a client."""
+        return {"bootstrap.servers": ",".join(node.address for node in self.nodes if node.runs and "broker" in node.roles), **QUIET}
+
+    def create(self, topic, partitions, factor=3, **options):
+        admin = AdminClient(self.client)
+        admin.create_topics([NewTopic(topic, partitions, factor, **options)])[topic].result(30)
+        wait_for(lambda: self.partitions(topic))
+
+    def partitions(self, topic):
+        known = AdminClient(self.client).list_topics(timeout=20).topics.get(topic)
+        return [known.partitions[index] for index in sorted(known.partitions)] if known else []
+
+    def settled(self, topic, offset=0):
+        """Waits until all replicas are in sync and have the same batches."""
+        def is_settled(partition):
+            if len(partition.isrs) < len(partition.replicas):
+                return False
+            logs = [self[node].batches(topic, partition.id, offset) for node in partition.replicas]
+            return None not in logs and all(log == logs[0] for log in logs)
+
+        wait_for(lambda: all(map(is_settled, self.partitions(topic))), seconds=60)
+
+    def read(self, topic):
+        """The values of each partition."""
+        consumer = Consumer({**self.client, "group.id": "unused", "enable.partition.eof": True, "enable.auto.commit": False,
+                             "fetch.wait.max.ms": 20})
+        left, values = {partition.id for partition in self.partitions(topic)}, collections.defaultdict(list)
+        consumer.assign([TopicPartition(topic, index, -2) for index in left])
+        while left:
+            message = consumer.poll(30)
+            assert message is not None, f"partitions {left} do not end"
+            if message.error():
+                assert message.error().code() == KafkaError._PARTITION_EOF
+                left.discard(message.partition())
+            else:
+                values[message.partition()].append(message.value())
+        consumer.close()
+        return values
+
+    def write(self, topic, values, partition=0, **settings):
+        """The errors of the records that were not acknowledged."""
+        producer, errors = Producer({**self.client, "enable.idempotence": True, **settings}), []
+        for value in values:
+            producer.produce(topic, value, partition=partition, on_delivery=lambda error, _: error and errors.append(error))
+        assert producer.flush(60) == 0
+        return errors
+
+
+class Load(threading.Thread):
+    """An idempotent producer that counts upwards in every partition. Leaving the `with` checks that exactly that is there."""
+
+    def __init__(self, cluster, topic):
+        super().__init__(daemon=True)
+        self.cluster, self.topic, self.partitions = cluster, topic, range(len(cluster.partitions(topic)))
+        self.producer = Producer({**cluster.client, "enable.idempotence": True, "socket.timeout.ms": 3000})
+        self.sent, self.acknowledged, self.errors, self.ends = 0, collections.Counter(), [], threading.Event()
+
+    def run(self):
+        while not self.ends.is_set():
+            for partition in self.partitions:
+                self.producer.produce(self.topic, b"%d" % self.sent, partition=partition, on_delivery=self.delivered)
+            self.sent += 1
+            self.producer.poll(0)
+            time.sleep(0.02)
+
+    def delivered(self, error, message):
+        self.errors += [error] if error else []
+        self.acknowledged[message.partition()] += 1
+
+    def goes_on(self):
+        """Waits until every partition has acknowledged records that were sent after this call."""
+        goal = self.sent + 5
+        wait_for(lambda: all(self.acknowledged[partition] >= goal for partition in self.partitions), seconds=60, every=0.02)
+
+    def __enter__(self):
+        self.start()
+        self.goes_on()
+        return self
+
+    def __exit__(self, failure, *_):
+        self.ends.set()
+        self.join()
+        if not failure:
+            assert (self.producer.flush(60), self.errors) == (0, [])
+            self.cluster.settled(self.topic)
+            assert self.cluster.read(self.topic) == {index: [b"%d" % n for n in range(self.sent)] for index in self.partitions}

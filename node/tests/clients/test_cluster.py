@@ -1,0 +1,105 @@
+"""Three of our nodes under unmodified clients: what is acknowledged stays, once and in order, whichever node goes."""
+import shutil
+import signal
+
+import pytest
+from clusters import Cluster, Load, Node
+from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
+from ours import wait_for
+
+VALUES = [b"%04d" % n * 50 for n in range(500)]
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    settings = {"metadata.log.max.record.bytes.between.snapshots": 2000, "replica.high.watermark.checkpoint.interval.ms": 200}
+    with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], settings) as nodes:
+        yield nodes.start()
+
+
+def test_each_node_is_killed_and_each_is_stopped_under_load(cluster):
+    cluster.create("t", 6)
+    assert sorted(partition.replicas[0] for partition in cluster.partitions("t")) == [1, 1, 2, 2, 3, 3]
+    with Load(cluster, "t") as load:
+        for end in (Node.kill, Node.stop):
+            for node in cluster.nodes:
+                end(node)
+                load.goes_on()
+                node.start().ready()
+                wait_for(lambda: all(len(partition.isrs) == 3 for partition in cluster.partitions("t")))
+
+
+def test_a_frozen_controller_is_replaced_and_all_nodes_are_killed_together(cluster):
+    cluster.create("t", 3)
+    with Load(cluster, "t") as load:
+        frozen = cluster[AdminClient(cluster.client).list_topics(timeout=20).controller_id]
+        frozen.process.send_signal(signal.SIGSTOP)
+        load.goes_on()
+        frozen.process.send_signal(signal.SIGCONT)
+        load.goes_on()
+        for node in cluster.nodes:
+            node.kill()
+        cluster.start()
+        load.goes_on()
+
+
+def test_a_group_goes_on_at_its_offsets_under_each_coordinator(cluster):
+    cluster.create("t", 1)
+    assert cluster.write("t", VALUES) == []
+    for number, node in enumerate(cluster.nodes):
+        node.stop()
+        consumer = Consumer({**cluster.client, "group.id": "g", "auto.offset.reset": "earliest", "enable.auto.commit": False})
+        consumer.subscribe(["t"])
+        message = consumer.poll(60)
+        assert message.value() == VALUES[number]
+        consumer.commit(message, asynchronous=False)
+        consumer.close()
+        node.start().ready()
+        cluster.settled("__consumer_offsets")
+
+
+def test_a_node_with_an_empty_disk_gets_its_records_and_its_vote_again(cluster):
+    cluster.create("t", 1)
+    cluster.create("for-snapshots", 30)
+    assert cluster.write("t", VALUES) == []
+    admin = AdminClient(cluster.client)
+    [deleted] = admin.delete_records([TopicPartition("t", 0, 123)]).values()
+    assert deleted.result(30).low_watermark == 123
+    cluster[2].votes()
+    cluster[2].kill()
+    shutil.rmtree(cluster[2].data)
+    cluster[2].start().ready()
+    cluster.settled("t", 123)
+    cluster[2].votes()
+    cluster[1].kill()
+    cluster.create("needs-its-vote", 1)
+    assert cluster.read("t") == {0: VALUES[123:]}
+
+
+def test_a_damaged_replica_is_copied_from_another(cluster):
+    cluster.create("t", 1)
+    assert cluster.write("t", VALUES) == []
+    node = cluster[cluster.partitions("t")[0].leader]
+    node.stop()
+    segment = node.data / "t-0" / f"{0:020}.log"
+    segment.write_bytes(segment.read_bytes().replace(VALUES[7], VALUES[8]))
+    node.start().ready()
+    cluster.settled("t")
+    node.says("t-0 is copied anew")
+    assert cluster.read("t") == {0: VALUES}
+
+
+def test_without_a_majority_reads_go_on_and_writes_say_why_not(cluster):
+    cluster.create("t", 1)
+    assert cluster.write("t", VALUES) == []
+    leader = cluster.partitions("t")[0].leader
+    for node in cluster.nodes:
+        if node.id != leader:
+            node.stop()
+    assert cluster.read("t") == {0: VALUES}
+    [error] = cluster.write("t", [b"x"], **{"enable.idempotence": False, "retries": 0})
+    assert error.code() == KafkaError.NOT_ENOUGH_REPLICAS
+    admin = AdminClient(cluster.client)
+    with pytest.raises(KafkaException, match="more than half of the controllers"):
+        admin.create_topics([NewTopic("new", 1, 1)])["new"].result(30)

@@ -1,0 +1,46 @@
+"""Kafka 4.3.1 as the judge: its broker under our controllers, and our brokers under its controller."""
+import servers
+from clusters import Cluster, KafkaNode, Load, Node
+from ours import wait_for
+
+QUICK = {"broker.heartbeat.interval.ms": 300, "broker.session.timeout.ms": 4000, "num.network.threads": 1, "num.io.threads": 2,
+         "log.cleaner.dedupe.buffer.size": 4 << 20}
+
+
+def kill_in_turn(cluster, nodes):
+    cluster.create("t", 3)
+    assert {partition.leader for partition in cluster.partitions("t")} == {node.id for node in cluster.nodes if "broker" in node.roles}
+    with Load(cluster, "t") as load:
+        for node in nodes:
+            node.kill()
+            if not (isinstance(node, KafkaNode) and "controller" in node.roles):
+                load.goes_on()
+            node.start().ready()
+            load.goes_on()
+            wait_for(lambda: all(len(partition.isrs) == 3 for partition in cluster.partitions("t")), seconds=60)
+
+
+def test_our_brokers_under_kafkas_controller(tmp_path):
+    kafka = KafkaNode(tmp_path, 1)
+    with Cluster([kafka, Node(tmp_path, 2, "broker"), Node(tmp_path, 3, "broker")], QUICK) as cluster:
+        kafka.format()
+        kafka.start().ready()
+        refused = cluster[2].start()
+        assert refused.process.wait(60) == 1
+        advice = refused.said().split("HOST:PORT ")[1].split()
+        assert "share.version=0" in advice
+        assert servers.hosted("org.apache.kafka.tools.FeatureCommand", "--bootstrap-server", kafka.address, *advice).code == 0
+        kill_in_turn(cluster.start(), [cluster[2], kafka])
+        assert kafka.complaints() == []
+
+
+def test_kafkas_broker_under_our_controllers(tmp_path):
+    settings = {**QUICK, "metadata.log.max.record.bytes.between.snapshots": 1000}
+    with Cluster([Node(tmp_path, 1), Node(tmp_path, 2), Node(tmp_path, 3, "controller")], settings) as cluster:
+        cluster.start().create("for-a-snapshot", 20, 2)
+        kafka = cluster.add(KafkaNode(tmp_path, 4, "broker"))
+        kill_in_turn(cluster.start(), [cluster[1], kafka])
+        servers.java("topics", "--bootstrap-server", kafka.address, "--create", "--topic", "through-kafka", "--replication-factor", 3)
+        kafka.stop()
+        assert "The controller has asked us to exit controlled shutdown" in kafka.said()
+        assert kafka.complaints() == []

@@ -33,7 +33,8 @@ pub struct Config {
 pub struct Timeouts {
     /// `election.timeout.ms`: an election lasts between one and two times this.
     pub election_ms: u64,
-    /// `election.backoff.max.ms`: the longest that a successor of a resigned leader lets others go first.
+    /// `election.backoff.max.ms`: the longest that a successor of a resigned leader lets others go first. A
+    /// shorter `election_ms` grows up to it while elections fail.
     pub election_backoff_ms_max: u64,
     /// `fetch.timeout.ms`: a follower gives its leader up after this, a leader its majority after 1.5 times this.
     pub fetch_ms: u64,

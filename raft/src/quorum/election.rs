@@ -41,9 +41,16 @@ impl Election {
 }
 
 impl Quorum {
+    /// It doubles with each epoch that had no leader: on a slow disk, votes take longer to save than a short timeout lasts.
+    pub(super) fn election_ms(&self) -> u64 {
+        let (timeouts, wasted) =
+            (self.config.timeouts, self.state.epoch.saturating_sub(self.log.end().epoch).clamp(0, 16));
+        (timeouts.election_ms << wasted).min(timeouts.election_backoff_ms_max).max(timeouts.election_ms)
+    }
+
     pub(super) fn new_election(&mut self) -> Election {
         let own = (self.config.local.id, self.voters().contains(self.config.local).into());
-        Election { deadline_ms: self.clock.after_random(self.config.timeouts.election_ms), votes: [own].into() }
+        Election { deadline_ms: self.clock.after_random(self.election_ms()), votes: [own].into() }
     }
 
     /// After a timeout: a voter asks for pre-votes, an observer looks for the leader.

@@ -137,7 +137,7 @@ impl Quorum {
     }
 
     pub(super) fn become_unattached(&mut self, state: QuorumState) {
-        let deadline_ms = self.clock.after_random(self.config.timeouts.election_ms);
+        let deadline_ms = self.clock.after_random(self.election_ms());
         self.transition(state, Role::Unattached { deadline_ms });
     }
 

@@ -230,3 +230,23 @@ fn quorum_state_is_written_as_kafka_writes_it() {
         assert!(texts[1].replace(from, to).parse::<QuorumState>().unwrap_err().to_string().contains(why), "{why}");
     }
 }
+
+#[test]
+fn disks_that_are_slower_than_the_election_timeout_still_get_a_leader() {
+    let mut cluster = Cluster::formatted(1, 3, 0);
+    cluster.disk_ms_max = 800;
+    cluster.down.values_mut().for_each(|(config, _)| config.timeouts.election_ms = 5);
+    (1..=2).for_each(|id| cluster.start(id));
+    cluster.until(|it| it.leader().is_some());
+}
+
+#[test]
+fn a_leader_whose_port_is_closed_is_not_waited_for() {
+    let mut cluster = Cluster::new(3, 0);
+    cluster.run(1000);
+    let fetch = cluster.next_request(2, 1, ApiKey::Fetch);
+    cluster.crash(1);
+    cluster.on(2, |node, now| node.quorum.handle_response(now, fetch, Err(Failure::Refused)));
+    let ms = cluster.until(|it| it[2].quorum.state() == State::Prospective);
+    assert!(ms < 100, "{ms}");
+}

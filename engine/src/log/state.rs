@@ -90,7 +90,7 @@ pub(super) struct Log {
     pub(super) journal: LogJournal,
     /// A truncation that was asked for and met a full disk, or a log that was changing its folder.
     pub(super) truncate_to: Option<i64>,
-    /// Retention removes nothing from this offset on.
+    /// Retention removes nothing from this offset on; `i64::MAX` for a log without other replicas.
     pub(super) retained_from: i64,
     /// The cut that was asked for takes everything, and the log then begins here.
     pub(super) empty_at: Option<i64>,

@@ -491,3 +491,21 @@ pub(crate) fn append_key(rig: &mut Rig, id: LogId, key: &str, value: Option<&[u8
     rig.set().append(id, append).unwrap();
     base
 }
+
+#[test]
+fn a_replicated_log_keeps_the_batch_that_an_epoch_began_with_and_what_is_not_committed() {
+    let world = world(6);
+    let mut rig = boot(&world, often());
+    let id = rig.create("t-0", LogConfig { delete_policy: true, retention_bytes: 1, ..config() });
+    rig.set().retain_from(id, 0);
+    for _ in 0..100 {
+        append_key(&mut rig, id, "key", Some(&[0; 300]));
+        rig.until_durable(id);
+    }
+    rig.pass(300);
+    let seen = read_all(&mut rig, id);
+    assert_eq!((seen.batches[0].0, seen.records.contains_key(&0)), (0, false));
+    rig.set().retain_from(id, 100);
+    rig.pass(300);
+    assert!(rig.set().offsets(id).start > 0);
+}

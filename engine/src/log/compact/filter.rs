@@ -23,6 +23,8 @@ pub(in crate::log) struct Filter {
     delete_retention_ms: i64,
     /// Last offsets of batches that stay even without records.
     last_batches: BTreeSet<i64>,
+    /// Base offsets of more such batches.
+    pub(in crate::log) first_batches: BTreeSet<i64>,
     /// Records of these transactions count for nothing: they go, and no other record goes for their sake.
     aborted: ByProducer,
     /// Producers of which this pass has met records since their last marker, be they gone now.
@@ -69,6 +71,7 @@ impl Filter {
             wall,
             delete_retention_ms,
             last_batches,
+            first_batches: BTreeSet::new(),
             aborted,
             in_transaction: BTreeSet::new(),
             thinner: Thinner::default(),
@@ -149,7 +152,9 @@ impl Filter {
             self.in_transaction.insert(batch.producer_id());
         }
         let thinned = self.thin_records(io, throttle, batch).await?;
-        if thinned != Thinned::Nothing || !self.last_batches.contains(&batch.last_offset()) {
+        let stays =
+            self.last_batches.contains(&batch.last_offset()) || self.first_batches.contains(&batch.base_offset());
+        if thinned != Thinned::Nothing || !stays {
             return Ok(thinned);
         }
         if batch.record_count() == 0 {

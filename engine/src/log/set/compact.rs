@@ -151,6 +151,11 @@ impl LogSet {
         let bytes_per_s = Rc::clone(&self.compacting.bytes_per_s);
         let last_batches = terms.last_batches.into_iter().collect();
         let aborted = log.aborted.as_deref().map(AbortedTransactions::by_producer).unwrap_or_default();
+        let mut filter = Filter::new(keys, dirty.from, wall, log.config.delete_retention_ms, last_batches, aborted);
+        if log.retained_from != i64::MAX {
+            // A new replica learns from the batches alone where each epoch began, and cuts other replicas by that when it leads.
+            filter.first_batches.extend(log.epochs.entries().iter().map(|(_, offset)| *offset));
+        }
         let pass = Pass {
             dir: log.name.dir.clone(),
             config: log.config.clone(),
@@ -162,7 +167,7 @@ impl LogSet {
             markers: Vec::new(),
             border: None,
             began: now,
-            filter: Filter::new(keys, dirty.from, wall, log.config.delete_retention_ms, last_batches, aborted),
+            filter,
             throttle: Throttle::new(
                 &io,
                 self.background.clone(),

@@ -57,7 +57,8 @@ impl Log {
 pub(super) type Checkpoints = BTreeMap<PathBuf, SharedCheckpoint>;
 
 impl LogSet {
-    /// Keeps retention away from `offset` and all behind it: other replicas have yet to get these records.
+    /// Keeps retention away from `offset` and all behind it: other replicas have yet to get these records. From now on compaction
+    /// leaves the first batch of each leader epoch, even without records.
     pub fn retain_from(&mut self, id: LogId, offset: i64) {
         self.log_mut(id).into_iter().for_each(|log| log.retained_from = offset);
     }

@@ -4,6 +4,7 @@
 pub mod steps;
 pub mod target;
 
+use crate::cluster::join::MEMBER;
 use crate::data_dir::{self, DataDirError};
 use crate::dump::Outcome;
 use crate::identity;
@@ -79,6 +80,13 @@ fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), Trouble> {
     let dirs: Vec<PathBuf> = places.usable().iter().map(|dir| dir.path.clone()).collect();
     if dirs.len() < target.dirs.len() {
         return Err(Trouble::Unusable("not all folders can be used, and Kafka needs all of them".to_owned()));
+    }
+    if let Some(dir) = dirs.iter().find(|dir| dir.join(MEMBER).exists()) {
+        return Err(Trouble::Unusable(format!(
+            "{} belongs to a node of a cluster, and cannot be handed back. Start a Kafka broker with an empty folder and this node.id: \
+             it copies the records from the other replicas",
+            dir.display()
+        )));
     }
     let job = if dirs.iter().any(|dir| dir.join(released::HOME).is_dir()) {
         Some(job(&target, &dirs, dry_run)?)

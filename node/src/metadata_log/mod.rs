@@ -124,11 +124,6 @@ impl MetadataLog {
 
 /// The metadata of a stopped node whose first data folder is `data`, in either format; `empty` where it never served. Changes nothing.
 pub async fn read_at_rest(io: &Io, data: &Path, empty: MetadataImage) -> Result<MetadataImage, MetadataLogError> {
-    if log::read_whole(io, &data.join(crate::cluster::join::MEMBER), FILE_BYTES_MAX).await.is_ok() {
-        return Err(at(data)(
-            "it belongs to a node of a cluster, whose metadata only its running controllers can say; this works on the folders of a node that was alone",
-        ));
-    }
     match MetadataLog::find(io, data).await? {
         Some(ours) => ours.read(io, empty).await,
         None => released::read(io, data, empty).await,

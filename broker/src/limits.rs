@@ -72,3 +72,7 @@ pub const CONTROLLER_WAIT_MS: u64 = 5_000;
 
 /// Requests that may be on their way to the controller; further ones are refused at once.
 pub const FORWARDED_MAX: usize = 4_096;
+
+/// Appends that wait for the high watermark of one partition. Their clients give up and send again, so that without a controller to
+/// shrink the ISR there would be ever more.
+pub const PENDING_APPENDS_MAX: usize = 100_000;

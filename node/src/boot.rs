@@ -109,6 +109,7 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     if let Some(cluster) = &mut config.cluster {
         past.mark(&paths[0]).map_err(system("write .ringlog/member"))?;
         cluster.directory_ids = directory_ids(&places, &identity)?;
+        cluster.metadata_directory = places.paths().iter().position(|path| *path == paths[0]).unwrap_or(0);
     }
     places.remember()?;
     if config.core_endpoints {

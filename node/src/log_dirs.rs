@@ -11,6 +11,7 @@
 //! WK8gX3hVQzSXx1rNPFnwXg=/data/b
 //! ```
 
+use crate::cluster::join::MEMBER;
 use crate::data_dir::{DataDir, DataDirError};
 use crate::identity::{self, IdentityError};
 use broker::log_dirs::LogDir;
@@ -325,7 +326,9 @@ fn holds_partitions(dir: &Path) -> io::Result<bool> {
 
 /// The folder that has the metadata, or that will.
 fn home_of(places: &[Place], known: &Known, ids: &[Option<String>]) -> Result<usize, LogDirsError> {
-    let has = |place: &Place| place.state.as_ref().is_ok_and(|dir| dir.path.join(METADATA).is_dir());
+    let has = |place: &Place| {
+        place.state.as_ref().is_ok_and(|dir| dir.path.join(METADATA).is_dir() || dir.path.join(MEMBER).exists())
+    };
     let homes: Vec<usize> = (0..places.len()).filter(|at| has(&places[*at])).collect();
     if let [first, second, ..] = homes[..] {
         let (first, second) = (places[first].configured.clone(), places[second].configured.clone());

@@ -240,7 +240,8 @@ fn fetched_of<C>(slot: &Option<Tell<C>>) -> Option<&Fetched<C>> {
     }
 }
 
-fn is_trouble<C>(fetched: &Fetched<C>) -> bool {
+/// Whether a part ends the wait without having records.
+pub(crate) fn is_trouble<C>(fetched: &Fetched<C>) -> bool {
     fetched.code != ErrorCode::None || fetched.diverging.is_some() || fetched.is_urgent
 }
 

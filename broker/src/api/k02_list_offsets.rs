@@ -63,7 +63,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             }
         }
     }
-    broker.gather(request.origin, &request.header, None, parts, GatherKind::ListOffsets);
+    let deadline_ms = (!broker.image.is_alone())
+        .then(|| broker.now.mono_ms + u64::from(broker.settings.request_timeout_ms.unsigned_abs()));
+    broker.gather(request.origin, &request.header, deadline_ms, parts, GatherKind::ListOffsets);
     Ok(())
 }
 
@@ -116,7 +118,7 @@ fn encode<C>(version: i16, partition_index: i32, slot: &Option<Tell<C>>) -> List
             (ErrorCode::LeaderNotAvailable, Listed::NONE)
         }
         Some(Tell::Listed(Err(code))) => (*code, Listed::NONE),
-        _ => (ErrorCode::UnknownServerError, Listed::NONE),
+        _ => (ErrorCode::RequestTimedOut, Listed::NONE),
     };
     let Listed { timestamp, offset, epoch } = listed;
     let leader_epoch = if version >= EPOCHS_SINCE { epoch } else { -1 };

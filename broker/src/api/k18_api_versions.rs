@@ -102,7 +102,12 @@ fn response<S: Store>(
     let served = known.into_values().filter(|known| super::of(broker, client, known.key).is_advertised());
     let in_cluster = |(name, min, max)| {
         let finalized = broker.image.levels().find(|(known, _)| *known == name).map_or(0, |(_, level)| level);
-        Feature { name, min, max, finalized }
+        Feature {
+            name,
+            min,
+            max,
+            finalized: broker.kraft_version().filter(|_| name == features::KRAFT_VERSION).unwrap_or(finalized),
+        }
     };
     let features = if broker.image.is_alone() { FEATURES } else { &features::SUPPORTED.map(in_cluster) };
     let listed = features.iter().filter(|feature| version >= 4 || feature.min > 0);

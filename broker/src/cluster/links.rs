@@ -198,7 +198,11 @@ impl<P, C: Chunk> Links<P, C> {
 
     /// A connection has failed.
     pub(crate) fn handle_closed(&mut self, id: LinkId, error: &io::Error, now_ms: u64) {
-        let Some(Link { to, .. }) = self.by_id.get(&id) else { return };
+        let Some(Link { to, versions, .. }) = self.by_id.get(&id) else { return };
+        if versions.is_some() {
+            // It has worked, and may only have been idle. Whether the peer is there, the next one shows.
+            return self.close(id, CallError::Broken);
+        }
         self.failing.retain(|_, (failed_ms, _)| now_ms < *failed_ms + WARN_AGAIN_MS);
         let (failed_ms, warn_ms) = self.failing.entry(to.clone()).or_insert((now_ms, now_ms + WARN_MS));
         *failed_ms = now_ms;

@@ -103,8 +103,11 @@ impl Member {
             .flat_map(|topic| &topic.partitions);
         let may_have_lost =
             unsynced.any(|partition| partition.replicas.len() > 1 && partition.replicas.contains(&broker_id));
-        let previous =
-            image.broker(broker_id).filter(|last| !may_have_lost && self.earlier.contains(&last.incarnation_id));
+        let previous = image.broker(broker_id).filter(|last| {
+            !may_have_lost
+                && self.earlier.contains(&last.incarnation_id)
+                && last.log_dirs.iter().all(|id| cluster.directory_ids.contains(id))
+        });
         let listeners = settings.listeners.iter().map(|listener| {
             let (host, port) = listener.endpoint(listener.bind);
             broker_registration::Listener {

@@ -181,12 +181,21 @@ fn config(settings: &BrokerSettings, cluster: &ClusterSettings) -> Result<raft::
         cluster_id: settings.cluster_id.clone().unwrap_or_default(),
         local: ReplicaKey {
             id: settings.node_id,
-            directory_id: cluster.directory_ids.first().copied().unwrap_or_default(),
+            directory_id: cluster.directory_ids.get(cluster.metadata_directory).copied().unwrap_or_default(),
         },
         listener: listener.to_owned(),
         endpoints: endpoints(cluster.controller.as_ref().map(|own| &own.advertised))?,
-        static_voters: if voters.is_empty() { VoterSet::default() } else { VoterSet::new(voters)? },
-        bootstrap_servers: cluster.bootstrap_servers.clone(),
+        static_voters: if voters.is_empty() || cluster.voters_are_in_log {
+            VoterSet::default()
+        } else {
+            VoterSet::new(voters)?
+        },
+        bootstrap_servers: cluster
+            .bootstrap_servers
+            .iter()
+            .chain(cluster.voters.values().filter(|_| cluster.voters_are_in_log))
+            .cloned()
+            .collect(),
         auto_join: cluster.auto_join && !cluster.is_broker,
         fetch_bytes_max: cluster.quorum_fetch_max_bytes,
         timeouts,

@@ -194,8 +194,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Replicas,
         "",
         &[],
-        "Replicas whose fetching is held to the follower's throttle: partition:broker pairs, or * for all. One broker fetches \
-         nothing.",
+        "Replicas whose fetching is held to the follower's throttle: partition:broker pairs, or * for all.",
     ),
     key(
         "index.interval.bytes",
@@ -211,8 +210,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Replicas,
         "",
         &[],
-        "Replicas whose serving is held to the leader's throttle: partition:broker pairs, or * for all. One broker serves no \
-         follower.",
+        "Replicas whose serving is held to the leader's throttle: partition:broker pairs, or * for all.",
     ),
     key(
         "local.retention.bytes",

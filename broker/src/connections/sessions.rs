@@ -274,7 +274,15 @@ impl Session {
 mod tests {
     use super::*;
 
-    const WANT: Want = Want { offset: 0, bytes_max: 100, current_epoch: -1, last_epoch: -1, ..Want::default() };
+    const WANT: Want = Want {
+        offset: 0,
+        bytes_max: 100,
+        current_epoch: -1,
+        last_epoch: -1,
+        flushed: 0,
+        log_start: 0,
+        high_watermark: 0,
+    };
     const QUIET: News = News { told: Told { high_watermark: 5, log_start: 0 }, has_records: false, is_trouble: false };
 
     fn place(index: i32) -> Place {

@@ -7,12 +7,9 @@
 //! | the last leader, if it still has its directory | all, if both are empty |
 //! | the first replica that runs | all, in an unclean election |
 
-use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, directory_of};
+use crate::metadata::image::{LOST_DIRECTORY, RECOVERING, UNASSIGNED_DIRECTORY, directory_of};
 use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
 use protocol::messages::PartitionChangeRecord;
-
-/// `LeaderRecoveryState` after an election that may have lost records.
-pub const RECOVERING: i8 = 1;
 
 /// What is asked for beyond having a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,10 +41,6 @@ pub fn elect(
         eligible.retain(|id| election != Election::Without(*id));
     }
     let is_kept = |id: &i32| directory_of(&new, *id) != LOST_DIRECTORY;
-    if !new.isr.is_empty() || eligible.iter().any(is_kept) {
-        eligible.retain(is_kept);
-    }
-
     let usable = || new.replicas.iter().copied().filter(|id| image.is_usable(&new, *id));
     let preferred = new.replicas.first().copied().filter(|_| election == Election::Preferred);
     let in_sync = preferred.into_iter().chain([old.leader]).chain(usable()).find(|id| new.isr.contains(id));
@@ -57,6 +50,8 @@ pub fn elect(
     let running = new.replicas.iter().copied().filter(|id| image.is_active(*id) && is_kept(id));
     let unclean = last.or_else(|| usable().chain(running).next().filter(|_| may_lose));
 
+    // A replica that was reported lost may be copied anew, once there is a leader to copy from.
+    eligible.retain(|id| is_kept(id) || clean.is_none());
     new.leader = clean.or(unclean).unwrap_or(-1);
     if new.leader >= 0 && in_sync.is_none() {
         marks::reached!("controller: a replica outside the ISR was elected");

@@ -223,4 +223,6 @@ fn encode_batch(image: &MetadataImage, records: &[Record]) -> Vec<u8> {
 }
 
 #[cfg(test)]
+mod cluster_tests;
+#[cfg(test)]
 mod tests;

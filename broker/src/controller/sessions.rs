@@ -28,11 +28,14 @@ impl Sessions {
     /// Those of a new controller. The broker beside its `predecessor` has been silent for an election already.
     pub fn new(image: &MetadataImage, predecessor: Option<i32>, now_ms: u64) -> Self {
         let mut sessions = Sessions { by_broker: BTreeMap::new(), checked_ms: now_ms };
-        let silent_ms = image.settings().cluster.as_ref().map_or(0, |cluster| cluster.quorum_timeouts.fetch_ms);
+        let timeouts = image.settings().cluster.as_ref().map(|cluster| cluster.quorum_timeouts).unwrap_or_default();
         for id in image.brokers().into_iter().filter(|id| image.is_alive(*id)) {
             let session = sessions.touch(image, id, None, now_ms);
             if predecessor == Some(id) && image.is_ringlog(id) {
-                session.expires_ms = session.expires_ms.saturating_sub(silent_ms).max(now_ms + RECONNECT_MS);
+                session.expires_ms = session.expires_ms.saturating_sub(timeouts.fetch_ms).max(now_ms + RECONNECT_MS);
+            } else if !image.members().controllers.contains_key(&id) {
+                // Only voters are told of an election. The others may be waiting for the old leader still.
+                session.expires_ms += timeouts.fetch_ms + timeouts.request_ms;
             }
         }
         sessions

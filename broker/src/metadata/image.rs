@@ -42,6 +42,9 @@ pub const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, "__transaction_state", "__
 /// Where one partition lives: its record, with every change since.
 pub type PartitionImage = protocol::messages::PartitionRecord;
 
+/// `LeaderRecoveryState` after an election that may have lost records.
+pub const RECOVERING: i8 = 1;
+
 /// Of a resource for which nothing is set.
 static NO_VALUES: Values = Values::new();
 

@@ -8,7 +8,7 @@ use super::producers::Sequenced;
 use super::state::{Health, Parked, Partition, Role, Waiter, wait};
 use super::{PartitionKey, Partitions, snapshot};
 use crate::io::Now;
-use crate::limits::{SNAPSHOT_INTERVAL_BYTES, SPARSE_BYTES_MAX};
+use crate::limits::{PENDING_APPENDS_MAX, SNAPSHOT_INTERVAL_BYTES, SPARSE_BYTES_MAX};
 use crate::store::{Append, AppendRefused, BatchFacts, Chunk, Store};
 use protocol::ErrorCode;
 use protocol::batch::BatchView;
@@ -319,6 +319,12 @@ impl<C> Partition<C> {
         let leader = self.leader()?;
         if acks == Acks::All && !leader.has_min_isr() {
             return Err(Failure { message: Some(leader.shortfall()), ..ErrorCode::NotEnoughReplicas.into() });
+        }
+        if self.is_replicated && self.pending.len() >= PENDING_APPENDS_MAX {
+            return Err(Failure {
+                message: Some("a replica in sync does not answer".to_owned()),
+                ..ErrorCode::NotEnoughReplicas.into()
+            });
         }
         Ok(())
     }

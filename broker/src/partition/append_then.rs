@@ -1,5 +1,6 @@
 //! Appends of the broker's own: group offsets and metadata records, followed by a call back once they are durable.
 
+use super::ask::Tell;
 use super::state::{Parked, Waiter};
 use super::{PartitionKey, Partitions};
 use crate::store::Store;
@@ -34,6 +35,7 @@ impl<S: Store> Partitions<S> {
             Waiter::Produce(ticket, produced) => self.tell_produced(ticket, Ok(produced)),
             Waiter::CallBack(then) => self.appended.push_back((then, Ok(()))),
             Waiter::Replay(of) => self.start_replay(key, of, 0),
+            Waiter::Lookup(ticket, ask, offset) => self.look_from(ticket, key, &ask, offset),
         }
     }
 
@@ -43,6 +45,7 @@ impl<S: Store> Partitions<S> {
             Waiter::CallBack(then) => self.appended.push_back((then, Err(code))),
             // The next leader reads the log.
             Waiter::Replay(_) => {}
+            Waiter::Lookup(ticket, ..) => self.tell(ticket, Tell::Listed(Err(code))),
         }
     }
 }

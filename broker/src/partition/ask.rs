@@ -8,6 +8,8 @@ use crate::log_dirs::DirId;
 use crate::store::{AbortedTransaction, Chunk};
 use protocol::ErrorCode;
 
+pub use crate::replication::leader::ReplicaFetch;
+
 /// Where the answer to one part of a request belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartTicket {
@@ -169,25 +171,6 @@ pub enum Fetcher {
     },
     /// A follower.
     Replica(ReplicaFetch),
-}
-
-/// What a follower's fetch says of it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReplicaFetch {
-    /// Its broker.
-    pub id: i32,
-    /// The epoch of that broker's registration, or -1.
-    pub broker_epoch: i64,
-    /// What it acknowledges.
-    pub flushed: i64,
-    /// Where its log starts.
-    pub log_start: i64,
-    /// It is answered at once if the high watermark is above this.
-    pub high_watermark: i64,
-    /// The metadata allows it into the ISR.
-    pub may_join: bool,
-    /// What it gets counts against `leader.replication.throttled.rate`.
-    pub is_throttled: bool,
 }
 
 /// What a partition had to read.

@@ -3,7 +3,7 @@
 use super::ask::{ListAsk, Listed, PartTicket, Tell};
 use super::disk::DiskWait;
 use super::read::{end_of_epoch, fault_code};
-use super::state::Partition;
+use super::state::{Partition, Waiter, wait};
 use super::{PartitionKey, Partitions};
 use crate::io::ReadFault;
 use crate::limits::LOOKUP_BYTES;
@@ -47,19 +47,23 @@ impl<S: Store> Partitions<S> {
 
     /// Asks storage for the batch that a look-up needs.
     fn look_up(&mut self, ticket: PartTicket, key: PartitionKey, ask: &ListAsk) {
-        let Some(partition) = self.by_key.get(&key) else { return };
+        let Some(partition) = self.by_key.get_mut(&key) else { return };
         let log = partition.log;
         if ask.timestamp >= 0 {
             return self.find_time(log, ask.timestamp, DiskWait::Lookup { ticket, key, ask: *ask });
         }
-        match self.store.max_timestamp(log).filter(|(_, offset)| *offset < partition.high_watermark) {
-            Some((_, offset)) => self.look_from(ticket, key, ask, offset),
-            None => self.tell(ticket, Tell::Listed(Ok(Listed::NONE))),
+        match self.store.max_timestamp(log) {
+            Some((_, offset)) if offset < partition.high_watermark => self.look_from(ticket, key, ask, offset),
+            // Under load that is the newest record, nearly always.
+            Some((_, offset)) if partition.is_replicated => {
+                wait(&mut partition.pending, offset + 1, Waiter::Lookup(ticket, *ask, offset))
+            }
+            Some(_) | None => self.tell(ticket, Tell::Listed(Ok(Listed::NONE))),
         }
     }
 
     /// Looks into the batches from `offset` on, one after the other, until the answer or the disk.
-    fn look_from(&mut self, ticket: PartTicket, key: PartitionKey, ask: &ListAsk, mut offset: i64) {
+    pub(super) fn look_from(&mut self, ticket: PartTicket, key: PartitionKey, ask: &ListAsk, mut offset: i64) {
         loop {
             let Some(partition) = self.by_key.get(&key) else {
                 return self.tell(ticket, Tell::Listed(Err(self.absent())));

@@ -111,7 +111,10 @@ impl<S: Store> Partitions<S> {
             let own =
                 self.store.place(partition.log).dir.and_then(|dir| directory_ids.get(usize::from(dir.0)).copied());
             // A last leader that comes back with an empty disk must not look as if it had its records.
-            let may_be_found = state.leader >= 0 || is_eligible || !partition.is_replicated;
+            let may_be_found = state.leader >= 0
+                || !partition.is_replicated
+                || partition.offsets.end > 0
+                || (is_eligible && image.has_elr());
             match if is_lost { Some(LOST_DIRECTORY) } else { own.filter(|_| may_be_found) } {
                 Some(wanted) if wanted != directory_of(state, me) => {
                     care.directories.entry(wanted).or_default().push(*key)

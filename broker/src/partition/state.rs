@@ -2,7 +2,7 @@
 
 use super::accept::AppendRules;
 use super::append_then::CallBack;
-use super::ask::{FetchAsk, PartTicket, ProduceAsk, Produced};
+use super::ask::{FetchAsk, ListAsk, PartTicket, ProduceAsk, Produced};
 use super::follow::Follower;
 use super::producers::Producers;
 use super::replay::ReplayOf;
@@ -30,6 +30,8 @@ pub(crate) enum Waiter {
     CallBack(CallBack),
     /// The owner of an internal log, which reads it once all of it is committed.
     Replay(ReplayOf),
+    /// A part of a ListOffsets, for the batch at this offset.
+    Lookup(PartTicket, ListAsk, i64),
 }
 
 /// An append that storage had no memory for; it is tried again in this order.

@@ -3,12 +3,31 @@
 //! The ISR is taken from the metadata alone, never from the controller's answer: so the leader always sees it together with the
 //! `min.insync.replicas` that the controller saw.
 
-use crate::controller::elect::RECOVERING;
 use crate::limits::{JOINING_MS, PROPOSAL_RETRY_MS};
 use crate::metadata::PartitionImage;
-use crate::partition::ask::ReplicaFetch;
+use crate::metadata::image::RECOVERING;
+
 use protocol::ErrorCode;
 use protocol::messages::alter_partition::BrokerState;
+
+/// What a follower's fetch says of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReplicaFetch {
+    /// Its broker.
+    pub id: i32,
+    /// The epoch of that broker's registration, or -1.
+    pub broker_epoch: i64,
+    /// What it acknowledges.
+    pub flushed: i64,
+    /// Where its log starts.
+    pub log_start: i64,
+    /// It is answered at once if the high watermark is above this.
+    pub high_watermark: i64,
+    /// The metadata allows it into the ISR.
+    pub may_join: bool,
+    /// What it gets counts against `leader.replication.throttled.rate`.
+    pub is_throttled: bool,
+}
 
 /// One follower.
 #[derive(Clone, Copy, Debug, Default)]

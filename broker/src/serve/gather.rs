@@ -240,8 +240,12 @@ impl<S: Store> Broker<S> {
         }
         let Some(gather) = self.gathers.by_id.get_mut(&ticket.gather) else { return };
         let Some(slot) = gather.slots.get_mut(ticket.slot as usize) else { return };
+        let has_news = !matches!(&tell, Tell::Fetched(fetched) if fetched.pieces.is_empty() && !api::k01_fetch::is_trouble(fetched));
         if slot.replace(tell).is_none() {
             gather.open -= 1;
+        } else if !has_news {
+            // Only its high watermark has moved: that completes nothing, and to look at all parts each time would be quadratic.
+            return;
         }
         if gather.open == 0 {
             self.gathered(ticket.gather);

@@ -40,10 +40,15 @@ pub struct ClusterSettings {
     pub inter_broker_listener_name: String,
     /// `controller.quorum.voters`, by id.
     pub voters: BTreeMap<i32, Address>,
+    /// The node came to a cluster whose log names the voters. `voters` are only addresses to it: nodes with empty disks would
+    /// otherwise elect each other.
+    pub voters_are_in_log: bool,
     /// `controller.quorum.bootstrap.servers`.
     pub bootstrap_servers: Vec<Address>,
-    /// The `directory.id` of each folder of `log.dirs`; zero for one that cannot be read. The first has the metadata log.
+    /// The `directory.id` of each folder of `log.dirs`; zero for one that cannot be read.
     pub directory_ids: Vec<Uuid>,
+    /// Which of them has the metadata log.
+    pub metadata_directory: usize,
 
     /// A controller makes itself a voter, in place of one with its id and another disk.
     pub auto_join: bool,
@@ -86,6 +91,8 @@ impl ClusterSettings {
             voters: BTreeMap::new(),
             bootstrap_servers: Vec::new(),
             directory_ids: Vec::new(),
+            metadata_directory: 0,
+            voters_are_in_log: false,
 
             auto_join: at.flag("controller.quorum.auto.join.enable"),
             quorum_timeouts: Timeouts {

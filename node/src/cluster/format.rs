@@ -60,11 +60,11 @@ impl Founding {
                 failed(format!("{shown} has been served by a node alone")).hint("name an empty folder in log.dirs")
             );
         };
-        if let Some(stored) = identity::stored(data).map_err(failed)? {
+        if let Some(stored) = join::stored(&config.data_dirs).map_err(failed)? {
             io.notice(format!("{shown} belongs to cluster {} already, and stays there", stored.cluster_id));
             return Ok(());
         }
-        let running = join::ask_controllers(cluster);
+        let (running, past) = join::ask_controllers(cluster).unzip();
         if let Some(id) =
             running.as_ref().filter(|id| self.standalone || self.cluster_id.as_ref().is_some_and(|own| own != *id))
         {
@@ -76,7 +76,8 @@ impl Founding {
         let drawn: Uuid = identity::random_id().map_err(failed)?.parse().map_err(failed)?;
         let voters = self.voters(cluster, ReplicaKey { id: node_id, directory_id: drawn })?;
         let write = || {
-            Past::Member.mark(data)?;
+            // Without static voters the operator has said who votes, and adds further ones.
+            past.filter(|_| !cluster.voters.is_empty()).unwrap_or(Past::Member).mark(data)?;
             let Some(voters) = &voters else { return Ok(()) };
             let name = SnapshotId { end_offset: 0, epoch: 0 }.file_name();
             fs::create_dir_all(data.join(FOLDER))?;

@@ -3,21 +3,22 @@
 
 use crate::config::Config;
 use crate::data_dir::NOT_BY_FIRST;
-use crate::identity::{self, IdentityError};
+use crate::identity::{self, Identity, IdentityError};
 use crate::metadata_log::released;
+use broker::metadata::features::KRAFT_VERSION;
 use broker::settings::ClusterSettings;
-use protocol::client::{Answer, InFlight, Incoming};
-use protocol::messages::DescribeClusterRequest;
+use protocol::client::{Answer, Api, InFlight, Incoming};
+use protocol::messages::{ApiVersionsRequest, DescribeClusterRequest};
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io, thread};
 
-/// In the first data folder of a node of a cluster: the version of its layout and, if it came by asking, [`ASKED`].
+/// In the first data folder of a node of a cluster: the version of its layout and, for [`Past::Joined`], [`JOINED`].
 pub const MEMBER: &str = ".ringlog/member";
 const VERSION: &str = "version=1";
-const ASKED: &str = "joined=true";
+const JOINED: &str = "joined=true";
 /// What Kafka's container image formats with where `CLUSTER_ID` is not set.
 const IMAGES_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -32,18 +33,22 @@ pub enum Past {
     Alone,
     /// That of a node of a cluster.
     Member,
-    /// The same, and it took the cluster's id from the controllers.
+    /// The same, and it came empty to a cluster whose log names the voters.
     Joined,
     /// The same, in a layout that this version does not know.
     Newer,
 }
 
 impl Past {
-    /// That of the first data folder.
-    pub fn of(data: &Path) -> Past {
+    /// That of the data folder with the metadata, wherever it stands in `log.dirs`.
+    pub fn of(dirs: &[PathBuf]) -> Past {
+        dirs.iter().map(|dir| Past::of_folder(dir)).find(|past| *past != Past::Unused).unwrap_or(Past::Unused)
+    }
+
+    fn of_folder(data: &Path) -> Past {
         match fs::read_to_string(data.join(MEMBER)) {
             Ok(text) if text.lines().next() != Some(VERSION) => Past::Newer,
-            Ok(text) if text.contains(ASKED) => Past::Joined,
+            Ok(text) if text.contains(JOINED) => Past::Joined,
             _ if data.join(MEMBER).exists() => Past::Member,
             _ if data.join(released::HOME).exists() => Past::Alone,
             _ => Past::Unused,
@@ -58,7 +63,10 @@ impl Past {
         }
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
         fs::File::create(data.join(NOT_BY_FIRST))?;
-        identity::replace(&path, format!("{VERSION}\n{}\n", if self == Past::Joined { ASKED } else { "" }).as_bytes())?;
+        identity::replace(
+            &path,
+            format!("{VERSION}\n{}\n", if self == Past::Joined { JOINED } else { "" }).as_bytes(),
+        )?;
         fs::File::open(data)?.sync_all()
     }
 }
@@ -67,11 +75,13 @@ impl Past {
 pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past, IdentityError> {
     let Some(cluster) = &mut config.cluster else { return Ok(Past::Alone) };
     let mut is_told = false;
-    while identity::stored(&config.data_dirs[0])?.is_none() {
-        if let Some(id) = ask_controllers(cluster) {
-            cluster.auto_join |= !config.statics.contains_key("controller.quorum.auto.join.enable");
+    while stored(&config.data_dirs)?.is_none() {
+        if let Some((id, past)) = ask_controllers(cluster) {
+            cluster.voters_are_in_log = past == Past::Joined;
+            cluster.auto_join |=
+                past == Past::Joined && !config.statics.contains_key("controller.quorum.auto.join.enable");
             config.cluster_id.get_or_insert(id);
-            return Ok(Past::Joined);
+            return Ok(past);
         }
         if file.is_none() && config.is_in_kafkas_place && !cluster.voters.is_empty() {
             config.cluster_id.get_or_insert_with(|| IMAGES_CLUSTER_ID.to_owned());
@@ -92,18 +102,39 @@ pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past
     Ok(Past::Member)
 }
 
-/// The cluster's id, from the first controller that says it.
-pub fn ask_controllers(cluster: &ClusterSettings) -> Option<String> {
-    let named = cluster.voters.values().chain(&cluster.bootstrap_servers);
-    named.filter_map(|at| (at.host.as_str(), at.port).to_socket_addrs().ok()).flatten().find_map(ask)
+/// The identity that any of the folders has.
+pub fn stored(dirs: &[PathBuf]) -> Result<Option<Identity>, IdentityError> {
+    dirs.iter()
+        .find_map(|dir| identity::stored(dir).ok().flatten())
+        .map_or_else(|| identity::stored(&dirs[0]), |found| Ok(Some(found)))
 }
 
-fn ask(address: SocketAddr) -> Option<String> {
-    let sent = InFlight { key: DescribeClusterRequest::KEY, version: 1, correlation_id: 0 };
-    let request = DescribeClusterRequest { endpoint_type: 2, ..Default::default() };
+/// The cluster's id, if a controller says it, and what a folder is that joins now.
+pub fn ask_controllers(cluster: &ClusterSettings) -> Option<(String, Past)> {
+    let named = cluster.voters.values().chain(&cluster.bootstrap_servers);
+    let addresses = named.filter_map(|at| (at.host.as_str(), at.port).to_socket_addrs().ok()).flatten();
+    addresses.filter_map(ask).max_by_key(|(_, past)| *past == Past::Joined)
+}
+
+fn ask(address: SocketAddr) -> Option<(String, Past)> {
     let mut stream = TcpStream::connect_timeout(&address, PATIENCE).ok()?;
     stream.set_read_timeout(Some(PATIENCE)).ok()?;
-    stream.write_all(&sent.frame("ringlog", |w| request.encode(w, sent.version)).ok()?).ok()?;
-    let answer = Answer::<DescribeClusterRequest>::new(&sent, Incoming::new(1 << 20).read(&mut stream).ok()?).ok()?;
-    Some(answer.read().cluster_id.to_string()).filter(|id| super::format::check_id(id).is_ok())
+    let hello = ApiVersionsRequest {
+        client_software_name: "ringlog".into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+    };
+    let versions = call(&mut stream, &hello, 3)?;
+    let names_voters =
+        versions.read().finalized_features.iter().any(|it| it.name == KRAFT_VERSION && it.max_version_level > 0);
+    let id = call(&mut stream, &DescribeClusterRequest { endpoint_type: 2, ..Default::default() }, 1)?
+        .read()
+        .cluster_id
+        .to_string();
+    super::format::check_id(&id).ok().map(|()| (id, if names_voters { Past::Joined } else { Past::Member }))
+}
+
+fn call<Q: Api>(stream: &mut TcpStream, request: &Q, version: i16) -> Option<Answer<Q>> {
+    let sent = InFlight { key: Q::KEY, version, correlation_id: 0 };
+    stream.write_all(&sent.frame("ringlog", |w| request.encode(w, version)).ok()?).ok()?;
+    Answer::new(&sent, Incoming::new(1 << 20).read(stream).ok()?).ok()
 }

@@ -19,6 +19,8 @@ use std::path::{Path, PathBuf};
 
 /// In the data folder: an offset below which the log is durable, in the envelope of a copy. It is itself flushed only before it falls.
 const FLUSHED: &str = ".ringlog/metadata-flushed";
+/// Tools know a log by this file.
+const TOPIC_ID: &str = "partition.metadata";
 const STATE: &str = "quorum-state";
 /// The leader's snapshot while it arrives.
 const INCOMING: &str = "incoming.checkpoint.part";
@@ -80,6 +82,10 @@ impl QuorumLog {
         io.call(Op::SyncDir { path: data.to_owned() }).await.result?;
         io.call(Op::SyncDir { path: dir.clone() }).await.result?;
         let entries = metadata_log::list(io, &dir).await.map_err(io::Error::other)?;
+        if entries.iter().all(|entry| entry.name != TOPIC_ID) {
+            log::replace(io, &dir.join(TOPIC_ID), format!("version: 0\ntopic_id: {}", raft::TOPIC_ID).into_bytes())
+                .await?;
+        }
         let mut found = FoundMetadata::default();
         if entries.iter().any(|entry| entry.name == STATE) {
             let text = log::read_whole(io, &dir.join(STATE), FILE_BYTES_MAX).await?;

@@ -10,11 +10,13 @@ use super::listeners::{self, Listener};
 use super::{ConfigError, Gathered, Notice, node_id};
 use crate::cluster::join::Past;
 use crate::listen;
+use crate::metadata_log::FOLDER;
 use broker::config::value::words_of;
 use broker::settings::{ClusterSettings, ControllerListener};
 use raft::Address;
 use std::collections::BTreeMap;
 use std::net::UdpSocket;
+use std::path::Path;
 
 const VOTERS: &str = "controller.quorum.voters";
 const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
@@ -54,14 +56,14 @@ fn words<'a>(from: &'a Gathered, key: &str) -> Vec<&'a str> {
 /// The key by which there are nodes besides this one.
 fn key_with_others(from: &Gathered) -> Option<&'static str> {
     let key = [VOTERS, BOOTSTRAP].into_iter().find(|key| from.is_set(key))?;
+    let is_elsewhere =
+        |at: &Address| listeners::of_controller(from).ok().flatten().is_some_and(|own| !is_own(at, &own));
     let has_others = match words(from, key)[..] {
         _ if words(from, ROLES).len() == 1 => true,
-        [only] if key == VOTERS => {
-            voter(only).zip(node_id(from).ok().flatten()).is_some_and(|((id, _), own)| id != own)
-        }
-        [only] => {
-            address(only).zip(listeners::of_controller(from).ok().flatten()).is_some_and(|(at, own)| !is_own(&at, &own))
-        }
+        [only] if key == VOTERS => voter(only)
+            .zip(node_id(from).ok().flatten())
+            .is_some_and(|((id, at), own)| id != own && (!from.is_set(ROLES) || is_elsewhere(&at))),
+        [only] => address(only).is_some_and(|at| is_elsewhere(&at)),
         _ => true,
     };
     has_others.then_some(key)
@@ -126,11 +128,24 @@ fn settings(from: &Gathered, past: Past) -> Result<ClusterSettings, ConfigError>
         is_broker: has_role("broker"),
         controller,
         controller_listener_name: name,
+        voters_are_in_log: past == Past::Joined,
         bootstrap_servers: bootstrap.ok_or_else(|| from.unexpected(BOOTSTRAP, "a list of HOST:PORT"))?,
         auto_join: base.auto_join || (is_meant_to_vote && !from.is_set("controller.quorum.auto.join.enable")),
         voters,
         ..base
     })
+}
+
+/// A member keeps the metadata log in its first data folder. With a log of Kafka's elsewhere it would begin without its votes.
+pub(super) fn check_metadata_dir(from: &Gathered, first: &Path) -> Result<(), ConfigError> {
+    let log_in = |dir: &Path| dir.join(FOLDER).canonicalize().ok();
+    match from.value("metadata.log.dir").and_then(|dir| log_in(Path::new(dir))) {
+        Some(log) if Some(&log) != log_in(first).as_ref() => Err(from.unfit(
+            "metadata.log.dir",
+            "a node of a cluster has its metadata log in the first of log.dirs: name this folder there, first",
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// The listeners for clients and other brokers; none on a node that is only a controller.

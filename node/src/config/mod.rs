@@ -245,11 +245,14 @@ impl Config {
         }
         from.add_flags(args, &mut notices)?;
         let data_dirs = folders::data_dirs(&from, &mut notices)?;
-        let past = match Past::of(&data_dirs[0]) {
+        let past = match Past::of(&data_dirs) {
             Past::Unused if args.is_member => Past::Member,
             past => past,
         };
         let mut cluster = cluster::plan(&from, past, &mut notices)?;
+        if cluster.is_some() {
+            cluster::check_metadata_dir(&from, &data_dirs[0])?;
+        }
         let listeners = match &mut cluster {
             Some(cluster) => cluster::listeners(&from, cluster)?,
             None => listeners::plan(&from)?,

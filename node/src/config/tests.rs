@@ -321,11 +321,14 @@ fn one_warning_says_who_can_connect_and_what_closes_it() {
 }
 
 #[test]
-fn a_file_of_a_cluster_says_that_there_is_none() {
-    const ALONE: &str = "Ringlog has no clusters yet";
+fn a_node_that_is_alone_says_what_its_file_takes_for_granted() {
+    const ALONE: &str = "a cluster of its own";
     for (text, key, part) in [
-        ("controller.quorum.voters=1@a:1,2@b:1,3@c:1", "controller.quorum.voters", ALONE),
-        ("controller.quorum.bootstrap.servers=a:1,b:1", "controller.quorum.bootstrap.servers", ALONE),
+        (
+            "broker.id=2\nzookeeper.connect=a:1",
+            "zookeeper.connect",
+            "\nlisteners=PLAINTEXT://127.0.0.1:1,CONTROLLER://:9093",
+        ),
         ("zookeeper.connect=a:1,b:1,c:1/kafka", "zookeeper.connect", ALONE),
         ("process.roles=broker", "process.roles", ALONE),
         ("default.replication.factor=3", "default.replication.factor", "set it to 1"),
@@ -346,4 +349,49 @@ fn a_limit_for_a_host_counts_for_its_addresses() {
     assert_eq!((of([127, 0, 0, 1]), of([10, 0, 0, 1])), (Some(100), Some(200)));
     let warned = warned("listeners=PLAINTEXT://127.0.0.1:1\nmax.connections.per.ip.overrides=no..host:1");
     assert!(warned.len() == 1 && warned[0].1.contains("is not known to this machine"), "{warned:?}");
+}
+
+/// A combined node 1, but for its quorum.
+const NODE: &str = "node.id=1\ncontroller.listener.names=C\nlisteners=PLAINTEXT://127.0.0.1:1,C://127.0.0.1:2\n";
+
+#[test]
+fn a_file_that_names_other_controllers_is_that_of_a_member() {
+    for (text, is_member) in [
+        ("controller.quorum.voters=1@a:2", false),
+        ("controller.quorum.bootstrap.servers=localhost:2", false),
+        ("controller.quorum.bootstrap.servers=localhost:3", true),
+        ("controller.quorum.bootstrap.servers=127.0.0.2:2", true),
+        ("controller.quorum.bootstrap.servers=a:2, [::1]:2", true),
+        ("controller.quorum.voters=1@a:2,2@b:2", true),
+        ("controller.quorum.voters=1@a:2\nprocess.roles=controller", true),
+        ("controller.quorum.voters=2@a:2\nprocess.roles=broker", true),
+    ] {
+        assert_eq!(file(&format!("{NODE}{text}")).expect(text).cluster.is_some(), is_member, "{text}");
+    }
+}
+
+#[test]
+fn what_a_member_cannot_do_without_is_named() {
+    for (text, part) in [
+        ("controller.quorum.voters=1@a:2,1@b:2", "each id once"),
+        ("controller.quorum.voters=a:2,b:2", "ID@HOST:PORT"),
+        ("controller.quorum.voters=2@a:2,3@b:2", "set process.roles=broker"),
+        ("controller.listener.names=", "has no controller.listener.names"),
+        ("listeners=PLAINTEXT://127.0.0.1:1", "add C://:9093"),
+        ("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,C:SSL", "would remove protection"),
+        ("inter.broker.listener.name=INTERNAL", "set inter.broker.listener.name=PLAINTEXT"),
+        ("core.endpoints=true", "a node is one broker"),
+    ] {
+        let said = file(&format!("{NODE}controller.quorum.voters=1@a:2,2@b:2\n{text}")).expect_err(text).to_string();
+        assert!(said.contains(part), "{text}: {said}");
+    }
+}
+
+#[test]
+fn a_folder_that_was_served_alone_stays_alone() {
+    let data = tempfile::tempdir().expect("a folder");
+    std::fs::create_dir_all(data.path().join(crate::metadata_log::released::HOME)).expect("it is ours");
+    let text = format!("{NODE}controller.quorum.voters=1@a:2,2@b:2\nlog.dirs={}", data.path().display());
+    assert_eq!(file(&text).expect("as released").cluster, None);
+    assert!(warned(&text).iter().any(|(_, said)| said.contains("stays a cluster of its own")));
 }

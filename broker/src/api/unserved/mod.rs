@@ -125,7 +125,7 @@ mod tests {
         for known in VERSIONS {
             let name = known.key.name();
             let refused = match row::<Memory>(known.key) {
-                Api::Served(_) | Api::AnyVersion(_) => continue,
+                Api::Served(_) | Api::Change(_) | Api::Quorum | Api::AnyVersion(_) => continue,
                 Api::Refused(refused) => refused,
                 Api::Foreign => panic!("{name} has no row"),
             };

@@ -1,9 +1,10 @@
 //! Changes of leaders, ISRs and directories. Each says what is wanted of a partition, and [`elect`] says what comes of it.
 
 use super::Plan;
-use crate::controller::elect::{self, Election, RECOVERING};
+use crate::controller::elect::{self, Election};
 use crate::controller::limits::REBALANCED_MAX;
 use crate::metadata::PartitionImage;
+use crate::metadata::image::RECOVERING;
 use protocol::messages::alter_partition::PartitionData;
 use protocol::{ErrorCode, Uuid};
 

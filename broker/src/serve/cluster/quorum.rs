@@ -83,6 +83,12 @@ impl<S: Store> Broker<S> {
         Ok(())
     }
 
+    /// On shard 0, the level of `kraft.version`: it is known before anything is committed.
+    pub(crate) fn kraft_version(&self) -> Option<i16> {
+        let (quorum, cluster) = (&self.cluster.seat.as_ref()?.replica.quorum, self.settings.cluster.as_ref()?);
+        Some(quorum.kraft_version().max(cluster.voters_are_in_log.into()))
+    }
+
     /// The active controller or -1, and where the voters listen.
     pub(crate) fn controllers(&self) -> (i32, Vec<Endpoint>) {
         let (Some(seat), Some(cluster)) = (&self.cluster.seat, &self.settings.cluster) else { return (-1, Vec::new()) };

@@ -49,7 +49,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("offsets.topic.num.partitions", Some("50"), Min(1), Fixed)
         .used("Partitions of __consumer_offsets when it is made."),
     short("offsets.topic.replication.factor", Some("3"), Min(1), Fixed)
-        .used("Replicas of __consumer_offsets when it is made, or as many as there are brokers if fewer."),
+        .used("Replicas of __consumer_offsets when it is made; 1 on a node that is alone."),
     int("offsets.topic.segment.bytes", Some("104857600"), Min(1), Fixed)
         .used("Segment size of __consumer_offsets when it is made."),
 ];

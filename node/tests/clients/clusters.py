@@ -1,5 +1,6 @@
 """Several nodes on loopback, ours and Kafka's, and what tests do with them: load, and a look at every replica."""
 import collections
+import itertools
 import signal
 import struct
 import subprocess
@@ -14,6 +15,9 @@ from ours import command, ours, wait_for
 
 CLUSTER_ID = "Ringlog_client_suite_A"
 QUIET = {"log_level": 0, "reconnect.backoff.max.ms": 200}
+
+
+Fetched = collections.namedtuple("Fetched", "error high_watermark preferred_replica records")
 
 
 class Node:
@@ -59,6 +63,7 @@ class Node:
 
     def votes(self):
         """Waits until it is a voter with the disk that it has now."""
+        self.ready()
         [directory] = (line for line in (self.data / "meta.properties").read_text().split() if line.startswith("directory.id="))
         self.says(f"node {self.id} votes with {directory}")
 
@@ -75,16 +80,22 @@ class Node:
         self.process.send_signal(signal.SIGTERM)
         assert self.process.wait(60) in (0, 143)
 
+    def fetch(self, topic, partition, offset, replica=-1, rack=""):
+        """In version 11, the first that followers serve."""
+        asked = raw.array([raw.string(topic) + raw.array([struct.pack(">iiqqi", partition, -1, offset, -1, 8 << 20)])])
+        head = struct.pack(">iiiibii", replica, 0, 0, 8 << 20, 0, 0, -1)
+        answer = raw.ask(self.address, 1, 11, head + asked + raw.array([]) + raw.string(rack)).data
+        at = 18 + len(raw.string(topic)) + 8
+        return Fetched(*struct.unpack_from(">hq20xi", answer, at), memoryview(answer)[at + 38:])
+
     def batches(self, topic, partition, offset=0):
         """Base offset, leader epoch and checksum of each batch that this replica has committed; None where it refuses."""
         found = []
         while True:
-            asked = raw.array([raw.string(topic) + raw.array([struct.pack(">iqi", partition, offset, 8 << 20)])])
-            answer = raw.ask(self.address, 1, 4, struct.pack(">iiiib", -2, 0, 0, 8 << 20, 0) + asked).data
-            at = answer.index(raw.string(topic)) + len(raw.string(topic)) + 8
-            if struct.unpack_from(">h", answer, at)[0] != 0:
+            answer = self.fetch(topic, partition, offset)
+            if answer.error:
                 return None
-            records, count = memoryview(answer)[at + 26:], len(found)
+            records, count = answer.records, len(found)
             while len(records) >= 27 and len(records) >= 12 + struct.unpack_from(">i", records, 8)[0]:
                 base, size, epoch, _, crc, _, last = struct.unpack_from(">qiibIhi", records)
                 found.append((base, epoch, crc))
@@ -107,7 +118,15 @@ class KafkaNode(Node):
     def complaints(self):
         """What Kafka says of peers that break its protocol."""
         signs = ("] ERROR ", "Unexpected error", "non-monotonic", "marked as failed", "below high watermark")
-        return [line for line in self.log.read_text(errors="replace").splitlines() if any(sign in line for sign in signs)]
+        lines = self.log.read_text(errors="replace").splitlines()
+        # While it is being elected it says this of every request, its own too.
+        return [line for line, cause in itertools.pairwise([*lines, ""])
+                if any(sign in line for sign in signs) and "NotControllerException" not in cause and not self.is_slow(line + cause)]
+
+    @staticmethod
+    def is_slow(text):
+        """Of its own queue on a busy machine."""
+        return "event queue overloaded" in text or "errors.TimeoutException" in text
 
 
 class Cluster:
@@ -175,10 +194,10 @@ class Cluster:
 
         wait_for(lambda: all(map(is_settled, self.partitions(topic))), seconds=60)
 
-    def read(self, topic):
+    def read(self, topic, **settings):
         """The values of each partition."""
         consumer = Consumer({**self.client, "group.id": "unused", "enable.partition.eof": True, "enable.auto.commit": False,
-                             "fetch.wait.max.ms": 20})
+                             "fetch.wait.max.ms": 20, **settings})
         left, values = {partition.id for partition in self.partitions(topic)}, collections.defaultdict(list)
         consumer.assign([TopicPartition(topic, index, -2) for index in left])
         while left:

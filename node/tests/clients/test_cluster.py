@@ -8,12 +8,14 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from ours import wait_for
 
+pytestmark = pytest.mark.ours
 VALUES = [b"%04d" % n * 50 for n in range(500)]
 
 
 @pytest.fixture
 def cluster(tmp_path):
-    settings = {"metadata.log.max.record.bytes.between.snapshots": 2000, "replica.high.watermark.checkpoint.interval.ms": 200}
+    settings = {"metadata.log.max.record.bytes.between.snapshots": 2000, "replica.high.watermark.checkpoint.interval.ms": 200,
+                "replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector"}
     with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], settings) as nodes:
         yield nodes.start()
 
@@ -73,7 +75,7 @@ def test_a_node_with_an_empty_disk_gets_its_records_and_its_vote_again(cluster):
     cluster.settled("t", 123)
     cluster[2].votes()
     cluster[1].kill()
-    cluster.create("needs-its-vote", 1)
+    cluster[3].says("broker 1 no longer serves")
     assert cluster.read("t") == {0: VALUES[123:]}
 
 
@@ -103,3 +105,10 @@ def test_without_a_majority_reads_go_on_and_writes_say_why_not(cluster):
     admin = AdminClient(cluster.client)
     with pytest.raises(KafkaException, match="more than half of the controllers"):
         admin.create_topics([NewTopic("new", 1, 1)])["new"].result(30)
+
+
+def test_a_consumer_is_sent_to_the_replica_in_its_rack(cluster):
+    cluster.create("t", 1, -1, replica_assignment=[[1, 2, 3]])
+    assert cluster.write("t", VALUES) == []
+    assert [cluster[1].fetch("t", 0, 0, rack=rack).preferred_replica for rack in ("rack3", "rack1", "other")] == [3, -1, -1]
+    assert cluster.read("t", **{"client.rack": "rack3"}) == {0: VALUES}

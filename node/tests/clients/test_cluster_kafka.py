@@ -1,9 +1,11 @@
 """Kafka 4.3.1 as the judge: its broker under our controllers, and our brokers under its controller."""
+import pytest
 import servers
 from clusters import Cluster, KafkaNode, Load, Node
 from ours import wait_for
 
-QUICK = {"broker.heartbeat.interval.ms": 300, "broker.session.timeout.ms": 4000, "num.network.threads": 1, "num.io.threads": 2,
+pytestmark = pytest.mark.ours
+QUICK = {"broker.heartbeat.interval.ms": 1000, "broker.session.timeout.ms": 4000, "num.network.threads": 1, "num.io.threads": 2,
          "log.cleaner.dedupe.buffer.size": 4 << 20}
 
 

@@ -1,0 +1,101 @@
+"""The files of tutorials: three machines of ZooKeeper's time in network namespaces, and Kafka's own controller and broker."""
+import os
+import re
+import subprocess
+
+import pytest
+import servers
+from clusters import CLUSTER_ID, Cluster, Node
+from ours import command, ours, wait_for
+
+pytestmark = pytest.mark.ours
+TUTORIAL = """broker.id={id}
+advertised.listeners=PLAINTEXT://kafka{id}:9092
+default.replication.factor=3
+min.insync.replicas=2
+log.dirs={data}
+"""
+ZOOKEEPERS = "zookeeper.connect=zookeeper1:2181,zookeeper2:2181,zookeeper3:2181/kafka\n"
+
+
+class Machine:
+    """A network and an /etc/hosts of its own, for as long as this process lives."""
+
+    def __init__(self, hosts):
+        script = f"mount --bind {hosts} /etc/hosts && ip link set lo up && echo up && exec cat"
+        self.holder = subprocess.Popen(["unshare", "--net", "--mount", "sh", "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        assert self.holder.stdout.readline() == b"up\n"
+        self.enter = ["nsenter", "--net", "--mount", "--target", str(self.holder.pid)]
+
+    def run(self, *line, stdin=""):
+        return subprocess.run([*self.enter, *line], input=stdin, stdout=subprocess.PIPE, text=True, timeout=60, check=True).stdout
+
+    def ip(self, *commands):
+        self.run("ip", "-batch", "-", stdin="\n".join(commands) + "\n")
+
+
+class RemoteNode(Node):
+    def __init__(self, folder, node_id, machine):
+        super().__init__(folder, node_id)
+        self.machine = machine
+
+    def line(self):
+        return [*self.machine.enter, *super().line()]
+
+
+@pytest.fixture
+def machines(tmp_path):
+    """The first is the clients' and the router between the other three, whose cables are `to1` to `to3`."""
+    if os.geteuid() != 0:
+        pytest.skip("only root makes network namespaces")
+    hosts = tmp_path / "hosts"
+    hosts.write_text("127.0.0.1 localhost\n" + "".join(f"10.0.{n}.2 kafka{n}\n" for n in (1, 2, 3)))
+    router, *others = everyone = [Machine(hosts) for _ in range(4)]
+    router.run("sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward")
+    for n, machine in enumerate(others, 1):
+        router.ip(f"link add to{n} type veth peer name eth0 netns {machine.holder.pid}", f"address add 10.0.{n}.1/24 dev to{n}")
+        machine.ip(f"address add 10.0.{n}.2/24 dev eth0", "link set eth0 up", f"route add default via 10.0.{n}.1")
+    yield everyone
+    for machine in everyone:
+        machine.holder.communicate()
+
+
+def test_three_machines_make_one_cluster_of_what_their_old_files_are_told(machines, tmp_path):
+    client = machines[0]
+    with Cluster([RemoteNode(tmp_path, n, machines[n]) for n in (1, 2, 3)]) as cluster:
+        for node in cluster.nodes:
+            node.file.write_text(TUTORIAL.format(id=node.id, data=f"{node.data}-old") + ZOOKEEPERS)
+            node.start().ready()
+            node.stop()
+            told = re.findall(r"^[a-z.]+=.*\n", node.said(), re.MULTILINE)
+            node.file.write_text(TUTORIAL.format(id=node.id, data=node.data) + "".join(told).replace("HOST", "kafka"))
+            node.start()
+        # No cable is plugged in yet.
+        machines[1].run(*command("format", cluster[1].file))
+        cluster[2].says("this node waits")
+        assert not any("ready: " in node.said() for node in cluster.nodes)
+        client.ip(*(f"link set to{n} up" for n in (1, 2, 3)))
+        for node in cluster.nodes:
+            node.votes()
+
+        client.run(*command("produce", "t", "-b", "kafka3:9092"), stdin="before\n")
+        assert "Leader: 1" in client.run(*command("kafka-topics", "--bootstrap-server", "kafka3:9092", "--describe"))
+        client.ip("link set to1 down")
+        cluster[3].says("broker 1 no longer serves")
+        client.run(*command("produce", "t", "-b", "kafka3:9092"), stdin="after\n")
+        client.ip("link set to1 up")
+        wait_for(lambda: cluster[1].said().count("broker 1 serves") > 1 or cluster[3].said().count("broker 1 serves") > 1)
+        assert client.run(*command("consume", "t", "--exit", "-b", "kafka1:9092")) == "before\nafter\n"
+
+
+def test_a_controller_and_a_broker_as_kafkas_example_files_have_them(tmp_path):
+    controller, broker = Node(tmp_path, 1, "controller"), Node(tmp_path, 2, "broker")
+    with Cluster([controller, broker]) as cluster:
+        both = {"controller.quorum.bootstrap.servers": f"localhost:{controller.controller_port}", "controller.listener.names": "CONTROLLER"}
+        for node, name, port, options in [(controller, "CONTROLLER", controller.controller_port, ["--standalone"]),
+                                          (broker, "PLAINTEXT", broker.port, [])]:
+            servers.write_properties(node.file, {**both, "process.roles": node.roles, "node.id": node.id, "log.dirs": node.data,
+                                                 "listeners": f"{name}://:{port}", "advertised.listeners": f"{name}://localhost:{port}"})
+            ours("kafka-storage", "format", "-t", CLUSTER_ID, "-c", node.file, *options)
+        assert cluster.start().write("made-on-demand", [b"x"]) == []
+        assert cluster.read("made-on-demand") == {0: [b"x"]}

@@ -18,6 +18,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("transport-tcp", &["engine", "transport", "marks"]),
     ("transport-quic", &["engine", "transport", "marks"]),
     ("gateway", &["protocol", "transport-quic"]),
+    ("zookeeper", &[]),
     (
         "node",
         &[

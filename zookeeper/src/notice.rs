@@ -1,0 +1,49 @@
+//! What the operator is told about clients. ZooKeeper's protocol has error codes and no messages, so the words go to the log.
+
+use crate::limits::{CONNECTIONS_MAX, CONNECTIONS_PER_ADDRESS_MAX, HELD_BYTES_MAX};
+use std::net::SocketAddr;
+
+/// A client was refused something.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the ZooKeeper client at {peer} {reason}")]
+pub struct Notice {
+    /// The client.
+    pub peer: SocketAddr,
+    /// What and why.
+    pub reason: Reason,
+}
+
+/// What a client was refused, and why.
+#[expect(missing_docs, reason = "the message of each variant says what it is")]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Reason {
+    #[error(
+        "may not {verb} {path:?}: zookeeper.listener only shows the cluster. Change topics and settings with \
+         --bootstrap-server; a program that keeps data of its own needs a real ZooKeeper"
+    )]
+    Write { verb: &'static str, path: String },
+    #[error("asks for operation {0}, which is not served")]
+    Operation(i32),
+    #[error("wants to log in with SASL, which is not served; start it with -Dzookeeper.sasl.client=false")]
+    Sasl,
+    #[error(
+        "is disconnected: it does not speak ZooKeeper's protocol, or speaks it over TLS. Kafka's clients connect to \
+         the port of listeners"
+    )]
+    Stranger,
+    #[error("is disconnected: a request of its cannot be decoded")]
+    Malformed,
+    #[error("is disconnected: it announces a request of {got} bytes, and {max} are allowed")]
+    FrameSize { got: usize, max: usize },
+    #[error("is disconnected: within its timeout it has sent no whole request, or has not read its answers")]
+    Timeout,
+    #[error(
+        "is disconnected: its watches, requests and unread answers take {0} bytes, and all clients together may hold \
+         {HELD_BYTES_MAX}"
+    )]
+    Memory(usize),
+    #[error(
+        "is turned away: {CONNECTIONS_MAX} connections are allowed, and {CONNECTIONS_PER_ADDRESS_MAX} from one address"
+    )]
+    Connections,
+}

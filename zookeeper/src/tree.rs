@@ -57,13 +57,14 @@ pub(crate) struct Tree {
     znodes: BTreeMap<(usize, Box<str>), Znode>,
     /// Of all paths and data.
     size: usize,
+    zxid: i64,
     stamp: Stamp,
     events: Vec<(String, Event)>,
 }
 
 impl Tree {
     pub(crate) fn zxid(&self) -> i64 {
-        self.stamp.zxid
+        self.zxid
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -86,7 +87,9 @@ impl Tree {
     }
 
     pub(crate) fn begin(&mut self, stamp: Stamp) {
-        self.stamp = stamp;
+        // The controller can change without a record. That is news also to a client that has seen this zxid.
+        self.stamp = Stamp { zxid: stamp.zxid.max(self.zxid + 1), ..stamp };
+        self.zxid = stamp.zxid;
     }
 
     /// Gives a znode this data. It is made where it is missing, with its parents.

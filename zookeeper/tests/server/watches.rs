@@ -60,3 +60,11 @@ fn a_client_that_returns_hears_what_it_missed() {
     let body = [10_i64.to_be_bytes().to_vec(), list("/a"), list("/admin"), list("/b")].concat();
     assert_eq!(Rig::new("").events_after(&frame(101, &body)), ["deleted /a", "created /admin", "deleted /b"]);
 }
+
+#[test]
+fn a_change_under_the_same_version_is_not_missed() {
+    let mut rig = Rig::new("");
+    rig.change(|cluster| (cluster.version, cluster.controller) = (10, Some(2)));
+    let body = [&10_i64.to_be_bytes()[..], &[0, 0, 0, 1], &sized("/controller"), &[0; 8]].concat();
+    assert_eq!(rig.events_after(&frame(101, &body)), ["data /controller"]);
+}

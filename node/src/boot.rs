@@ -21,6 +21,7 @@ use crate::report::Report;
 use crate::service::{self, State};
 use crate::shards::{ShardSettings, Shards, ShardsError};
 use crate::sys::{self, Signals};
+use crate::zookeeper::{ZooKeeper, ZooKeeperError};
 use broker::BrokerSettings;
 use broker::settings::ListenerSettings;
 use engine::log::LogLimits;
@@ -50,6 +51,9 @@ pub enum StartError {
     /// The certificate for QUIC.
     #[error(transparent)]
     Quic(#[from] QuicError),
+    /// `zookeeper.listener`.
+    #[error(transparent)]
+    ZooKeeper(#[from] ZooKeeperError),
     /// The driver that was asked for.
     #[error("{0}. Choose another with --io, or let --io auto find one")]
     Driver(#[from] OpenError),
@@ -87,12 +91,15 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
         );
     }
     let cores = if config.core_endpoints { Some(endpoints::check(&config.listeners, shards)?) } else { None };
-    let bind = || endpoints::bind_all(&config, shards, cores);
+    let bind = || -> Result<_, StartError> {
+        let sockets = endpoints::bind_all(&config, shards, cores)?;
+        Ok((sockets, config.zookeeper.as_ref().map(ZooKeeper::start).transpose()?))
+    };
     // A broker that served these folders may still hold its ports; where there are none yet, a port that is taken leaves none.
     let early = if config.data_dirs.iter().any(|dir| dir.exists()) { None } else { Some(bind()?) };
     let places = Places::open(&config.data_dirs)?;
     let dirs = places.usable();
-    let sockets = early.map_or_else(bind, Ok)?;
+    let (sockets, zookeeper) = early.map_or_else(bind, Ok)?;
     let controller = config.cluster.as_ref().and_then(|cluster| cluster.controller.as_ref()).map(|own| own.bind);
     let controller_socket = controller.map(listen::bind).transpose().map_err(EndpointError::from)?;
     let paths: Vec<PathBuf> = dirs.iter().map(|dir| dir.path.clone()).collect();
@@ -128,6 +135,7 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     }
     let mut settings = settings(shards, &config, &machine, &identity, &choice, &places, &sockets)?;
     settings.running = dirs.iter().map(|dir| Arc::clone(&dir.running)).collect();
+    settings.live.zookeeper.clone_from(&zookeeper);
     let durability = durability_line(&config);
     let quic = Quic::prepare(&config, &sockets, &paths, &identity, shards, args.congestion.into())?;
     endpoints::tell_limits(&sockets);
@@ -143,6 +151,7 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     let report = Report {
         listeners: &addresses,
         controller,
+        zookeeper: zookeeper.as_ref().map(|started| started.address.as_str()),
         transports: config.transports,
         quic: &quic,
         data_dirs: &settings.data_dirs,
@@ -278,7 +287,7 @@ fn live(config: &Config) -> Result<Live, StartError> {
     let share = ConnectionBudget::share(descriptors, config.connections_max, config.connections_per_ip_max);
     tracing::debug!(descriptors, connections = share.max, per_address = share.per_ip_max, "connections are limited");
     let admission = Admission::new(share.max, share.per_ip_max, config.connections_per_ip_overrides.clone());
-    Ok(Live { admission: Arc::new(admission), descriptors })
+    Ok(Live { admission: Arc::new(admission), descriptors, zookeeper: None })
 }
 
 /// The broker's default durability, for people.

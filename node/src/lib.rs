@@ -40,3 +40,4 @@ pub mod stopped;
 pub mod store;
 pub mod sys;
 pub mod verify;
+pub mod zookeeper;

@@ -2,6 +2,7 @@
 //! controller says what is to change; the main thread, which is pinned to no core, does it.
 
 use crate::budget::ConnectionBudget;
+use crate::zookeeper::ZooKeeper;
 use crate::{listen, logging};
 use broker::config::broker::dynamic::{PER_IP_OVERRIDES, per_ip_overrides};
 use broker::config::layers::{Layers, Source};
@@ -28,6 +29,8 @@ pub struct Live {
     pub admission: Arc<Admission>,
     /// Descriptors that the process may have.
     pub descriptors: usize,
+    /// The thread of `zookeeper.listener`.
+    pub zookeeper: Option<Arc<ZooKeeper>>,
 }
 
 impl Live {
@@ -35,7 +38,7 @@ impl Live {
     pub fn apply(&self, change: &Outside) {
         match change {
             Outside::Configs(image) => self.limit_connections(image.layers()),
-            Outside::Image(_) => {}
+            Outside::Image(image) => self.zookeeper.iter().for_each(|zookeeper| zookeeper.show(image)),
             Outside::Loggers(loggers) => logging::set(loggers),
         }
     }
@@ -67,7 +70,7 @@ mod tests {
     #[test]
     fn bounds_of_connections_follow_the_configuration() {
         let admission = Arc::new(Admission::new(10, 10, HashMap::new()));
-        let live = Live { admission: Arc::clone(&admission), descriptors: 1_000 };
+        let live = Live { admission: Arc::clone(&admission), descriptors: 1_000, zookeeper: None };
         let config = |key: &str, value: &str| record::config(ResourceType::Broker, "", key, Some(value));
         let records = [
             config("max.connections", "100"),

@@ -16,6 +16,8 @@ pub struct Report<'a> {
     pub listeners: &'a [(String, SocketAddr)],
     /// Where the controller listens, in a cluster.
     pub controller: Option<SocketAddr>,
+    /// Where ZooKeeper's clients are served.
+    pub zookeeper: Option<&'a str>,
     /// Over what.
     pub transports: Transports,
     /// How the broker is known over QUIC.
@@ -57,6 +59,9 @@ impl Report<'_> {
         }
         if let Some(address) = self.controller {
             line("controller", address.to_string());
+        }
+        if let Some(address) = self.zookeeper {
+            line("ZooKeeper", format!("{address}, for reading only"));
         }
         if let Some(path) = &self.quic.made {
             line("certificate", format!("signed by itself, kept in {}", path.display()));
@@ -131,6 +136,7 @@ mod tests {
             Choice { kind: Kind::Posix, why: "asked for with --io".into(), warning: None, rings: Rings::default() };
         let report = Report {
             controller: None,
+            zookeeper: None,
             listeners: &[("PLAINTEXT".into(), ([127, 0, 0, 1], 9092).into())],
             transports: Transports { tcp: true, quic: false },
             quic: &Quic::default(),

@@ -31,6 +31,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "transport-tcp",
             "transport-quic",
             "gateway",
+            "zookeeper",
             "marks",
         ],
     ),

@@ -11,6 +11,7 @@ mod folders;
 pub mod listeners;
 pub mod notice;
 pub mod tls;
+mod zookeeper;
 pub use cli::properties;
 pub use environment::Environment;
 pub use folders::read_by_kafka;
@@ -174,6 +175,8 @@ pub struct Config {
     pub listen_backlog: Option<i32>,
     /// `core.endpoints`.
     pub core_endpoints: bool,
+    /// `zookeeper.listener`.
+    pub zookeeper: Option<crate::zookeeper::Plan>,
     /// `log.retention.check.interval.ms`.
     pub retention_check_ms: u64,
     /// `log.scrub.interval.ms`, 0 for never.
@@ -277,6 +280,7 @@ impl Config {
             connections_per_ip_overrides: per_ip(&from, &mut notices)?,
             listen_backlog: from.optional("socket.listen.backlog.size"),
             core_endpoints: core_endpoints(&from)?,
+            zookeeper: zookeeper::plan(&from, &mut notices)?,
             retention_check_ms: from.number("log.retention.check.interval.ms"),
             scrub_interval_ms: from.number("log.scrub.interval.ms"),
             scrub_bytes_per_s: from.number("log.scrub.bytes.per.second"),

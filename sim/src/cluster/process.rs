@@ -384,7 +384,7 @@ fn settings(setup: &Setup, incarnation: u64) -> ShardSettings {
             is_brief: node::boot::is_brief,
             ..Limits::default()
         },
-        live: Live { admission: Arc::new(Admission::unlimited()), descriptors: usize::MAX },
+        live: Live { admission: Arc::new(Admission::unlimited()), descriptors: usize::MAX, zookeeper: None },
         share_connections: true,
         broker: Arc::new(broker),
     }

@@ -70,4 +70,6 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .used("Largest request that is read; a larger one ends the connection."),
     int("socket.send.buffer.bytes", Some("102400"), Any, Fixed)
         .unused(SYSTEM, "Send buffer of a client's connection; -1 leaves it to the system."),
+    string("zookeeper.listener", None, Any, Fixed)
+        .used("Ours: HOST:PORT or HOST:PORT/PATH where ZooKeeper's clients can read brokers, topics and settings."),
 ];

@@ -1,0 +1,122 @@
+//! `zookeeper.listener`: a thread of its own, off the shards, that shows the newest metadata image to ZooKeeper's clients. The
+//! protocol is in the crate `zookeeper`.
+
+mod sockets;
+mod view;
+
+use crate::listen::{self, ListenError};
+use crate::peer_log::PeerLog;
+use broker::metadata::MetadataImage;
+use engine::time::Mono;
+use sockets::Sockets;
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::os::unix::net::UnixDatagram;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{SystemTime, UNIX_EPOCH};
+use view::View;
+use zookeeper::{Chroot, Server};
+
+/// After an image the thread takes no other for this many times as long as that one took. A large cluster in turmoil
+/// then costs a fifth of a core at most.
+const REST_FACTOR: u64 = 4;
+
+/// What `zookeeper.listener` says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// Where to listen; port 0 lets the system choose.
+    pub bind: SocketAddr,
+    /// Under which path the cluster is shown.
+    pub chroot: Chroot,
+}
+
+/// Why ZooKeeper's clients cannot be served.
+#[derive(Debug, thiserror::Error)]
+pub enum ZooKeeperError {
+    /// The address.
+    #[error("zookeeper.listener: {0}")]
+    Listen(ListenError),
+    /// A socket or the thread.
+    #[error("zookeeper.listener: {0}")]
+    System(#[from] io::Error),
+}
+
+/// The way to the thread, which lives as long as the process.
+#[derive(Debug)]
+pub struct ZooKeeper {
+    /// `HOST:PORT/CHROOT`, with the port that was bound.
+    pub address: String,
+    /// The image that the thread has yet to take. A newer one replaces it.
+    newest: Mutex<Option<Arc<MetadataImage>>>,
+    wake: UnixDatagram,
+}
+
+impl ZooKeeper {
+    /// Binds the port and starts the thread. Clients get sessions once there is a cluster to [`show`](Self::show).
+    pub fn start(plan: &Plan) -> Result<Arc<Self>, ZooKeeperError> {
+        let listener = bind(plan.bind)?;
+        let address = format!("{}{}", listener.local_addr()?, plan.chroot);
+        let (wake, woken) = UnixDatagram::pair()?;
+        wake.set_nonblocking(true)?;
+        let sockets = Sockets::new(listener, woken)?;
+        let server = Server::new(plan.chroot.clone(), unix_ms().cast_unsigned() << 20);
+        let this = Arc::new(Self { address, newest: Mutex::default(), wake });
+        let shared = Arc::clone(&this);
+        std::thread::Builder::new().name("zookeeper".to_owned()).spawn(move || {
+            if let Err(error) = shared.serve(sockets, server) {
+                tracing::error!("zookeeper.listener is closed until the next start: cannot wait for clients: {error}");
+            }
+        })?;
+        Ok(this)
+    }
+
+    /// Hands an image over, without waiting for the thread.
+    pub fn show(&self, image: &Arc<MetadataImage>) {
+        if self.swap(Some(Arc::clone(image))).is_none() {
+            // A socket that is full wakes the thread as well.
+            let _ = self.wake.send(&[0]);
+        }
+    }
+
+    fn swap(&self, image: Option<Arc<MetadataImage>>) -> Option<Arc<MetadataImage>> {
+        std::mem::replace(&mut self.newest.lock().unwrap_or_else(PoisonError::into_inner), image)
+    }
+
+    fn serve(&self, mut sockets: Sockets, mut server: Server) -> io::Result<()> {
+        let (mut view, mut log, mut rest_until_ms) = (View::default(), PeerLog::default(), None);
+        loop {
+            sockets.turn(&mut server, rest_until_ms)?;
+            let now_ms = sockets.now_ms();
+            rest_until_ms = rest_until_ms.filter(|until_ms| *until_ms > now_ms);
+            if rest_until_ms.is_none()
+                && let Some(image) = self.swap(None)
+                && view.is_fit(&image)
+            {
+                server.handle_cluster(view.cluster(image), unix_ms());
+                let done_ms = sockets.now_ms();
+                rest_until_ms = Some(done_ms + (done_ms - now_ms) * REST_FACTOR);
+            }
+            while let Some(notice) = server.poll_notice() {
+                if let Some(hidden) = log.admit(Mono(0).plus_millis(now_ms)) {
+                    tracing::info!("{notice}{hidden}");
+                }
+            }
+        }
+    }
+}
+
+fn bind(address: SocketAddr) -> Result<TcpListener, ZooKeeperError> {
+    listen::bind(address).map_err(|mut refusal| {
+        if let ListenError::Bind { error, hint, .. } = &mut refusal {
+            *hint = match error.kind() {
+                io::ErrorKind::AddrInUse => "If a ZooKeeper still runs there, stop it; else choose another port",
+                _ => "Choose another address",
+            };
+        }
+        ZooKeeperError::Listen(refusal)
+    })
+}
+
+fn unix_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
+}

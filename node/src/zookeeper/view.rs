@@ -1,0 +1,104 @@
+//! What of a metadata image ZooKeeper's clients see. Secrets are left out here.
+
+use broker::config::resource::ResourceType;
+use broker::config::{Values, broker as keys};
+use broker::metadata::{MetadataImage, PartitionImage, TopicImage};
+use broker::settings::ListenerSettings;
+use protocol::messages::RegisterBrokerRecord;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use zookeeper::{Broker, Cluster, Configs, Endpoint, Mode, Partition, Topic};
+
+/// The last image and its topics, which many images leave as they are.
+#[derive(Default)]
+pub(super) struct View {
+    image: Arc<MetadataImage>,
+    topics: Arc<BTreeMap<String, Topic>>,
+}
+
+impl View {
+    /// Whether to show an image. A node that has yet to find its cluster would tell monitors that all brokers are gone.
+    pub(super) fn is_fit(&self, image: &MetadataImage) -> bool {
+        image.is_alone() || self.image.version() > 0 || (image.version() > 0 && image.controller_id().is_some())
+    }
+
+    pub(super) fn cluster(&mut self, image: Arc<MetadataImage>) -> Cluster {
+        if !image.has_same_topics(&self.image) {
+            self.topics = Arc::new(image.topics().map(|one| (one.name.to_string(), topic(one))).collect());
+        }
+        self.image = image;
+        let (image, settings) = (&self.image, self.image.settings());
+        let controller = image.controller_id();
+        let (mode, brokers) = if settings.cluster.is_some() {
+            let alive = image.members().brokers.values().filter(|record| !record.fenced);
+            let mode = if controller == Some(settings.node_id) { Mode::Leader } else { Mode::Follower };
+            (mode, alive.map(|record| (record.broker_id, registered(record))).collect())
+        } else {
+            let endpoints = settings.listeners.iter().map(own_endpoint).collect();
+            (Mode::Standalone, [(settings.node_id, Broker { epoch: 0, endpoints, rack: settings.rack.clone() })].into())
+        };
+        let configs = |name: &str| Some((name.parse().ok(), public(image.configs(ResourceType::Broker, name)?)));
+        Cluster {
+            version: image.version(),
+            id: image.cluster_id().or(settings.cluster_id.as_deref()).map(str::to_owned),
+            mode,
+            controller,
+            // Kafka's first controller had epoch 1.
+            controller_epoch: image.quorum().epoch.max(1),
+            brokers,
+            broker_configs: image.configured(ResourceType::Broker).filter_map(configs).collect(),
+            topics: Arc::clone(&self.topics),
+        }
+    }
+}
+
+/// As for DescribeConfigs, an unknown key may be the secret of a plug-in.
+fn public(values: &Values) -> Configs {
+    let mut configs = values.clone();
+    configs.retain(|name, _| keys::base(name).is_some() && !keys::is_secret(name));
+    configs
+}
+
+fn topic(image: &TopicImage) -> Topic {
+    let partition = |image: &PartitionImage| Partition {
+        replicas: image.replicas.clone(),
+        adding_replicas: image.adding_replicas.clone(),
+        removing_replicas: image.removing_replicas.clone(),
+        isr: image.isr.clone(),
+        leader: image.leader,
+        leader_epoch: image.leader_epoch,
+    };
+    let mut configs = Values::clone(&image.overrides);
+    configs.retain(|name, _| !keys::is_secret(name));
+    Topic { id: image.id.to_string(), partitions: image.partitions.iter().map(partition).collect(), configs }
+}
+
+fn registered(record: &RegisterBrokerRecord<'_>) -> Broker {
+    let endpoints = record.end_points.iter().map(|at| Endpoint {
+        listener: at.name.to_string(),
+        security_protocol: match at.security_protocol {
+            1 => "SSL",
+            2 => "SASL_PLAINTEXT",
+            3 => "SASL_SSL",
+            _ => "PLAINTEXT",
+        },
+        host: at.host.to_string(),
+        port: at.port,
+    });
+    Broker {
+        epoch: record.broker_epoch,
+        endpoints: endpoints.collect(),
+        rack: record.rack.as_deref().map(str::to_owned),
+    }
+}
+
+/// A znode is the same for every client, so a listener on all addresses goes by the machine's name, as Kafka's did.
+fn own_endpoint(listener: &ListenerSettings) -> Endpoint {
+    let (mut host, port) = listener.endpoint(listener.bind);
+    if host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) {
+        host =
+            std::fs::read_to_string("/proc/sys/kernel/hostname").as_deref().map_or("localhost", str::trim).to_owned();
+    }
+    Endpoint { listener: listener.name.clone(), security_protocol: "PLAINTEXT", host, port }
+}

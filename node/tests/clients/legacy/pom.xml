@@ -19,6 +19,10 @@
         <artifactItem><groupId>org.apache.kafka</groupId><artifactId>kafka-clients</artifactId><version>2.0.1</version></artifactItem>
         <artifactItem><groupId>org.apache.kafka</groupId><artifactId>kafka-clients</artifactId><version>3.9.1</version></artifactItem>
         <artifactItem><groupId>org.apache.zookeeper</groupId><artifactId>zookeeper</artifactId><version>3.4.14</version></artifactItem>
+        <!-- For zkCli: the client of 3.4.14 connects to no server on a current Java. -->
+        <artifactItem><groupId>org.apache.zookeeper</groupId><artifactId>zookeeper</artifactId><version>3.6.4</version></artifactItem>
+        <artifactItem><groupId>org.apache.zookeeper</groupId><artifactId>zookeeper-jute</artifactId><version>3.6.4</version></artifactItem>
+        <artifactItem><groupId>commons-cli</groupId><artifactId>commons-cli</artifactId><version>1.4</version></artifactItem>
       </artifactItems>
     </configuration>
   </plugin></plugins></build>

@@ -1,0 +1,192 @@
+"""`zookeeper.listener` with ZooKeeper's real clients: kazoo, and the class behind zkCli.sh."""
+import contextlib
+import json
+import queue
+import socket
+import subprocess
+import time
+
+import pytest
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions
+from kazoo.client import KazooClient
+from kazoo.exceptions import NoAuthError, NoNodeError
+
+import servers
+from clusters import Cluster, Node
+from conftest import make_topic
+
+pytestmark = pytest.mark.ours
+
+
+def until(look):
+    """What `look` returns, once that is something: the listener learns of a change a moment after the client that made it."""
+    end = time.monotonic() + 20
+    while not (seen := look()):
+        assert time.monotonic() < end, "it did not happen"
+        time.sleep(0.02)
+    return seen
+
+
+def word(port, letters):
+    """As `echo ruok | nc -N`."""
+    with socket.create_connection(("127.0.0.1", port), 10) as s:
+        s.sendall(f"{letters}\n".encode())
+        s.shutdown(socket.SHUT_WR)
+        return s.makefile().read()
+
+
+@contextlib.contextmanager
+def started(chroot=""):
+    port = servers.free_port()
+    address = f"127.0.0.1:{port}{chroot}"
+    server = servers.Ringlog(["--override", f"zookeeper.listener={address}"])
+    server.zk_port, server.zk_address = port, address
+    try:
+        until(lambda: "ready: " in server.log_path.read_text())
+        yield server
+    finally:
+        server.stop()
+
+
+@contextlib.contextmanager
+def connected(address):
+    client = KazooClient(address)
+    client.start()
+    try:
+        yield client
+    finally:
+        client.stop()
+        client.close()
+
+
+@pytest.fixture(scope="module")
+def node():
+    with started() as server:
+        yield server
+
+
+@pytest.fixture
+def zk(node):
+    with connected(node.zk_address) as client:
+        yield client
+
+
+@pytest.fixture
+def admin(node):
+    return AdminClient({"bootstrap.servers": node.address})
+
+
+def read(zk, path):
+    until(lambda: zk.exists(path))
+    return json.loads(zk.get(path)[0])
+
+
+def test_znodes_say_what_kafkas_protocol_says(node, zk, admin):
+    make_topic(node, "orders", 2, {"retention.ms": "5000"})
+    metadata = admin.list_topics(timeout=10)
+    (me,) = metadata.brokers
+    assert zk.get_children("/brokers/ids") == [str(me)]
+    assert read(zk, f"/brokers/ids/{me}")["endpoints"] == [f"PLAINTEXT://{node.address}"]
+    assert zk.exists(f"/brokers/ids/{me}").ephemeralOwner
+    assert read(zk, "/controller")["brokerid"] == me
+    assert read(zk, "/cluster/id")["id"] == metadata.cluster_id
+    assert read(zk, "/brokers/topics/orders")["partitions"] == {"0": [me], "1": [me]}
+    state = read(zk, "/brokers/topics/orders/partitions/1/state")
+    assert (state["leader"], state["isr"], state["controller_epoch"]) == (me, [me], read(zk, "/controller_epoch"))
+    assert read(zk, "/config/topics/orders") == {"version": 1, "config": {"retention.ms": "5000"}}
+    names, stat = zk.get_children("/admin", include_data=True)
+    assert (names, stat.numChildren) == (["delete_topics"], 1)
+    assert zk.get_acls("/")[0][0].acl_list == ["READ"]
+    assert zk.sync("/brokers") == "/brokers"
+    with pytest.raises(NoNodeError):
+        zk.get("/brokers/topics/none")
+
+
+def test_watches_follow_the_life_of_a_topic(node, zk, admin):
+    path, events = "/brokers/topics/watched", queue.Queue()
+    zk.exists(path, watch=events.put)
+    zk.get_children("/brokers/topics", watch=events.put)
+    make_topic(node, "watched", 1)
+    assert [events.get(timeout=10).type for _ in range(2)] == ["CREATED", "CHILD"]
+    zk.get(path, watch=events.put)
+    admin.create_partitions([NewPartitions("watched", 2)])["watched"].result()
+    assert events.get(timeout=10).type == "CHANGED"
+    zk.get(path, watch=events.put)
+    admin.delete_topics(["watched"])["watched"].result()
+    assert events.get(timeout=10).type == "DELETED"
+
+
+def test_secrets_are_not_shown(zk, admin):
+    (me,) = zk.get_children("/brokers/ids")
+    values = {"log.retention.ms": "9000000", "my.plug.in": "hush", "my.password": "hush"}
+    entries = [ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET) for key, value in values.items()]
+    resource = ConfigResource("broker", me, incremental_configs=entries)
+    admin.incremental_alter_configs([resource])[resource].result()
+    assert read(zk, f"/config/brokers/{me}")["config"] == {"log.retention.ms": "9000000"}
+
+
+def test_writes_are_refused_in_words(node, zk):
+    zk.add_auth("digest", "admin:admin")
+    transaction = zk.transaction()
+    transaction.create("/mine")
+    for write in (lambda: zk.create("/mine"), lambda: zk.set("/controller", b""), transaction.commit, lambda: zk.delete("/controller")):
+        with pytest.raises(NoAuthError):
+            write()
+    assert zk.exists("/controller") and not zk.exists("/mine")
+    until(lambda: 'may not delete "/controller": zookeeper.listener only shows' in node.log_path.read_text())
+
+
+def test_four_letter_words(node, zk):
+    assert word(node.zk_port, "ruok") == "imok"
+    assert "\nMode: standalone\n" in word(node.zk_port, "srvr")
+    assert "\nClients:\n /127.0.0.1:" in word(node.zk_port, "stat")
+    assert "\t/brokers/ids/" in word(node.zk_port, "dump")
+    assert dict(line.split("\t") for line in word(node.zk_port, "mntr").splitlines())["zk_ephemerals_count"] == "2"
+    assert zk.server_version() == (3, 8, 4)
+
+
+def test_zkcli_under_a_chroot_keeps_its_watch_over_a_restart(tmp_path):
+    jars = [servers.CACHE / "legacy" / "java" / f"{name}.jar" for name in ("zookeeper-3.6.4", "zookeeper-jute-3.6.4", "commons-cli-1.4")]
+    said = tmp_path / "said"
+    with started("/kafka") as server, said.open("w") as out:
+        assert server.zk_address in server.log_path.read_text()
+        make_topic(server, "before", 1)
+        command = servers.java_command("org.apache.zookeeper.ZooKeeperMain", "-server", server.zk_address, classes=jars)
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=out, stderr=out, text=True) as cli:
+            try:
+                print("ls -w /brokers/topics", file=cli.stdin, flush=True)
+                until(lambda: "[before]" in said.read_text())
+                server.kill()
+                server.start()
+                make_topic(server, "after", 1)
+                until(lambda: "type:NodeChildrenChanged path:/brokers/topics" in said.read_text())
+            finally:
+                cli.kill()
+
+
+def test_a_cluster_shows_that_its_controller_has_died(tmp_path):
+    ports = {node_id: servers.free_port() for node_id in (1, 2, 3)}
+    with Cluster([Node(tmp_path, node_id) for node_id in ports]) as cluster:
+        for member in cluster.nodes:
+            member.configure({**cluster.settings, "zookeeper.listener": f"127.0.0.1:{ports[member.id]}"})
+        cluster.start().create("copied", 1)
+        for member in cluster.nodes:
+            member.votes()
+        first = until(lambda: [node_id for node_id, port in ports.items() if "Mode: leader" in word(port, "srvr")])[0]
+        others = sorted(set(ports) - {first})
+        with connected(f"127.0.0.1:{ports[others[0]]}") as zk:
+            until(lambda: zk.get_children("/brokers/ids") == ["1", "2", "3"])
+            shown, epoch = read(zk, f"/brokers/ids/{first}"), read(zk, "/controller_epoch")
+            assert (shown["port"], shown["rack"]) == (cluster[first].port, f"rack{first}")
+            cluster[first].kill()
+            until(lambda: zk.get_children("/brokers/ids") == list(map(str, others)))
+            until(lambda: sorted(read(zk, "/brokers/topics/copied/partitions/0/state")["isr"]) == others)
+            assert read(zk, "/controller")["brokerid"] in others and read(zk, "/controller_epoch") > epoch
+
+
+def test_a_wrong_address_ends_the_start_before_a_folder_is_made(node, tmp_path):
+    for value, words in (("2181", "HOST:PORT"), ("127.0.0.1:0/a/", "like /kafka"), (node.zk_address, "If a ZooKeeper still runs")):
+        where = ["--listen", "127.0.0.1:0", "--data-dir", tmp_path / "data", "--override", f"zookeeper.listener={value}"]
+        done = subprocess.run([node.binary, "start", *where], capture_output=True, text=True, timeout=20, check=False)
+        assert done.returncode != 0 and "zookeeper.listener" in done.stderr and words in done.stderr
+        assert not (tmp_path / "data").exists()

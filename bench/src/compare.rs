@@ -10,7 +10,7 @@ use crate::measure::{self, Context};
 use crate::peers::contender::RINGLOG_NONE;
 use crate::peers::{Contender, Peer};
 use crate::results::{Pair, Results};
-use crate::scenario::{Scenario, Work};
+use crate::scenario::{ClusterWork, Scenario, Work};
 use crate::{machine, report};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -48,7 +48,7 @@ impl Plan {
     pub fn expect(&self, scenario: &Scenario) -> Duration {
         let timing = &self.context.timing;
         let runs: Duration = self.contenders(scenario).iter().map(|c| timing.expect(&scenario.work, *c)).sum();
-        runs + Duration::from_secs(timing.fio_s + 2)
+        runs + Duration::from_secs(yardstick(scenario, timing.fio_s).map_or(0, |fio| fio.seconds + 2))
     }
 
     /// How long all of it will take.
@@ -115,9 +115,11 @@ pub fn run(plan: &Plan, results: &mut Results) -> std::io::Result<Outcome> {
 fn pair(plan: &Plan, scenario: &Scenario, contenders: &[Contender], round: usize) -> Result<Pair, String> {
     let context = &plan.context;
     let timing = context.timing;
-    let fio = yardstick(scenario, timing.fio_s);
-    let fio_mb_per_s = fio.mb_per_s(&context.dir, context.broker_cpu);
-    println!("    fio, same minute: {}", fio_mb_per_s.map_or("not installed".into(), |d| format!("{d:.0} MB/s")));
+    let fio_mb_per_s = yardstick(scenario, timing.fio_s).and_then(|fio| {
+        let mb_per_s = fio.mb_per_s(&context.dir, context.broker_cpu);
+        println!("    fio, same minute: {}", mb_per_s.map_or("not installed".into(), |d| format!("{d:.0} MB/s")));
+        mb_per_s
+    });
     let mut order = contenders.to_vec();
     if round % 2 == 1 {
         order.reverse();
@@ -133,16 +135,21 @@ fn pair(plan: &Plan, scenario: &Scenario, contenders: &[Contender], round: usize
 }
 
 /// What a produce load is held against: fio with its durability, block size, depth and files. For others what the disk takes at most.
-fn yardstick(scenario: &Scenario, seconds: u64) -> Fio {
+/// The faults of a cluster are held against nothing.
+fn yardstick(scenario: &Scenario, seconds: u64) -> Option<Fio> {
     let any = Fio { block: 1 << 20, depth: 8, files: 1, synced: false, ramp_s: 0, seconds };
-    let Work::Produce(load) = &scenario.work else { return any };
+    let load = match &scenario.work {
+        Work::Produce(load) | Work::Cluster(ClusterWork::Produce(load)) => load,
+        Work::Cluster(_) => return None,
+        _ => return Some(any),
+    };
     let depth = match load.pace {
         Pace::Closed { depth } => load.connections * depth,
         Pace::Open { .. } => load.connections,
     };
     let files = usize::try_from(load.partitions).unwrap_or(1).min(FIO_FILES_MAX);
     let synced = scenario.ours != RINGLOG_NONE;
-    Fio { block: load.batch.next_multiple_of(4096), depth: depth.min(FIO_DEPTH_MAX), files, synced, ..any }
+    Some(Fio { block: load.batch.next_multiple_of(4096), depth: depth.min(FIO_DEPTH_MAX), files, synced, ..any })
 }
 
 /// What a pair was measured on, and when.
@@ -151,6 +158,7 @@ pub(crate) fn facts(context: &Context) -> Value {
     let at = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs());
     facts["at_unix"] = json!(at);
     facts["seconds"] = json!(context.timing.seconds);
+    facts["cluster_cpus"] = json!(context.both_cpus());
     facts["io"] = json!(context.tools.io);
     facts
 }

@@ -50,6 +50,25 @@ pub const PER_PARTITION: Metric = Metric { key: "kib_per_partition", title: "per
 /// From a change of membership until a group is at rest.
 pub const SETTLES: Metric = Metric { key: "settle_ms", title: "settled", unit: "ms" };
 
+/// Payload for the CPU time of all nodes.
+pub const MB_PER_CPU_S: Metric = Metric { key: "mb_per_cpu_s", title: "per CPU-second", unit: "MB" };
+/// The longest time between two acknowledgements of one partition.
+pub const GAP: Metric = Metric { key: "gap_ms", title: "gap", unit: "ms" };
+/// From a fault until the other nodes name new leaders.
+pub const NEW_LEADER: Metric = Metric { key: "new_leader_ms", title: "new leader", unit: "ms" };
+/// From a node's fencing until each partition that it led has taken a record.
+pub const SERVING: Metric = Metric { key: "serving_ms", title: "moved and serving", unit: "ms" };
+/// Fencings of healthy nodes.
+pub const FENCED: Metric = Metric { key: "fenced", title: "fenced", unit: "nodes" };
+/// Records for which a producer reported an error.
+pub const ERRORS: Metric = Metric { key: "errors", title: "failed", unit: "records" };
+/// Records that were acknowledged and cannot be read.
+pub const LOST: Metric = Metric { key: "lost", title: "lost", unit: "records" };
+/// Records that are read again.
+pub const DOUBLED: Metric = Metric { key: "doubled", title: "doubled", unit: "records" };
+/// Records that are read after a later one.
+pub const REORDERED: Metric = Metric { key: "reordered", title: "reordered", unit: "records" };
+
 /// What is asked of a metric.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Bound {
@@ -70,6 +89,8 @@ pub enum Bound {
     AtLeast(f64),
     /// Ours minus theirs, at most.
     MoreMax(f64),
+    /// Ours is a count of what must not happen in any run.
+    Never,
 }
 
 /// One goal of a scenario.
@@ -106,6 +127,8 @@ pub enum Verdict {
     Unsure,
     /// The median misses it by so much of the goal: 0.2 means a fifth.
     Missed(f64),
+    /// Nothing speaks against it, but the run was shorter or smaller than the goal asks.
+    Shortened,
     /// There is nothing to judge by.
     NotMeasured,
 }
@@ -118,6 +141,11 @@ impl Goal {
             Bound::RatioMax(max) => at_most(m.ratio, max),
             Bound::AtMost(max) => at_most(m.ours, max),
             Bound::AtLeast(min) => at_least(m.ours, min),
+            Bound::Never => match m.ours {
+                None => Verdict::NotMeasured,
+                Some(count) if count.high > 0.0 => Verdict::Missed(f64::INFINITY),
+                Some(_) => Verdict::Met,
+            },
             Bound::MoreMax(max) => at_most(m.more, max),
             Bound::RatioMinOrDisk { ratio, disk } => better(at_least(m.ratio, ratio), at_least(m.of_disk, disk)),
         }
@@ -132,13 +160,14 @@ impl Goal {
             Bound::RatioMinOrDisk { ratio, disk } => format!("{title} ≥ {ratio} × or {disk} of fio"),
             Bound::AtMost(max) => format!("{title} ≤ {max} {unit}"),
             Bound::AtLeast(min) => format!("{title} ≥ {min} {unit}"),
+            Bound::Never => format!("no {unit} {title}"),
             Bound::MoreMax(max) => format!("{title} ≤ {max} {unit} more"),
         }
     }
 
     /// Whether the goal compares with somebody.
     pub fn is_ratio(&self) -> bool {
-        !matches!(self.bound, Bound::AtMost(_) | Bound::AtLeast(_))
+        !matches!(self.bound, Bound::AtMost(_) | Bound::AtLeast(_) | Bound::Never)
     }
 }
 
@@ -147,6 +176,8 @@ impl std::fmt::Display for Verdict {
         match self {
             Verdict::Met => f.write_str("met"),
             Verdict::Unsure => f.write_str("met by the median, not for certain"),
+            Verdict::Shortened => f.write_str("not shown by a shortened run"),
+            Verdict::Missed(by) if by.is_infinite() => f.write_str("missed"),
             Verdict::Missed(by) => write!(f, "missed by {:.0} %", by * 100.0),
             Verdict::NotMeasured => f.write_str("not measured"),
         }
@@ -177,7 +208,7 @@ fn better(a: Verdict, b: Verdict) -> Verdict {
         Verdict::Met => 0.0,
         Verdict::Unsure => 1.0,
         Verdict::Missed(by) => 2.0 + by.min(1e9),
-        Verdict::NotMeasured => f64::INFINITY,
+        Verdict::Shortened | Verdict::NotMeasured => f64::INFINITY,
     };
     if rank(&a) <= rank(&b) { a } else { b }
 }

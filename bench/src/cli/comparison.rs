@@ -33,7 +33,7 @@ impl Rival {
 
 #[derive(Args)]
 pub(crate) struct Compare {
-    /// Scenario names, or beginnings of names (16k); all when none is given.
+    /// Scenario names, or beginnings of names (16k); all of one node when none is given.
     scenarios: Vec<String>,
     /// Only these rows of the table of goals.
     #[arg(long, value_delimiter = ',')]
@@ -62,6 +62,15 @@ pub(crate) struct Compare {
     /// Gigabytes of logs before a restart [default: 20, quick: 4].
     #[arg(long)]
     restart_gb: Option<f64>,
+    /// Seconds of cluster-busy; fewer cannot meet its goal [default: 3600, quick: 30].
+    #[arg(long)]
+    busy_seconds: Option<u64>,
+    /// Seconds of cluster-random-kills; fewer cannot meet its goals [default: 600, quick: 30].
+    #[arg(long)]
+    kills_seconds: Option<u64>,
+    /// Partitions of cluster-10k; fewer cannot meet its goal [default: 10000].
+    #[arg(long, value_parser = clap::value_parser!(i32).range(3..))]
+    cluster_partitions: Option<i32>,
     /// Begin no pair that would not end within so many minutes [default: none, quick: 15].
     #[arg(long)]
     minutes: Option<u64>,
@@ -133,8 +142,10 @@ impl Compare {
             self.scenarios.is_empty() || exact || self.scenarios.iter().any(begins)
         };
         let of_row = |s: &Scenario| self.rows.is_empty() || self.rows.contains(&s.row);
-        // Whoever is named is wanted, quick or not.
-        let fits = |s: &Scenario| !self.quick || s.quick || !self.scenarios.is_empty() || !self.rows.is_empty();
+        // Whoever is named is wanted, quick or not. The scenarios of a cluster take hours, and run only then.
+        let fits = |s: &Scenario| {
+            (!self.quick && !s.is_cluster()) || s.quick || !self.scenarios.is_empty() || !self.rows.is_empty()
+        };
         Ok(all.iter().filter(|s| named(s) && of_row(s) && fits(s)).cloned().collect())
     }
 
@@ -146,6 +157,9 @@ impl Compare {
             warm_jvm_s: self.warm_jvm.unwrap_or(base.warm_jvm_s),
             warm_jvm_max_s: base.warm_jvm_max_s.max(self.warm_jvm.unwrap_or(0)),
             restart_bytes: self.restart_gb.map_or(base.restart_bytes, |gb| (gb * 1e9) as u64),
+            busy_s: self.busy_seconds.unwrap_or(base.busy_s),
+            kills_s: self.kills_seconds.unwrap_or(base.kills_s),
+            cluster_partitions: self.cluster_partitions.unwrap_or(base.cluster_partitions),
             ..base
         };
         let context = self.host.context(timing);
@@ -162,7 +176,8 @@ impl Compare {
     fn check_programs(&self, plan: &Plan) -> Result<(), String> {
         let tools = &plan.context.tools;
         measure::present(&tools.ringlog, "`cargo build --release -p node` first")?;
-        let needs_jars = plan.peers.contains(&Peer::Kafka) || plan.scenarios.iter().any(|s| s.work == Work::Java);
+        let needs_jars =
+            plan.peers.contains(&Peer::Kafka) || plan.scenarios.iter().any(|s| s.work == Work::Java || s.is_cluster());
         if needs_jars {
             measure::present(&tools.kafka_libs, "`cargo xtask install` fetches Kafka 4.3.1")?;
         }
@@ -223,8 +238,8 @@ fn list(plan: &Plan) {
         let goals: Vec<String> = s.goals.iter().map(bench::goal::Goal::text).collect();
         let who: Vec<&str> = plan.contenders(s).iter().map(|c| c.id()).collect();
         let row = if s.row == 0 { "-".to_owned() } else { s.row.to_string() };
-        println!("{row:>3}  {:<18} {} [{}]", s.name, s.title, who.join(", "));
-        println!("     {:<18} about {} s a pair; {}", "", plan.expect(s).as_secs(), goals.join("; "));
+        println!("{row:>3}  {:<22} {} [{}]", s.name, s.title, who.join(", "));
+        println!("     {:<22} about {} s a pair; {}", "", plan.expect(s).as_secs(), goals.join("; "));
     }
     let minutes = plan.expect_all().as_secs().div_ceil(60);
     println!("{} scenarios, {} rounds: about {minutes} minutes", plan.scenarios.len(), plan.rounds);
@@ -240,6 +255,9 @@ fn announce(plan: &Plan, results: &Results, session: &str) {
         plan.rounds,
         plan.expect_all().as_secs().div_ceil(60)
     );
+    if plan.scenarios.iter().any(Scenario::is_cluster) {
+        println!("the nodes of a cluster share cores {} with their load", c.both_cpus());
+    }
     if !results.pairs.is_empty() {
         println!("goes on: {} pairs of this session are there (--fresh forgets them)", results.pairs.len());
     }

@@ -86,6 +86,7 @@ impl Records {
         Writers {
             topic: target.topic.clone(),
             partitions: target.partitions,
+            leaders: Vec::new(),
             connections: target.connections,
             pace: self.rate.map_or(Pace::Closed { depth: self.depth }, |per_s| Pace::Open { per_s }),
             batch_bytes: self.batch,
@@ -120,11 +121,18 @@ pub(crate) struct Produce {
     /// What the server speaks.
     #[arg(long, value_enum, default_value_t = Protocol::Kafka)]
     protocol: Protocol,
+    /// For `produce` to a cluster: the address of each partition's leader, in order.
+    #[arg(long, value_delimiter = ',')]
+    leaders: Vec<SocketAddr>,
 }
 
 impl Produce {
     pub(crate) fn produce(&self) -> Result<(), String> {
-        let writers = self.records.writers(&self.target);
+        let count = self.leaders.len();
+        if count > 0 && (count != self.target.partitions as usize || count > self.target.connections) {
+            return Err("--leaders needs one address, and at least one connection, for each partition".into());
+        }
+        let writers = Writers { leaders: self.leaders.clone(), ..self.records.writers(&self.target) };
         let window = self.times.window();
         let json = self.target.json;
         let stats = match self.protocol {
@@ -165,6 +173,7 @@ pub(crate) struct Commit {
 impl Commit {
     pub(crate) fn run(&self) -> Result<(), String> {
         let writers = Writers {
+            leaders: Vec::new(),
             topic: self.target.topic.clone(),
             partitions: self.target.partitions,
             connections: self.target.connections,

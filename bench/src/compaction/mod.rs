@@ -197,7 +197,7 @@ pub fn run(contender: Contender, tools: &Tools, cpu: usize, parent: &Path, plan:
 }
 
 fn make(broker: &Broker, topic: &str, configs: &[(String, String)]) -> Result<(), Error> {
-    let answer = load::ask(broker.address, &frames::create_topic(topic, 1, configs)?)?;
+    let answer = load::ask(broker.address, &frames::create_topic(topic, 1, 1, configs)?)?;
     frames::created(&answer).map_err(|error| Error::Refused { what: "making a topic", error })
 }
 
@@ -244,6 +244,7 @@ fn others(broker: &Broker, topic: &str, plan: &Plan, enough: impl Fn() -> bool) 
 
 fn load_of(broker: &Broker, topic: &str, plan: &Plan) -> Load {
     let writers = Writers {
+        leaders: Vec::new(),
         topic: topic.to_owned(),
         partitions: 1,
         connections: 4,

@@ -10,19 +10,24 @@ use protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic, Metada
 use protocol::{EncodeError, Reader};
 
 const CREATE_VERSION: i16 = 4;
-const METADATA_VERSION: i16 = 8;
+pub(super) const METADATA_VERSION: i16 = 8;
 const ALTER_VERSION: i16 = 0;
 /// Number of the resource type and of the operation.
 const TOPIC: i8 = 2;
 const SET: i8 = 0;
 
 /// A CreateTopics request for one topic.
-pub fn create_topic(topic: &str, partitions: i32, configs: &[(String, String)]) -> Result<Vec<u8>, EncodeError> {
+pub fn create_topic(
+    topic: &str,
+    partitions: i32,
+    replication_factor: i16,
+    configs: &[(String, String)],
+) -> Result<Vec<u8>, EncodeError> {
     let request = CreateTopicsRequest {
         topics: vec![CreatableTopic {
             name: topic.into(),
             num_partitions: partitions,
-            replication_factor: 1,
+            replication_factor,
             configs: configs
                 .iter()
                 .map(|(k, v)| CreatableTopicConfig { name: k.into(), value: Some(v.into()) })

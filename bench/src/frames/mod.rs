@@ -4,11 +4,13 @@
 //! Every request carries the same correlation id: answers come in order, which is checked by counting.
 
 mod admin;
+mod cluster;
 mod fetch;
 mod groups;
 mod produce;
 
 pub use admin::{altered, create_topic, created, leaders, metadata, set_topic_config, versions};
+pub use cluster::{Led, acknowledged, brokers, elect_preferred, led, produce_to_each};
 pub use fetch::{FetchHead, FetchTemplate, FirstBatch, fetch_head};
 pub use groups::{commit, committed, coordinator_found, find_coordinator, introduction};
 pub use produce::{batch, produce, produce_head, produced};

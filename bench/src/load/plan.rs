@@ -26,6 +26,8 @@ pub struct Writers {
     pub topic: String,
     /// Its partitions.
     pub partitions: i32,
+    /// In a cluster, the leader of each partition; no partition shares a connection then. Empty for one broker.
+    pub leaders: Vec<SocketAddr>,
     /// Connections.
     pub connections: usize,
     /// When requests are sent.

@@ -394,7 +394,8 @@ fn reader_roles(readers: &Readers, now: Instant) -> Result<Vec<Role>, LoadError>
 }
 
 fn connect(plan: &Plan, token: usize, poll: &Poll) -> io::Result<TcpStream> {
-    let socket = std::net::TcpStream::connect(plan.address)?;
+    let writers = plan.writers.as_ref().filter(|w| token < w.connections && !w.leaders.is_empty());
+    let socket = std::net::TcpStream::connect(writers.map_or(plan.address, |w| w.leaders[token % w.leaders.len()]))?;
     socket.set_nodelay(true)?;
     socket.set_nonblocking(true)?;
     // Refused sizes are no reason to stop: the system's own serve.

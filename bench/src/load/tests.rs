@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 fn writers(partitions: i32, connections: usize, pace: Pace, batch_bytes: usize) -> Writers {
     Writers {
+        leaders: Vec::new(),
         topic: "t".into(),
         partitions,
         connections,

@@ -21,38 +21,45 @@ struct Sample {
 }
 
 impl Sample {
-    fn now(broker: &Broker, dir: &Path) -> Sample {
-        Sample { usage: broker.usage(), ticks: Ticks::now(), disk_bytes: disk::written_bytes(dir) }
+    fn now(brokers: &[Broker], dir: &Path) -> Sample {
+        let sum = |a: Usage, b: Usage| Usage { cpu_s: a.cpu_s + b.cpu_s, resident: a.resident + b.resident, ..a };
+        let usage = brokers.iter().map(Broker::usage).reduce(sum).unwrap_or_default();
+        Sample { usage, ticks: Ticks::now(), disk_bytes: disk::written_bytes(dir) }
     }
 }
 
 impl Job<'_> {
     /// Runs `bench <words>` and returns what it measured, with what the broker used meanwhile.
     pub(super) fn drive(&self, broker: &Broker, words: &[String]) -> Result<Value, MeasureError> {
+        self.drive_all(std::slice::from_ref(broker), words)
+    }
+
+    /// The same with what several brokers used together.
+    pub(super) fn drive_all(&self, brokers: &[Broker], words: &[String]) -> Result<Value, MeasureError> {
         let failed = |reason: String| MeasureError::Load { program: "the load generator".into(), reason };
         let me = std::env::current_exe().map_err(|e| failed(e.to_string()))?;
         let mut child = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "taskset", "-c", &self.context.load_cpu.to_string()])
             .arg(me)
             .args(words)
-            .args(["--bootstrap", &broker.address.to_string(), "--json"])
+            .args(["--bootstrap", &brokers[0].address.to_string(), "--json"])
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
             .map_err(|e| failed(format!("setpriv: {e}; is util-linux installed?")))?;
-        let mut before = Sample::now(broker, &self.context.dir);
+        let mut before = Sample::now(brokers, &self.context.dir);
         let mut last = String::new();
         let stdout = child.stdout.take().ok_or_else(|| failed("no output".into()))?;
         for line in BufReader::new(stdout).lines() {
             let line = line.map_err(|e| failed(e.to_string()))?;
             if line == BEGIN {
-                before = Sample::now(broker, &self.context.dir);
+                before = Sample::now(brokers, &self.context.dir);
             } else {
                 last = line;
             }
         }
-        let after = Sample::now(broker, &self.context.dir);
+        let after = Sample::now(brokers, &self.context.dir);
         let mut complaint = String::new();
         if let Some(mut stderr) = child.stderr.take() {
             let _ = stderr.read_to_string(&mut complaint);

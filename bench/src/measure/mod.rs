@@ -2,6 +2,7 @@
 //! work have in common is here, each kind has a file of its own.
 
 mod append;
+mod cluster;
 mod cold;
 mod commits;
 mod drive;
@@ -37,6 +38,13 @@ pub struct Context {
     pub load_cpu: usize,
     /// How long.
     pub timing: Timing,
+}
+
+impl Context {
+    /// The processors that the nodes of a cluster share, as `taskset` takes them.
+    pub fn both_cpus(&self) -> String {
+        format!("{},{}", self.broker_cpu, self.load_cpu)
+    }
 }
 
 /// Why there are no figures.
@@ -80,6 +88,9 @@ pub enum MeasureError {
         /// How long.
         seconds: u64,
     },
+    /// A node of a cluster.
+    #[error("node {0} has ended by itself")]
+    Ended(usize),
     /// Work that this contender cannot do.
     #[error("{0} cannot do this")]
     Cannot(&'static str),
@@ -108,6 +119,7 @@ pub fn run(context: &Context, scenario: &Scenario, contender: Contender) -> Resu
             streams::run(&plan)
                 .map_err(|error| MeasureError::Load { program: "streams".into(), reason: error.to_string() })
         }
+        Work::Cluster(work) => cluster::run(&job, work),
         Work::Cold => cold::run(&job),
         Work::Java => java::run(&job),
         Work::RestartLogs => restart::logs(&job),
@@ -175,7 +187,7 @@ impl Job<'_> {
             configs.push(("file.delete.delay.ms".to_owned(), "1000".to_owned()));
         }
         let what = || format!("making topic '{name}' with {partitions} partitions");
-        let answer = load::ask(broker.address, &frames::create_topic(name, partitions, &configs)?)
+        let answer = load::ask(broker.address, &frames::create_topic(name, partitions, 1, &configs)?)
             .map_err(|error| MeasureError::Ask { what: what(), error })?;
         match frames::created(&answer) {
             // Kafka says so when many partitions take longer than a request may; it goes on.

@@ -9,7 +9,7 @@ use crate::peers::ControlGroup;
 use crate::scenario::Produce;
 use serde_json::Value;
 
-const TOPIC: &str = "bench";
+pub(super) const TOPIC: &str = "bench";
 
 /// What all partitions together keep in steady retention, in bytes.
 const RETAINED: u64 = 2 << 30;

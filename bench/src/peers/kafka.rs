@@ -1,11 +1,12 @@
 //! How Kafka 4.3.1 is started: KRaft in one process, G1 by name (on one core the JVM would quietly take the serial
 //! collector), buffers of a megabyte, threads for one core. The page cache stays the kernel's.
 
-use super::process::{BrokerError, Setup, free_port};
+use super::process::{BrokerError, Setup, Tools, free_port, run_tool};
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Command, Stdio};
+
+pub(super) const CLUSTER_ID: &str = "Ringlog_bench_cluster0";
 
 /// Kafka's own options for its JVM, from `kafka-run-class.sh`.
 const JVM: &[&str] = &[
@@ -25,27 +26,36 @@ pub(super) fn command(setup: &Setup<'_>, folder: &Path, address: SocketAddr) -> 
         fs::write(&config, properties(setup, folder, address)?).map_err(|e| BrokerError::file(&config, e))?;
         format(&classpath, &config)?;
     }
-    let heap = setup.kafka_heap_mib;
+    Ok(java(setup.kafka_heap_mib, &[], classpath, &config))
+}
+
+/// The JVM's command line, with a heap of so many MiB.
+pub(super) fn java(heap: u64, options: &[&str], classpath: String, config: &Path) -> Vec<String> {
     let mut words = vec!["java".to_owned(), format!("-Xms{heap}m"), format!("-Xmx{heap}m")];
-    words.extend(JVM.iter().map(|w| (*w).to_owned()));
+    words.extend(JVM.iter().chain(options).map(|w| (*w).to_owned()));
     words.extend(["-cp".to_owned(), classpath, "kafka.Kafka".to_owned(), config.display().to_string()]);
-    Ok(words)
+    words
+}
+
+/// Threads and buffers, as lines of a configuration.
+pub(super) fn tuning(tools: &Tools) -> String {
+    format!(
+        "num.network.threads={}\nnum.io.threads={}\nsocket.send.buffer.bytes=1048576\nsocket.receive.buffer.bytes=1048576\n",
+        tools.kafka.network_threads, tools.kafka.io_threads,
+    )
 }
 
 fn properties(setup: &Setup<'_>, folder: &Path, address: SocketAddr) -> Result<String, BrokerError> {
     let controller = free_port().map_err(|e| BrokerError::file(folder, e))?;
-    let tuning = &setup.tools.kafka;
     let mut text = format!(
         "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@127.0.0.1:{controller}\n\
          listeners=PLAINTEXT://{address},CONTROLLER://127.0.0.1:{controller}\n\
          controller.listener.names=CONTROLLER\n\
          listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\nlog.dirs={}\n\
          offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\n\
-         transaction.state.log.min.isr=1\nnum.network.threads={}\nnum.io.threads={}\n\
-         socket.send.buffer.bytes=1048576\nsocket.receive.buffer.bytes=1048576\n",
+         transaction.state.log.min.isr=1\n{}",
         folder.join("data").display(),
-        tuning.network_threads,
-        tuning.io_threads,
+        tuning(setup.tools),
     );
     for (key, value) in setup.properties {
         text.push_str(&format!("{key}={value}\n"));
@@ -53,17 +63,18 @@ fn properties(setup: &Setup<'_>, folder: &Path, address: SocketAddr) -> Result<S
     Ok(text)
 }
 
-fn format(classpath: &str, config: &Path) -> Result<(), BrokerError> {
-    let what = "Kafka's storage tool";
-    let output = Command::new("java")
-        .args(["-cp", classpath, "kafka.tools.StorageTool", "format", "-t", "Ringlog_bench_cluster0", "-c"])
-        .arg(config)
-        .stdin(Stdio::null())
-        .output()
-        .map_err(|error| BrokerError::Start { what: what.into(), error })?;
-    if output.status.success() {
-        return Ok(());
-    }
-    let reason = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-    Err(BrokerError::Start { what: what.into(), error: std::io::Error::other(reason) })
+pub(super) fn format(classpath: &str, config: &Path) -> Result<(), BrokerError> {
+    let config = config.display().to_string();
+    let words = [
+        "-XX:TieredStopAtLevel=1",
+        "-cp",
+        classpath,
+        "kafka.tools.StorageTool",
+        "format",
+        "-t",
+        CLUSTER_ID,
+        "-c",
+        &config,
+    ];
+    run_tool("Kafka's storage tool", "java", &words)
 }

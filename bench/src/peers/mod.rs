@@ -1,6 +1,8 @@
 //! Who is measured. [`contender`] names systems and what their acknowledgement means; [`ringlog`], [`kafka`] and [`nats`]
-//! say how each is started on one core; [`process`] starts, measures, kills and restarts them; [`group`] bounds their memory.
+//! say how each is started on one core; [`process`] starts, measures, kills and restarts them; [`group`] bounds their memory;
+//! [`cluster`] starts three that belong together.
 
+pub mod cluster;
 pub mod contender;
 pub mod group;
 pub mod kafka;

@@ -2,6 +2,8 @@
 //! pid, started again on what they left.
 
 use super::{Contender, ControlGroup, Peer, kafka, nats, ringlog};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use std::fs;
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -133,10 +135,7 @@ pub struct Usage {
 impl Broker {
     /// Starts a broker with a folder of its own and waits until it listens.
     pub fn start(setup: &Setup<'_>) -> Result<Broker, BrokerError> {
-        let folder = tempfile::Builder::new()
-            .prefix(&format!("{FOLDER_PREFIX}{}-", std::process::id()))
-            .tempdir_in(setup.parent)
-            .map_err(|e| BrokerError::file(setup.parent, e))?;
+        let folder = fresh_folder(setup.parent)?;
         let port = free_port().map_err(|e| BrokerError::file(Path::new("a free port on 127.0.0.1"), e))?;
         let address = SocketAddr::from(([127, 0, 0, 1], port));
         let program = match setup.contender.peer {
@@ -145,11 +144,20 @@ impl Broker {
             _ => ringlog::command(setup, folder.path(), address),
         };
         let words = confined(program, setup.cpu, setup.group);
-        let what = setup.contender.name();
-        let child = spawn(&words, &folder.path().join("output.log"), what)?;
-        let mut broker = Broker { child, gateway: None, words, what, address, folder };
+        let mut broker = Broker::launch(words, setup.contender.name(), address, folder)?;
         broker.wait_for_port()?;
         Ok(broker)
+    }
+
+    /// Starts the process; it does not listen yet.
+    pub(super) fn launch(
+        words: Vec<String>,
+        what: &'static str,
+        address: SocketAddr,
+        folder: tempfile::TempDir,
+    ) -> Result<Broker, BrokerError> {
+        let child = spawn(&words, &folder.path().join("output.log"), what)?;
+        Ok(Broker { child, gateway: None, words, what, address, folder })
     }
 
     /// Puts a gateway on `cpu` in front of it, whose address is the broker's from now on.
@@ -168,24 +176,40 @@ impl Broker {
         let _ = self.child.kill();
         let _ = self.child.wait();
         let begin = Instant::now();
-        self.child = spawn(&self.words, &self.folder.path().join("output.log"), self.what)?;
+        self.child = spawn(&self.words, &self.log(), self.what)?;
         Ok(begin)
     }
 
     /// Fails when the process has ended or does not listen for very long.
     pub fn wait_for_port(&mut self) -> Result<(), BrokerError> {
         let begin = Instant::now();
-        while begin.elapsed() < Duration::from_secs(LISTENS_WITHIN_S) && matches!(self.child.try_wait(), Ok(None)) {
+        while begin.elapsed() < Duration::from_secs(LISTENS_WITHIN_S) && self.runs() {
             if TcpStream::connect_timeout(&self.address, Duration::from_millis(200)).is_ok() {
                 return Ok(());
             }
             std::thread::sleep(Duration::from_millis(5));
         }
         let kept = std::env::temp_dir().join(format!("{}-output.log", self.what.replace(' ', "-")));
-        let log = self.folder.path().join("output.log");
-        fs::copy(&log, &kept).map_err(|e| BrokerError::file(&kept, e))?;
+        fs::copy(self.log(), &kept).map_err(|e| BrokerError::file(&kept, e))?;
         let seconds = begin.elapsed().as_secs();
         Err(BrokerError::NotListening { what: self.what.into(), seconds, log: kept.display().to_string() })
+    }
+
+    /// Whether the process has not ended.
+    pub fn runs(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(None))
+    }
+
+    /// Sends a signal, unless the process has ended: its id may be another's then.
+    pub fn signal(&mut self, signal: Signal) {
+        if self.runs() {
+            let _ = kill(Pid::from_raw(self.child.id() as i32), signal);
+        }
+    }
+
+    /// The file with its output, of all its starts.
+    pub fn log(&self) -> PathBuf {
+        self.folder.path().join("output.log")
     }
 
     /// Its data.
@@ -229,17 +253,33 @@ impl Drop for Broker {
     }
 }
 
-/// The command on its core, and in its group. Each step replaces the process, so that its id stays the one we know.
-fn confined(program: Vec<String>, cpu: usize, group: Option<&ControlGroup>) -> Vec<String> {
+/// The command on its cores, and in its group. Each step replaces the process, so that its id stays the one we know.
+pub(super) fn confined(program: Vec<String>, cpus: impl ToString, group: Option<&ControlGroup>) -> Vec<String> {
     let mut words = Vec::new();
     if let Some(group) = group {
         let enter = format!("echo $$ > '{}' && exec \"$@\"", group.procs().display());
         words.extend(["sh".to_owned(), "-c".to_owned(), enter, "sh".to_owned()]);
     }
     // It ends with us, however we end.
-    words.extend(["setpriv", "--pdeathsig", "KILL", "taskset", "-c", &cpu.to_string()].map(str::to_owned));
+    words.extend(["setpriv", "--pdeathsig", "KILL", "taskset", "-c", &cpus.to_string()].map(str::to_owned));
     words.extend(program);
     words
+}
+
+/// A folder for one broker, with a name that [`sweep`] knows.
+pub(super) fn fresh_folder(parent: &Path) -> Result<tempfile::TempDir, BrokerError> {
+    let prefix = format!("{FOLDER_PREFIX}{}-", std::process::id());
+    tempfile::Builder::new().prefix(&prefix).tempdir_in(parent).map_err(|e| BrokerError::file(parent, e))
+}
+
+/// Runs a program to its end; fails with what it said.
+pub(super) fn run_tool(what: &str, program: &str, words: &[&str]) -> Result<(), BrokerError> {
+    let failed = |error| BrokerError::Start { what: what.into(), error };
+    let output = Command::new(program).args(words).stdin(Stdio::null()).output().map_err(failed)?;
+    if output.status.success() {
+        return Ok(());
+    }
+    Err(failed(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned())))
 }
 
 /// Removes the folders that comparisons left which were killed.
@@ -255,7 +295,7 @@ pub fn sweep(parent: &Path) {
 }
 
 fn spawn(words: &[String], log: &Path, what: &str) -> Result<Child, BrokerError> {
-    let output = fs::File::create(log).map_err(|e| BrokerError::file(log, e))?;
+    let output = fs::File::options().create(true).append(true).open(log).map_err(|e| BrokerError::file(log, e))?;
     let errors = output.try_clone().map_err(|e| BrokerError::file(log, e))?;
     Command::new(&words[0])
         .args(&words[1..])

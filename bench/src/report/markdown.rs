@@ -1,4 +1,4 @@
-//! The table in `docs/performance.md`. It stands between two marks, and what is around them stays.
+//! The tables in `docs/performance.md` and `docs/performance-cluster.md`. Each stands between two marks, and what is around them stays.
 
 use super::number;
 use super::summary::{Judged, Row, columns};
@@ -8,6 +8,7 @@ use crate::peers::Contender;
 use std::fmt::Write;
 
 const BEGIN: &str = "<!-- figures: bench -->\n";
+const BEGIN_CLUSTER: &str = "<!-- figures: bench cluster -->\n";
 const END: &str = "<!-- end of figures -->";
 
 /// Below so many MB a second, requests say more than bytes.
@@ -15,11 +16,14 @@ const SMALL_MB_PER_S: f64 = 100.0;
 /// Figures of a contender, beside which the others stand in the HTML page only.
 const SHOWN: usize = 3;
 
-/// `text` with the results between its marks.
+/// `text` with the results between its marks: those of clusters or those of one node, as the first mark says.
 pub fn into_page(text: &str, rows: &[Row<'_>]) -> Result<String, String> {
-    let parts = text.split_once(BEGIN).and_then(|(before, rest)| Some((before, rest.split_once(END)?.1)));
-    let (before, after) = parts.ok_or_else(|| format!("it has no lines {:?} and {END:?}", BEGIN.trim_end()))?;
-    Ok(format!("{before}{BEGIN}{}{END}{after}", table(rows)))
+    let is_cluster = text.contains(BEGIN_CLUSTER);
+    let begin = if is_cluster { BEGIN_CLUSTER } else { BEGIN };
+    let rows: Vec<Row<'_>> = rows.iter().filter(|row| row.scenario.is_cluster() == is_cluster).cloned().collect();
+    let parts = text.split_once(begin).and_then(|(before, rest)| Some((before, rest.split_once(END)?.1)));
+    let (before, after) = parts.ok_or_else(|| format!("it has no lines {:?} and {END:?}", begin.trim_end()))?;
+    Ok(format!("{before}{begin}{}{END}{after}", table(&rows)))
 }
 
 /// On what it was measured, and for how long.
@@ -34,14 +38,19 @@ fn facts(rows: &[Row<'_>]) -> Option<String> {
         (least, most) if least == most => format!("{most} pairs"),
         (least, most) => format!("{least} to {most} pairs"),
     };
+    let seconds = &newest.facts["seconds"];
+    let length = if rows.iter().any(|row| row.scenario.is_cluster()) {
+        format!("a scenario, throughput over {seconds} s; nodes and load share cores {}", text("cluster_cpus"))
+    } else {
+        format!("of {seconds} s a scenario")
+    };
     Some(format!(
-        "{} cores of {}, {:.0} GiB of memory, Linux {}; commit {}; {pairs} of {} s a scenario.\n\n",
+        "{} cores of {}, {:.0} GiB of memory, Linux {}; commit {}; {pairs} {length}.\n\n",
         newest.facts["cores"],
         text("cpu"),
         memory_kib / f64::from(1 << 20),
         kernel.join("."),
         text("commit"),
-        newest.facts["seconds"],
     ))
 }
 
@@ -59,7 +68,8 @@ fn table(rows: &[Row<'_>]) -> String {
             let apart = if ratio.is_empty() { "" } else { "; " };
             let _ = write!(ratio, "{apart}{} of fio", number(part.median));
         }
-        let goals: Vec<String> = row.goals.iter().map(verdict).collect();
+        let notes = row.warnings.iter().filter(|_| row.scenario.is_cluster()).map(|note| format!("*{note}*"));
+        let goals: Vec<String> = row.goals.iter().map(verdict).chain(notes).collect();
         let (title, name) = (&row.scenario.title, &row.scenario.name);
         let _ =
             writeln!(out, "| {title} (`{name}`) | {ours} | {} | {ratio} | {} |", others.join("; "), goals.join("; "));
@@ -69,7 +79,7 @@ fn table(rows: &[Row<'_>]) -> String {
 
 /// With the figure itself where that is no ratio: it need not be among those shown.
 fn verdict(judged: &Judged) -> String {
-    let is_plain = matches!(judged.goal.bound, Bound::AtMost(_) | Bound::AtLeast(_) | Bound::MoreMax(_));
+    let is_plain = matches!(judged.goal.bound, Bound::AtMost(_) | Bound::AtLeast(_) | Bound::MoreMax(_) | Bound::Never);
     let figure = judged.ours.filter(|_| is_plain).map_or_else(String::new, |ours| number(ours.median) + ", ");
     format!("{}: {figure}{}", judged.goal.text(), judged.verdict)
 }
@@ -77,7 +87,7 @@ fn verdict(judged: &Judged) -> String {
 /// The first figures of a kind of work that say something about a broker.
 fn shown(row: &Row<'_>) -> Vec<(&'static str, &'static str)> {
     let mb_per_s = row.contenders.first().and_then(|ours| row.estimate(*ours, "mb_per_s"));
-    let is_small = mb_per_s.is_none_or(|e| e.median < SMALL_MB_PER_S);
+    let is_small = !row.scenario.is_cluster() && mb_per_s.is_none_or(|e| e.median < SMALL_MB_PER_S);
     let left_out = if is_small { ["mb_per_s", "cpu_s_per_gb"] } else { ["requests_per_s", "cpu_us_per_request"] };
     let is_shown = |key: &str| !left_out.contains(&key) && !["p50_us", "generator_busy"].contains(&key);
     columns(&row.scenario.work).into_iter().filter(|(key, _)| is_shown(key)).take(SHOWN).collect()

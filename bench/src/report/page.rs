@@ -28,7 +28,8 @@ svg text.title { font-weight: 600; } .grid { stroke: var(--edge); } .axis { stro
 .key { display: inline-block; width: .8em; height: .8em; border-radius: 2px; margin-right: .4em; } .key.c0 { background: var(--c0); }
 .key.c1 { background: var(--c1); } .key.c2 { background: var(--c2); }";
 
-const METHOD: &str = "The broker has one core, the load the other; one thing runs at a time. A pair is every contender once, right \
+const METHOD: &str = "The broker has one core, the load the other (three nodes share both); \
+    one thing runs at a time. A pair is every contender once, right \
     after each other on fresh folders; from round to round the order turns. Ratios are taken pair by pair; given are their median and the \
     95 % bootstrap interval. A goal is met when the whole interval meets it. JVMs are warmed up by work. Loopback costs no \
     network card and its figures are ratios on this machine, not capacities. Latency of a closed loop is what its own \
@@ -74,7 +75,7 @@ fn class(verdict: Verdict) -> &'static str {
         Verdict::Met => "met",
         Verdict::Unsure => "unsure",
         Verdict::Missed(_) => "missed",
-        Verdict::NotMeasured => "soft",
+        Verdict::Shortened | Verdict::NotMeasured => "soft",
     }
 }
 
@@ -110,7 +111,7 @@ fn goals(out: &mut String, rows: &[Row<'_>]) {
 fn section(out: &mut String, row: &Row<'_>) {
     let name = escape(&row.scenario.name);
     let _ = write!(out, "<h2 id=\"{name}\">{} <span class=\"soft\">{name}</span></h2>", escape(&row.scenario.title));
-    let fio = row.fio.map_or("fio is not installed".to_owned(), |e| format!("fio, same minutes: {} MB/s", interval(e)));
+    let fio = row.fio.map_or("without fio".to_owned(), |e| format!("fio, same minutes: {} MB/s", interval(e)));
     let count = match row.pairs_measured - row.pairs.len() {
         0 => format!("{} pairs", row.pairs.len()),
         noisy => format!("{} pairs, {noisy} noisy ones left out", row.pairs.len()),

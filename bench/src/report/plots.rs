@@ -43,7 +43,7 @@ pub(super) fn ratios(rows: &[Row<'_>]) -> String {
         let y = 24.0 + n as f64 * line;
         let class = match b.verdict {
             Verdict::Met => "met",
-            Verdict::Unsure => "unsure",
+            Verdict::Unsure | Verdict::Shortened => "unsure",
             Verdict::Missed(_) | Verdict::NotMeasured => "missed",
         };
         let (from, to) = (x.at(b.median.min(1.0)), x.at(b.median.max(1.0)));
@@ -65,7 +65,7 @@ fn bar(row: &Row<'_>, judged: &super::summary::Judged) -> Option<Bar> {
     let (goal, more_is_better) = match bound {
         Bound::RatioMin(v) | Bound::RatioMinOrDisk { ratio: v, .. } => (v, true),
         Bound::RatioMax(v) => (v, false),
-        Bound::AtMost(_) | Bound::AtLeast(_) | Bound::MoreMax(_) => return None,
+        Bound::AtMost(_) | Bound::AtLeast(_) | Bound::MoreMax(_) | Bound::Never => return None,
     };
     Some(Bar {
         label: format!("{} {}: {}", row.scenario.row, row.scenario.name, metric.title),

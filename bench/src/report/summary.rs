@@ -2,11 +2,11 @@
 
 use super::GENERATOR_BUSY_MAX;
 use crate::estimate::Estimate;
-use crate::goal::{Goal, Metric, Verdict};
+use crate::goal::{Bound, DOUBLED, ERRORS, FENCED, Goal, LOST, Metric, REORDERED, Verdict};
 use crate::load::Pace;
 use crate::peers::Contender;
 use crate::results::{Pair, Results, estimate, measured, usable};
-use crate::scenario::{Produce, Scenario, Work};
+use crate::scenario::{ClusterWork, Produce, Scenario, Work};
 
 /// How far from its rate an open loop may end, as a part of it: a backlog of the warm-up that is worked off counts, too.
 const RATE_TOLERANCE: f64 = 0.02;
@@ -81,6 +81,29 @@ pub(super) fn columns(work: &Work) -> Vec<(&'static str, &'static str)> {
             ("resident_mb", "resident MB"),
             ("generator_busy", "generator busy"),
         ],
+        Work::Cluster(ClusterWork::Produce(_)) => vec![
+            ("mb_per_s", "MB/s"),
+            ("mb_per_cpu_s", "MB per CPU-second"),
+            ("p99_us", "p99 µs"),
+            ("cpu_share", "CPU, of a core"),
+            ("disk_bytes_per_byte", "disk bytes a byte"),
+            ("generator_busy", "generator busy"),
+        ],
+        Work::Cluster(ClusterWork::InTurn(_)) => {
+            vec![("gap_ms", "ms gap"), ("new_leader_ms", "ms to new leaders"), ("errors", "errors")]
+        }
+        Work::Cluster(ClusterWork::Busy) => {
+            vec![("gap_ms", "ms gap"), ("fenced", "fenced"), ("machine_busy", "of all cores busy")]
+        }
+        Work::Cluster(ClusterWork::RandomKills) => {
+            ["acknowledged", "kills", "lost", "doubled", "reordered", "errors"].map(|key| (key, key)).into()
+        }
+        Work::Cluster(ClusterWork::Partitions) => vec![
+            ("serving_ms", "ms until serving"),
+            ("moved_ms", "ms until moved"),
+            ("since_kill_ms", "ms from kill to serving"),
+            ("leaders_moved", "leaders"),
+        ],
         Work::Cold => vec![
             ("mb_per_s", "read MB/s"),
             ("cpu_s_per_gb", "CPU s/GB"),
@@ -108,7 +131,9 @@ pub(super) fn columns(work: &Work) -> Vec<(&'static str, &'static str)> {
             ("kib_per_partition", "KiB per partition"),
             ("resident_mb", "resident MB"),
         ],
-        Work::Idle => vec![("resident_mb", "resident MB"), ("cpu_share", "CPU, of a core")],
+        Work::Idle | Work::Cluster(ClusterWork::Idle) => {
+            vec![("resident_mb", "resident MB"), ("cpu_share", "CPU, of a core")]
+        }
         Work::Connections(_) => vec![("kib_per_connection", "KiB per connection"), ("resident_mb", "resident MB")],
         Work::Append { .. } => {
             vec![("mb_per_s", "MB/s"), ("cpu_s_per_gb", "CPU s/GB"), ("p50_us", "p50 µs"), ("p99_us", "p99 µs")]
@@ -128,10 +153,18 @@ fn row<'a>(scenario: &'a Scenario, all: Vec<&'a Pair>) -> Option<Row<'a>> {
     let pairs = usable(&all);
     let known = std::iter::once(scenario.ours).chain(scenario.rival).chain(scenario.others.iter().copied());
     let contenders: Vec<Contender> = known.filter(|c| pairs.iter().any(|p| p.of(c.id()).is_some())).collect();
-    let goals = scenario.goals.iter().map(|goal| judged(scenario, &pairs, *goal)).collect();
+    let goals = scenario.goals.iter().map(|goal| judged(scenario, &all, *goal)).collect();
     let fio = Estimate::of(&pairs.iter().filter_map(|p| p.fio_mb_per_s).collect::<Vec<_>>());
     let mut warnings = Vec::new();
+    warnings.extend(shortened(scenario, &all).map(|how| format!("shortened to {how}")));
+    warnings.extend(
+        fio.filter(|_| scenario.is_cluster()).map(|fio| format!("a third of fio is {:.0} MB/s", fio.median / 3.0)),
+    );
     for c in &contenders {
+        for metric in [ERRORS, FENCED, LOST, DOUBLED, REORDERED] {
+            let count = total(&all, *c, metric).filter(|count| *count > 0.0);
+            warnings.extend(count.map(|count| format!("{}: {count} {} {}", c.name(), metric.unit, metric.title)));
+        }
         let busy = estimate(&pairs, c.id(), "generator_busy");
         if let Some(busy) = busy.filter(|b| b.median >= GENERATOR_BUSY_MAX && takes_a_generator(scenario)) {
             let share = busy.median * 100.0;
@@ -163,14 +196,31 @@ fn takes_a_generator(scenario: &Scenario) -> bool {
     !matches!(scenario.work, Work::Append { .. })
 }
 
-fn judged(scenario: &Scenario, pairs: &[&Pair], goal: Goal) -> Judged {
-    let m = measured(scenario, pairs, goal.metric);
+/// How much less than its goal asks a run did.
+fn shortened<'a>(scenario: &Scenario, pairs: &[&'a Pair]) -> Option<&'a str> {
+    pairs.iter().find_map(|pair| pair.of(scenario.ours.id())?["shortened"].as_str())
+}
+
+fn total(pairs: &[&Pair], contender: Contender, metric: Metric) -> Option<f64> {
+    pairs.iter().filter_map(|pair| pair.figure(contender.id(), metric.key)).reduce(|a, b| a + b)
+}
+
+fn judged(scenario: &Scenario, all: &[&Pair], goal: Goal) -> Judged {
+    let mut m = measured(scenario, &usable(all), goal.metric);
+    if goal.bound == Bound::Never {
+        // A median would hide the one run that lost a record, and a noisy machine is no excuse.
+        m.ours = total(all, scenario.ours, goal.metric).and_then(|count| Estimate::of(&[count]));
+    }
+    let verdict = match goal.judge(&m) {
+        Verdict::Met | Verdict::Unsure if shortened(scenario, all).is_some() => Verdict::Shortened,
+        verdict => verdict,
+    };
     Judged {
         goal,
         ratio: m.ratio.filter(|_| goal.is_ratio()),
-        ours: if matches!(goal.bound, crate::goal::Bound::MoreMax(_)) { m.more } else { m.ours },
-        of_disk: m.of_disk.filter(|_| matches!(goal.bound, crate::goal::Bound::RatioMinOrDisk { .. })),
-        verdict: goal.judge(&m),
+        ours: if matches!(goal.bound, Bound::MoreMax(_)) { m.more } else { m.ours },
+        of_disk: m.of_disk.filter(|_| matches!(goal.bound, Bound::RatioMinOrDisk { .. })),
+        verdict,
     }
 }
 
@@ -192,5 +242,43 @@ impl Row<'_> {
         let key = |p: &Pair| p.figure(ours, "mb_per_s").unwrap_or(f64::NAN);
         pairs.sort_by(|a, b| key(a).total_cmp(&key(b)));
         pairs.get(pairs.len() / 2).copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::into_page;
+    use serde_json::{Value, json};
+
+    /// What the page of the cluster says of such runs; the page of one node says nothing of them.
+    fn check(runs: &[Value], expect: &str) {
+        let scenario = crate::scenario::table::all().into_iter().find(|s| s.name == "cluster-random-kills").unwrap();
+        let pair = |figures: &Value| Pair {
+            scenario: scenario.name.clone(),
+            round: 0,
+            fio_mb_per_s: None,
+            runs: vec![("ringlog".into(), figures.clone())],
+            facts: Value::Null,
+        };
+        let pairs: Vec<Pair> = runs.iter().map(pair).collect();
+        let rows = [row(&scenario, pairs.iter().collect()).unwrap()];
+        let page = |mark| into_page(&format!("<!-- figures: {mark} -->\n<!-- end of figures -->"), &rows).unwrap();
+        assert!(page("bench cluster").contains(expect), "{}", page("bench cluster"));
+        assert!(!page("bench").contains("cluster-"));
+    }
+
+    #[test]
+    fn one_loss_in_any_run_misses_the_goal() {
+        check(&[json!({"lost": 0})], "lost: 0, met");
+        check(&[json!({"lost": 0}), json!({"lost": 0}), json!({"lost": 100, "steal": 0.5})], "lost: 100, missed");
+    }
+
+    #[test]
+    fn a_shortened_run_says_so_and_can_only_miss() {
+        let short = |lost| [json!({"lost": lost, "shortened": "30 of 600 s"})];
+        check(&short(0), "shortened to 30 of 600 s");
+        check(&short(0), "lost: 0, not shown by a shortened run");
+        check(&short(100), "lost: 100, missed");
     }
 }

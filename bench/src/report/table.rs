@@ -16,6 +16,10 @@ pub fn line(contender: Contender, figures: &Value) -> String {
         ("p50_us", "p50 µs"),
         ("p99_us", "p99 µs"),
         ("p999_us", "p99.9 µs"),
+        ("gap_ms", "ms gap"),
+        ("serving_ms", "ms until serving"),
+        ("fenced", "fenced"),
+        ("lost", "lost"),
         ("ready_s", "s until ready"),
         ("kib_per_connection", "KiB a connection"),
         ("resident_mb", "MB resident"),
@@ -79,7 +83,7 @@ fn figures(out: &mut String, row: &Row<'_>) {
 }
 
 fn fio(row: &Row<'_>) -> String {
-    row.fio.map_or("; fio not installed".into(), |e| format!("; fio, same minutes: {} MB/s", number(e.median)))
+    row.fio.map_or("; without fio".into(), |e| format!("; fio, same minutes: {} MB/s", number(e.median)))
 }
 
 /// A median with its interval.
@@ -96,11 +100,11 @@ pub(super) fn score(rows: &[Row<'_>]) -> String {
     let all: Vec<Verdict> = rows.iter().flat_map(|r| r.goals.iter().map(|g| g.verdict)).collect();
     let count = |f: fn(&Verdict) -> bool| all.iter().filter(|v| f(v)).count();
     format!(
-        "{} goals: {} met, {} met by the median only, {} missed, {} not measured",
+        "{} goals: {} met, {} met by the median only, {} missed, {} not measured in full",
         all.len(),
         count(|v| matches!(v, Verdict::Met)),
         count(|v| matches!(v, Verdict::Unsure)),
         count(|v| matches!(v, Verdict::Missed(_))),
-        count(|v| matches!(v, Verdict::NotMeasured)),
+        count(|v| matches!(v, Verdict::NotMeasured | Verdict::Shortened)),
     )
 }

@@ -32,6 +32,13 @@ pub struct Scenario {
     pub quick: bool,
 }
 
+impl Scenario {
+    /// Whether it takes three nodes.
+    pub fn is_cluster(&self) -> bool {
+        matches!(self.work, Work::Cluster(_))
+    }
+}
+
 /// What is done.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Work {
@@ -92,6 +99,39 @@ pub enum Work {
         /// Batches that are under way at once.
         depth: usize,
     },
+    /// Three nodes.
+    Cluster(ClusterWork),
+}
+
+/// What is done with three nodes. Every partition has three replicas, of which two must be in sync.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum ClusterWork {
+    /// Produce, to each partition's leader.
+    Produce(Produce),
+    /// A fault of each node in turn, under Kafka's Java producer.
+    InTurn(Fault),
+    /// No fault, but full processors.
+    Busy,
+    /// SIGKILL of a random node, again and again.
+    RandomKills,
+    /// SIGKILL of a node that leads a third of many partitions.
+    Partitions,
+    /// Nothing.
+    Idle,
+}
+
+/// What happens to a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// SIGKILL, later a start.
+    Kill,
+    /// SIGSTOP, later SIGCONT.
+    Freeze {
+        /// The producer's `request.timeout.ms`.
+        timeout_ms: u32,
+    },
+    /// SIGTERM, then a start.
+    Restart,
 }
 
 /// A produce load.
@@ -132,6 +172,12 @@ pub struct Timing {
     pub cold_bytes: u64,
     /// The memory that broker and page cache get then, in bytes.
     pub cold_limit: u64,
+    /// Seconds for which a cluster's processors are kept full.
+    pub busy_s: u64,
+    /// Seconds for which random nodes are killed.
+    pub kills_s: u64,
+    /// Partitions of the cluster that has many.
+    pub cluster_partitions: i32,
 }
 
 impl Timing {
@@ -146,6 +192,9 @@ impl Timing {
         restart_bytes: 20_000_000_000,
         cold_bytes: 2_684_354_560,
         cold_limit: 1 << 30,
+        busy_s: 3_600,
+        kills_s: 600,
+        cluster_partitions: 10_000,
     };
 
     /// For a look within a quarter of an hour.
@@ -159,6 +208,9 @@ impl Timing {
         restart_bytes: 4_000_000_000,
         cold_bytes: 2_684_354_560,
         cold_limit: 1 << 30,
+        busy_s: 30,
+        kills_s: 30,
+        cluster_partitions: 10_000,
     };
 
     /// How long one run of `work` will take, roughly: for the plan, never for a figure.
@@ -169,6 +221,29 @@ impl Timing {
         let fill = |bytes: u64| bytes / if jvm { 250_000_000 } else { 600_000_000 };
         let seconds = match work {
             Work::Produce(_) | Work::Fetch { .. } | Work::Commits { .. } => start + warm + self.seconds,
+            Work::Cluster(work) => {
+                3 * start
+                    + match work {
+                        ClusterWork::Produce(_) => warm + self.seconds,
+                        ClusterWork::InTurn(_) => {
+                            if jvm {
+                                60
+                            } else {
+                                15
+                            }
+                        }
+                        ClusterWork::Busy => 7 + self.busy_s,
+                        ClusterWork::RandomKills => 7 + 3 * start + self.kills_s,
+                        ClusterWork::Partitions => {
+                            if jvm {
+                                240
+                            } else {
+                                40
+                            }
+                        }
+                        ClusterWork::Idle => 6,
+                    }
+            }
             Work::Cold => start + fill(self.cold_bytes) + warm + 3 * self.seconds,
             Work::Java => start + 2 * (warm + self.seconds) + 4,
             Work::RestartLogs => start + fill(self.restart_bytes) * 3 / 2 + if jvm { 12 } else { 2 },

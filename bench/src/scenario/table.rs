@@ -1,9 +1,10 @@
 //! Every scenario, in the order of the table of goals. Thresholds stand here and nowhere else.
 
-use super::{Produce, Scenario, Work};
+use super::{ClusterWork, Fault, Produce, Scenario, Work};
 use crate::goal::{
-    Bound, CPU_PER_GB, CPU_PER_REQUEST, CPU_SHARE, CREATED, DISK_PER_BYTE, FIRST_RECORDS, GATEWAY_CPU_PER_GB, Goal,
-    MB_PER_S, Metric, P50, P99, P999, PER_CONNECTION, PER_PARTITION, READY, REQUESTS_PER_S, RESIDENT, SETTLES,
+    Bound, CPU_PER_GB, CPU_PER_REQUEST, CPU_SHARE, CREATED, DISK_PER_BYTE, DOUBLED, ERRORS, FENCED, FIRST_RECORDS, GAP,
+    GATEWAY_CPU_PER_GB, Goal, LOST, MB_PER_CPU_S, MB_PER_S, Metric, NEW_LEADER, P50, P99, P999, PER_CONNECTION,
+    PER_PARTITION, READY, REORDERED, REQUESTS_PER_S, RESIDENT, SERVING, SETTLES,
 };
 use crate::load::Pace;
 use crate::members::Protocol;
@@ -62,6 +63,7 @@ pub fn all() -> Vec<Scenario> {
     all.push(commits());
     all.extend(groups());
     all.extend(quic());
+    all.extend(cluster());
     all
 }
 
@@ -311,6 +313,53 @@ fn quic() -> Vec<Scenario> {
     ]
 }
 
+/// Row 18.
+fn cluster() -> Vec<Scenario> {
+    use ClusterWork::{Busy, Idle, InTurn, Partitions, RandomKills};
+    let one = |name: &str, title: &str, work, goals: &[Goal]| {
+        scenario(18, format!("cluster-{name}"), title, Work::Cluster(work), goals.to_vec())
+    };
+    let at_most = |metric, max| goal(metric, Bound::AtMost(max));
+    let never = |metric| goal(metric, Bound::Never);
+    // Three replicas share one disk: 0.9 of a third.
+    let throughput = goal(MB_PER_S, Bound::RatioMinOrDisk { ratio: 1.5, disk: 0.3 });
+    vec![
+        one(
+            "produce",
+            "produce 16 KB to 3 replicas, acks=all, 64 connections, 6 partitions",
+            ClusterWork::Produce(Produce { partitions: 6, ..CLOSED }),
+            &[goal(MB_PER_CPU_S, Bound::RatioMin(3.0)), throughput],
+        ),
+        one("kill", "kill -9 of each node in turn", InTurn(Fault::Kill), &[at_most(GAP, 1_500.0)]),
+        one(
+            "freeze",
+            "SIGSTOP of each node in turn, request timeout of 2 s",
+            InTurn(Fault::Freeze { timeout_ms: 2_000 }),
+            &[at_most(NEW_LEADER, 2_000.0), at_most(GAP, 3_000.0)],
+        ),
+        one(
+            "restart",
+            "planned restart of each node in turn",
+            InTurn(Fault::Restart),
+            &[at_most(GAP, 300.0), never(ERRORS)],
+        ),
+        one("busy", "healthy nodes for an hour with both cores full", Busy, &[never(FENCED)]),
+        one(
+            "random-kills",
+            "kill -9 of a random node every 3 s for 10 minutes",
+            RandomKills,
+            &[LOST, DOUBLED, REORDERED].map(never),
+        ),
+        one(
+            "10k",
+            "kill -9 of a node with 10,000 partitions, from its fencing on",
+            Partitions,
+            &[at_most(SERVING, 2_000.0)],
+        ),
+        one("idle", "resident memory of the largest of three idle nodes", Idle, &[at_most(RESIDENT, 50.0)]),
+    ]
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -320,14 +369,14 @@ mod tests {
     fn every_row_has_a_goal_and_every_name_is_one() {
         let all = all();
         let rows: BTreeSet<u8> = all.iter().filter(|s| !s.goals.is_empty()).map(|s| s.row).collect();
-        assert_eq!(rows, (1..=17).collect());
+        assert_eq!(rows, (1..=18).collect());
         let names: BTreeSet<&str> = all.iter().map(|s| s.name.as_str()).collect();
         assert_eq!(names.len(), all.len());
         assert!(names.iter().all(|n| n.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')));
     }
 
     #[test]
-    fn a_quick_run_looks_at_every_row() {
+    fn a_quick_run_looks_at_every_row_of_one_node() {
         let rows: BTreeSet<u8> = all().iter().filter(|s| s.quick).map(|s| s.row).collect();
         assert_eq!(rows, (1..=17).collect());
     }

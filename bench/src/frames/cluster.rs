@@ -1,0 +1,72 @@
+//! What only a cluster is asked: where partitions are led, an election, and one record for each of many partitions.
+
+use super::admin::METADATA_VERSION;
+use super::produce::PRODUCE_VERSION;
+use super::{AnswerError, frame};
+use protocol::messages::elect_leaders::ElectLeadersRequest;
+use protocol::messages::metadata::MetadataResponse;
+use protocol::messages::produce::{PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData};
+use protocol::{EncodeError, Reader, Records};
+
+/// A partition that has a leader.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Led {
+    /// Its topic.
+    pub topic: String,
+    /// Its index.
+    pub partition: i32,
+    /// The leader's id.
+    pub leader: usize,
+    /// How many replicas are in sync.
+    pub in_sync: usize,
+}
+
+/// The partitions of a Metadata answer (without its length prefix) that have a leader, in order.
+pub fn led(answer: &[u8]) -> Result<Vec<Led>, AnswerError> {
+    let mut all = Vec::new();
+    for topic in MetadataResponse::decode(&mut body(answer)?, METADATA_VERSION)?.topics {
+        let name = topic.name.as_deref().unwrap_or_default();
+        all.extend(topic.partitions.iter().filter_map(|p| {
+            let leader = usize::try_from(p.leader_id).ok()?;
+            Some(Led { topic: name.to_owned(), partition: p.partition_index, leader, in_sync: p.isr_nodes.len() })
+        }));
+    }
+    all.sort();
+    Ok(all)
+}
+
+/// How many live brokers a Metadata answer (without its length prefix) names.
+pub fn brokers(answer: &[u8]) -> Result<usize, AnswerError> {
+    Ok(MetadataResponse::decode(&mut body(answer)?, METADATA_VERSION)?.brokers.len())
+}
+
+/// An ElectLeaders request for the preferred leaders of all partitions.
+pub fn elect_preferred() -> Result<Vec<u8>, EncodeError> {
+    frame(1, &ElectLeadersRequest { election_type: 0, topic_partitions: None, timeout_ms: 10_000 })
+}
+
+/// A Produce request, acks=all, with the same records for each of `partitions`, which are in order.
+pub fn produce_to_each(partitions: &[&Led], records: &[u8]) -> Result<Vec<u8>, EncodeError> {
+    let data = |led: &&Led| PartitionProduceData { index: led.partition, records: Records::Bytes(records) };
+    let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|of_topic| TopicProduceData {
+        name: of_topic[0].topic.as_str().into(),
+        partition_data: of_topic.iter().map(data).collect(),
+        ..Default::default()
+    });
+    let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 20_000, topic_data: topics.collect() };
+    frame(PRODUCE_VERSION, &request)
+}
+
+/// Topic and index of the partitions that a Produce answer (without its length prefix) acknowledges.
+pub fn acknowledged(answer: &[u8]) -> Result<Vec<(String, i32)>, AnswerError> {
+    let mut all = Vec::new();
+    for topic in ProduceResponse::decode(&mut body(answer)?, PRODUCE_VERSION)?.responses {
+        let taken = topic.partition_responses.iter().filter(|p| p.error_code == 0);
+        all.extend(taken.map(|p| (String::from(&*topic.name), p.index)));
+    }
+    Ok(all)
+}
+
+fn body(answer: &[u8]) -> Result<Reader<'_>, AnswerError> {
+    answer.get(4..).map(Reader::new).ok_or(AnswerError::Short(answer.len()))
+}

@@ -1,0 +1,189 @@
+//! Three nodes under load and under faults. [`nodes`] looks at the cluster, [`producer`] is the client that suffers the faults.
+
+mod nodes;
+mod producer;
+
+use super::drive::{flags, of_side};
+use super::produce::{TOPIC, load_flags};
+use super::{Job, MeasureError, restart};
+use crate::disk;
+use crate::machine::Ticks;
+use crate::peers::cluster::NODES;
+use crate::scenario::{ClusterWork, Fault, Produce, Timing};
+use nix::sched::{CpuSet, sched_setaffinity};
+use nix::sys::signal::Signal;
+use nix::unistd::Pid;
+use nodes::Cluster;
+use producer::Producer;
+use serde_json::{Value, json};
+use std::hash::{BuildHasher, RandomState};
+use std::thread::{self, sleep};
+use std::time::{Duration, Instant};
+
+const ALL: [usize; NODES] = [0, 1, 2];
+
+/// Until a start's work is over.
+const SETTLE: Duration = Duration::from_secs(3);
+
+/// Between two random kills.
+const KILL_EVERY: Duration = Duration::from_secs(3);
+
+/// The longest that a randomly killed node stays down: ours is back before it is fenced in some cases, later in others.
+const DOWN_MS_MAX: u64 = 2_000;
+
+/// Threads that spin on each processor to keep it full.
+const SPINNERS: usize = 2;
+
+pub(super) fn run(job: &Job<'_>, work: &ClusterWork) -> Result<Value, MeasureError> {
+    let cluster = &mut Cluster::start(job)?;
+    let figures = match work {
+        ClusterWork::Produce(load) => produce(job, cluster, load),
+        ClusterWork::InTurn(fault) => in_turn(job, cluster, *fault),
+        ClusterWork::Busy => busy(job, cluster),
+        ClusterWork::RandomKills => random_kills(job, cluster),
+        ClusterWork::Partitions => partitions(job, cluster),
+        ClusterWork::Idle => idle(cluster),
+    };
+    let figures = figures.and_then(|figures| cluster.check_alive().map(|()| figures));
+    let is_clean = |figures: &Value| {
+        ["errors", "fenced", "lost", "doubled", "reordered"].iter().all(|key| figures[key].as_u64().unwrap_or(0) == 0)
+    };
+    if !figures.as_ref().is_ok_and(is_clean) {
+        for (id, node) in cluster.nodes.iter().enumerate() {
+            let kept = std::env::temp_dir().join(format!("{}-{}.log", job.contender.id(), node.address.port()));
+            if std::fs::copy(node.log(), &kept).is_ok() {
+                println!("    the output of node {id} is in {}", kept.display());
+            }
+        }
+    }
+    figures
+}
+
+fn produce(job: &Job<'_>, cluster: &mut Cluster, load: &Produce) -> Result<Value, MeasureError> {
+    cluster.create((TOPIC.to_owned(), load.partitions))?;
+    let all = cluster.settle(&ALL)?;
+    let leaders: Vec<String> = all.iter().map(|led| cluster.nodes[led.leader].address.to_string()).collect();
+    // All replicas together may take half of what is free.
+    let free = disk::free_bytes(&job.context.dir) / NODES as u64;
+    let leaders = flags(&[("--leaders", leaders.join(","))]);
+    let words = [vec!["produce".to_owned()], load_flags(load), leaders, job.window(free / 6, free / 3)].concat();
+    let mut figures = of_side(job.drive_all(&cluster.nodes, &words)?, "writes");
+    figures["mb_per_cpu_s"] = json!(figures["cpu_s_per_gb"].as_f64().map(|cpu_s| 1e3 / cpu_s));
+    Ok(figures)
+}
+
+/// The active controller stays so until its turn comes, so it is among those that are hit.
+fn in_turn(job: &Job<'_>, cluster: &mut Cluster, fault: Fault) -> Result<Value, MeasureError> {
+    let (signal, settings) = match fault {
+        Fault::Kill => (Signal::SIGKILL, None),
+        Fault::Restart => (Signal::SIGTERM, None),
+        Fault::Freeze { timeout_ms } => (Signal::SIGSTOP, Some(format!("request.timeout.ms={timeout_ms}"))),
+    };
+    let mut producer = Producer::start(job, cluster, settings)?;
+    let (mut gaps_ms, mut leaders_ms) = (Vec::new(), Vec::new());
+    for id in ALL {
+        cluster.settle(&[id])?;
+        producer.gap_ms()?;
+        let begin = Instant::now();
+        cluster.away = Some(id);
+        cluster.nodes[id].signal(signal);
+        cluster.until_moved()?;
+        leaders_ms.push(begin.elapsed().as_millis() as u64);
+        let away_ms = producer.gap_ms()?;
+        if signal == Signal::SIGSTOP {
+            cluster.nodes[id].signal(Signal::SIGCONT);
+        } else {
+            cluster.until_ended(id)?;
+            cluster.nodes[id].kill_and_restart()?;
+        }
+        cluster.away = None;
+        cluster.settle(&[])?;
+        gaps_ms.push(away_ms.max(producer.gap_ms()?));
+    }
+    let mut figures = producer.finish()?;
+    figures["gap_ms"] = json!(gaps_ms.iter().max());
+    figures["new_leader_ms"] = json!(leaders_ms.iter().max());
+    figures["by_node"] = json!({"gap_ms": gaps_ms, "new_leader_ms": leaders_ms});
+    Ok(figures)
+}
+
+fn busy(job: &Job<'_>, cluster: &mut Cluster) -> Result<Value, MeasureError> {
+    let mut producer = Producer::start(job, cluster, None)?;
+    let (seconds, begin, ticks) = (job.timing().busy_s, Instant::now(), Ticks::now());
+    thread::scope(|scope| {
+        for cpu in [job.context.broker_cpu, job.context.load_cpu].repeat(SPINNERS) {
+            scope.spawn(move || {
+                let mut set = CpuSet::new();
+                // A thread that cannot be pinned spins elsewhere; `machine_busy` tells.
+                let _ = set.set(cpu).and_then(|()| sched_setaffinity(Pid::from_raw(0), &set));
+                while begin.elapsed().as_secs() < seconds {}
+            });
+        }
+    });
+    let (machine_busy, _) = Ticks::now().shares_since(&ticks);
+    let gap_ms = producer.gap_ms()?;
+    let mut figures = producer.finish()?;
+    figures["fenced"] = json!(cluster.fencings(&ALL));
+    figures["gap_ms"] = json!(gap_ms);
+    figures["machine_busy"] = json!(machine_busy);
+    figures["shortened"] = shortened(seconds, Timing::FULL.busy_s, "s");
+    Ok(figures)
+}
+
+fn random_kills(job: &Job<'_>, cluster: &mut Cluster) -> Result<Value, MeasureError> {
+    let producer = Producer::start(job, cluster, None)?;
+    let (seconds, random) = (job.timing().kills_s, RandomState::new());
+    let kills = seconds.div_ceil(KILL_EVERY.as_secs());
+    for kill in 0..kills {
+        cluster.check_alive()?;
+        let (begin, drawn) = (Instant::now(), random.hash_one(kill));
+        let node = &mut cluster.nodes[drawn as usize % NODES];
+        node.signal(Signal::SIGKILL);
+        sleep(Duration::from_millis((drawn >> 32) % DOWN_MS_MAX));
+        node.kill_and_restart()?;
+        sleep(KILL_EVERY.saturating_sub(begin.elapsed()));
+    }
+    cluster.settle(&[])?;
+    let mut figures = producer.finish()?;
+    figures["kills"] = json!(kills);
+    figures["shortened"] = shortened(seconds, Timing::FULL.kills_s, "s");
+    Ok(figures)
+}
+
+/// Metadata show the fencing and the new leaders at once, so the moment of the fencing is taken from the controller's log.
+fn partitions(job: &Job<'_>, cluster: &mut Cluster) -> Result<Value, MeasureError> {
+    const KILLED: usize = 0;
+    restart::topics_of(job.timing().cluster_partitions).into_iter().try_for_each(|topic| cluster.create(topic))?;
+    sleep(SETTLE);
+    let all = cluster.settle(&ALL)?;
+    let its = || all.iter().filter(|led| led.leader == KILLED);
+    let (healthy_fenced, before) = (cluster.fencings(&ALL), cluster.fencings(&[KILLED]));
+    let killed = Instant::now();
+    cluster.away = Some(KILLED);
+    cluster.nodes[KILLED].signal(Signal::SIGKILL);
+    let is_fenced = |c: &Cluster| (c.fencings(&[KILLED]) > before).then(Instant::now);
+    let fenced = before.map(|_| cluster.until("the fencing", is_fenced)).transpose()?;
+    let since_ms = |begin: Instant| begin.elapsed().as_millis() as u64;
+    cluster.until_moved()?;
+    let moved_ms = fenced.map(since_ms);
+    cluster.write_to(its().map(|led| (led.topic.clone(), led.partition)).collect())?;
+    Ok(json!({"serving_ms": fenced.map(since_ms), "moved_ms": moved_ms, "since_kill_ms": since_ms(killed),
+        "leaders_moved": its().count(), "fenced": healthy_fenced,
+        "shortened": shortened(all.len() as u64, Timing::FULL.cluster_partitions as u64, "partitions")}))
+}
+
+/// The topic proves that the nodes are one cluster.
+fn idle(cluster: &mut Cluster) -> Result<Value, MeasureError> {
+    cluster.create((TOPIC.to_owned(), 1))?;
+    sleep(SETTLE);
+    let cpu_s = || cluster.nodes.iter().map(|node| node.usage().cpu_s).sum::<f64>() / NODES as f64;
+    let before = cpu_s();
+    sleep(SETTLE);
+    let resident = cluster.nodes.iter().map(|node| node.usage().resident).max().unwrap_or(0);
+    Ok(json!({"resident_mb": resident as f64 / 1e6, "cpu_share": (cpu_s() - before) / SETTLE.as_secs_f64()}))
+}
+
+/// What the report says of a run that did less than its goal asks; null for a full one.
+fn shortened(done: u64, asked: u64, unit: &str) -> Value {
+    json!((done < asked).then(|| format!("{done} of {asked} {unit}")))
+}

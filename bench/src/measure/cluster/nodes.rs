@@ -1,0 +1,162 @@
+//! A running cluster as its clients and its logs show it, and waiting for what it should come to.
+
+use crate::frames::{self, AnswerError, Led};
+use crate::load::ask;
+use crate::measure::restart::Topic;
+use crate::measure::{Job, MeasureError};
+use crate::peers::Broker;
+use crate::peers::cluster::{self, NODES};
+use std::collections::BTreeSet;
+use std::fs;
+use std::thread;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+/// Between two looks at the cluster.
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+
+/// How long anything is waited for, in seconds.
+const WITHIN_S: u64 = 120;
+
+pub(super) struct Cluster {
+    pub(super) nodes: Vec<Broker>,
+    /// The node that is killed or frozen, and so is not asked.
+    pub(super) away: Option<usize>,
+    topics: Vec<Topic>,
+    fencing_words: Option<&'static str>,
+}
+
+impl Cluster {
+    pub(super) fn start(job: &Job<'_>) -> Result<Cluster, MeasureError> {
+        let (context, tools) = (job.context, &job.context.tools);
+        let nodes = cluster::start(job.contender, tools, &context.both_cpus(), &context.dir)?;
+        Ok(Cluster {
+            nodes,
+            away: None,
+            topics: Vec::new(),
+            fencing_words: cluster::fencing_words(job.contender, tools),
+        })
+    }
+
+    /// Makes a topic with a replica on every node, and writes a record to each partition.
+    pub(super) fn create(&mut self, topic: Topic) -> Result<(), MeasureError> {
+        // Partitions that are placed while a node is still fenced get their leaders among the others.
+        let request = frames::metadata(&topic.0)?;
+        let knows_all =
+            |node: &Broker| frames::brokers(&ask(node.address, &request).ok()?).ok().filter(|n| *n == NODES);
+        self.until("three live brokers", |c| c.nodes.iter().try_for_each(|node| knows_all(node).map(drop)))?;
+        let request = frames::create_topic(&topic.0, topic.1, NODES as i16, &[])?;
+        self.until("making a topic", |c| {
+            let created = frames::created(&ask(c.nodes[0].address, &request).ok()?);
+            // It exists when an earlier try timed out and went on.
+            matches!(created, Ok(()) | Err(AnswerError::Code(36))).then_some(())
+        })?;
+        self.topics.push(topic.clone());
+        self.write_to((0..topic.1).map(|partition| (topic.0.clone(), partition)).collect())
+    }
+
+    /// Waits until all replicas are in sync and each of `leaders` leads a partition.
+    pub(super) fn settle(&mut self, leaders: &[usize]) -> Result<Vec<Led>, MeasureError> {
+        let elect = frames::elect_preferred()?;
+        self.until("all replicas in sync", |c| {
+            let all = c.agreed(|led| led.in_sync == NODES)?;
+            if leaders.iter().all(|node| all.iter().any(|led| led.leader == *node)) {
+                return Some(all);
+            }
+            let _ = ask(c.nodes[0].address, &elect);
+            None
+        })
+    }
+
+    /// Waits until the other nodes name a leader for every partition that is not the node that is away.
+    pub(super) fn until_moved(&mut self) -> Result<Vec<Led>, MeasureError> {
+        self.until("new leaders", |c| c.agreed(|led| Some(led.leader) != c.away))
+    }
+
+    /// Waits until each of these partitions has acknowledged a record with acks=all.
+    pub(super) fn write_to(&mut self, mut left: BTreeSet<(String, i32)>) -> Result<(), MeasureError> {
+        let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
+        let (batch, _) = frames::batch(1, 100, now_ms);
+        self.until("a record in each partition", |c| {
+            let mut all = c.view(c.present().next()?.1, |_| true)?;
+            all.retain(|led| left.contains(&(led.topic.clone(), led.partition)));
+            let write = &|id: usize, address| {
+                let its: Vec<&Led> = all.iter().filter(|led| led.leader == id).collect();
+                its.first()?;
+                frames::acknowledged(&ask(address, &frames::produce_to_each(&its, &batch).ok()?).ok()?).ok()
+            };
+            thread::scope(|scope| {
+                let asked: Vec<_> =
+                    c.present().map(|(id, node)| scope.spawn(move || write(id, node.address))).collect();
+                for taken in asked.into_iter().filter_map(|thread| thread.join().ok()?).flatten() {
+                    left.remove(&taken);
+                }
+            });
+            left.is_empty().then_some(())
+        })
+    }
+
+    /// How often a controller has logged that it fences one of `nodes`.
+    pub(super) fn fencings(&self, nodes: &[usize]) -> Option<usize> {
+        let words = self.fencing_words?;
+        let tells =
+            |line: &&str| line.contains(words) && nodes.iter().any(|id| line.contains(&format!("broker {id} ")));
+        let count = |log: Vec<u8>| String::from_utf8_lossy(&log).lines().filter(tells).count();
+        self.nodes.iter().map(|node| fs::read(node.log()).ok().map(count)).sum()
+    }
+
+    pub(super) fn until<T>(
+        &mut self,
+        what: &str,
+        mut look: impl FnMut(&Cluster) -> Option<T>,
+    ) -> Result<T, MeasureError> {
+        let begin = Instant::now();
+        while begin.elapsed().as_secs() < WITHIN_S {
+            self.check_alive()?;
+            if let Some(found) = look(self) {
+                return Ok(found);
+            }
+            thread::sleep(LOOK_EVERY);
+        }
+        Err(MeasureError::Late { what: what.into(), seconds: WITHIN_S })
+    }
+
+    /// Fails when a node has ended by itself.
+    pub(super) fn check_alive(&mut self) -> Result<(), MeasureError> {
+        let ended = (0..NODES).find(|id| Some(*id) != self.away && !self.nodes[*id].runs());
+        ended.map_or(Ok(()), |id| Err(MeasureError::Ended(id)))
+    }
+
+    /// Waits for the end of a node that was told to stop.
+    pub(super) fn until_ended(&mut self, id: usize) -> Result<(), MeasureError> {
+        let begin = Instant::now();
+        while self.nodes[id].runs() {
+            if begin.elapsed().as_secs() >= WITHIN_S {
+                return Err(MeasureError::Late { what: format!("the end of node {id}"), seconds: WITHIN_S });
+            }
+            thread::sleep(LOOK_EVERY);
+        }
+        Ok(())
+    }
+
+    fn present(&self) -> impl Iterator<Item = (usize, &Broker)> {
+        self.nodes.iter().enumerate().filter(|(id, _)| Some(*id) != self.away)
+    }
+
+    /// All partitions, if every node that is there says that all are led and `good`.
+    fn agreed(&self, good: impl Fn(&Led) -> bool) -> Option<Vec<Led>> {
+        self.present().try_fold(Vec::new(), |_, (_, node)| self.view(node, &good))
+    }
+
+    /// The same of one node.
+    fn view(&self, node: &Broker, good: impl Fn(&Led) -> bool) -> Option<Vec<Led>> {
+        let mut all = Vec::new();
+        for (topic, partitions) in &self.topics {
+            let led = frames::led(&ask(node.address, &frames::metadata(topic).ok()?).ok()?).ok()?;
+            if led.len() != *partitions as usize || !led.iter().all(&good) {
+                return None;
+            }
+            all.extend(led);
+        }
+        Some(all)
+    }
+}

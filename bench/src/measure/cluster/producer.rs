@@ -1,0 +1,73 @@
+//! Kafka's Java producer in a process of its own. `Counting.java` drives it, and says what the commands mean.
+
+use super::nodes::Cluster;
+use crate::measure::produce::TOPIC;
+use crate::measure::{Job, MeasureError};
+use serde_json::Value;
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Child, Command, Stdio};
+
+/// Four for each leader.
+const PARTITIONS: i32 = 12;
+
+/// Dropping it kills the process.
+pub(super) struct Producer(Child);
+
+impl Producer {
+    /// Makes the topic, and returns when the producer is warm. `setting` is its only one that is no default.
+    pub(super) fn start(
+        job: &Job<'_>,
+        cluster: &mut Cluster,
+        setting: Option<String>,
+    ) -> Result<Producer, MeasureError> {
+        cluster.create((TOPIC.to_owned(), PARTITIONS))?;
+        let source = cluster.nodes[0].folder().join("Counting.java");
+        std::fs::write(&source, include_str!("Counting.java")).map_err(failed)?;
+        let servers: Vec<String> = cluster.nodes.iter().map(|node| node.address.to_string()).collect();
+        let child = Command::new("setpriv")
+            .args(["--pdeathsig", "KILL", "taskset", "-c", &job.context.both_cpus()])
+            .args(["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"])
+            .args([job.context.tools.kafka_libs.join("*"), source])
+            .args([servers.join(","), TOPIC.to_owned(), PARTITIONS.to_string()])
+            .args(setting)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn();
+        let mut producer = Producer(child.map_err(failed)?);
+        producer.gap_ms()?;
+        std::thread::sleep(super::SETTLE);
+        producer.gap_ms()?;
+        Ok(producer)
+    }
+
+    /// Waits until every partition goes on; returns the longest gap on any of them since the last call.
+    pub(super) fn gap_ms(&mut self) -> Result<u64, MeasureError> {
+        self.ask("gap")?.as_u64().ok_or_else(|| failed("a gap that is no number"))
+    }
+
+    /// Stops, reads the topic, and counts records: `acknowledged`, `errors`, `lost`, `doubled`, `reordered`.
+    pub(super) fn finish(mut self) -> Result<Value, MeasureError> {
+        self.ask("finish")
+    }
+
+    fn ask(&mut self, command: &str) -> Result<Value, MeasureError> {
+        let (Some(stdin), Some(stdout)) = (&mut self.0.stdin, &mut self.0.stdout) else {
+            return Err(failed("no pipes"));
+        };
+        writeln!(stdin, "{command}").map_err(failed)?;
+        // One line answers one command, so the buffer takes nothing of the next answer.
+        let line = BufReader::new(stdout).lines().next().ok_or_else(|| failed("it has ended"))?.map_err(failed)?;
+        serde_json::from_str(&line).map_err(|_| failed(&line))
+    }
+}
+
+impl Drop for Producer {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+fn failed(reason: impl std::fmt::Display) -> MeasureError {
+    MeasureError::Load { program: "Kafka's Java producer".into(), reason: reason.to_string() }
+}

@@ -1,0 +1,78 @@
+//! Three nodes on loopback, each broker and controller, from the same file for Ringlog and for Kafka. All timeouts are each
+//! system's defaults. What is done to the nodes is in [`measure`](crate::measure).
+
+use super::process::{Broker, BrokerError, Tools, confined, fresh_folder, run_tool};
+use super::{Contender, Peer, kafka};
+use std::fs;
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+
+/// Nodes of a cluster, and replicas of a partition. A node's id is its index.
+pub const NODES: usize = 3;
+
+/// Formats and starts the nodes, all on the processors `cpus`, and waits until they listen.
+pub fn start(contender: Contender, tools: &Tools, cpus: &str, parent: &Path) -> Result<Vec<Broker>, BrokerError> {
+    let addresses = free_addresses().map_err(|e| BrokerError::file(Path::new("free ports on 127.0.0.1"), e))?;
+    let (brokers, controllers) = addresses.split_at(NODES);
+    let voters: Vec<String> = controllers.iter().enumerate().map(|(id, address)| format!("{id}@{address}")).collect();
+    let mut nodes = Vec::new();
+    for (id, (address, controller)) in brokers.iter().zip(controllers).enumerate() {
+        let folder = fresh_folder(parent)?;
+        let file = folder.path().join("server.properties");
+        let text = format!(
+            "node.id={id}\nprocess.roles=broker,controller\ncontroller.quorum.voters={}\n\
+             listeners=PLAINTEXT://{address},CONTROLLER://{controller}\ncontroller.listener.names=CONTROLLER\n\
+             log.dirs={}\nmin.insync.replicas=2\n",
+            voters.join(","),
+            folder.path().join("data").display(),
+        );
+        let program = match contender.peer {
+            Peer::Kafka => kafka_node(tools, &file, &text)?,
+            _ => our_node(tools, &file, &text)?,
+        };
+        nodes.push(Broker::launch(confined(program, cpus, None), contender.name(), *address, folder)?);
+    }
+    nodes.iter_mut().try_for_each(Broker::wait_for_port)?;
+    Ok(nodes)
+}
+
+/// What the active controller logs when it fences a silent broker; `None` for a Kafka without a logger.
+pub fn fencing_words(contender: Contender, tools: &Tools) -> Option<&'static str> {
+    match contender.peer {
+        Peer::Kafka => kafka_logger(tools).map(|_| "because its session has timed out"),
+        _ => Some("is fenced: "),
+    }
+}
+
+fn our_node(tools: &Tools, file: &Path, text: &str) -> Result<Vec<String>, BrokerError> {
+    fs::write(file, text).map_err(|e| BrokerError::file(file, e))?;
+    let (program, file) = (tools.ringlog.display().to_string(), file.display().to_string());
+    run_tool("ringlog format", &program, &["format", "--cluster-id", kafka::CLUSTER_ID, &file])?;
+    Ok([&program, "start", &file, "--io", &tools.io, "--shards", "1"].map(str::to_owned).into())
+}
+
+fn kafka_node(tools: &Tools, file: &Path, text: &str) -> Result<Vec<String>, BrokerError> {
+    let text = format!("{text}{}replica.socket.receive.buffer.bytes=1048576\n", kafka::tuning(tools));
+    fs::write(file, text).map_err(|e| BrokerError::file(file, e))?;
+    let logger = kafka_logger(tools).map_or_else(String::new, |jar| format!(":{}", jar.display()));
+    let jars = format!("{}/*", tools.kafka_libs.display());
+    kafka::format(&jars, file)?;
+    let levels = [
+        "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+        "-Dorg.slf4j.simpleLogger.log.org.apache.kafka.controller.ReplicationControlManager=info",
+    ];
+    Ok(kafka::java(tools.kafka.heap_mib, &levels, jars + &logger, file))
+}
+
+/// Kafka's own jars log nothing; those of the client suite, beside them, have a logger.
+fn kafka_logger(tools: &Tools) -> Option<PathBuf> {
+    let mut jars = fs::read_dir(tools.kafka_libs.join("../../ecosystem/libs")).ok()?.flatten();
+    jars.find(|jar| jar.file_name().to_string_lossy().starts_with("slf4j-simple")).map(|jar| jar.path())
+}
+
+/// Two for each node. All are bound at once, so that they differ.
+fn free_addresses() -> io::Result<Vec<SocketAddr>> {
+    let bound = (0..2 * NODES).map(|_| TcpListener::bind(("127.0.0.1", 0))).collect::<io::Result<Vec<_>>>()?;
+    bound.iter().map(TcpListener::local_addr).collect()
+}

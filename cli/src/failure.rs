@@ -118,6 +118,9 @@ impl From<Error> for Failure {
             Error::Unreachable(_) => {
                 failure.hint("is the broker running, and is this its address? see --bootstrap-server, and quic:// for one with --transport quic")
             }
+            Error::NotServed { api: protocol::ApiKey::Metadata, theirs: None, .. } => {
+                failure.hint("this is a controller's listener; --bootstrap-server takes a broker's")
+            }
             Error::NotServed { .. } => failure.hint("the broker is older than this tool, or cannot do this yet"),
             _ => failure,
         }

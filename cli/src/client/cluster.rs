@@ -95,7 +95,10 @@ impl Client {
             include_cluster_authorized_operations: false,
             include_topic_authorized_operations: false,
         };
-        let answer = self.any(&request)?;
+        let answer = match self.any(&request) {
+            Err(Error::Lost { .. }) if self.has_several_brokers() => self.any(&request)?,
+            answer => answer?,
+        };
         let response = answer.read();
         Error::check(response.error_code, None, || "metadata".to_owned())?;
         let cluster = Cluster::new(&response);

@@ -1,6 +1,6 @@
 //! Which broker coordinates a group or a transactional id.
 
-use super::{Address, Client, Error};
+use super::{Address, Client, Error, Topics};
 use protocol::messages::FindCoordinatorRequest;
 
 /// What a coordinator coordinates.
@@ -16,6 +16,10 @@ impl Client {
     /// The id of the broker that coordinates `key`, which [`broker`](Client::broker) then takes. Waits while the cluster is still
     /// creating or loading the topic behind it.
     pub fn coordinator(&mut self, kind: CoordinatorKind, key: &str) -> Result<i32, Error> {
+        // The other brokers must be known before the coordinator fails, which may be the only bootstrap address.
+        if self.brokers.is_empty() {
+            self.metadata(Topics::None)?;
+        }
         self.retrying(|client| client.find_coordinator(kind, key))
     }
 

@@ -28,6 +28,7 @@ mod error;
 #[cfg(test)]
 pub(crate) mod fake;
 mod fetch;
+mod nodes;
 mod offsets;
 mod pipe;
 mod produce;
@@ -42,6 +43,7 @@ pub use connection::Connection;
 pub use coordinator::CoordinatorKind;
 pub use error::{Cause, Error, Unreachable};
 pub use fetch::{FetchFrom, FetchLimits, Fetched, fetch_request};
+pub use nodes::{Endpoints, Nodes};
 pub use offsets::{At, FoundOffset, Isolation};
 pub use pipe::{Pipe, await_any};
 pub use produce::{ProduceTo, Produced, produce_request};
@@ -64,6 +66,7 @@ pub struct Client {
     home: Address,
     /// Brokers by id, as the last metadata named them.
     brokers: BTreeMap<i32, Address>,
+    endpoints: Endpoints,
 }
 
 impl Client {
@@ -79,7 +82,7 @@ impl Client {
         let connection = connect::first(&settings.bootstrap, &settings.client_id, settings.connect_timeout)?;
         let home = connection.address().clone();
         let connections = HashMap::from([(home.clone(), connection)]);
-        Ok(Client { settings, connections, home, brokers: BTreeMap::new() })
+        Ok(Client { settings, connections, home, brokers: BTreeMap::new(), endpoints: Endpoints::Brokers })
     }
 
     /// What the client was made with.
@@ -93,6 +96,12 @@ impl Client {
         let home = self.home()?.address().clone();
         let _progress = self.progress::<Q>(&home);
         self.ask(&home, request, self.settings.request_timeout)
+    }
+
+    /// The same with a time of its own and without a sign of life.
+    pub fn any_within<Q: Api>(&mut self, request: &Q, within: Duration) -> Result<Answer<Q>, Error> {
+        let home = self.home()?.address().clone();
+        self.ask(&home, request, within)
     }
 
     /// Asks whichever broker is connected, and the controller itself if `codes` of the answer say that it is another broker, as
@@ -130,11 +139,15 @@ impl Client {
         self.connection(&address)?.tell(request, within).inspect_err(|_| self.forget(&address))
     }
 
-    /// The connection that [`any`](Self::any) uses; a new one, to any bootstrap address, if the last one broke.
+    /// The connection that [`any`](Self::any) uses; a new one, to any bootstrap address or known broker, if the last one broke.
     pub fn home(&mut self) -> Result<&mut Connection, Error> {
         if !self.connections.contains_key(&self.home) {
             let Settings { bootstrap, client_id, connect_timeout, .. } = &self.settings;
-            let connection = connect::first(bootstrap, client_id, *connect_timeout)?;
+            let mut addresses = bootstrap.clone();
+            if self.has_several_brokers() {
+                addresses.extend(self.brokers.values().filter(|known| !bootstrap.contains(known)).cloned());
+            }
+            let connection = connect::first(&addresses, client_id, *connect_timeout)?;
             self.home = connection.address().clone();
             self.connections.insert(self.home.clone(), connection);
         }
@@ -142,9 +155,14 @@ impl Client {
         self.connection(&home)
     }
 
+    /// Whether another broker can take over from one that fails.
+    fn has_several_brokers(&self) -> bool {
+        self.brokers.len() > 1
+    }
+
     /// The address of a broker; asks for metadata if the id is new.
     fn address_of(&mut self, id: i32) -> Result<Address, Error> {
-        if !self.brokers.contains_key(&id) {
+        if !self.brokers.contains_key(&id) && self.endpoints == Endpoints::Brokers {
             self.metadata(Topics::None)?;
         }
         let unknown = || Error::UnknownBroker { id, known: self.brokers.keys().copied().collect() };

@@ -97,6 +97,19 @@ impl Client {
         isolation: Isolation,
     ) -> Result<Vec<FoundOffset>, Error> {
         self.check_points(wanted)?;
+        self.following_leaders(
+            cluster,
+            |client, cluster| client.ask_leaders(cluster, wanted, isolation),
+            |row| Some((&row.topic, row.partition, row.result.as_ref().err()?)),
+        )
+    }
+
+    fn ask_leaders(
+        &mut self,
+        cluster: &Cluster,
+        wanted: &[(&str, i32, At)],
+        isolation: Isolation,
+    ) -> Result<Vec<FoundOffset>, Error> {
         let (by_leader, mut found) = route(cluster, wanted);
         for (leader, topics) in by_leader {
             let topics =
@@ -107,7 +120,7 @@ impl Client {
                 topics: topics.collect(),
                 timeout_ms: self.settings().request_timeout_ms(),
             };
-            let answer = self.retrying(|client| client.broker(leader, &request))?;
+            let answer = self.broker(leader, &request)?;
             for topic in answer.read().topics {
                 found.extend(topic.partitions.iter().map(|row| FoundOffset::new(&topic.name, row)));
             }

@@ -1,13 +1,16 @@
 //! Trying again for a bounded time what may work a moment later: an election, a coordinator that still loads.
 
-use super::{Client, Error, Topics};
+use super::{Client, Cluster, Error, Topics, Unreachable};
 use crate::progress::Progress;
+use protocol::ErrorCode;
 use std::time::{Duration, Instant};
 
 /// The first pause between two attempts; each is twice the one before, up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// The longest pause.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// For so long a cluster may go on naming a broker that has died: Kafka's `broker.session.timeout.ms`, and a heartbeat.
+const FAILOVER: Duration = Duration::from_secs(12);
 
 impl Client {
     /// Calls `attempt` until it succeeds, fails for good, or the request timeout has passed since the first call. Metadata is
@@ -16,12 +19,13 @@ impl Client {
     /// # Errors
     /// The last attempt's.
     pub fn retrying<T>(&mut self, mut attempt: impl FnMut(&mut Client) -> Result<T, Error>) -> Result<T, Error> {
-        let end = Instant::now() + self.settings().request_timeout;
+        let begun = Instant::now();
+        let end = begun + self.settings().request_timeout;
         let mut pause = PAUSE_MIN;
         let mut progress = None;
         loop {
             match attempt(self) {
-                Err(error) if error.is_retriable() && Instant::now() + pause < end => {
+                Err(error) if self.may_pass(&error, begun) && Instant::now() + pause < end => {
                     progress.get_or_insert_with(|| {
                         Progress::begin(self.settings().signs, format!("{error}; trying again"))
                     });
@@ -32,6 +36,45 @@ impl Client {
                 }
                 outcome => return outcome,
             }
+        }
+    }
+
+    /// Asks the leaders in `cluster` by `attempt`, and those of a newer picture if one has died or a row says that it leads no
+    /// longer. `failed` gives the topic, the partition and the error of a row that has one. A partition without a leader is not
+    /// waited for.
+    pub fn following_leaders<R>(
+        &mut self,
+        cluster: &Cluster,
+        mut attempt: impl FnMut(&mut Client, &Cluster) -> Result<Vec<R>, Error>,
+        failed: impl Fn(&R) -> Option<(&str, i32, &Error)>,
+    ) -> Result<Vec<R>, Error> {
+        use ErrorCode::{NotLeaderOrFollower, OffsetNotAvailable, UnknownTopicOrPartition};
+        let names: Vec<&str> = cluster.topics.iter().map(|topic| topic.name.as_str()).collect();
+        let moved = |what| Error::Refused { what, code: NotLeaderOrFollower, message: None };
+        let (mut is_first, mut last) = (true, None);
+        let outcome = self.retrying(|client| {
+            let cluster =
+                if std::mem::take(&mut is_first) { cluster } else { &client.metadata(Topics::Named(&names))? };
+            let rows = match attempt(client, cluster) {
+                Err(Error::UnknownBroker { id, .. }) => return Err(moved(format!("broker {id}"))),
+                rows => last.insert(rows?),
+            };
+            let stale = rows.iter().filter_map(&failed).find(|(topic, partition, error)| {
+                matches!(error.code(), Some(NotLeaderOrFollower | OffsetNotAvailable | UnknownTopicOrPartition))
+                    && cluster.leader(topic, *partition).is_ok()
+            });
+            stale.map_or(Ok(()), |(topic, partition, _)| Err(moved(format!("{topic}-{partition}"))))
+        });
+        // When the time is up, the rows that failed fail alone.
+        last.map_or_else(|| outcome.map(|()| Vec::new()), Ok)
+    }
+
+    fn may_pass(&self, error: &Error, begun: Instant) -> bool {
+        match error {
+            Error::Unreachable(Unreachable { named_by_cluster: true, .. }) => {
+                self.has_several_brokers() && begun.elapsed() < FAILOVER
+            }
+            error => error.is_retriable(),
         }
     }
 }

@@ -223,7 +223,7 @@ impl Link {
         let elsewhere =
             [ErrorCode::NotCoordinator, ErrorCode::CoordinatorNotAvailable, ErrorCode::CoordinatorLoadInProgress];
         let is = match error {
-            Error::Lost { .. } | Error::Late { .. } | Error::Unreachable(_) => true,
+            Error::Lost { .. } | Error::Late { .. } | Error::Unreachable(_) | Error::UnknownBroker { .. } => true,
             error => error.code().is_some_and(|code| elsewhere.contains(&code)),
         };
         if is {

@@ -66,16 +66,18 @@ pub(crate) struct Committed {
 
 /// The consumer groups of all brokers, in the order in which they answer, narrowed to `states` and `types` where they are not empty.
 pub(crate) fn list(client: &mut Client, states: &[String], types: &[String]) -> Result<Vec<Listed>, Error> {
+    // From the beginning, because the groups of a broker that fails go to those that have answered already.
+    client.retrying(|client| list_once(client, states, types))
+}
+
+fn list_once(client: &mut Client, states: &[String], types: &[String]) -> Result<Vec<Listed>, Error> {
     let cluster = client.metadata(Topics::None)?;
     let mut groups: Vec<Listed> = Vec::new();
     for broker in &cluster.brokers {
         let text = |all: &[String]| all.iter().map(|one| one.clone().into()).collect();
         let request = ListGroupsRequest { states_filter: text(states), types_filter: text(types) };
-        let answer = client.retrying(|client| {
-            let answer = client.broker(broker.id, &request)?;
-            Error::check(answer.read().error_code, None, || format!("groups of broker {}", broker.id))?;
-            Ok(answer)
-        })?;
+        let answer = client.broker(broker.id, &request)?;
+        Error::check(answer.read().error_code, None, || format!("groups of broker {}", broker.id))?;
         for group in answer.read().groups {
             // A group of another protocol is no consumer group; one without any has commits only.
             let is_consumers = matches!(group.protocol_type.as_ref(), "" | "consumer");
@@ -122,9 +124,13 @@ pub(crate) fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
 pub(crate) fn coordinator(client: &mut Client, id: &str) -> Result<Broker, Error> {
     let broker_id = client.coordinator(CoordinatorKind::Group, id)?;
     let known = client.metadata(Topics::None)?.brokers;
-    let ids = known.iter().map(|broker| broker.id).collect();
     let found = known.into_iter().find(|broker| broker.id == broker_id);
-    found.ok_or(Error::UnknownBroker { id: broker_id, known: ids })
+    // It was fenced between the two questions.
+    found.ok_or_else(|| Error::Refused {
+        what: format!("group `{id}`"),
+        code: ErrorCode::CoordinatorNotAvailable,
+        message: None,
+    })
 }
 
 /// What the description of groups of the new protocol brought.

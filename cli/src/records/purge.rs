@@ -1,7 +1,7 @@
 //! DeleteRecords, sent to each partition's leader.
 
 use super::plan::Until;
-use crate::client::{Client, Error, Topics};
+use crate::client::{Client, Cluster, Error, Topics};
 use protocol::messages::DeleteRecordsRequest;
 use protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
 use std::collections::BTreeMap;
@@ -20,6 +20,14 @@ pub(super) fn purge(client: &mut Client, plan: &[Until]) -> Result<Vec<Purged>, 
     names.sort_unstable();
     names.dedup();
     let cluster = client.metadata(Topics::Named(&names))?;
+    client.following_leaders(
+        &cluster,
+        |client, cluster| ask_leaders(client, cluster, plan),
+        |row| Some((&row.topic, row.partition, row.result.as_ref().err()?)),
+    )
+}
+
+fn ask_leaders(client: &mut Client, cluster: &Cluster, plan: &[Until]) -> Result<Vec<Purged>, Error> {
     let mut done = Vec::new();
     let mut by_leader: BTreeMap<i32, BTreeMap<&str, Vec<DeleteRecordsPartition>>> = BTreeMap::new();
     for Until { topic, partition, offset } in plan {

@@ -1,7 +1,7 @@
 //! Where partitions begin and where to stop: what is committed, what was asked for, what is left.
 
 use super::{Bound, Consumer, Position, Reset};
-use crate::client::{At, Error};
+use crate::client::{At, Error, Topics};
 use crate::console::assign::Place;
 use crate::failure::Failure;
 use std::collections::BTreeMap;
@@ -108,8 +108,10 @@ impl Consumer<'_> {
         }
         let isolation = self.plan.limits.isolation;
         let wanted: Vec<_> = places.iter().map(|(topic, partition)| (topic.as_str(), *partition, at)).collect();
-        let cluster = self.cluster.clone();
+        let names: Vec<&str> = self.subscribed.iter().map(String::as_str).collect();
+        let mut known = Some(self.cluster.clone());
         let rows = self.client.retrying(|client| {
+            let cluster = known.take().map_or_else(|| client.metadata(Topics::Named(&names)), Ok)?;
             let rows = client.list_offsets(&cluster, &wanted, isolation)?;
             rows.into_iter().map(|row| Ok(((row.topic, row.partition), row.result?.0))).collect::<Result<_, Error>>()
         });

@@ -1,0 +1,102 @@
+//! What DescribeCluster says, of brokers or of controllers (KIP-919), and the way to the active controller.
+
+use super::{Address, Answer, Api, Broker, Cause, Client, Error, Settings, connect};
+use protocol::ErrorCode;
+use protocol::messages::DescribeClusterRequest;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Whose listeners a client talks to, with the number that DescribeCluster has for them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Endpoints {
+    /// Those of brokers, which pass on what is for the controller.
+    Brokers = 1,
+    /// Those of controllers.
+    Controllers = 2,
+}
+
+/// The registered brokers, or the registered controllers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Nodes {
+    /// The cluster's id.
+    pub cluster_id: String,
+    /// The active controller if controllers were asked; brokers name any broker.
+    pub controller: i32,
+    /// By id, fenced ones too where the broker tells of them (Kafka 4.0).
+    pub all: Vec<Broker>,
+    /// The brokers that may not serve.
+    pub fenced: BTreeSet<i32>,
+}
+
+impl Client {
+    /// Connects to the first bootstrap address that answers, which must be a controller's listener. Ids then stand for controllers.
+    pub fn connect_to_controllers(settings: Settings) -> Result<Client, Error> {
+        let mut client = Client::connect(settings)?;
+        client.endpoints = Endpoints::Controllers;
+        client.nodes()?;
+        Ok(client)
+    }
+
+    /// Whose listeners this client talks to.
+    pub fn endpoints(&self) -> Endpoints {
+        self.endpoints
+    }
+
+    /// Asks for the nodes of the kind that this client talks to.
+    pub fn nodes(&mut self) -> Result<Nodes, Error> {
+        let knows_fenced = self.home()?.version_for::<DescribeClusterRequest>()? >= 2;
+        let answer = self.any(&DescribeClusterRequest {
+            include_cluster_authorized_operations: false,
+            endpoint_type: self.endpoints as i8,
+            include_fenced_brokers: knows_fenced && self.endpoints == Endpoints::Brokers,
+        })?;
+        let response = answer.read();
+        Error::check(response.error_code, response.error_message.as_deref(), || self.home.to_string())?;
+        let all = response.brokers.iter().map(|row| Broker {
+            id: row.broker_id,
+            address: Address::new(row.host.to_string(), u16::try_from(row.port).unwrap_or(0)),
+            rack: row.rack.as_deref().map(str::to_owned),
+        });
+        let mut all: Vec<Broker> = all.collect();
+        all.sort_by_key(|node| node.id);
+        self.brokers = all.iter().map(|node| (node.id, node.address.clone())).collect();
+        let fenced = response.brokers.iter().filter(|row| row.is_fenced).map(|row| row.broker_id).collect();
+        Ok(Nodes { cluster_id: response.cluster_id.to_string(), controller: response.controller_id, all, fenced })
+    }
+
+    /// Asks the active controller, itself or through a broker, and again while the `code` of the answer says that it is another.
+    pub fn active<Q: Api>(&mut self, request: &Q, code: impl Fn(&Q::Response<'_>) -> i16) -> Result<Answer<Q>, Error> {
+        let none = |code| Error::Refused {
+            what: String::new(),
+            code,
+            message: Some("no controller is active; a majority of the voters must run".to_owned()),
+        };
+        self.retrying(|client| {
+            let answer = match client.endpoints {
+                Endpoints::Brokers => client.any(request)?,
+                Endpoints::Controllers => match client.nodes()?.controller {
+                    id if client.brokers.contains_key(&id) => client.broker(id, request)?,
+                    _ => return Err(none(ErrorCode::NotController)),
+                },
+            };
+            let code = ErrorCode::try_from(code(&answer.read()));
+            match code {
+                Ok(code @ (ErrorCode::NotController | ErrorCode::NotLeaderOrFollower)) => Err(none(code)),
+                _ => Ok(answer),
+            }
+        })
+    }
+
+    /// Tries all addresses at once; for each, why no node answers there, if none does.
+    pub fn probe(&self, addresses: &[&Address], within: Duration) -> Vec<Option<Cause>> {
+        let name = self.settings.client_id.as_str();
+        std::thread::scope(|scope| {
+            let begun = addresses.iter().map(|address| scope.spawn(move || connect::one(address, name, within).err()));
+            let begun: Vec<_> = begun.collect();
+            begun
+                .into_iter()
+                .map(|probe| probe.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+                .collect()
+        })
+    }
+}

@@ -5,7 +5,7 @@
 
 use crate::failure::Outcome;
 use crate::io::{self, Io};
-use crate::{brokers, configs, console, groups, log_dirs, offsets, records, topics};
+use crate::{brokers, cluster, configs, console, groups, log_dirs, offsets, records, topics};
 use clap::{CommandFactory, Parser, Subcommand};
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
@@ -44,9 +44,21 @@ pub enum Applet {
     /// Print the requests that each broker serves, as Kafka's tool does.
     #[command(name = "kafka-broker-api-versions")]
     BrokerApiVersions(brokers::ApiVersionsArgs),
-    /// Print the cluster's id, as Kafka's tool does.
+    /// Print the cluster's id and nodes, or unregister a broker, as Kafka's tool does.
     #[command(name = "kafka-cluster", arg_required_else_help = true)]
-    Cluster(brokers::ClusterArgs),
+    Cluster(cluster::nodes::ClusterArgs),
+    /// Describe the quorum of controllers, add and remove voters, as Kafka's tool does.
+    #[command(name = "kafka-metadata-quorum", arg_required_else_help = true)]
+    MetadataQuorum(cluster::metadata_quorum::QuorumArgs),
+    /// Show and change feature levels, as Kafka's tool does.
+    #[command(name = "kafka-features", arg_required_else_help = true)]
+    Features(cluster::features::FeaturesArgs),
+    /// Elect preferred or unclean leaders, as Kafka's tool does.
+    #[command(name = "kafka-leader-election", arg_required_else_help = true)]
+    LeaderElection(cluster::election::ElectionArgs),
+    /// Move replicas between brokers and folders, as Kafka's tool does.
+    #[command(name = "kafka-reassign-partitions", arg_required_else_help = true)]
+    ReassignPartitions(cluster::reassign::ReassignArgs),
 }
 
 impl Applet {
@@ -62,7 +74,11 @@ impl Applet {
             Applet::DeleteRecords(args) => records::kafka::run(&args, io),
             Applet::LogDirs(args) => log_dirs::kafka::run(&args, io),
             Applet::BrokerApiVersions(args) => brokers::api_versions(&args, io),
-            Applet::Cluster(args) => brokers::cluster(&args, io),
+            Applet::Cluster(args) => cluster::nodes::run(&args, io),
+            Applet::MetadataQuorum(args) => cluster::metadata_quorum::run(&args, io),
+            Applet::Features(args) => cluster::features::run(&args, io),
+            Applet::LeaderElection(args) => cluster::election::run(&args, io),
+            Applet::ReassignPartitions(args) => cluster::reassign::run(&args, io),
         }
     }
 }

@@ -1,10 +1,10 @@
-//! `kafka-broker-api-versions` and `kafka-cluster`: whether brokers answer, and what they serve. Many health checks call the first one.
+//! `kafka-broker-api-versions`: whether brokers answer, and what they serve. Many health checks call it.
 
 use crate::client::{Broker, Topics};
-use crate::failure::{Failure, Outcome};
+use crate::failure::Outcome;
 use crate::io::Io;
 use crate::options::KafkaArgs;
-use clap::{Args, Subcommand};
+use clap::Args;
 use protocol::ApiKey;
 use protocol::messages::keys::supported;
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
@@ -23,23 +23,6 @@ pub struct ApiVersionsArgs {
     cluster: KafkaArgs,
 }
 
-/// The options of `kafka-cluster`.
-#[derive(Clone, Debug, Args)]
-#[command(after_help = crate::exit::EXIT_CODES)]
-pub struct ClusterArgs {
-    #[command(subcommand)]
-    action: Action,
-}
-
-#[derive(Clone, Debug, Subcommand)]
-enum Action {
-    /// Print the cluster's id.
-    ClusterId {
-        #[command(flatten)]
-        cluster: KafkaArgs,
-    },
-}
-
 /// Runs `kafka-broker-api-versions`.
 pub fn api_versions(args: &ApiVersionsArgs, io: &mut Io<'_>) -> Outcome {
     if args.cluster.version {
@@ -56,17 +39,6 @@ pub fn api_versions(args: &ApiVersionsArgs, io: &mut Io<'_>) -> Outcome {
         write!(io.out, "{}", shown(&broker, &answer.read()))?;
     }
     Ok(())
-}
-
-/// Runs `kafka-cluster`.
-pub fn cluster(args: &ClusterArgs, io: &mut Io<'_>) -> Outcome {
-    let Action::ClusterId { cluster } = &args.action;
-    if cluster.version {
-        return crate::applet::print_version(io);
-    }
-    let id = cluster.connect(io)?.metadata(Topics::None)?.id;
-    let id = id.ok_or_else(|| Failure::failed("the cluster has no id: it is older than Kafka 0.10.1"))?;
-    Ok(writeln!(io.out, "Cluster ID: {id}")?)
 }
 
 /// One broker in the words of Kafka's tool, whose client speaks the versions that are known here.

@@ -15,6 +15,7 @@
 pub mod applet;
 pub mod brokers;
 pub mod client;
+pub mod cluster;
 pub mod command;
 pub mod complete;
 pub mod completions;

@@ -49,6 +49,17 @@ pub struct KafkaArgs {
     pub version: bool,
 }
 
+/// Where the cluster is, for those of Kafka's tools that can do without a broker.
+#[derive(Clone, Debug, Default, Args)]
+pub struct ControllerArgs {
+    /// What the other tools have too.
+    #[command(flatten)]
+    pub common: KafkaArgs,
+    /// Addresses of controllers' listeners, in place of --bootstrap-server.
+    #[arg(help_heading = HEADING, long, value_name = "HOST:PORT,…", conflicts_with = "bootstrap_server")]
+    pub bootstrap_controller: Option<String>,
+}
+
 /// How a read is printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Output {
@@ -96,6 +107,17 @@ impl ClusterArgs {
             settings.connect_timeout = Duration::from_millis(ms);
         }
         Ok((settings, rest))
+    }
+}
+
+impl ControllerArgs {
+    /// Connects, telling the user about settings without effect.
+    pub fn connect(&self, io: &mut Io<'_>) -> Result<Client, Failure> {
+        let Some(list) = &self.bootstrap_controller else { return self.common.connect(io) };
+        self.common.refuse_zookeeper()?;
+        let (mut settings, _) = self.common.as_ours().settings(io, &[])?;
+        settings.lead_to(list).map_err(|error| Failure::usage(format!("--bootstrap-controller: {error}")))?;
+        Ok(Client::connect_to_controllers(settings)?)
     }
 }
 

@@ -2,6 +2,6 @@
 
 pub mod kafka;
 mod own;
-mod read;
+pub(crate) mod read;
 
 pub use own::{LogDirsArgs, run};

@@ -7,7 +7,7 @@ use protocol::messages::describe_log_dirs::DescribeLogDirsResult;
 
 /// One folder of one broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct LogDir {
+pub(crate) struct LogDir {
     pub broker: i32,
     pub path: String,
     /// Why it cannot be used, if it cannot.
@@ -21,7 +21,7 @@ pub(super) struct LogDir {
 
 /// One partition in a folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Replica {
+pub(crate) struct Replica {
     pub topic: String,
     pub partition: i32,
     pub size_bytes: i64,
@@ -32,7 +32,7 @@ pub(super) struct Replica {
 }
 
 /// The folders of the brokers, in the brokers' order; only replicas of `topics`, if any is named.
-pub(super) fn read(client: &mut Client, brokers: &[i32], topics: &[String]) -> Result<Vec<LogDir>, Error> {
+pub(crate) fn read(client: &mut Client, brokers: &[i32], topics: &[String]) -> Result<Vec<LogDir>, Error> {
     let mut dirs = Vec::new();
     for &broker in brokers {
         let answer = client.broker(broker, &DescribeLogDirsRequest { topics: None })?;

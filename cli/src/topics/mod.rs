@@ -4,6 +4,6 @@
 mod change;
 pub mod kafka;
 mod own;
-mod read;
+pub(crate) mod read;
 
 pub use own::{TopicsArgs, run};

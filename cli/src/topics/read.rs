@@ -118,16 +118,35 @@ impl Trouble {
 
 /// Describes topics by name, in the order of the names. Brokers that know DescribeTopicPartitions are asked by it, page by page.
 pub(crate) fn by_name(client: &mut Client, names: &[&str], per_answer: i32) -> Result<Vec<Described>, Error> {
+    let topics = partitions(client, names, per_answer)?;
+    complete(client, topics)
+}
+
+/// What a broker knows by itself: all but the moves, which [`add_moves`] asks the controller for.
+pub(crate) fn without_controller(client: &mut Client, names: &[&str]) -> Result<Vec<Described>, Error> {
+    let topics = partitions(client, names, PARTITIONS_PER_ANSWER)?;
+    with_settings(client, topics)
+}
+
+/// Adds the replicas that are on the move.
+pub(crate) fn add_moves(client: &mut Client, topics: &mut [Described]) -> Result<(), Error> {
+    let mut moving = moves(client, topics)?;
+    for described in topics {
+        described.moving = moving.remove(&described.topic.name).unwrap_or_default();
+    }
+    Ok(())
+}
+
+fn partitions(client: &mut Client, names: &[&str], per_answer: i32) -> Result<Vec<WithElr>, Error> {
     let pages = client.home()?.served().has(DescribeTopicPartitionsRequest::KEY);
-    let topics: Vec<WithElr> = match pages {
-        true => paged(client, names, per_answer)?,
+    match pages {
+        true => paged(client, names, per_answer),
         false => {
             let cluster = client.metadata(Topics::Named(names))?;
             let found = names.iter().map(|name| Ok((cluster.require(name)?.clone(), BTreeMap::new())));
-            found.collect::<Result<_, Error>>()?
+            found.collect()
         }
-    };
-    complete(client, topics)
+    }
 }
 
 /// Describes a topic by its id; none if there is no such topic.
@@ -213,12 +232,16 @@ fn eligible(row: &DescribeTopicPartitionsResponsePartition) -> Option<Elr> {
 
 /// Adds settings and moves, each in one request.
 fn complete(client: &mut Client, topics: Vec<WithElr>) -> Result<Vec<Described>, Error> {
+    let mut described = with_settings(client, topics)?;
+    add_moves(client, &mut described)?;
+    Ok(described)
+}
+
+fn with_settings(client: &mut Client, topics: Vec<WithElr>) -> Result<Vec<Described>, Error> {
     let mut configs = configs(client, &topics)?;
-    let mut moving = moves(client, &topics)?;
     let described = topics.into_iter().map(|(topic, elr)| {
         let configs = configs.remove(&topic.name).unwrap_or_default();
-        let moving = moving.remove(&topic.name).unwrap_or_default();
-        Described { topic, elr, configs, moving }
+        Described { topic, elr, configs, moving: BTreeMap::new() }
     });
     Ok(described.collect())
 }
@@ -248,11 +271,11 @@ fn configs(client: &mut Client, topics: &[WithElr]) -> Result<BTreeMap<String, V
 }
 
 /// The moves by topic and partition; none where the broker cannot say, as Kafka's tool has it.
-fn moves(client: &mut Client, topics: &[WithElr]) -> Result<BTreeMap<String, BTreeMap<i32, Moving>>, Error> {
+fn moves(client: &mut Client, topics: &[Described]) -> Result<BTreeMap<String, BTreeMap<i32, Moving>>, Error> {
     if !client.home()?.served().has(ListPartitionReassignmentsRequest::KEY) {
         return Ok(BTreeMap::new());
     }
-    let asked = topics.iter().map(|(topic, _)| ListPartitionReassignmentsTopics {
+    let asked = topics.iter().map(|Described { topic, .. }| ListPartitionReassignmentsTopics {
         name: topic.name.as_str().into(),
         partition_indexes: topic.partitions.iter().map(|partition| partition.index).collect(),
     });
@@ -265,6 +288,8 @@ fn moves(client: &mut Client, topics: &[WithElr]) -> Result<BTreeMap<String, BTr
     match Error::check(response.error_code, response.error_message.as_deref(), || "reassignments".to_owned()) {
         // Who may describe topics need not be one who may see moves.
         Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => return Ok(BTreeMap::new()),
+        // Without a controller no move goes on, and the rest of the description is needed most. Kafka's tool fails here.
+        Err(error) if error.is_retriable() => return Ok(BTreeMap::new()),
         outcome => outcome?,
     }
     let moving = |row: &OngoingPartitionReassignment| Moving {

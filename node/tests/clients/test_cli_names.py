@@ -153,8 +153,8 @@ def test_every_other_tool_has_a_sentence(bin_folder):
     """Every name that Kafka 4.3.1 has in its `bin` is known."""
     elsewhere = """connect-distributed connect-mirror-maker connect-plugin-path connect-standalone kafka-acls
         kafka-client-metrics kafka-console-share-consumer kafka-consumer-perf-test kafka-delegation-tokens kafka-e2e-latency
-        kafka-features kafka-groups kafka-jmx kafka-leader-election kafka-metadata-quorum kafka-metadata-shell kafka-producer-perf-test
-        kafka-reassign-partitions kafka-replica-verification kafka-run-class kafka-share-consumer-perf-test kafka-share-groups
+        kafka-groups kafka-jmx kafka-metadata-shell kafka-producer-perf-test
+        kafka-replica-verification kafka-run-class kafka-share-consumer-perf-test kafka-share-groups
         kafka-streams-application-reset kafka-streams-groups kafka-transactions kafka-verifiable-consumer kafka-verifiable-producer
         kafka-verifiable-share-consumer trogdor""".split()
     for name in elsewhere:

@@ -1,0 +1,221 @@
+//! `kafka-features`: Kafka 4.3.1's options and standard output.
+
+mod levels;
+
+use super::words;
+use crate::client::{Client, Error};
+use crate::failure::{Failure, Outcome};
+use crate::io::Io;
+use crate::options::ControllerArgs;
+use clap::{Args, Subcommand};
+use levels::METADATA;
+use protocol::messages::update_features::FeatureUpdateKey;
+use protocol::messages::{ApiVersionsRequest, UpdateFeaturesRequest};
+
+/// The options of `kafka-features`.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = crate::exit::EXIT_CODES)]
+pub struct FeaturesArgs {
+    #[command(flatten)]
+    cluster: ControllerArgs,
+    #[command(subcommand)]
+    action: Option<Action>,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum Action {
+    /// Print the levels that a node supports, and those of the cluster.
+    Describe {
+        /// The node to ask.
+        #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
+        node_id: Option<i32>,
+    },
+    /// Raise levels.
+    Upgrade(Wanted),
+    /// Lower levels.
+    Downgrade {
+        #[command(flatten)]
+        wanted: Wanted,
+        /// Even if metadata is lost by it.
+        #[arg(long = "unsafe")]
+        is_unsafe: bool,
+    },
+    /// Lower levels to 0.
+    Disable {
+        /// A feature; may be repeated.
+        #[arg(long, value_name = "NAME")]
+        feature: Vec<String>,
+        /// Even if metadata is lost by it.
+        #[arg(long = "unsafe")]
+        is_unsafe: bool,
+        /// Only ask whether it could be done.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Print the levels of a release of Kafka; needs no cluster.
+    VersionMapping {
+        /// The release.
+        #[arg(long, value_name = "RELEASE", default_value = levels::LATEST)]
+        release_version: String,
+    },
+    /// Print what a level needs of other features; needs no cluster.
+    FeatureDependencies {
+        /// A feature and its level; may be repeated.
+        #[arg(long, value_name = "NAME=LEVEL", required = true, value_parser = level)]
+        feature: Vec<Level>,
+    },
+}
+
+#[derive(Clone, Debug, Args)]
+struct Wanted {
+    /// All features as this release of Kafka has them: 4.3, or 3.9-IV0.
+    #[arg(long, value_name = "RELEASE", value_parser = levels::of_release, conflicts_with_all = ["metadata", "feature"])]
+    release_version: Option<i16>,
+    /// Only metadata.version as this release has it (deprecated).
+    #[arg(long, value_name = "RELEASE", value_parser = levels::of_release)]
+    metadata: Option<i16>,
+    /// A feature and its level; may be repeated.
+    #[arg(long, value_name = "NAME=LEVEL", value_parser = level)]
+    feature: Vec<Level>,
+    /// Only ask whether it could be done.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+type Level = (String, i16);
+
+/// The kinds of change, with their numbers in UpdateFeatures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Direction {
+    Up = 1,
+    Down = 2,
+    DownWithLoss = 3,
+}
+
+struct Update {
+    verb: &'static str,
+    direction: Direction,
+    levels: Vec<Level>,
+    dry_run: bool,
+}
+
+/// Runs the tool.
+pub fn run(args: &FeaturesArgs, io: &mut Io<'_>) -> Outcome {
+    if args.cluster.common.version {
+        return crate::applet::print_version(io);
+    }
+    let down = |is_unsafe: &bool| if *is_unsafe { Direction::DownWithLoss } else { Direction::Down };
+    let mut update = match &args.action {
+        None => return Err(Failure::usage("one of describe, upgrade, downgrade and disable is needed")),
+        Some(Action::Describe { node_id }) => return describe(&mut args.cluster.connect(io)?, *node_id, io),
+        Some(Action::VersionMapping { release_version }) => return mapping(release_version, io),
+        Some(Action::FeatureDependencies { feature }) => {
+            return feature.iter().try_for_each(|one| dependencies(one, io));
+        }
+        Some(Action::Upgrade(wanted)) => wanted.update("upgrade", Direction::Up),
+        Some(Action::Downgrade { wanted, is_unsafe }) => wanted.update("downgrade", down(is_unsafe)),
+        Some(Action::Disable { feature, is_unsafe, dry_run }) => {
+            let levels = feature.iter().map(|name| (name.clone(), 0)).collect();
+            Update { verb: "disable", direction: down(is_unsafe), levels, dry_run: *dry_run }
+        }
+    };
+    update.levels.sort();
+    if update.levels.is_empty() {
+        return Err(Failure::usage(format!("there is nothing to {}", update.verb)).hint("add --feature"));
+    }
+    if let Some(pair) = update.levels.windows(2).find(|pair| pair[0].0 == pair[1].0) {
+        return Err(Failure::usage(format!("feature `{}` is named twice", pair[0].0)));
+    }
+    apply(&mut args.cluster.connect(io)?, &update, io)
+}
+
+fn level(text: &str) -> Result<Level, &'static str> {
+    let parsed =
+        text.split_once('=').and_then(|(name, level)| Some((name.trim().to_owned(), level.trim().parse().ok()?)));
+    parsed.filter(|(_, level)| *level >= 0).ok_or("expected a name and a number, such as group.version=1")
+}
+
+impl Wanted {
+    fn update(&self, verb: &'static str, direction: Direction) -> Update {
+        let metadata = self.release_version.or(self.metadata).map(|level| (METADATA, level));
+        // An upgrade leaves alone what the release does not have.
+        let others = self.release_version.into_iter().flat_map(levels::defaults);
+        let others = others.filter(|(_, level)| direction != Direction::Up || *level > 0);
+        let implied = others.chain(metadata).map(|(name, level)| (name.to_owned(), level));
+        Update { verb, direction, levels: implied.chain(self.feature.clone()).collect(), dry_run: self.dry_run }
+    }
+}
+
+fn describe(client: &mut Client, node: Option<i32>, io: &mut Io<'_>) -> Outcome {
+    let request = ApiVersionsRequest {
+        client_software_name: "ringlog".into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+    };
+    let answer = match node {
+        Some(id) => client.broker(id, &request)?,
+        None => client.any(&request)?,
+    };
+    let mut response = answer.read();
+    Error::check(response.error_code, None, || "features".to_owned())?;
+    response.supported_features.sort_by(|a, b| a.name.cmp(&b.name));
+    let epoch = response.finalized_features_epoch;
+    let epoch = if epoch < 0 { "-".to_owned() } else { epoch.to_string() };
+    for feature in &response.supported_features {
+        let name: &str = &feature.name;
+        let now =
+            response.finalized_features.iter().find(|row| row.name == name).map_or(0, |row| row.max_version_level);
+        let [min, max, now] = [feature.min_version, feature.max_version, now].map(|level| levels::shown(name, level));
+        let supported = format!("SupportedMinVersion: {min:15}  SupportedMaxVersion: {max:15}");
+        writeln!(io.out, "Feature: {name:40}  {supported}  FinalizedVersionLevel: {now:15}  Epoch: {epoch}")?;
+    }
+    Ok(())
+}
+
+fn apply(client: &mut Client, update: &Update, io: &mut Io<'_>) -> Outcome {
+    let Update { verb, direction, levels, dry_run } = update;
+    let rows = levels.iter().map(|(name, level)| FeatureUpdateKey {
+        feature: name.as_str().into(),
+        max_version_level: *level,
+        allow_downgrade: false,
+        upgrade_type: *direction as i8,
+    });
+    let timeout_ms = client.settings().request_timeout_ms();
+    let request = UpdateFeaturesRequest { timeout_ms, feature_updates: rows.collect(), validate_only: *dry_run };
+    let answer = client.active(&request, |response| response.error_code)?;
+    let response = answer.read();
+    let (done, not_done) = if *dry_run { ("can be", "Can not") } else { ("was", "Could not") };
+    let mut refusal = None;
+    for (name, level) in levels {
+        // From version 2 on, all features fare alike and have no rows.
+        let row = response.results.iter().find(|row| response.error_code == 0 && row.feature == name.as_str());
+        let (code, message) =
+            row.map_or((response.error_code, &response.error_message), |row| (row.error_code, &row.error_message));
+        let to = if *verb == "disable" { String::new() } else { format!(" to {level}") };
+        match Error::check(code, message.as_deref(), String::new) {
+            Ok(()) => writeln!(io.out, "{name} {done} {verb}d{to}.")?,
+            Err(error) => writeln!(io.out, "{not_done} {verb} {name}{to}. {}", words(refusal.insert(error)))?,
+        }
+    }
+    refusal.map_or(Ok(()), |error| Err(Failure::from(error).already_said()))
+}
+
+fn mapping(release: &str, io: &mut Io<'_>) -> Outcome {
+    let metadata = levels::of_release(release).map_err(Failure::usage)?;
+    writeln!(io.out, "{METADATA}={metadata} ({release})")?;
+    Ok(levels::defaults(metadata).try_for_each(|(name, level)| writeln!(io.out, "{name}={level}"))?)
+}
+
+fn dependencies((name, level): &Level, io: &mut Io<'_>) -> Outcome {
+    let metadata = |level: i16| format!("{METADATA}={level} ({})", levels::shown(METADATA, level));
+    if name == METADATA && levels::name(*level).is_some() {
+        return Ok(writeln!(io.out, "{} has no dependencies.", metadata(*level))?);
+    }
+    let feature = levels::FEATURES.iter().find(|feature| feature.name == name && *level <= feature.level_max);
+    let feature =
+        feature.ok_or_else(|| Failure::failed(format!("there is no feature `{name}` with a level {level}")))?;
+    match feature.needs.filter(|_| *level > 0) {
+        Some(needed) => writeln!(io.out, "{name}={level} requires:\n    {}", metadata(needed))?,
+        None => writeln!(io.out, "{name}={level} has no dependencies.")?,
+    }
+    Ok(())
+}

@@ -1,0 +1,58 @@
+//! The JSON files that name topics or partitions. A mistake is named with its place: `partitions[2].replicas`.
+
+use super::TopicPartition;
+use crate::failure::Failure;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::path::Path;
+
+/// Reads a file and gives its document to `parse`.
+pub(super) fn read<T>(path: &Path, parse: impl FnOnce(&Value) -> Result<T, String>) -> Result<T, Failure> {
+    let wrong = |why: String| Failure::failed(why).within(path);
+    let bytes = std::fs::read(path).map_err(|error| wrong(error.to_string()))?;
+    parse(&serde_json::from_slice(&bytes).map_err(|error| wrong(format!("no JSON: {error}")))?).map_err(wrong)
+}
+
+/// The rows of the array `name`, each under a key that no other row has.
+pub(super) fn rows<K: Ord + Display, V>(
+    document: &Value,
+    name: &str,
+    parse: impl Fn(&Value) -> Result<(K, V), String>,
+) -> Result<BTreeMap<K, V>, String> {
+    if let Some(version) = document.get("version").filter(|version| version.as_i64() != Some(1)) {
+        return Err(format!("version {version}: only 1 is known"));
+    }
+    let mut rows = BTreeMap::new();
+    for (at, row) in field(document, name, "an array", Value::as_array)?.iter().enumerate() {
+        let (key, value) = parse(row).map_err(|why| format!("{name}[{at}].{why}"))?;
+        if rows.contains_key(&key) {
+            return Err(format!("{name}[{at}]: {key} is named twice"));
+        }
+        rows.insert(key, value);
+    }
+    Ok(rows)
+}
+
+pub(super) fn field<'v, T>(
+    row: &'v Value,
+    name: &str,
+    expected: &str,
+    parse: impl FnOnce(&'v Value) -> Option<T>,
+) -> Result<T, String> {
+    let got = row.get(name).ok_or_else(|| format!("{name}: expected {expected}"))?;
+    parse(got).ok_or_else(|| format!("{name}: expected {expected}, got {got}"))
+}
+
+pub(super) fn topic(row: &Value) -> Result<&str, String> {
+    field(row, "topic", "a topic's name", Value::as_str)
+}
+
+pub(super) fn partition(row: &Value) -> Result<TopicPartition, String> {
+    Ok(TopicPartition::new(topic(row)?, field(row, "partition", "a partition's number", number)?))
+}
+
+/// The number of a partition or of a broker.
+pub(super) fn number(value: &Value) -> Option<i32> {
+    value.as_u64()?.try_into().ok()
+}

@@ -1,0 +1,104 @@
+//! `kafka-cluster`: the cluster's id, its nodes, and taking a broker's registration away.
+
+use crate::client::{Client, Endpoints, Error, Nodes, Topics};
+use crate::failure::{Failure, Outcome};
+use crate::io::Io;
+use crate::java;
+use crate::options::ControllerArgs;
+use clap::{Args, Subcommand};
+use protocol::messages::UnregisterBrokerRequest;
+
+/// The options of `kafka-cluster`.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = crate::exit::EXIT_CODES)]
+pub struct ClusterArgs {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum Action {
+    /// Print the cluster's id.
+    ClusterId {
+        #[command(flatten)]
+        to: Lettered,
+    },
+    /// Forget a broker that has left for good.
+    Unregister {
+        #[command(flatten)]
+        to: Lettered,
+        /// The broker.
+        #[arg(short, long)]
+        id: i32,
+    },
+    /// Print the brokers, or with --bootstrap-controller the controllers.
+    ListEndpoints {
+        #[command(flatten)]
+        to: Lettered,
+        /// Also brokers that are registered and may not serve.
+        #[arg(long, conflicts_with = "bootstrap_controller")]
+        include_fenced_brokers: bool,
+    },
+}
+
+// This tool alone has letters for these options.
+#[derive(Clone, Debug, Args)]
+#[command(
+    mut_arg("bootstrap_server", |arg| arg.short('b')),
+    mut_arg("bootstrap_controller", |arg| arg.short('C')),
+    mut_arg("command_config", |arg| arg.short('c').alias("config"))
+)]
+struct Lettered {
+    #[command(flatten)]
+    cluster: ControllerArgs,
+}
+
+/// Runs the tool.
+pub fn run(args: &ClusterArgs, io: &mut Io<'_>) -> Outcome {
+    let (Action::ClusterId { to } | Action::Unregister { to, .. } | Action::ListEndpoints { to, .. }) = &args.action;
+    if to.cluster.common.version {
+        return crate::applet::print_version(io);
+    }
+    let mut client = to.cluster.connect(io)?;
+    match args.action {
+        Action::ClusterId { .. } => writeln!(io.out, "Cluster ID: {}", cluster_id(&mut client)?)?,
+        Action::Unregister { id, .. } => {
+            let answer = client.active(&UnregisterBrokerRequest { broker_id: id }, |response| response.error_code)?;
+            let response = answer.read();
+            Error::check(response.error_code, response.error_message.as_deref(), || format!("broker {id}"))?;
+            writeln!(io.out, "Broker {id} is no longer registered.")?;
+        }
+        Action::ListEndpoints { include_fenced_brokers, .. } => {
+            let mut nodes = client.nodes()?;
+            nodes.all.retain(|node| include_fenced_brokers || !nodes.fenced.contains(&node.id));
+            java::hash_order(&mut nodes.all, 16, |node| node.id);
+            write!(io.out, "{}", table(&nodes, client.endpoints()))?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn cluster_id(client: &mut Client) -> Result<String, Failure> {
+    let too_old = || Failure::failed("the cluster has no id: it is older than Kafka 0.10.1");
+    match client.endpoints() {
+        Endpoints::Brokers => client.metadata(Topics::None)?.id.ok_or_else(too_old),
+        Endpoints::Controllers => Ok(client.nodes()?.cluster_id),
+    }
+}
+
+fn table(nodes: &Nodes, endpoints: Endpoints) -> String {
+    let hosts = nodes.all.iter().map(|node| node.address.shown().host.len()).max().unwrap_or(100);
+    let racks = nodes.all.iter().filter_map(|node| Some(node.rack.as_ref()?.chars().count())).max().unwrap_or(10);
+    let line = |[id, host, port, rack, state, kind]: [&str; 6]| {
+        let state = if endpoints == Endpoints::Brokers { format!("{state:10} ") } else { String::new() };
+        format!("{id:10} {host:hosts$} {port:10} {rack:racks$} {state}{kind:15}\n")
+    };
+    let kind = if endpoints == Endpoints::Brokers { "broker" } else { "controller" };
+    let mut text = line(["ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE"]);
+    for node in &nodes.all {
+        let (address, rack) = (node.address.shown(), node.rack.as_deref().unwrap_or("null"));
+        let state = if nodes.fenced.contains(&node.id) { "fenced" } else { "unfenced" };
+        text += &line([&node.id.to_string(), &address.host, &address.port.to_string(), rack, state, kind]);
+    }
+    text
+}

@@ -1,0 +1,68 @@
+//! What the leader of the metadata log says of its voters and observers: DescribeQuorum.
+
+use crate::client::{Address, Error};
+use protocol::ErrorCode;
+use protocol::messages::describe_quorum::{PartitionData, PartitionState, ReplicaState, TopicData};
+use protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
+use std::collections::BTreeMap;
+
+/// The quorum at one moment.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Quorum {
+    pub leader: ReplicaState,
+    pub epoch: i32,
+    pub high_watermark: i64,
+    /// The leader is among them, unless it is being removed.
+    pub voters: Vec<ReplicaState>,
+    pub observers: Vec<ReplicaState>,
+    /// Names and addresses of the voters' listeners.
+    pub listeners: BTreeMap<i32, Vec<(String, Address)>>,
+}
+
+pub(super) fn request() -> DescribeQuorumRequest<'static> {
+    let partitions = vec![PartitionData { partition_index: 0 }];
+    DescribeQuorumRequest { topics: vec![TopicData { topic_name: "__cluster_metadata".into(), partitions }] }
+}
+
+/// The error of an answer, wherever it stands.
+pub(super) fn code(response: &DescribeQuorumResponse<'_>) -> i16 {
+    log(response).filter(|_| response.error_code == 0).map_or(response.error_code, |log| log.error_code)
+}
+
+fn log<'r, 'a>(response: &'r DescribeQuorumResponse<'a>) -> Option<&'r PartitionState<'a>> {
+    response.topics.first()?.partitions.first()
+}
+
+impl Quorum {
+    pub(super) fn new(response: &DescribeQuorumResponse<'_>) -> Result<Self, Error> {
+        let what = || "the quorum".to_owned();
+        let messages = [response.error_message.as_deref(), log(response).and_then(|log| log.error_message.as_deref())];
+        Error::check(code(response), messages.into_iter().flatten().find(|text| !text.is_empty()), what)?;
+        let no_leader = || Error::Refused { what: what(), code: ErrorCode::LeaderNotAvailable, message: None };
+        let log = log(response).ok_or_else(no_leader)?;
+        let leader = log.current_voters.iter().chain(&log.observers).find(|node| node.replica_id == log.leader_id);
+        let listeners = response.nodes.iter().map(|node| {
+            let named = node.listeners.iter().map(|at| (at.name.to_string(), Address::new(&*at.host, at.port)));
+            (node.node_id, named.collect())
+        });
+        Ok(Quorum {
+            leader: leader.ok_or_else(no_leader)?.clone(),
+            epoch: log.leader_epoch,
+            high_watermark: log.high_watermark,
+            voters: log.current_voters.clone(),
+            observers: log.observers.clone(),
+            listeners: listeners.collect(),
+        })
+    }
+
+    /// Records that the leader has and a replica has not.
+    pub(super) fn lag(&self, replica: &ReplicaState) -> i64 {
+        self.leader.log_end_offset.saturating_sub(replica.log_end_offset)
+    }
+
+    /// How long ago a moment was by the leader's clock; none for one that never was.
+    pub(super) fn age_ms(&self, timestamp: i64) -> Option<i64> {
+        let now = self.leader.last_caught_up_timestamp;
+        (now >= 0 && timestamp >= 0).then(|| now - timestamp)
+    }
+}

@@ -1,0 +1,123 @@
+//! Where replicas are, or shall be, in Kafka's JSON.
+//!
+//! ```json
+//! {"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[1,2],"log_dirs":["any","/data/b"]}]}
+//! ```
+
+use crate::cluster::{TopicPartition, file, joined};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+/// What stands for a folder of the broker's choice.
+const ANY: &str = "any";
+
+/// Brokers by partition, the preferred leader first.
+pub(super) type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
+/// Folders by replica.
+pub(super) type Folders = BTreeMap<Replica, String>;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Plan {
+    pub replicas: Assignment,
+    /// Only those that are named.
+    pub folders: Folders,
+}
+
+/// A partition on one broker. It is shown as `orders-0-2`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Replica {
+    pub broker: i32,
+    pub partition: TopicPartition,
+}
+
+impl Plan {
+    pub(super) fn parse(document: &Value) -> Result<Plan, String> {
+        let mut plan = Plan::default();
+        let rows = file::rows(document, "partitions", |row| Ok((file::partition(row)?, places(row)?)))?;
+        for (partition, places) in rows {
+            plan.replicas.insert(partition.clone(), places.iter().map(|(broker, _)| *broker).collect());
+            let named = places.into_iter().filter(|(_, folder)| folder != ANY);
+            plan.folders
+                .extend(named.map(|(broker, folder)| (Replica { broker, partition: partition.clone() }, folder)));
+        }
+        Ok(plan)
+    }
+
+    pub(super) fn topics(&self) -> Vec<&str> {
+        let mut topics: Vec<&str> = self.replicas.keys().map(|partition| partition.topic.as_str()).collect();
+        topics.dedup();
+        topics
+    }
+
+    pub(super) fn brokers(&self) -> BTreeSet<i32> {
+        self.replicas.values().flatten().copied().collect()
+    }
+}
+
+/// The brokers of a row, each with its folder.
+fn places(row: &Value) -> Result<Vec<(i32, String)>, String> {
+    let brokers = file::field(row, "replicas", "ids of brokers, at least one and none twice", |list| {
+        let ids: Vec<i32> = list.as_array()?.iter().map(file::number).collect::<Option<_>>()?;
+        (!ids.is_empty() && BTreeSet::from_iter(&ids).len() == ids.len()).then_some(ids)
+    })?;
+    let folders = match row.get("log_dirs") {
+        None => vec![ANY; brokers.len()],
+        Some(_) => file::field(row, "log_dirs", "a path or \"any\" for each replica", |list| {
+            list.as_array().filter(|list| list.len() == brokers.len())?.iter().map(Value::as_str).collect()
+        })?,
+    };
+    Ok(brokers.into_iter().zip(folders.into_iter().map(str::to_owned)).collect())
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rows = self.replicas.iter().map(|(partition, brokers)| {
+            let folder = |&broker| {
+                self.folders.get(&Replica { broker, partition: partition.clone() }).map_or(ANY, String::as_str)
+            };
+            let folders: Value = brokers.iter().map(folder).collect();
+            let (topic, index, brokers) = (json!(partition.topic), partition.index, json!(brokers));
+            format!(r#"{{"topic":{topic},"partition":{index},"replicas":{brokers},"log_dirs":{folders}}}"#)
+        });
+        write!(f, r#"{{"version":1,"partitions":[{}]}}"#, joined(rows, ","))
+    }
+}
+
+impl fmt::Display for Replica {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.partition, self.broker)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_is_printed_as_it_was_read() {
+        let text =
+            r#"{"version":1,"partitions":[{"topic":"a","partition":0,"replicas":[2,1],"log_dirs":["any","/\"b"]}]}"#;
+        let plan = Plan::parse(&text.parse().unwrap()).unwrap();
+        assert_eq!((plan.to_string().as_str(), plan.folders.len()), (text, 1));
+    }
+
+    #[test]
+    fn mistakes_are_named_with_their_place() {
+        let good = json!({"topic": "a", "partition": 0, "replicas": [1]});
+        for (field, value, expect) in [
+            ("topic", json!(1), "partitions[1].topic: expected a topic's name, got 1"),
+            ("partition", json!(-1), "partitions[1].partition:"),
+            ("replicas", json!([]), "partitions[1].replicas:"),
+            ("replicas", json!([1, 1]), "partitions[1].replicas:"),
+            ("log_dirs", json!(["any", "any"]), "partitions[1].log_dirs:"),
+            ("replicas", json!([2]), "partitions[1]: a-0 is named twice"),
+        ] {
+            let mut row = good.clone();
+            row[field] = value;
+            let got = Plan::parse(&json!({"partitions": [good, row]})).unwrap_err();
+            assert!(got.starts_with(expect), "{got}");
+        }
+        assert_eq!(Plan::parse(&json!({"version": 2})).unwrap_err(), "version 2: only 1 is known");
+    }
+}

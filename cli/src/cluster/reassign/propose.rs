@@ -1,0 +1,63 @@
+//! What `--generate` proposes: the replicas of a partition in as many racks as there are, leaders and replicas evenly over
+//! the brokers. Kafka's tool throws dice; here the same question has the same answer.
+
+use super::plan::Assignment;
+use std::collections::BTreeMap;
+
+/// Places as many replicas of each partition as it has now on the brokers of `racks`.
+pub(super) fn propose(current: &Assignment, racks: &BTreeMap<i32, Option<&str>>) -> Result<Assignment, String> {
+    let brokers: Vec<(i32, Option<&str>)> = racks.iter().map(|(id, rack)| (*id, *rack)).collect();
+    let count = brokers.len();
+    let mut follows = vec![0usize; count];
+    let mut proposed = Assignment::new();
+    for (turn, (partition, replicas)) in current.iter().enumerate() {
+        if replicas.len().max(1) > count {
+            return Err(format!("{partition} has {} replicas, and --broker-list names only {count}", replicas.len()));
+        }
+        let leader = turn % count;
+        let mut chosen = vec![leader];
+        for _ in 1..replicas.len() {
+            // Each round begins one further from the leader, so that several brokers inherit from one that fails.
+            let others = (0..count - 1).map(|step| (leader + 1 + (turn / count + step) % (count - 1)) % count);
+            let in_rack = |at: usize| chosen.iter().filter(|other| brokers[**other].1 == brokers[at].1).count();
+            if let Some(at) = others.filter(|at| !chosen.contains(at)).min_by_key(|at| (in_rack(*at), follows[*at])) {
+                follows[at] += 1;
+                chosen.push(at);
+            }
+        }
+        proposed.insert(partition.clone(), chosen.into_iter().map(|at| brokers[at].0).collect());
+    }
+    Ok(proposed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::TopicPartition;
+    use std::collections::BTreeSet;
+
+    fn topic(replicas: usize) -> Assignment {
+        (0..60).map(|index| (TopicPartition::new("t", index), vec![0; replicas])).collect()
+    }
+
+    #[test]
+    fn every_broker_gets_its_share() {
+        for (count, replicas) in (1..=6).flat_map(|count| (1..=count).map(move |replicas| (count, replicas))) {
+            let racks: BTreeMap<_, _> = (1..).take(count).map(|id| (id, None)).collect();
+            let proposed = propose(&topic(replicas), &racks).unwrap();
+            assert!(proposed.values().all(|ids| BTreeSet::from_iter(ids).len() == replicas));
+            for id in racks.keys() {
+                assert_eq!(proposed.values().filter(|ids| ids[0] == *id).count(), 60 / count);
+                let held = proposed.values().filter(|ids| ids.contains(id)).count();
+                assert!(held.abs_diff(60 * replicas / count) <= 1, "{replicas} on {count}: {id} holds {held}");
+            }
+        }
+    }
+
+    #[test]
+    fn racks_count_before_shares() {
+        let racks = BTreeMap::from([(1, Some("a")), (2, Some("a")), (3, Some("a")), (4, Some("b"))]);
+        assert!(propose(&topic(2), &racks).unwrap().values().all(|ids| ids.contains(&4)));
+        assert_eq!(propose(&topic(5), &racks).unwrap_err(), "t-0 has 5 replicas, and --broker-list names only 4");
+    }
+}

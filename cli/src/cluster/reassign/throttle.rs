@@ -1,0 +1,125 @@
+//! The settings that slow a move down (KIP-73): topics name the replicas, brokers have the rates.
+
+use super::moves::Ongoing;
+use super::plan::Assignment;
+use crate::client::{Client, Endpoints, Error, Topics};
+use crate::cluster::joined;
+use protocol::ErrorCode;
+use protocol::messages::IncrementalAlterConfigsRequest;
+use protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use std::collections::{BTreeMap, BTreeSet};
+
+const SENDERS: &str = "leader.replication.throttled.replicas";
+const RECEIVERS: &str = "follower.replication.throttled.replicas";
+const SEND_RATE: &str = "leader.replication.throttled.rate";
+const RECEIVE_RATE: &str = "follower.replication.throttled.rate";
+const FOLDER_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+
+/// What has settings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Owner {
+    Topic(String),
+    Broker(i32),
+}
+
+/// Settings by their owner; one without a value is deleted.
+pub(super) type Changes = Vec<(Owner, Vec<(&'static str, Option<String>)>)>;
+
+/// Throttles the moves from `current` to `wanted`. Those that are under way stay in the lists, which are written anew.
+pub(super) fn between_brokers(ongoing: &Ongoing, current: &Assignment, wanted: &Assignment, rate: i64) -> Changes {
+    let mut sources = current.clone();
+    sources.extend(
+        ongoing.iter().map(|(partition, moving)| (partition.clone(), without(&moving.replicas, &moving.adding))),
+    );
+    let mut lists: BTreeMap<&str, [BTreeSet<String>; 2]> = BTreeMap::new();
+    let mut brokers = BTreeSet::new();
+    for (partition, senders) in &sources {
+        let Some(target) = wanted.get(partition).or_else(|| Some(&ongoing.get(partition)?.adding)) else { continue };
+        for (list, ids) in
+            lists.entry(&partition.topic).or_default().iter_mut().zip([senders, &without(target, senders)])
+        {
+            list.extend(ids.iter().map(|id| format!("{}:{id}", partition.index)));
+            brokers.extend(ids.iter().copied());
+        }
+    }
+    let topics = lists.into_iter().map(|(topic, [senders, receivers])| {
+        (
+            Owner::Topic(topic.to_owned()),
+            vec![(SENDERS, Some(joined(senders, ","))), (RECEIVERS, Some(joined(receivers, ",")))],
+        )
+    });
+    let rates = [SEND_RATE, RECEIVE_RATE].map(|name| (name, Some(rate.to_string())));
+    topics.chain(brokers.into_iter().map(|id| (Owner::Broker(id), rates.to_vec()))).collect()
+}
+
+pub(super) fn between_folders(brokers: &BTreeSet<i32>, rate: i64) -> Changes {
+    brokers.iter().map(|id| (Owner::Broker(*id), vec![(FOLDER_RATE, Some(rate.to_string()))])).collect()
+}
+
+pub(super) fn cleared(brokers: &[i32], topics: &[&str]) -> Changes {
+    let rates = [SEND_RATE, RECEIVE_RATE, FOLDER_RATE].map(|name| (name, None));
+    let topics =
+        topics.iter().map(|topic| (Owner::Topic((*topic).to_owned()), vec![(SENDERS, None), (RECEIVERS, None)]));
+    brokers.iter().map(|id| (Owner::Broker(*id), rates.to_vec())).chain(topics).collect()
+}
+
+/// Makes the changes. A broker checks its own settings, so those that are down are passed over; their ids are the answer.
+pub(super) fn apply(client: &mut Client, changes: &Changes) -> Result<Vec<i32>, Error> {
+    let live = match client.endpoints() {
+        Endpoints::Brokers => Some(client.metadata(Topics::None)?.brokers),
+        Endpoints::Controllers => None,
+    };
+    let mut down = Vec::new();
+    for (owner, settings) in changes {
+        let (resource_type, kind, name) = match owner {
+            Owner::Topic(name) => (2, "topic", name.clone()),
+            Owner::Broker(id) => (4, "broker", id.to_string()),
+        };
+        let configs = settings.iter().map(|(name, value)| AlterableConfig {
+            name: (*name).into(),
+            config_operation: value.is_none().into(),
+            value: value.as_deref().map(Into::into),
+        });
+        let resource =
+            AlterConfigsResource { resource_type, resource_name: name.as_str().into(), configs: configs.collect() };
+        let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+        let answer = match (owner, &live) {
+            (Owner::Broker(id), Some(live)) if live.iter().all(|broker| broker.id != *id) => {
+                down.push(*id);
+                continue;
+            }
+            (Owner::Broker(id), Some(_)) => client.broker(*id, &request)?,
+            _ => client.active(&request, |response| response.responses.first().map_or(0, |row| row.error_code))?,
+        };
+        // A topic that was deleted meanwhile has no throttle.
+        for row in
+            answer.read().responses.iter().filter(|row| row.error_code != ErrorCode::UnknownTopicOrPartition.code())
+        {
+            Error::check(row.error_code, row.error_message.as_deref(), || format!("the throttle of {kind} {name}"))?;
+        }
+    }
+    Ok(down)
+}
+
+fn without(ids: &[i32], others: &[i32]) -> Vec<i32> {
+    ids.iter().copied().filter(|id| !others.contains(id)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::TopicPartition;
+    use crate::topics::read::Moving;
+
+    #[test]
+    fn moves_under_way_stay_throttled_and_send_from_their_old_replicas() {
+        let at = |index| TopicPartition::new("t", index);
+        let moving = Moving { replicas: vec![2, 1], adding: vec![2], removing: vec![1] };
+        let ongoing = Ongoing::from([(at(0), moving.clone()), (at(1), moving)]);
+        let current = Assignment::from([(at(1), vec![2, 1]), (at(2), vec![1, 2])]);
+        let wanted = Assignment::from([(at(1), vec![3]), (at(2), vec![2, 4])]);
+        let changes = between_brokers(&ongoing, &current, &wanted, 9);
+        assert_eq!(changes[0].1, [(SENDERS, Some("0:1,1:1,2:1,2:2".into())), (RECEIVERS, Some("0:2,1:3,2:4".into()))]);
+        assert!(changes[1..].iter().map(|(owner, _)| owner.clone()).eq((1..=4).map(Owner::Broker)));
+    }
+}

@@ -1,0 +1,238 @@
+//! What is wrong in a picture of the cluster, and why. Nothing is asked here.
+
+use crate::client::{Address, Partition};
+use crate::cluster::quorum::Quorum;
+use crate::cluster::{joined, plural};
+use crate::topics::read::Described;
+use std::collections::BTreeMap;
+
+/// A voter that has not fetched for so long counts as gone. One that runs fetches at least twice a second.
+const FETCH_AGE_MS_MAX: i64 = 5000;
+
+/// What the cluster says of itself.
+#[derive(Debug, Default)]
+pub(super) struct Picture {
+    pub cluster_id: String,
+    /// None if no controller answers.
+    pub quorum: Option<Quorum>,
+    pub nodes: BTreeMap<i32, Node>,
+    pub topics: Vec<Described>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Node {
+    pub address: Option<Address>,
+    pub rack: Option<String>,
+    pub is_broker: bool,
+    pub is_fenced: bool,
+    /// Why it does not answer us, if it was tried and does not.
+    pub silence: Option<String>,
+    pub seat: Option<Seat>,
+    /// Records of the metadata log that it lacks.
+    pub lag: Option<i64>,
+    pub fetched_ms_ago: Option<i64>,
+}
+
+/// A node's part in the quorum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Seat {
+    Leader,
+    Voter,
+    Observer,
+}
+
+/// How bad it is with a partition, the worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Harm {
+    Offline,
+    UnderMinIsr,
+    UnderReplicated,
+}
+
+/// A partition that is not well.
+#[derive(Debug)]
+pub(super) struct Finding<'p> {
+    pub topic: &'p str,
+    pub partition: &'p Partition,
+    pub harm: Harm,
+    pub why: String,
+}
+
+impl Node {
+    pub(super) fn votes(&self) -> bool {
+        matches!(self.seat, Some(Seat::Leader | Seat::Voter))
+    }
+
+    pub(super) fn roles(&self) -> Vec<&'static str> {
+        [self.is_broker.then_some("broker"), self.votes().then_some("controller")].into_iter().flatten().collect()
+    }
+}
+
+impl Seat {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Seat::Leader => "leader",
+            Seat::Voter => "voter",
+            Seat::Observer => "observer",
+        }
+    }
+}
+
+impl Harm {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Harm::Offline => "offline",
+            Harm::UnderMinIsr => "under-min-isr",
+            Harm::UnderReplicated => "under-replicated",
+        }
+    }
+}
+
+impl Picture {
+    /// A word for a node that is not well, and the reason.
+    pub(super) fn ailment(&self, node: &Node) -> Option<(&'static str, String)> {
+        let is_late = node.fetched_ms_ago.is_none_or(|age| age > FETCH_AGE_MS_MAX);
+        match &node.silence {
+            Some(cause) if node.is_fenced => Some(("down", cause.clone())),
+            Some(cause) => Some(("unreachable", cause.clone())),
+            None if node.is_fenced => {
+                Some(("fenced", "it answers, but is starting, stopping or cut off from the controller".to_owned()))
+            }
+            None if self.quorum.is_some() && node.seat == Some(Seat::Voter) && is_late => {
+                Some(("silent", "it does not fetch the metadata log from the leader".to_owned()))
+            }
+            None => None,
+        }
+    }
+
+    /// A sentence for the quorum if it has no leader, and one for each node that is not well.
+    pub(super) fn problems(&self) -> Vec<String> {
+        let nodes = self
+            .nodes
+            .iter()
+            .filter_map(|(id, node)| self.ailment(node).map(|(word, why)| format!("node {id} is {word}: {why}")));
+        self.quorum.is_none().then(|| self.why_no_controller()).into_iter().chain(nodes).collect()
+    }
+
+    fn why_no_controller(&self) -> String {
+        let voters = || self.nodes.values().filter(|node| node.votes());
+        let (all, up) = (voters().count(), voters().filter(|node| node.silence.is_none()).count());
+        let why = match all / 2 + 1 {
+            _ if all == 0 => "a majority of the voters must run and reach each other".to_owned(),
+            majority if up < majority => format!("{up} of {all} voters can be reached, and a majority is {majority}"),
+            _ => format!("{up} of {all} voters can be reached, so they are electing or cannot reach each other"),
+        };
+        format!("no controller answers: {why}. Topics, leaders and in-sync replicas cannot change")
+    }
+
+    /// The partitions that are not well, the worst first.
+    pub(super) fn findings(&self) -> Vec<Finding<'_>> {
+        let all = self.topics.iter().flat_map(|topic| topic.topic.partitions.iter().map(move |row| (topic, row)));
+        let mut findings: Vec<_> = all.filter_map(|(topic, partition)| self.finding(topic, partition)).collect();
+        findings.sort_by_key(|finding| finding.harm);
+        findings
+    }
+
+    fn finding<'p>(&self, topic: &'p Described, partition: &'p Partition) -> Option<Finding<'p>> {
+        // Without a controller the metadata keeps the dead as leaders and in sync.
+        let is_gone = |id: &i32| self.quorum.is_none() && self.nodes.get(id).is_none_or(|node| node.silence.is_some());
+        let in_sync: Vec<i32> = partition.isr.iter().copied().filter(|id| !is_gone(id)).collect();
+        let needed = topic.min_isr().min(partition.replicas.len());
+        let (harm, effect) = if partition.leader.as_ref().is_none_or(is_gone) {
+            let eligible = topic.elr.get(&partition.index).map_or(&[][..], |elr| &elr.eligible);
+            let heirs = [&partition.isr, eligible].concat();
+            let waits = partition.leader.is_none() && !heirs.is_empty();
+            (
+                Harm::Offline,
+                waits
+                    .then(|| format!("only node{} {} can lead without loss", plural(heirs.len()), joined(&heirs, ","))),
+            )
+        } else if in_sync.len() < needed {
+            (Harm::UnderMinIsr, Some(format!("acks=all needs {needed} in sync")))
+        } else if in_sync.len() < topic.replica_count(partition) {
+            (Harm::UnderReplicated, None)
+        } else {
+            return None;
+        };
+        let missing = partition.replicas.iter().filter(|id| partition.leader.is_none() || !in_sync.contains(id));
+        let why = joined(missing.map(|id| self.why_missing(*id, partition)).chain(effect), "; ");
+        Some(Finding { topic: &topic.topic.name, partition, harm, why })
+    }
+
+    fn why_missing(&self, id: i32, partition: &Partition) -> String {
+        match self.nodes.get(&id).filter(|node| node.is_broker).map(|node| self.ailment(node)) {
+            None => format!("node {id} is not registered"),
+            Some(Some((word, _))) => format!("node {id} is {word}"),
+            Some(None) if partition.offline.contains(&id) => format!("its folder on node {id} is out of service"),
+            Some(None) => format!("node {id} is behind"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::Topic;
+    use crate::topics::read::{Elr, Setting};
+
+    /// Three voters and one partition on all of them, with min.insync.replicas=2. A majority has a controller.
+    fn picture(dead: &[i32], leader: Option<i32>, isr: &[i32]) -> Picture {
+        let quorum = (dead.len() < 2).then(Quorum::default);
+        let node = |id| Node {
+            is_broker: true,
+            is_fenced: quorum.is_some() && dead.contains(&id),
+            silence: dead.contains(&id).then(|| "refused".to_owned()),
+            seat: Some(Seat::Voter),
+            fetched_ms_ago: Some(0),
+            ..Node::default()
+        };
+        let partitions = vec![Partition {
+            index: 0,
+            leader,
+            leader_epoch: 0,
+            replicas: vec![1, 2, 3],
+            isr: isr.to_vec(),
+            offline: vec![],
+        }];
+        let topic = Described {
+            topic: Topic { name: "t".into(), id: protocol::Uuid::ZERO, is_internal: false, partitions },
+            elr: BTreeMap::from([(0, Elr { eligible: vec![3], last_known: vec![] })]),
+            configs: vec![Setting { name: "min.insync.replicas".into(), value: Some("2".into()), is_default: false }],
+            moving: BTreeMap::new(),
+        };
+        Picture { nodes: (1..=3).map(|id| (id, node(id))).collect(), quorum, topics: vec![topic], ..Picture::default() }
+    }
+
+    #[test]
+    fn partitions_and_why() {
+        let check = |picture: Picture, expect: &str| {
+            assert_eq!(
+                joined(picture.findings().iter().map(|one| format!("{}: {}", one.harm.name(), one.why)), ""),
+                expect
+            );
+        };
+        check(picture(&[], Some(1), &[1, 2, 3]), "");
+        check(picture(&[], Some(1), &[1, 2]), "under-replicated: node 3 is behind");
+        check(
+            picture(&[3], Some(1), &[1]),
+            "under-min-isr: node 2 is behind; node 3 is down; acks=all needs 2 in sync",
+        );
+        check(
+            picture(&[3], None, &[]),
+            "offline: node 1 is behind; node 2 is behind; node 3 is down; only node 3 can lead without loss",
+        );
+        check(picture(&[2, 3], Some(2), &[1, 2, 3]), "offline: node 2 is unreachable; node 3 is unreachable");
+    }
+
+    #[test]
+    fn nodes_and_why() {
+        let mut well = picture(&[], Some(1), &[1]);
+        assert!(well.problems().is_empty());
+        well.nodes.get_mut(&2).unwrap().fetched_ms_ago = None;
+        assert!(well.problems()[0].starts_with("node 2 is silent"));
+        assert_eq!(picture(&[3], None, &[]).problems(), ["node 3 is down: refused"]);
+        assert!(
+            picture(&[2, 3], None, &[]).problems()[0].contains("1 of 3 voters can be reached, and a majority is 2")
+        );
+    }
+}

@@ -1,0 +1,101 @@
+//! The questions behind a status. Only one of them needs the controller, and that one has little time.
+
+use super::judge::{Node, Picture, Seat};
+use crate::client::{Address, Client, Error, Topics};
+use crate::cluster::quorum::{self, Quorum};
+use crate::topics::read;
+use protocol::ErrorCode;
+use protocol::messages::DescribeConfigsRequest;
+use protocol::messages::describe_configs::DescribeConfigsResource;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Time for the controller's answer. Without a majority a broker holds the question back for longer.
+const QUORUM_WITHIN: Duration = Duration::from_secs(3);
+/// The resource type of brokers in DescribeConfigs.
+const BROKER: i8 = 4;
+
+pub(super) fn look(client: &mut Client) -> Result<Picture, Error> {
+    let cluster = client.metadata(Topics::All)?;
+    let registered = client.nodes()?;
+    let names: Vec<&str> = cluster.topics.iter().map(|topic| topic.name.as_str()).collect();
+    let mut topics = read::without_controller(client, &names)?;
+    let quorum =
+        match client.any_within(&quorum::request(), QUORUM_WITHIN).and_then(|answer| Quorum::new(&answer.read())) {
+            Ok(quorum) => Some(quorum),
+            Err(error) if error.is_retriable() || matches!(error, Error::Late { .. }) => None,
+            Err(error) => return Err(error),
+        };
+    let mut nodes: BTreeMap<i32, Node> = BTreeMap::new();
+    for broker in registered.all {
+        let is_fenced = registered.fenced.contains(&broker.id);
+        let node =
+            Node { address: Some(broker.address), rack: broker.rack, is_broker: true, is_fenced, ..Node::default() };
+        nodes.insert(broker.id, node);
+    }
+    probe(client, nodes.values_mut());
+    match &quorum {
+        Some(quorum) => {
+            seat(&mut nodes, quorum);
+            if topics.iter().flat_map(|topic| &topic.topic.partitions).any(|row| row.isr.len() < row.replicas.len()) {
+                read::add_moves(client, &mut topics)?;
+            }
+        }
+        None => {
+            let answering = nodes.iter().find(|(_, node)| node.silence.is_none()).map(|(id, _)| *id);
+            for (id, address) in answering.and_then(|id| configured_voters(client, id)).unwrap_or_default() {
+                nodes.entry(id).or_insert_with(|| Node { address: Some(address), ..Node::default() }).seat =
+                    Some(Seat::Voter);
+            }
+            probe(client, nodes.values_mut().filter(|node| !node.is_broker));
+        }
+    }
+    Ok(Picture { cluster_id: registered.cluster_id, quorum, nodes, topics })
+}
+
+/// Whether a look failed because a topic was deleted between two of its questions.
+pub(super) fn is_overtaken(error: &Error) -> bool {
+    error.code() == Some(ErrorCode::UnknownTopicOrPartition)
+}
+
+fn probe<'n>(client: &Client, nodes: impl Iterator<Item = &'n mut Node>) {
+    let (addresses, silences): (Vec<_>, Vec<_>) =
+        nodes.filter_map(|node| Some((node.address.as_ref()?, &mut node.silence))).unzip();
+    for (silence, cause) in silences.into_iter().zip(client.probe(&addresses, client.settings().connect_timeout)) {
+        *silence = cause.map(|cause| cause.to_string());
+    }
+}
+
+/// Adds what the leader knows. Voters come last: a node with a new disk is there twice, and its vote is what counts.
+fn seat(nodes: &mut BTreeMap<i32, Node>, quorum: &Quorum) {
+    let seats = [
+        (&quorum.observers[..], Seat::Observer),
+        (&quorum.voters, Seat::Voter),
+        (std::slice::from_ref(&quorum.leader), Seat::Leader),
+    ];
+    for (replicas, seat) in seats {
+        for replica in replicas {
+            let node = nodes.entry(replica.replica_id).or_default();
+            let listener = quorum.listeners.get(&replica.replica_id).and_then(|listeners| listeners.first());
+            node.address = node.address.take().or_else(|| Some(listener?.1.clone()));
+            node.seat = Some(seat);
+            node.lag = (replica.log_end_offset >= 0).then(|| quorum.lag(replica));
+            node.fetched_ms_ago = quorum.age_ms(replica.last_fetch_timestamp);
+        }
+    }
+}
+
+/// The voters that a broker's file names, if it names any and tells.
+fn configured_voters(client: &mut Client, broker: i32) -> Option<Vec<(i32, Address)>> {
+    let resource = DescribeConfigsResource {
+        resource_type: BROKER,
+        resource_name: broker.to_string().into(),
+        configuration_keys: Some(vec!["controller.quorum.voters".into()]),
+    };
+    let request = DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() };
+    let answer = client.broker_within(broker, &request, QUORUM_WITHIN).ok()?;
+    let response = answer.read();
+    let voter =
+        |text: &str| text.trim().split_once('@').and_then(|(id, at)| Some((id.parse().ok()?, at.parse().ok()?)));
+    response.results.first()?.configs.first()?.value.as_deref()?.split(',').map(voter).collect()
+}

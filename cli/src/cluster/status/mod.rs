@@ -1,0 +1,158 @@
+//! `ringlog cluster status`: [`look`] asks, [`judge`] finds what is wrong and why, and this file prints it.
+
+mod judge;
+mod look;
+
+use super::{grouped, joined};
+use crate::failure::{Failure, Outcome};
+use crate::io::Io;
+use crate::options::{ClusterArgs, Output, print_json};
+use crate::progress::counted;
+use crate::table::Table;
+use crate::watch::WatchArgs;
+use clap::Args;
+use judge::{Finding, Picture, Seat};
+use serde_json::{Value, json};
+
+/// Partitions that are listed without `--all`.
+const SHOWN_MAX: usize = 20;
+
+/// `ringlog cluster status`.
+#[derive(Clone, Debug, Args)]
+#[command(
+    after_help = "Ends with 0 when all is well, with 1 when something is not, with 3 when no broker can be reached."
+)]
+pub struct StatusArgs {
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    /// List every partition that is not well, not only the worst 20.
+    #[arg(long)]
+    all: bool,
+    #[command(flatten)]
+    watch: WatchArgs,
+    /// How to print it.
+    #[arg(short, long, value_enum, default_value_t)]
+    output: Output,
+}
+
+/// Does what was asked.
+pub fn run(args: &StatusArgs, io: &mut Io<'_>) -> Outcome {
+    let mut client = args.cluster.connect(io)?;
+    let mut is_well = true;
+    args.watch.run(args.output == Output::Json, io, |io| {
+        let picture = match look::look(&mut client) {
+            Err(error) if look::is_overtaken(&error) => look::look(&mut client)?,
+            picture => picture?,
+        };
+        let findings = picture.findings();
+        is_well = findings.is_empty() && picture.problems().is_empty();
+        match args.output {
+            Output::Json => print_json(io, &document(&picture, &findings)),
+            Output::Table => {
+                print_nodes(&picture, io)?;
+                print_partitions(&picture, &findings, if args.all { usize::MAX } else { SHOWN_MAX }, io)
+            }
+        }
+    })?;
+    if is_well { Ok(()) } else { Err(Failure::failed("")) }
+}
+
+fn print_nodes(picture: &Picture, io: &mut Io<'_>) -> Outcome {
+    let controller = picture.quorum.as_ref().map_or_else(
+        || "no controller".to_owned(),
+        |quorum| format!("node {} is the controller, in epoch {}", quorum.leader.replica_id, quorum.epoch),
+    );
+    writeln!(io.out, "cluster {}: {controller}\n", picture.cluster_id)?;
+    let mut table = Table::new(&["NODE", "ADDRESS", "RACK", "ROLES", "STATE", "QUORUM", "LAG", "LEADS", "REPLICAS"]);
+    for (id, node) in &picture.nodes {
+        let (leads, replicas) = load(picture, *id);
+        table.row(vec![
+            id.to_string(),
+            cell(&node.address),
+            cell(&node.rack),
+            cell(node.roles()),
+            picture.ailment(node).map_or("up", |(word, _)| word).to_owned(),
+            cell(node.seat.map(Seat::name)),
+            cell(node.lag),
+            leads.to_string(),
+            replicas.to_string(),
+        ]);
+    }
+    table.print(io.out)?;
+    writeln!(io.out)?;
+    Ok(picture.problems().iter().try_for_each(|problem| writeln!(io.out, "{problem}"))?)
+}
+
+fn print_partitions(picture: &Picture, findings: &[Finding<'_>], shown: usize, io: &mut Io<'_>) -> Outcome {
+    let all = format!(
+        "{}, {}",
+        counted(picture.topics.len() as u64, "topic"),
+        counted(partitions(picture).count() as u64, "partition")
+    );
+    if findings.is_empty() {
+        return Ok(writeln!(io.out, "{all}: none offline or under-replicated")?);
+    }
+    let harms = grouped(findings.iter().map(|finding| (finding.harm, finding)));
+    writeln!(
+        io.out,
+        "{all}: {}\n",
+        joined(harms.iter().map(|(harm, rows)| format!("{} {}", rows.len(), harm.name())), ", ")
+    )?;
+    let mut table = Table::new(&["PARTITION", "STATE", "LEADER", "REPLICAS", "ISR", "WHY"]);
+    for Finding { topic, partition, harm, why } in findings.iter().take(shown) {
+        let name = format!("{topic}-{}", partition.index);
+        table.row(vec![
+            name,
+            harm.name().to_owned(),
+            cell(partition.leader),
+            cell(&partition.replicas),
+            cell(&partition.isr),
+            why.clone(),
+        ]);
+    }
+    table.print(io.out)?;
+    if findings.len() > shown {
+        writeln!(io.out, "and {} more, which --all lists", findings.len() - shown)?;
+    }
+    Ok(())
+}
+
+fn document(picture: &Picture, findings: &[Finding<'_>]) -> Value {
+    let nodes = picture.nodes.iter().map(|(id, node)| {
+        let (leads, replicas) = load(picture, *id);
+        json!({
+            "id": id, "address": node.address.as_ref().map(ToString::to_string), "rack": node.rack, "roles": node.roles(),
+            "state": picture.ailment(node).map_or("up", |(word, _)| word), "quorum": node.seat.map(Seat::name),
+            "lag": node.lag, "fetched_ms_ago": node.fetched_ms_ago, "leads": leads, "replicas": replicas,
+        })
+    });
+    let findings = findings.iter().map(|Finding { topic, partition, harm, why }| {
+        json!({
+            "topic": topic, "partition": partition.index, "state": harm.name(), "leader": partition.leader,
+            "replicas": partition.replicas, "isr": partition.isr, "why": why,
+        })
+    });
+    let quorum = picture.quorum.as_ref().map(|quorum| {
+        json!({ "leader": quorum.leader.replica_id, "epoch": quorum.epoch, "high_watermark": quorum.high_watermark })
+    });
+    json!({
+        "schema": "ringlog.cluster.status/v1", "cluster_id": picture.cluster_id, "quorum": quorum,
+        "nodes": Value::from_iter(nodes), "problems": picture.problems(), "topic_count": picture.topics.len(),
+        "partition_count": partitions(picture).count(), "unhealthy_partitions": Value::from_iter(findings),
+    })
+}
+
+fn partitions(picture: &Picture) -> impl Iterator<Item = &crate::client::Partition> {
+    picture.topics.iter().flat_map(|topic| &topic.topic.partitions)
+}
+
+/// How many partitions a node leads, and how many it holds.
+fn load(picture: &Picture, id: i32) -> (usize, usize) {
+    let leads = partitions(picture).filter(|partition| partition.leader == Some(id)).count();
+    (leads, partitions(picture).filter(|partition| partition.replicas.contains(&id)).count())
+}
+
+fn cell(items: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
+    let text = joined(items, ",");
+    if text.is_empty() { "-".to_owned() } else { text }
+}

@@ -1,5 +1,6 @@
 //! The command line. What the values mean together is decided in [`boot`](crate::boot); properties are `config`'s.
 
+use crate::commands::cluster::ClusterCommand;
 use crate::commands::gateway::GatewayArgs;
 use crate::scripts::{self, Script};
 use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
@@ -27,6 +28,7 @@ const EXAMPLES: &str = "Examples:
   ringlog --listen 0.0.0.0:9092 --data-dir /var/lib/ringlog
   ringlog --override num.partitions=8 --override log.retention.hours=24
   ringlog --transport tcp,quic                  serve QUIC too, for `ringlog gateway` and quic:// addresses
+  ringlog cluster start --nodes 3               three nodes on this machine
   ringlog dump-log ringlog-data/orders-0/00000000000000000000.log
   ringlog verify /var/lib/ringlog
   ringlog hand-back server.properties           go (back) to Kafka with the same data folder
@@ -86,6 +88,9 @@ pub enum Command {
     /// Serve Kafka clients here over TCP, and speak to the brokers over QUIC.
     #[cfg_attr(not(feature = "gateway"), command(hide = true))]
     Gateway(GatewayArgs),
+    /// Start a cluster on this machine, or show how any cluster is.
+    #[command(subcommand)]
+    Cluster(ClusterCommand),
     /// What talks to a running cluster.
     #[command(flatten)]
     Client(cli::Command),

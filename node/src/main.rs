@@ -38,6 +38,7 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Command::Gateway(args) => args.run(),
+        Command::Cluster(command) => command.run(),
         Command::Client(command) => command.main(Cli::command()),
         Command::Script(script) => match script.run() {
             Todo::Start(args) => serve(&args),

@@ -109,11 +109,16 @@ pub fn lock_whole(file: &File) -> io::Result<Result<(), HeldBy>> {
     if !matches!(error.raw_os_error(), Some(libc::EACCES | libc::EAGAIN)) {
         return Err(error);
     }
+    Ok(Err(HeldBy { pid: lock_holder(file) }))
+}
+
+/// The other process that has taken the file with [`lock_whole`], if the kernel knows of one.
+pub fn lock_holder(file: &File) -> Option<i32> {
     let mut holder = whole_file_lock();
     // SAFETY: the kernel reads and writes `holder`, which lives across the call; the descriptor is open.
     let asked = check(unsafe { libc::fcntl(file.as_raw_fd(), libc::F_GETLK, &raw mut holder) });
     let is_held = asked.is_ok() && i32::from(holder.l_type) != libc::F_UNLCK && holder.l_pid > 0;
-    Ok(Err(HeldBy { pid: is_held.then_some(holder.l_pid) }))
+    is_held.then_some(holder.l_pid)
 }
 
 fn whole_file_lock() -> libc::flock {
@@ -212,9 +217,18 @@ pub fn spawn_in_session(command: &mut Command) -> io::Result<Child> {
 
 /// Asks a process to end.
 pub fn terminate(pid: i32) -> io::Result<()> {
+    signal(pid, libc::SIGTERM)
+}
+
+/// Ends a process without asking.
+pub fn kill(pid: i32) -> io::Result<()> {
+    signal(pid, libc::SIGKILL)
+}
+
+fn signal(pid: i32, signal: libc::c_int) -> io::Result<()> {
     assert!(pid > 0, "{pid} would be a group of processes");
     // SAFETY: a call without pointers.
-    check(unsafe { libc::kill(pid, libc::SIGTERM) })
+    check(unsafe { libc::kill(pid, signal) })
 }
 
 fn check(result: libc::c_int) -> io::Result<()> {

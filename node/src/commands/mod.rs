@@ -1,3 +1,4 @@
-//! Commands that serve clients and are no broker, one a file.
+//! Commands that serve clients and are no broker, one a module.
 
+pub mod cluster;
 pub mod gateway;

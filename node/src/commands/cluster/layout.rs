@@ -1,0 +1,320 @@
+//! The folder and the ports of a cluster on one machine.
+//!
+//! ```text
+//! DIR/cluster.properties   how many nodes, and the first address; written when all nodes are formatted
+//! DIR/node-N/              server.properties, server.log, pid, data/
+//! ports                    PORT … for the brokers, then one for each voter
+//! ```
+//!
+//! Once `cluster.properties` is there nothing is formatted again: a voter that lost its data must not pass for a founder.
+
+use super::{ClusterStartArgs, at, process};
+use crate::args::StartArgs;
+use crate::config::Config;
+use crate::{data_dir, identity};
+use cli::client::address::DEFAULT_PORT;
+use cli::client::{Address, read_file};
+use cli::failure::{Failure, Outcome};
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Write};
+use std::net::{IpAddr, TcpListener};
+use std::ops::{Range, RangeInclusive};
+use std::path::{Path, PathBuf};
+
+/// More processes than one machine has use for.
+pub(super) const NODES_MAX: u16 = 64;
+/// Further nodes are only brokers.
+pub(super) const VOTERS_MAX: u16 = 5;
+const NODES_DEFAULT: u16 = 3;
+/// Controllers listen here whatever brokers do: their peers are all on this machine.
+const LOOPBACK: &str = "127.0.0.1";
+/// Where port 0 looks: below the ports that the kernel gives to clients, so that a node finds its own free when it comes back.
+const FREE_PORTS: Range<u16> = 10_000..32_000;
+const RECORD: &str = "cluster.properties";
+/// What differs from node to node, or holds them together.
+const OWN_KEYS: [&str; 11] = [
+    "node.id",
+    "broker.id",
+    "process.roles",
+    "listeners",
+    "advertised.listeners",
+    "controller.listener.names",
+    "controller.quorum.voters",
+    "controller.quorum.bootstrap.servers",
+    "log.dirs",
+    "log.dir",
+    "metadata.log.dir",
+];
+
+#[derive(Clone, Debug)]
+pub(super) struct Layout {
+    /// Absolute, so that a node can be started from anywhere.
+    dir: PathBuf,
+    node_count: u16,
+    first: Address,
+}
+
+/// The paths of one node.
+pub(super) struct NodeFiles {
+    pub id: u16,
+    pub properties: PathBuf,
+    pub log: PathBuf,
+    pub pid: PathBuf,
+    pub data: PathBuf,
+}
+
+/// Reads `--listen`.
+pub(super) fn address(text: &str) -> Result<Address, String> {
+    let parse = |text: &str| text.parse::<Address>().map_err(|error| error.to_string());
+    match text.strip_suffix(":0") {
+        Some(host) => Ok(Address::new(parse(host)?.host, 0)),
+        None => parse(text),
+    }
+}
+
+/// Reads `--override`.
+pub(super) fn property(text: &str) -> Result<(String, String), String> {
+    let is_key = |key: &str| !key.is_empty() && key.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+    let (key, value) = text.split_once('=').filter(|(key, _)| is_key(key)).ok_or("expected KEY=VALUE")?;
+    if OWN_KEYS.contains(&key) {
+        return Err(format!("{key} follows from --nodes, --listen and --data-dir"));
+    }
+    Ok((key.to_owned(), value.to_owned()))
+}
+
+impl Layout {
+    /// Makes the folder ready for a start, and locks it for as long as the file is open. Wrong options leave nothing behind.
+    pub(super) fn prepare(args: &ClusterStartArgs) -> Result<(Layout, File), Failure> {
+        let dir = std::path::absolute(&args.data_dir).map_err(at(&args.data_dir))?;
+        if dir.to_str().is_none_or(|path| path.contains(',')) {
+            return Err(Failure::usage("log.dirs cannot name a path that has a comma or is not UTF-8").within(&dir));
+        }
+        let record = dir.join(RECORD);
+        let is_new = !record.exists();
+        let layout = if is_new { Layout::new(dir, args)? } else { Layout::stored(dir, args)? };
+        let mut files = Vec::new();
+        for node in layout.ids().map(|id| layout.node(id)) {
+            let text = match is_new || !node.properties.exists() {
+                true => layout.properties(node.id),
+                false => fs::read_to_string(&node.properties).map_err(at(&node.properties))?,
+            };
+            // The line is written anew because the folder may be a copy, which must not serve the original's data.
+            let text = with(&text, "log.dirs", &node.data.to_string_lossy());
+            let text = args.overrides.iter().fold(text, |text, (key, value)| with(&text, key, value));
+            Config::from_parts(&StartArgs::default(), Some((&node.properties, text.as_bytes())))
+                .map_err(|error| Failure::failed(error.to_string()))?;
+            files.push((node.properties, text));
+        }
+        let lock = layout.lock()?;
+        files.iter().try_for_each(|(path, text)| replace(path, text).map_err(at(path)))?;
+        if is_new {
+            layout.format()?;
+            replace(&record, &format!("nodes={}\nlisten={}\n", layout.node_count, layout.first))
+                .map_err(at(&record))?;
+        }
+        Ok((layout, lock))
+    }
+
+    pub(super) fn ids(&self) -> RangeInclusive<u16> {
+        1..=self.node_count
+    }
+
+    pub(super) fn node(&self, id: u16) -> NodeFiles {
+        let path = |name| self.dir.join(format!("node-{id}")).join(name);
+        NodeFiles {
+            id,
+            properties: path("server.properties"),
+            log: path("server.log"),
+            pid: path("pid"),
+            data: path("data"),
+        }
+    }
+
+    /// Where a client on this machine finds a node.
+    pub(super) fn reached_at(&self, id: u16) -> Address {
+        let address = self.broker(id);
+        let is_any = address.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
+        if is_any { Address::new("localhost", address.port) } else { address }
+    }
+
+    fn new(dir: PathBuf, args: &ClusterStartArgs) -> Result<Layout, Failure> {
+        if data_dir::is_data_folder(&dir) {
+            return Err(Failure::failed("this is the data folder of one broker")
+                .within(&dir)
+                .hint("choose another with --data-dir"));
+        }
+        let first = args.listen.clone().unwrap_or_else(|| Address::new(LOOPBACK, DEFAULT_PORT));
+        let mut layout = Layout { dir, node_count: args.nodes.unwrap_or(NODES_DEFAULT), first };
+        if layout.first.port == 0 {
+            // Each process begins elsewhere, so that two at a time seldom want the same.
+            let blocks = FREE_PORTS.step_by(usize::from(NODES_MAX + VOTERS_MAX));
+            let count = blocks.len();
+            for port in blocks.cycle().skip(std::process::id() as usize % count).take(count) {
+                layout.first.port = port;
+                if layout.check_ports().is_ok() {
+                    break;
+                }
+            }
+        }
+        layout.check_ports()?;
+        Ok(layout)
+    }
+
+    fn stored(dir: PathBuf, args: &ClusterStartArgs) -> Result<Layout, Failure> {
+        let path = dir.join(RECORD);
+        let entries = read_file(&path)?;
+        let value = |key: &str| entries.iter().rfind(|entry| entry.key == key).map(|entry| &entry.value);
+        let read = || {
+            let node_count = value("nodes")?.parse().ok().filter(|count| (1..=NODES_MAX).contains(count))?;
+            Some(Layout { dir, node_count, first: value("listen")?.parse().ok()? })
+                .filter(|layout| layout.last_port().is_some())
+        };
+        let layout = read().ok_or("expected the lines nodes=N and listen=HOST:PORT").map_err(at(&path))?;
+        let Layout { dir, node_count, first } = &layout;
+        let is_there = |asked: &Address| asked.host == first.host && [0, first.port].contains(&asked.port);
+        if args.nodes.is_some_and(|asked| asked != *node_count) || !args.listen.as_ref().is_none_or(is_there) {
+            let text =
+                format!("{} has a cluster that was made with --nodes {node_count} --listen {first}", dir.display());
+            return Err(
+                Failure::failed(text).hint("leave these options out to go on with it, or choose another --data-dir")
+            );
+        }
+        Ok(layout)
+    }
+
+    fn voters(&self) -> RangeInclusive<u16> {
+        1..=self.node_count.min(VOTERS_MAX)
+    }
+
+    /// None if there are not so many ports; the addresses below are for a layout that has them.
+    fn last_port(&self) -> Option<u16> {
+        self.first.port.checked_add(self.node_count + self.voters().end() - 1)
+    }
+
+    fn broker(&self, id: u16) -> Address {
+        Address::new(&self.first.host, self.first.port + (id - 1))
+    }
+
+    fn controller(&self, id: u16) -> Address {
+        Address::new(LOOPBACK, self.first.port + self.node_count + (id - 1))
+    }
+
+    fn check_ports(&self) -> Outcome {
+        let first = self.first.port;
+        let last = self
+            .last_port()
+            .ok_or_else(|| Failure::usage(format!("--listen: there are too few ports above {first}")))?;
+        for address in self.ids().map(|id| self.broker(id)).chain(self.voters().map(|id| self.controller(id))) {
+            TcpListener::bind((address.host.as_str(), address.port)).map_err(|error| {
+                Failure::failed(format!("cannot listen on {address}: {error}"))
+                    .hint(format!("the nodes need the ports {first} to {last}; --listen {LOOPBACK}:0 takes free ones"))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// A node's first server.properties, but for its folder.
+    fn properties(&self, id: u16) -> String {
+        let (roles, controller) = match self.voters().contains(&id) {
+            true => ("broker,controller", format!(",CONTROLLER://{}", self.controller(id))),
+            false => ("broker", String::new()),
+        };
+        let voters = self.voters().map(|id| format!("{id}@{}", self.controller(id))).collect::<Vec<_>>().join(",");
+        let (broker, replicas, in_sync) =
+            (self.broker(id), self.node_count.min(3), if self.node_count >= 3 { 2 } else { 1 });
+        format!(
+            "node.id={id}\n\
+             process.roles={roles}\n\
+             listeners=PLAINTEXT://{broker}{controller}\n\
+             controller.listener.names=CONTROLLER\n\
+             controller.quorum.voters={voters}\n\
+             default.replication.factor={replicas}\n\
+             offsets.topic.replication.factor={replicas}\n\
+             min.insync.replicas={in_sync}\n\
+             group.initial.rebalance.delay.ms=0\n"
+        )
+    }
+
+    fn lock(&self) -> Result<File, Failure> {
+        let folder = fs::create_dir_all(&self.dir).and_then(|()| File::open(&self.dir)).map_err(at(&self.dir))?;
+        match folder.try_lock() {
+            Err(TryLockError::WouldBlock) => Err(at(&self.dir)("another `ringlog cluster start` runs this cluster")),
+            // Where folders cannot be locked, the nodes' own locks still guard the data.
+            Ok(()) | Err(TryLockError::Error(_)) => Ok(folder),
+        }
+    }
+
+    /// Gives all nodes one cluster id: that of an attempt that was cut short, or a new one.
+    fn format(&self) -> Outcome {
+        let (mut known, mut empty) = (None, Vec::new());
+        for node in self.ids().map(|id| self.node(id)) {
+            let stored = identity::stored(&node.data).map_err(at(&self.dir))?;
+            match stored {
+                Some(identity) => known = Some(identity.cluster_id),
+                None => empty.push(node),
+            }
+        }
+        let cluster_id = known.map_or_else(identity::random_id, Ok).map_err(at(&self.dir))?;
+        for NodeFiles { id, properties, .. } in empty {
+            let done =
+                process::program()?.args(["format", &format!("--cluster-id={cluster_id}")]).arg(&properties).output();
+            let done = done.map_err(at(&properties))?;
+            if !done.status.success() {
+                let said = String::from_utf8_lossy(&done.stderr);
+                return Err(Failure::failed(format!("node {id} cannot be formatted:\n{}", said.trim_end())));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A properties file whose last line gives this key this value.
+fn with(text: &str, key: &str, value: &str) -> String {
+    // An entry of several lines stays, and loses to the new one.
+    let is_old =
+        |line: &str| line.split_once('=').is_some_and(|(old, _)| old.trim_end() == key) && !line.ends_with('\\');
+    let value = value.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r");
+    let kept: String = text.lines().filter(|line| !is_old(line)).flat_map(|line| [line, "\n"]).collect();
+    format!("{kept}{key}={value}\n")
+}
+
+/// Writes a file so that a power cut leaves the old one or the new one.
+fn replace(path: &Path, text: &str) -> io::Result<()> {
+    let (folder, new) = (path.with_file_name(""), path.with_extension("new"));
+    fs::create_dir_all(&folder)?;
+    let mut file = File::create(&new)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(new, path)?;
+    File::open(folder)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn layout(node_count: u16, port: u16) -> Layout {
+        Layout { dir: "/c".into(), node_count, first: Address::new("::1", port) }
+    }
+
+    #[test]
+    fn files_by_the_size_of_the_cluster() {
+        for (count, id, lines) in [
+            (1, 1, "voters=1@127.0.0.1:101\ndefault.replication.factor=1\n"),
+            (2, 1, "offsets.topic.replication.factor=2\nmin.insync.replicas=1\n"),
+            (3, 2, "roles=broker,controller\nlisteners=PLAINTEXT://[::1]:101,CONTROLLER://127.0.0.1:104\n"),
+            (3, 2, "min.insync.replicas=2\n"),
+            (7, 6, "roles=broker\nlisteners=PLAINTEXT://[::1]:105\n"),
+            (7, 6, ",5@127.0.0.1:111\ndefault.replication.factor=3\n"),
+        ] {
+            assert!(layout(count, 100).properties(id).contains(lines), "node {id} of {count}: {lines}");
+        }
+        assert_eq!([65_530, 65_531].map(|port| layout(3, port).last_port()), [Some(65_535), None]);
+    }
+
+    #[test]
+    fn an_override_takes_the_place_of_its_line() {
+        assert_eq!(with("# mine\na = 1\nab=2", "a", "x\\y\nz"), "# mine\nab=2\na=x\\\\y\\nz\n");
+        assert!(["a", "=1", "a b=1", "node.id=7"].iter().all(|text| property(text).is_err()));
+    }
+}

@@ -1,0 +1,142 @@
+//! `ringlog cluster`: a cluster on this machine, one process a node. [`layout`] has its files and [`process`] its processes;
+//! here is the story of a run. `status` is `cli`'s.
+
+mod layout;
+mod process;
+
+use crate::sys::{Signal, Signals};
+use clap::{Args, Subcommand};
+use cli::cluster::status::{self, StatusArgs};
+use cli::failure::{Failure, Outcome};
+use cli::io::Io;
+use cli::progress::counted;
+use layout::{Layout, NODES_MAX, VOTERS_MAX};
+use process::Process;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::mpsc::{self, Receiver};
+use std::time::{Duration, Instant};
+
+/// Pause between two looks at nodes that start or stop.
+const PAUSE: Duration = Duration::from_millis(20);
+/// Pause between two looks at nodes that serve.
+const PAUSE_SERVING: Duration = Duration::from_millis(100);
+/// After so long the user is told which nodes are not ready.
+const SLOW_START: Duration = Duration::from_secs(10);
+/// A node that has not ended so long after it was asked to is killed.
+const ENDS_WITHIN: Duration = Duration::from_secs(30);
+
+/// What can be done with a cluster.
+#[derive(Clone, Debug, Subcommand)]
+pub enum ClusterCommand {
+    /// Start several nodes on this machine, each a process, until Ctrl-C.
+    ///
+    /// Each has DIR/node-N with its server.properties, server.log, pid and data. One that was killed comes back with
+    /// `ringlog start DIR/node-N/server.properties`. A second run on the same DIR goes on with the same cluster.
+    Start(ClusterStartArgs),
+    /// Print the nodes, the quorum, the partitions that are offline or under-replicated, and why.
+    Status(StatusArgs),
+}
+
+/// The options of `ringlog cluster start`.
+#[derive(Clone, Debug, Args)]
+pub struct ClusterStartArgs {
+    /// How many nodes; the first five are controllers too [default: 3, or as many as DIR has].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
+    nodes: Option<u16>,
+    /// Folder of the cluster; made if missing.
+    #[arg(long, value_name = "DIR", default_value = "ringlog-cluster")]
+    data_dir: PathBuf,
+    /// The first node's address. The next ports are the other nodes', then the controllers'; port 0 takes free ones
+    /// [default: 127.0.0.1:9092, or what DIR has].
+    #[arg(long, value_name = "HOST:PORT", value_parser = layout::address)]
+    listen: Option<cli::client::Address>,
+    /// One property for the file of every node, where it stays; may be repeated.
+    #[arg(long = "override", value_name = "KEY=VALUE", value_parser = layout::property)]
+    overrides: Vec<(String, String)>,
+}
+
+impl ClusterCommand {
+    /// Does what was asked.
+    pub fn run(self) -> ExitCode {
+        cli::io::on_process(|io| match self {
+            ClusterCommand::Start(args) => start(&args, io),
+            ClusterCommand::Status(args) => status::run(&args, io),
+        })
+    }
+}
+
+fn start(args: &ClusterStartArgs, io: &mut Io<'_>) -> Outcome {
+    let (layout, _lock) = Layout::prepare(args)?;
+    let stops = stops()?;
+    let mut nodes = Vec::new();
+    let served = serve(&layout, &mut nodes, &stops, io);
+    // Brokers end first, while there is a controller to take leave of.
+    let voter_count = nodes.len().min(VOTERS_MAX.into());
+    let (voters, brokers) = nodes.split_at_mut(voter_count);
+    let stopped = [brokers, voters].map(|nodes| stop(nodes, &stops));
+    served.and(cli::failure::all(stopped.concat()))
+}
+
+/// A message for each signal that asks for an end.
+fn stops() -> Result<Receiver<()>, Failure> {
+    let signals = Signals::block().map_err(|error| Failure::failed(format!("signals: {error}")))?;
+    let (tell, stops) = mpsc::channel();
+    std::thread::spawn(move || while signals.wait() == Signal::Counts || tell.send(()).is_ok() {});
+    Ok(stops)
+}
+
+/// Starts the nodes and watches them until an end is asked for. The caller stops `nodes`, however this ends.
+fn serve(layout: &Layout, nodes: &mut Vec<Process>, stops: &Receiver<()>, io: &mut Io<'_>) -> Outcome {
+    for id in layout.ids() {
+        nodes.push(Process::start(layout.node(id), io)?);
+    }
+    let mut slow_at = Some(Instant::now() + SLOW_START);
+    loop {
+        let is_slow = slow_at.take_if(|at| Instant::now() > *at).is_some();
+        let mut are_ready = true;
+        for node in nodes.iter_mut() {
+            let is_ready = node.is_ready()?;
+            if is_slow && !is_ready {
+                io.notice(format!("waiting for node {}; {}", node.files.id, node.last_words()));
+            }
+            are_ready &= is_ready;
+        }
+        if are_ready {
+            break;
+        }
+        if stops.recv_timeout(PAUSE).is_ok() {
+            return Ok(());
+        }
+    }
+    announce(layout, nodes, io)?;
+    while stops.recv_timeout(PAUSE_SERVING).is_err() {
+        nodes.iter_mut().filter_map(Process::poll_news).for_each(|news| io.notice(news));
+    }
+    io.notice("stopping the nodes; another Ctrl-C kills them");
+    Ok(())
+}
+
+fn announce(layout: &Layout, nodes: &[Process], io: &mut Io<'_>) -> Outcome {
+    for node in nodes {
+        let (id, pid) = (node.files.id, node.pid().unwrap_or_default());
+        writeln!(io.out, "node {id}: {}, process {pid}, log {}", layout.reached_at(id), node.files.log.display())?;
+    }
+    let all = layout.ids().map(|id| layout.reached_at(id).to_string()).collect::<Vec<_>>().join(",");
+    writeln!(io.out, "`ringlog cluster status -b {all}` shows how they are; Ctrl-C stops them")?;
+    writeln!(io.out, "ready: Kafka clients can connect to {all} ({})", counted(nodes.len() as u64, "node"))?;
+    Ok(io.out.flush()?)
+}
+
+/// Ends the nodes; a failure for each that did not end well.
+fn stop(nodes: &mut [Process], stops: &Receiver<()>) -> Vec<Failure> {
+    nodes.iter_mut().for_each(Process::terminate);
+    let end = Instant::now() + ENDS_WITHIN;
+    while nodes.iter_mut().any(Process::runs) && Instant::now() < end && stops.recv_timeout(PAUSE).is_err() {}
+    nodes.iter_mut().filter_map(|node| node.finish().err()).collect()
+}
+
+/// An error as the failure of this file.
+fn at<E: std::fmt::Display>(path: &Path) -> impl Fn(E) -> Failure {
+    move |error| Failure::failed(error.to_string()).within(path)
+}

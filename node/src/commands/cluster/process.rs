@@ -1,0 +1,173 @@
+//! The process of one node: a child of ours, or one that the user started again alone.
+//!
+//! The file `pid` is written for people and never read: its number may be another program's by now. A process that is no child
+//! is known by the lock that it holds on the node's data folder.
+
+use super::at;
+use super::layout::NodeFiles;
+use crate::args::Cli;
+use crate::sys;
+use cli::failure::{Failure, Outcome};
+use cli::io::Io;
+use std::ffi::OsStr;
+use std::fs::{self, File, OpenOptions};
+use std::io::{Read, Seek, SeekFrom};
+use std::os::unix::ffi::OsStrExt;
+use std::process::{Child, Command, Stdio};
+
+/// Lines of a log that are shown when a node has trouble.
+const LAST_LINES: usize = 5;
+
+/// `start`, `is_ready` until it is, `poll_news` while it serves; then `terminate`, `runs` for a while, and `finish`.
+pub(super) struct Process {
+    pub files: NodeFiles,
+    state: State,
+    /// Where the lines of this run begin in the log.
+    log_position: u64,
+}
+
+enum State {
+    Child(Child),
+    Alone { pid: i32 },
+    Ended,
+}
+
+/// This program once more.
+pub(super) fn program() -> Result<Command, Failure> {
+    let path = std::env::current_exe().map_err(|error| Failure::failed(format!("this program: {error}")))?;
+    let mut command = Command::new(path);
+    command.stdin(Stdio::null());
+    Ok(command)
+}
+
+impl Process {
+    /// Starts the node, unless it runs.
+    pub(super) fn start(files: NodeFiles, io: &mut Io<'_>) -> Result<Process, Failure> {
+        let log = OpenOptions::new().create(true).append(true).open(&files.log).map_err(at(&files.log))?;
+        let log_position = log.metadata().map_err(at(&files.log))?.len();
+        let state = match serving(&files) {
+            Some(pid) => {
+                io.notice(format!(
+                    "node {} runs already, as process {pid}, with the settings that it started with",
+                    files.id
+                ));
+                State::Alone { pid }
+            }
+            None => {
+                let mut command = program()?;
+                command
+                    .arg("start")
+                    .arg(&files.properties)
+                    .stdout(log.try_clone().map_err(at(&files.log))?)
+                    .stderr(log);
+                // In a session of its own it does not get the terminal's Ctrl-C as well as our signal.
+                State::Child(sys::spawn_in_session(&mut command).map_err(at(&files.properties))?)
+            }
+        };
+        let mut process = Process { files, state: State::Ended, log_position };
+        process.enter(state);
+        Ok(process)
+    }
+
+    pub(super) fn pid(&self) -> Option<i32> {
+        match &self.state {
+            State::Child(child) => Some(child.id().cast_signed()),
+            State::Alone { pid } => Some(*pid),
+            State::Ended => None,
+        }
+    }
+
+    pub(super) fn runs(&mut self) -> bool {
+        match &mut self.state {
+            State::Child(child) => matches!(child.try_wait(), Ok(None)),
+            State::Alone { pid } => serving(&self.files) == Some(*pid),
+            State::Ended => false,
+        }
+    }
+
+    /// Whether clients can connect; a failure if the node has given up.
+    pub(super) fn is_ready(&mut self) -> Result<bool, Failure> {
+        if !self.runs() {
+            return Err(Failure::failed(format!("node {} did not start; {}", self.files.id, self.last_words())));
+        }
+        Ok(matches!(self.state, State::Alone { .. }) || self.said().lines().any(|line| line.starts_with("ready: ")))
+    }
+
+    /// That the node has ended or is back, once.
+    pub(super) fn poll_news(&mut self) -> Option<String> {
+        let id = self.files.id;
+        if self.runs() {
+            return None;
+        }
+        let how = match &mut self.state {
+            State::Child(child) => child.wait().map_or_else(|_| String::new(), |status| format!(" ({status})")),
+            State::Alone { .. } => String::new(),
+            State::Ended => {
+                let pid = serving(&self.files)?;
+                self.enter(State::Alone { pid });
+                return Some(format!("node {id} runs again, as process {pid}"));
+            }
+        };
+        self.enter(State::Ended);
+        Some(format!("node {id} has ended{how}; `ringlog start {}` brings it back", self.files.properties.display()))
+    }
+
+    /// Asks the node to end.
+    pub(super) fn terminate(&mut self) {
+        if !self.runs() {
+            self.enter(serving(&self.files).map_or(State::Ended, |pid| State::Alone { pid }));
+        }
+        // `finish` tells of a node that goes on.
+        let _ = self.pid().map(sys::terminate);
+    }
+
+    /// Kills the node if it still runs.
+    pub(super) fn finish(&mut self) -> Outcome {
+        let id = self.files.id;
+        let killed = self.pid().filter(|_| self.runs()).map(sys::kill).transpose();
+        let killed = killed.map_err(|error| Failure::failed(format!("node {id} cannot be stopped: {error}")))?;
+        let status = if let State::Child(child) = &mut self.state { child.wait().ok() } else { None };
+        self.enter(State::Ended);
+        match (killed, status.filter(|status| !status.success())) {
+            (Some(()), _) => Err(Failure::failed(format!("node {id} had not ended, and was killed"))),
+            (None, Some(status)) => {
+                Err(Failure::failed(format!("node {id} ended with {status}; {}", self.last_words())))
+            }
+            (None, None) => Ok(()),
+        }
+    }
+
+    /// Where the log is, and its last lines.
+    pub(super) fn last_words(&self) -> String {
+        let said = self.said();
+        let last = said.lines().skip(said.lines().count().saturating_sub(LAST_LINES));
+        last.fold(format!("its log is {}", self.files.log.display()), |text, line| text + "\n  " + line)
+    }
+
+    fn said(&self) -> String {
+        let mut bytes = Vec::new();
+        // A log that was taken away says nothing.
+        let _ = File::open(&self.files.log).and_then(|mut log| {
+            log.seek(SeekFrom::Start(self.log_position))?;
+            log.read_to_end(&mut bytes)
+        });
+        String::from_utf8_lossy(&bytes).into_owned()
+    }
+
+    fn enter(&mut self, state: State) {
+        self.state = state;
+        // A full disk is no reason to stop the other nodes.
+        let _ = match self.pid() {
+            Some(pid) => fs::write(&self.files.pid, format!("{pid}\n")),
+            None => fs::remove_file(&self.files.pid),
+        };
+    }
+}
+
+/// The broker that has the node's data folder. Commands such as `verify` lock it too, and are left alone.
+fn serving(files: &NodeFiles) -> Option<i32> {
+    let pid = sys::lock_holder(&File::open(files.data.join(".lock")).ok()?)?;
+    let line = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
+    let words = line.strip_suffix(b"\0")?.split(|byte| *byte == 0).map(|word| OsStr::from_bytes(word).to_owned());
+    Cli::served_by(words.collect()).map(|_| pid)
+}

@@ -63,6 +63,10 @@ impl Node {
         matches!(self.seat, Some(Seat::Leader | Seat::Voter))
     }
 
+    pub(super) fn is_late(&self) -> bool {
+        self.fetched_ms_ago.is_none_or(|age| age > FETCH_AGE_MS_MAX)
+    }
+
     pub(super) fn roles(&self) -> Vec<&'static str> {
         [self.is_broker.then_some("broker"), self.votes().then_some("controller")].into_iter().flatten().collect()
     }
@@ -91,14 +95,13 @@ impl Harm {
 impl Picture {
     /// A word for a node that is not well, and the reason.
     pub(super) fn ailment(&self, node: &Node) -> Option<(&'static str, String)> {
-        let is_late = node.fetched_ms_ago.is_none_or(|age| age > FETCH_AGE_MS_MAX);
         match &node.silence {
             Some(cause) if node.is_fenced => Some(("down", cause.clone())),
             Some(cause) => Some(("unreachable", cause.clone())),
             None if node.is_fenced => {
                 Some(("fenced", "it answers, but is starting, stopping or cut off from the controller".to_owned()))
             }
-            None if self.quorum.is_some() && node.seat == Some(Seat::Voter) && is_late => {
+            None if self.quorum.is_some() && node.seat == Some(Seat::Voter) && node.is_late() => {
                 Some(("silent", "it does not fetch the metadata log from the leader".to_owned()))
             }
             None => None,

@@ -37,6 +37,8 @@ pub(super) fn look(client: &mut Client) -> Result<Picture, Error> {
     match &quorum {
         Some(quorum) => {
             seat(&mut nodes, quorum);
+            // The leader remembers for minutes an observer that has left.
+            nodes.retain(|_, node| node.is_broker || node.votes() || !node.is_late());
             if topics.iter().flat_map(|topic| &topic.topic.partitions).any(|row| row.isr.len() < row.replicas.len()) {
                 read::add_moves(client, &mut topics)?;
             }

@@ -75,6 +75,8 @@ def cluster(tmp_path_factory):
         cluster.start("--nodes", 3, "--listen", "127.0.0.1:0", *(f"--override={setting}" for setting in settings))
         yield cluster
     finally:
+        # The second signal kills the nodes, which is quicker.
+        cluster.running.process.terminate()
         cluster.running.interrupt(40)
         for node in cluster.alone:
             node.stop()

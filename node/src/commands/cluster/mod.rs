@@ -74,7 +74,8 @@ fn start(args: &ClusterStartArgs, io: &mut Io<'_>) -> Outcome {
     // Brokers end first, while there is a controller to take leave of.
     let voter_count = nodes.len().min(VOTERS_MAX.into());
     let (voters, brokers) = nodes.split_at_mut(voter_count);
-    let stopped = [brokers, voters].map(|nodes| stop(nodes, &stops));
+    let mut end = Instant::now() + ENDS_WITHIN;
+    let stopped = [brokers, voters].map(|nodes| stop(nodes, &stops, &mut end));
     served.and(cli::failure::all(stopped.concat()))
 }
 
@@ -128,11 +129,14 @@ fn announce(layout: &Layout, nodes: &[Process], io: &mut Io<'_>) -> Outcome {
     Ok(io.out.flush()?)
 }
 
-/// Ends the nodes; a failure for each that did not end well.
-fn stop(nodes: &mut [Process], stops: &Receiver<()>) -> Vec<Failure> {
+/// Ends the nodes by `end`, which another signal brings forward; a failure for each that did not end well.
+fn stop(nodes: &mut [Process], stops: &Receiver<()>, end: &mut Instant) -> Vec<Failure> {
     nodes.iter_mut().for_each(Process::terminate);
-    let end = Instant::now() + ENDS_WITHIN;
-    while nodes.iter_mut().any(Process::runs) && Instant::now() < end && stops.recv_timeout(PAUSE).is_err() {}
+    while nodes.iter_mut().any(Process::runs) && Instant::now() < *end {
+        if stops.recv_timeout(PAUSE).is_ok() {
+            *end = Instant::now();
+        }
+    }
     nodes.iter_mut().filter_map(|node| node.finish().err()).collect()
 }
 

@@ -1,7 +1,7 @@
-//! Many seeds: on all cores, of both levels, with everything counted, and a failing one shrunk to what it needs.
+//! Many seeds: on all cores, of all levels, with everything counted, and a failing one shrunk to what it needs.
 
 use crate::cluster::{self, Feature, Plan, Violation};
-use crate::logs;
+use crate::{logs, nodes};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
@@ -20,6 +20,8 @@ pub enum Level {
     Cluster,
     /// One shard's logs.
     Logs,
+    /// Several nodes.
+    Nodes,
 }
 
 /// What a finished run adds to a campaign.
@@ -72,6 +74,10 @@ pub fn caught(level: Level, seed: u64, seconds: Option<u64>) -> Result<Done, Fou
             let drawn = Plan::draw(seed);
             caught_plan(&Plan { seconds: seconds.unwrap_or(drawn.seconds), ..drawn })
         }
+        Level::Nodes => {
+            let drawn = nodes::Plan::draw(seed);
+            guarded(|| nodes::run(&nodes::Plan { seconds: seconds.unwrap_or(drawn.seconds), ..drawn }))
+        }
         Level::Logs => guarded(|| {
             let found = |finding: Box<logs::Finding>| Found {
                 kind: "Logs".to_owned(),
@@ -122,11 +128,13 @@ pub struct Campaign {
     pub twice: bool,
     /// Virtual seconds of each cluster until its faults stop; as the seed says if there are none.
     pub seconds: Option<u64>,
+    /// Of all seeds; without one, they are shared between one node and its logs.
+    pub level: Option<Level>,
 }
 
 /// Runs seeds until there are no more, or no more time.
 pub fn campaign(plan: &Campaign, tell: &(dyn Fn(&str) + Sync)) -> Tally {
-    let Campaign { seeds, time, threads, twice, seconds } = plan.clone();
+    let Campaign { seeds, time, threads, twice, seconds, level } = plan.clone();
     let began = Instant::now();
     let next = AtomicU64::new(seeds.start);
     let tally = Mutex::new(Tally::default());
@@ -136,7 +144,7 @@ pub fn campaign(plan: &Campaign, tell: &(dyn Fn(&str) + Sync)) -> Tally {
             if seed >= seeds.end {
                 return;
             }
-            let level = if seed.is_multiple_of(LOGS_EVERY) { Level::Logs } else { Level::Cluster };
+            let level = level.unwrap_or(if seed.is_multiple_of(LOGS_EVERY) { Level::Logs } else { Level::Cluster });
             let start = Instant::now();
             let mut outcome = caught(level, seed, seconds).map(|done| Done { real: start.elapsed(), ..done });
             if twice && let Ok(once) = &outcome {
@@ -168,7 +176,7 @@ fn repeat(level: Level, seed: u64, seconds: Option<u64>, once: &Done) -> Result<
 }
 
 fn command(level: Level, seed: u64) -> String {
-    let level = if level == Level::Logs { " --logs" } else { "" };
+    let level = match level { Level::Cluster => "", Level::Logs => " --logs", Level::Nodes => " --nodes" };
     format!("cargo run --release -p sim -- --seed {seed}{level} --trace")
 }
 

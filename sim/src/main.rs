@@ -1,10 +1,10 @@
 //! `sim`: runs seeds, prints what they did, and for a violation the seed that shows it again.
 
 use clap::Parser;
-use sim::campaign::{Campaign, Tally, campaign, caught_plan, shrink};
+use sim::campaign::{Campaign, Level, Tally, campaign, caught_plan, shrink};
 use sim::cluster::{self, Feature, Plan};
 use sim::planted::{self, PLANTED};
-use sim::{logs, reach};
+use sim::{logs, nodes, reach};
 use std::num::NonZero;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -35,6 +35,12 @@ struct Options {
     /// One shard's logs by themselves instead of the whole node (for one seed).
     #[arg(long)]
     logs: bool,
+    /// A cluster of several nodes instead of one node.
+    #[arg(long, conflicts_with_all = ["logs", "with", "without", "clients", "shards", "shrink"])]
+    nodes: bool,
+    /// The features of a seed of --nodes, in place of its own, e.g. --only kill,reassignments.
+    #[arg(long, value_delimiter = ',', value_name = "FEATURE", requires = "nodes", conflicts_with = "minutes")]
+    only: Vec<nodes::Feature>,
     /// Writes what --minutes ran as lines of seed and trace hash. Two such files are equal when a change kept behaviour.
     #[arg(long, value_name = "FILE", requires = "minutes")]
     traces: Option<PathBuf>,
@@ -73,6 +79,7 @@ fn main() -> ExitCode {
     let ok = match (&options.planted, options.minutes) {
         (Some(name), _) => examine(name, &options),
         (None, Some(minutes)) => search(&options, minutes),
+        (None, None) if options.nodes => one_of_nodes(&options),
         (None, None) => one(&options),
     };
     if ok { ExitCode::SUCCESS } else { ExitCode::FAILURE }
@@ -128,6 +135,19 @@ fn one(options: &Options) -> bool {
     }
 }
 
+fn one_of_nodes(options: &Options) -> bool {
+    let mut plan = nodes::Plan::draw(options.seed);
+    plan.seconds = options.seconds.unwrap_or(plan.seconds);
+    if !options.only.is_empty() {
+        plan.features = options.only.iter().copied().collect();
+    }
+    println!("{plan:?}");
+    if options.trace {
+        nodes::print_events();
+    }
+    nodes::run(&plan).inspect(|done| println!("{done:?}")).inspect_err(|found| println!("{found}")).is_ok()
+}
+
 fn one_of_logs(options: &Options) -> bool {
     let tell = |step: &str| {
         if options.trace {
@@ -171,6 +191,7 @@ fn search(options: &Options, minutes: f64) -> bool {
         threads,
         twice: options.twice,
         seconds: options.seconds,
+        level: options.nodes.then_some(Level::Nodes),
     };
     let tally = campaign(&plan, &|line| eprintln!("{line}"));
     report(&tally, began.elapsed(), threads);

@@ -31,6 +31,12 @@ pub const MARKS: &[&str] = &[
     "quic: a large batch was received in place",
     "quic: datagrams came by way of another shard",
     "quic: a client changed its address",
+    "controller: a silent broker was fenced",
+    "controller: a replica outside the ISR was elected",
+    "follower: a log was cut to its leader's",
+    "follower: a log began again at its leader's start",
+    "follower: a damaged replica was copied anew",
+    "quorum: a node took its leader's snapshot",
 ];
 
 /// Marks that nothing has reached in this process.
@@ -44,7 +50,7 @@ pub fn missing() -> Vec<&'static str> {
 pub(crate) fn literals(prefix: &str) -> std::collections::BTreeSet<String> {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate lies in the workspace");
     let mut queue: Vec<_> =
-        ["engine/src", "broker/src", "node/src", "transport/src", "transport-tcp/src", "transport-quic/src"]
+        ["engine/src", "broker/src", "raft/src", "node/src", "transport/src", "transport-tcp/src", "transport-quic/src"]
             .map(|dir| root.join(dir))
             .into();
     let mut found = std::collections::BTreeSet::new();

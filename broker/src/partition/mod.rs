@@ -27,6 +27,8 @@ mod role;
 pub mod snapshot;
 mod state;
 
+pub use role::ReplicaState;
+
 use crate::io::{Now, ReadFault, ShardId};
 use crate::limits::{PARKED_RETRY_MS, PRODUCER_CHECK_INTERVAL_MS};
 use crate::replication::checkpoint::HighWatermarks;

@@ -8,7 +8,7 @@ use crate::metadata::image::{LOST_DIRECTORY, directory_of};
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::replication::checkpoint::HighWatermarks;
 use crate::replication::leader::Leader;
-use crate::store::Store;
+use crate::store::{LogOffsets, Store};
 use protocol::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
 
@@ -21,7 +21,33 @@ pub(crate) struct Care {
     pub(crate) to_replace: Vec<PartitionKey>,
 }
 
+/// How a replica stands.
+#[derive(Clone, Copy, Debug)]
+pub struct ReplicaState {
+    /// The epoch in which it leads or follows.
+    pub leader_epoch: i32,
+    /// Whether it takes itself for the leader.
+    pub leads: bool,
+    /// No fault of its log is known.
+    pub is_well: bool,
+    /// Of its log.
+    pub offsets: LogOffsets,
+    /// Exclusive end of what it knows to be committed.
+    pub high_watermark: i64,
+}
+
 impl<S: Store> Partitions<S> {
+    /// How an open replica stands.
+    pub(crate) fn replica_state(&self, key: &PartitionKey) -> Option<ReplicaState> {
+        self.by_key.get(key).map(|partition| ReplicaState {
+            leader_epoch: partition.leader_epoch,
+            leads: matches!(partition.role, Role::Leader(_)),
+            is_well: partition.health == Health::Good,
+            offsets: partition.offsets,
+            high_watermark: partition.high_watermark,
+        })
+    }
+
     /// Leads or follows, as `state` says.
     pub(crate) fn assign(&mut self, key: PartitionKey, state: &PartitionImage, min_isr: usize) {
         let Some(partition) = self.by_key.get_mut(&key) else { return };

@@ -42,6 +42,11 @@ impl Shard {
         self.broker.has_joined()
     }
 
+    /// Its broker, to look at.
+    pub fn broker(&self) -> &broker::Broker<crate::store::EngineStore> {
+        &self.broker
+    }
+
     pub(super) fn act_in_cluster(&mut self, effect: ClusterEffect) {
         let Some(files) = self.broker.store().cluster.clone() else {
             unreachable!("a node that is alone wants {effect:?}")

@@ -7,7 +7,7 @@
 //!
 //! Reading order: `plan` is what a seed comes to, `truth` what must be true, `run` the loop; `process` brings the node up,
 //! `producer`, `consumer`, `admin`, `operator`, `auditor` and `heir` are its clients, `gateways` their way over QUIC.
-//! N is one node until there are clusters.
+//! Several nodes are in [`nodes`](crate::nodes).
 
 mod admin;
 mod auditor;
@@ -23,15 +23,15 @@ mod member;
 mod nemesis;
 mod old;
 mod operator;
-mod peer;
-mod plan;
+pub(crate) mod peer;
+pub(crate) mod plan;
 pub mod process;
 mod producer;
 mod remote;
 mod run;
 mod truth;
 mod violation;
-mod wire;
+pub(crate) mod wire;
 
 pub use plan::{Feature, Plan};
 pub use run::{Finding, Summary, run};

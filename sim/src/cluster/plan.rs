@@ -390,7 +390,7 @@ impl Plan {
     }
 }
 
-fn stream(seed: u64, part: &str) -> Rng {
+pub(crate) fn stream(seed: u64, part: &str) -> Rng {
     let mut hash = 0xCBF2_9CE4_8422_2325_u64;
     for byte in part.bytes() {
         hash = (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01B3);

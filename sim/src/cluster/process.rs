@@ -107,6 +107,8 @@ pub struct Process {
     producer_id: Option<i64>,
     /// Where clients may connect, one a shard. Bound from the start: who comes early waits.
     pub listeners: Vec<ListenerId>,
+    /// Where a cluster's controller listens, until shard 0 has it.
+    controller: Option<ListenerId>,
     /// One for each shard, until clients are let in; none without QUIC.
     quic: Vec<QuicTransport>,
     failure: Option<String>,
@@ -120,9 +122,11 @@ impl Process {
         let seed = rng.next_u64();
         let settings = settings(setup, seed);
         let links = links::mesh(setup.shards);
-        let address = SocketAddr::from(([127, 0, 0, 1], PORT));
+        let address = setup.broker.listeners.first().map_or(SocketAddr::from(([127, 0, 0, 1], PORT)), |it| it.bind);
         let mut drivers: Vec<SimDriver> = links.iter().map(|_| world.driver()).collect();
         let listeners = drivers.iter_mut().map(|driver| driver.listen(address)).collect();
+        let controller = setup.broker.cluster.as_ref().and_then(|cluster| cluster.controller.as_ref());
+        let controller = controller.map(|listener| drivers[0].listen(listener.bind));
         let quic = setup.quic.and_then(|congestion| bind_quic(&mut drivers, &settings, congestion)).unwrap_or_default();
         let members: Vec<Member> = drivers.into_iter().zip(links).map(|(d, links)| Member::new(d, links)).collect();
         let wakers: Vec<_> = members.iter().map(|member| member.io.with_driver(|driver| driver.waker())).collect();
@@ -145,6 +149,7 @@ impl Process {
             taken_over: Vec::new(),
             producer_id: None,
             listeners,
+            controller,
             quic,
             failure: None,
             rng,
@@ -206,6 +211,9 @@ impl Process {
             Phase::Serving => {}
             Phase::Ended => return,
         }
+        if self.settings.broker.cluster.is_some() && self.failure.is_none() {
+            self.failure = self.members[0].shard.as_ref().and_then(Shard::failure).map(str::to_owned);
+        }
         if self.failure.is_some() || self.members.iter().all(|member| member.has_ended) {
             self.phase = Phase::Ended;
         }
@@ -246,6 +254,7 @@ impl Process {
             let (io, cold) = (member.io.clone(), ColdReads::new(self.settings.cold_bytes));
             let mut shard = Shard::new(io, transport, broker, links, Arc::clone(&self.stages), cold);
             shard.share_connections();
+            self.controller.take().into_iter().for_each(|listener| shard.listen_as_controller(listener));
             member.shard = Some(shard);
         }
         self.wake_all();
@@ -261,6 +270,9 @@ impl Process {
             return self.failure = Some(format!("the metadata cannot be used: {reason}"));
         }
         if let (Some(first), Some(found)) = (&mut self.members[0].shard, &self.found) {
+            if !first.has_joined() {
+                return;
+            }
             self.taken_over = first.take_over(&found.take_over(), self.producer_id);
         }
         self.wake_all();
@@ -287,6 +299,11 @@ impl Process {
         shards.zip(self.quic.drain(..)).for_each(|(shard, quic)| shard.listen_quic(quic));
         self.wake_all();
         self.phase = Phase::Serving;
+    }
+
+    /// Of all shards that run, shard 0 first.
+    pub(crate) fn brokers(&self) -> impl Iterator<Item = &Broker<EngineStore>> {
+        self.shards().map(Shard::broker)
     }
 
     fn shards(&self) -> impl Iterator<Item = &Shard> {

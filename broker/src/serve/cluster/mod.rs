@@ -13,6 +13,7 @@ use crate::cluster::links::{Call, Lane, Links, Outcome};
 use crate::cluster::{ClusterInput, FoundMetadata};
 use crate::io::Timer;
 use crate::limits::CONTROLLER_WAIT_MS;
+use crate::partition::ReplicaState;
 use crate::replication::checkpoint::HighWatermarks;
 use crate::replication::session::Positions;
 use crate::settings::ClusterSettings;
@@ -93,6 +94,17 @@ impl<S: Store> Broker<S> {
                 .cluster
                 .as_ref()
                 .is_none_or(|cluster| !cluster.is_broker || self.image.is_alive(self.settings.node_id))
+    }
+
+    /// How the replica of a partition stands, if this shard has one.
+    pub fn replica_state(&self, key: &PartitionKey) -> Option<ReplicaState> {
+        self.partitions.replica_state(key)
+    }
+
+    /// The epoch in which this node leads the quorum, while it does. On shard 0.
+    pub fn controller_epoch(&self) -> Option<i32> {
+        let leader = self.cluster.seat.as_ref()?.replica.quorum.leader();
+        (leader.leader_id == Some(self.settings.node_id)).then_some(leader.epoch)
     }
 
     /// Whether connections may be closed for a stop: see [`ClusterInput::Leave`].

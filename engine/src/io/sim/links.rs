@@ -19,11 +19,13 @@ pub struct SimLink {
     pub doubled_ppm: u64,
     /// Nothing gets through: with the way back cut too, this is a partition.
     pub is_cut: bool,
+    /// As behind a firewall: connections that are made this way carry nothing, and those that are made the other way work.
+    pub blocks_calls: bool,
 }
 
 impl Default for SimLink {
     fn default() -> SimLink {
-        SimLink { latency_ns: 50_000..250_000, lost_ppm: 0, doubled_ppm: 0, is_cut: false }
+        SimLink { latency_ns: 50_000..250_000, lost_ppm: 0, doubled_ppm: 0, is_cut: false, blocks_calls: false }
     }
 }
 

@@ -132,6 +132,12 @@ impl SimWorld {
         self.world.borrow().is_awake(driver)
     }
 
+    /// For a process that gets no turns for a while: its drivers count as awake, and [`SimWorld::next_time`] passes over them.
+    pub fn forget_deadlines(&self) {
+        let drivers = &mut self.world.borrow_mut().drivers;
+        drivers.iter_mut().filter(|driver| driver.machine == self.machine).for_each(|driver| driver.parked = None);
+    }
+
     /// False once the process of the driver of this number has ended.
     pub fn is_alive(&self, driver: usize) -> bool {
         self.world.borrow().drivers[driver].alive

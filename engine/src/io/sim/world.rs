@@ -48,7 +48,7 @@ pub(super) struct DriverState {
     pub(super) waker: Arc<SimWaker>,
     pub(super) peers: Vec<Arc<dyn Waker>>,
     /// Set while it is parked: until when, if it said so.
-    parked: Option<Option<Mono>>,
+    pub(super) parked: Option<Option<Mono>>,
 }
 
 impl DriverState {
@@ -305,7 +305,7 @@ impl World {
         let Op::Connect { to, local, .. } = &mut pending.op else { unreachable!("only connects come here") };
         let from = self.drivers[pending.driver].machine;
         let machine = self.machine_at(from, to.ip())?;
-        if !self.hear_each_other(from, machine) {
+        if !self.hear_each_other(from, machine) || self.links.link(from, machine).blocks_calls {
             return None;
         }
         let ip = if machine == from { to.ip() } else { self.machines[from].address };
@@ -345,7 +345,9 @@ impl World {
 
     fn arrive(&mut self, conn: ConnId) {
         let Some((from, to)) = self.net.way_of(conn) else { return };
-        if !self.hear_each_other(from, to) {
+        // The end that called has the lower number.
+        let (caller, called) = if self.net.far_end(conn).is_some_and(|far| conn.0 < far.0) { (from, to) } else { (to, from) };
+        if !self.hear_each_other(from, to) || self.links.link(caller, called).blocks_calls {
             let again = self.now + Duration::from_nanos(RETRANSMIT_NS);
             return self.plan(again, Event::Arrival(conn));
         }

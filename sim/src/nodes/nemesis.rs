@@ -1,0 +1,117 @@
+//! Faults that destroy nothing which was flushed. They come in any number and overlap, since several of these scripts run at once.
+//! Those that destroy a copy are in `story`.
+
+use super::actor::Actor;
+use super::plan::Feature;
+use super::truth::Checked;
+use engine::io::sim::{Chance, End, SimFaults, SimLink};
+
+const EMFILE: i32 = 24;
+
+pub(super) async fn strike(mut me: Actor) -> Checked {
+    let faults: Vec<_> = me.scene.plan.features.range(Feature::Kill..Feature::Rot).copied().collect();
+    let gap_ms = me.pick(&[300, 1_000, 2_000]);
+    while !faults.is_empty() && !me.scene.is_ending.get() {
+        me.sleep_about(gap_ms).await;
+        if me.scene.is_held.get() {
+            continue;
+        }
+        let (fault, any, scale_ms) = (me.pick(&faults), me.any_node(), me.pick(&[200, 2_000, 5_000]));
+        let id = me.scene.image().controller_id().filter(|_| me.rng.below(4) == 0).unwrap_or(any);
+        let ms = 1 + me.rng.below(scale_ms);
+        tracing::info!("{fault:?} of node {id} for {ms} ms");
+        *me.scene.faults.borrow_mut().entry(format!("{fault:?}")).or_default() += 1;
+        me.scene.deeds.update(|count| count + 1);
+        match fault {
+            Feature::Partitions | Feature::OneWay => cut(&mut me, fault, id, ms).await,
+            Feature::SlowDisk | Feature::FullDisk | Feature::DiskErrors => trouble_disk(&mut me, fault, id, ms).await,
+            _ => trouble_machine(&mut me, fault, id, ms).await,
+        }
+        me.scene.deeds.update(|count| count - 1);
+    }
+    Ok(())
+}
+
+async fn trouble_machine(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
+    let (machine, until) = (me.scene.node(id).machine.clone(), me.now().plus_millis(ms));
+    let end = if fault == Feature::Kill { End::Kill } else { End::PowerCut };
+    match fault {
+        Feature::Kill | Feature::PowerCut if me.rng.coin() => machine.end_after_names(1 + me.rng.below(6), end),
+        Feature::Kill | Feature::PowerCut => machine.end_after(1 + me.rng.below(100), end),
+        Feature::Blackout => {
+            for node in me.scene.nodes.borrow_mut().iter_mut() {
+                node.machine.crash();
+                node.down_until = node.machine.now().plus_millis(me.rng.below(ms));
+            }
+        }
+        Feature::Restart => me.scene.node(id).process.iter_mut().for_each(|process| process.request_stop()),
+        Feature::Pause => {
+            machine.forget_deadlines();
+            me.scene.node(id).paused_until = until;
+        }
+        Feature::Resets => machine.faults(|faults| set_odds(faults, &[Chance::Reset, Chance::PacketLoss], 10_000)),
+        _ => {
+            machine.jump_wall(me.pick(&[1_000, 60_000, 86_400_000]) * me.pick(&[-1, 1]));
+            return machine.drift_wall(me.pick(&[-100_000, 0, 100_000]));
+        }
+    }
+    if fault <= Feature::Restart {
+        me.scene.node(id).down_until = until;
+    }
+    me.sleep(ms).await;
+    match fault {
+        Feature::Kill | Feature::PowerCut => _ = machine.end_not(),
+        Feature::Resets => machine.faults(|faults| set_odds(faults, &[Chance::Reset, Chance::PacketLoss], 0)),
+        _ => {}
+    }
+}
+
+async fn trouble_disk(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
+    const ERRORS: [Chance; 3] = [Chance::ReadError, Chance::WriteError, Chance::SyncError];
+    let (machine, until) = (me.scene.node(id).machine.clone(), me.now().plus_millis(ms));
+    let (used_bytes, fails) = (machine.used_bytes(), fault != Feature::SlowDisk);
+    machine.faults(|faults| match fault {
+        Feature::SlowDisk if me.rng.coin() => faults.disk_stuck_until = until,
+        Feature::SlowDisk => faults.disk_slowness = 50,
+        Feature::FullDisk if me.rng.coin() => faults.short_of = EMFILE,
+        Feature::FullDisk => faults.capacity = used_bytes + me.rng.below(10_000),
+        _ => faults.set_odds(me.pick(&ERRORS), 50_000),
+    });
+    me.scene.node(id).disk_faults += u32::from(fails);
+    me.scene.node(id).is_troubled |= fails;
+    me.scene.node(id).may_need_restart |= fails;
+    me.sleep(ms).await;
+    machine.faults(|faults| match fault {
+        Feature::SlowDisk => faults.disk_slowness = 1,
+        Feature::FullDisk => (faults.short_of, faults.capacity) = (0, u64::MAX),
+        _ => set_odds(faults, &ERRORS, 0),
+    });
+    me.scene.node(id).disk_faults -= u32::from(fails);
+}
+
+fn set_odds(faults: &mut SimFaults, chances: &[Chance], per_million: u64) {
+    chances.iter().for_each(|chance| faults.set_odds(*chance, per_million));
+}
+
+/// Parts the node `id`, perhaps with a second one, from all others or from one. Clients reach both sides.
+async fn cut(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
+    let mut near = vec![id, if me.rng.coin() { id } else { me.any_node() }];
+    let mut far: Vec<i32> = me.scene.ids().into_iter().filter(|other| !near.contains(other)).collect();
+    if me.rng.below(3) == 0 {
+        far = vec![me.pick(&far)];
+    }
+    if me.rng.coin() {
+        std::mem::swap(&mut near, &mut far);
+    }
+    let change: fn(&mut SimLink, bool) = match fault {
+        Feature::Partitions => |link, is_on| link.is_cut = is_on,
+        _ if me.rng.coin() => |link, is_on| link.blocks_calls = is_on,
+        _ => |link, is_on| link.latency_ns.end = if is_on { 2_000_000_000 } else { 1_000_000 },
+    };
+    tracing::info!("from {near:?} to {far:?}");
+    let machine = |id: &i32| me.scene.node(*id).machine.clone();
+    let switch = |is_on| near.iter().for_each(|from| far.iter().for_each(|to| machine(from).link(&machine(to), |link| change(link, is_on))));
+    switch(true);
+    me.sleep(ms).await;
+    switch(false);
+}

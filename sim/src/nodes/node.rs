@@ -1,0 +1,141 @@
+//! One machine of the cluster, and the supervisor that starts its process again whenever it has ended.
+
+use super::plan::{Feature, Plan, pick};
+use super::truth::{Checked, ensure};
+use crate::cluster::process::{DATA, NEVER, Phase, Process, Setup};
+use broker::PartitionKey;
+use broker::metadata::MetadataImage;
+use broker::partition::ReplicaState;
+use engine::io::sim::{Rng, SimWorld};
+use engine::time::Mono;
+use protocol::Uuid;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// All files of a disk.
+pub(super) type Backup = Vec<(PathBuf, Vec<u8>)>;
+
+pub(super) struct Node {
+    pub(super) id: i32,
+    pub(super) machine: SimWorld,
+    pub(super) process: Option<Process>,
+    pub(super) directory: Uuid,
+    /// No process starts before.
+    pub(super) down_until: Mono,
+    pub(super) paused_until: Mono,
+    /// Faults of its disk that are under way.
+    pub(super) disk_faults: u32,
+    /// This process has met one, and may give up.
+    pub(super) is_troubled: bool,
+    /// It may keep a log out of service until it is restarted.
+    pub(super) may_need_restart: bool,
+    /// Since they were last counted.
+    pub(super) turns: u64,
+    pub(super) crashes: u64,
+    setup: Setup,
+    reshards: bool,
+    rng: Rng,
+}
+
+impl Node {
+    pub(super) fn new(plan: &Plan, id: i32, machine: SimWorld, addresses: &[IpAddr]) -> Node {
+        let mut rng = plan.rng(&format!("node {id}"));
+        let latency_ns = pick(&mut rng, &[20_000..200_000, 100_000..2_000_000, 500_000..8_000_000]);
+        machine.faults(|faults| faults.disk_latency_ns = latency_ns);
+        let mut node = Node {
+            id,
+            machine,
+            process: None,
+            directory: Uuid::ZERO,
+            down_until: Mono(0).plus_millis(rng.below(2) * rng.below(1_000)),
+            paused_until: Mono(0),
+            disk_faults: 0,
+            is_troubled: false,
+            may_need_restart: false,
+            turns: 0,
+            crashes: 0,
+            setup: Setup { shards: pick(&mut rng, &[1, 1, 2, 3]), ..plan.setup(id, addresses) },
+            reshards: plan.has(Feature::Resharding),
+            rng,
+        };
+        node.wipe();
+        node
+    }
+
+    /// Lets the process act, start or end; false if there was nothing to do.
+    pub(super) fn step(&mut self, now: Mono) -> Checked<bool> {
+        let Some(process) = &mut self.process else {
+            if now >= self.down_until {
+                self.start();
+            }
+            return Ok(self.process.is_some());
+        };
+        if !process.lives(&self.machine) {
+            tracing::info!("ended by {:?}", self.machine.last_end());
+            self.crashes += 1;
+        } else if process.phase() == Phase::Ended {
+            tracing::info!("ended by itself: {:?}", process.failure());
+            if let Some(reason) = process.failure() {
+                ensure!(self.is_troubled, "gave up: node {}: {reason}", self.id);
+                self.down_until = self.down_until.max(now.plus_millis(500));
+            }
+            self.machine.kill();
+        } else {
+            let ran = now >= self.paused_until && process.step(&self.machine);
+            self.turns += u64::from(ran);
+            return Ok(ran);
+        }
+        self.process = None;
+        Ok(true)
+    }
+
+    fn start(&mut self) {
+        if self.reshards {
+            self.setup.shards = pick(&mut self.rng, &[1, 2, 3]);
+        }
+        tracing::info!("starts with {} shards", self.setup.shards);
+        self.is_troubled = self.disk_faults > 0;
+        self.process = Some(Process::start(&self.machine, &self.setup, Rng::new(self.rng.next_u64())));
+    }
+
+    /// When it acts although nothing happens in the world.
+    pub(super) fn due(&self, now: Mono) -> Mono {
+        Some(if self.process.is_some() { self.paused_until } else { self.down_until }).filter(|at| *at > now).unwrap_or(NEVER)
+    }
+
+    /// The newest metadata that it acts on.
+    pub(super) fn image(&self) -> Option<&Arc<MetadataImage>> {
+        Some(self.process.as_ref()?.brokers().next().filter(|broker| broker.is_ready())?.image())
+    }
+
+    /// The version of the metadata that all its shards act on.
+    pub(super) fn version(&self) -> i64 {
+        self.process.iter().flat_map(Process::brokers).map(|broker| broker.image().version()).min().unwrap_or(-1)
+    }
+
+    pub(super) fn replica(&self, key: PartitionKey) -> Option<ReplicaState> {
+        self.process.as_ref()?.brokers().find_map(|broker| broker.replica_state(&key))
+    }
+
+    /// Gives it an empty disk.
+    pub(super) fn wipe(&mut self) {
+        self.restore(&vec![(Path::new(DATA[0]).join(".keep"), Vec::new())]);
+        self.directory = Uuid((1 << 64 | u128::from(self.rng.next_u64())).to_be_bytes());
+        self.setup.broker.cluster.iter_mut().for_each(|cluster| cluster.directory_ids = vec![self.directory]);
+    }
+
+    pub(super) fn back_up(&self) -> Backup {
+        let read = |(path, _)| self.machine.read_file(&path).ok().map(|bytes| (path, bytes));
+        self.machine.fs_list().into_iter().filter_map(read).collect()
+    }
+
+    pub(super) fn restore(&self, backup: &Backup) {
+        assert!(self.process.is_none(), "a disk is replaced while no process runs");
+        self.machine.wipe();
+        for (path, bytes) in backup {
+            #[expect(clippy::expect_used, reason = "the disk is empty and works")]
+            self.machine.write_file(path, bytes).expect("an empty disk takes a file");
+        }
+    }
+}

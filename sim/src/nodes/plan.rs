@@ -1,0 +1,153 @@
+//! What a run of several nodes is made of. Each seed has some of the features, and settings of its own.
+
+use crate::cluster::process::{PORT, Setup};
+use crate::cluster::{self, plan::stream};
+use broker::BrokerSettings;
+use broker::config::Values;
+use broker::settings::{ClusterSettings, ControllerListener, ListenerSettings};
+use clap::ValueEnum;
+use engine::io::sim::Rng;
+use engine::log::LogLimits;
+use raft::Address;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+
+const CONTROLLER_PORT: u16 = 9093;
+
+/// Everything that a run may have or not have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum Feature {
+    /// Producers with acks=1, which leave tails that no follower has.
+    Tails,
+    /// Offsets are committed and read back.
+    Commits,
+    /// Topics with retention by size.
+    Retention,
+    /// Topics that keep the newest record of each key.
+    Compaction,
+    /// Topics are deleted and made again under their names.
+    TopicChanges,
+    /// Replicas are moved away and back, and moves are cancelled.
+    Reassignments,
+    /// Preferred leaders are elected.
+    Elections,
+    /// Records are deleted by request.
+    DeleteRecords,
+    /// `min.insync.replicas` is altered.
+    MinIsr,
+    /// A start has another number of shards.
+    Resharding,
+    /// A process is killed.
+    Kill,
+    /// A machine loses its power.
+    PowerCut,
+    /// All machines do.
+    Blackout,
+    /// A clean stop.
+    Restart,
+    /// A process stands still.
+    Pause,
+    /// Nothing passes between some nodes and the others.
+    Partitions,
+    /// A node cannot call others, which can call it, or the reverse; or one direction is seconds late.
+    OneWay,
+    /// Connections break, and packets are lost.
+    Resets,
+    /// A wall clock jumps and drifts.
+    Clocks,
+    /// A disk is slow or stuck.
+    SlowDisk,
+    /// A disk is full, or descriptors run out.
+    FullDisk,
+    /// Reads, writes and flushes fail.
+    DiskErrors,
+    /// A bit of a segment flips at rest.
+    Rot,
+    /// A disk is replaced by an empty one.
+    Wipe,
+    /// A disk is replaced by an earlier copy of itself.
+    Yesterday,
+}
+
+/// A run before it begins.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// Everything else follows from it.
+    pub seed: u64,
+    /// What the run has.
+    pub features: BTreeSet<Feature>,
+    /// Virtual time until the faults stop, in seconds.
+    pub seconds: u64,
+    /// Brokers, with ids from 1.
+    pub nodes: usize,
+    /// So many of the first are controllers too.
+    pub voters: usize,
+}
+
+impl Plan {
+    /// The plan of a seed.
+    pub fn draw(seed: u64) -> Plan {
+        let mut rng = stream(seed, "nodes");
+        let odds = |feature: &Feature| match feature {
+            _ if *feature < Feature::Kill => 55,
+            _ if *feature < Feature::Rot => 35,
+            _ => 15,
+        };
+        let features = Feature::value_variants().iter().copied().filter(|it| rng.below(100) < odds(it)).collect();
+        let (nodes, voters) = pick(&mut rng, &[(3, 3), (3, 3), (3, 3), (3, 3), (5, 3), (5, 5)]);
+        Plan { seed, features, seconds: 10 + rng.below(20), nodes, voters }
+    }
+
+    /// Whether the run has it.
+    pub fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    /// The rng of one part of the run.
+    pub(super) fn rng(&self, part: &str) -> Rng {
+        stream(self.seed, part)
+    }
+
+    /// How the node `id` is started, but for its directory id and its shards.
+    pub(super) fn setup(&self, id: i32, addresses: &[IpAddr]) -> Setup {
+        let rng = &mut self.rng("settings");
+        let numbers = [
+            ("offsets.topic.num.partitions", pick(rng, &[1, 2])),
+            ("offsets.topic.replication.factor", 3),
+            // Clocks jump by days here.
+            ("offsets.retention.minutes", 1_000_000),
+            ("min.insync.replicas", pick(rng, &[1, 2, 2])),
+            ("replica.lag.time.max.ms", pick(rng, &[1_000, 2_000, 30_000])),
+            ("replica.fetch.max.bytes", pick(rng, &[2 << 10, 1 << 20])),
+            ("replica.high.watermark.checkpoint.interval.ms", pick(rng, &[500, 5_000])),
+            ("leader.imbalance.check.interval.seconds", pick(rng, &[2, 300])),
+            ("metadata.log.max.record.bytes.between.snapshots", pick(rng, &[500, 4 << 10, 1 << 20])),
+            ("controller.quorum.fetch.max.bytes", pick(rng, &[300, 1 << 20])),
+            ("max.incremental.fetch.session.cache.slots", pick(rng, &[0, 1_000, 1_000])),
+        ];
+        let statics: Values = numbers.into_iter().map(|(key, value)| (key.to_owned(), value.to_string())).collect();
+        let (ip, at) = (addresses[id as usize - 1], |ip: &IpAddr| Address { host: ip.to_string(), port: CONTROLLER_PORT });
+        let controller = ControllerListener { bind: SocketAddr::new(ip, CONTROLLER_PORT), advertised: at(&ip) };
+        let is_voter = id as usize <= self.voters;
+        let cluster = ClusterSettings {
+            controller: is_voter.then_some(controller),
+            voters: (1..).zip(addresses[..self.voters].iter().map(at)).collect(),
+            auto_join: is_voter,
+            selects_by_rack: rng.below(4) == 0,
+            ..ClusterSettings::new(&statics)
+        };
+        let listener = ListenerSettings { name: "PLAINTEXT".to_owned(), bind: SocketAddr::new(ip, PORT), advertised: None };
+        let mut broker = BrokerSettings::new(id, vec![listener], statics);
+        (broker.cluster_id, broker.cluster) = (Some("a-simulated-cluster-00".to_owned()), Some(cluster));
+        // Each node has limits of its own, so the segments of replicas end at different offsets.
+        let own = &mut self.rng(&format!("limits of {id}"));
+        let alone = cluster::Plan::draw(own.next_u64()).setup();
+        let log_limits = LogLimits { segment_bytes_max: pick(own, &[8 << 10, 16 << 10, 64 << 10]), ..alone.log_limits };
+        Setup { log_limits, folders: 1, quic: None, broker, ..alone }
+    }
+}
+
+/// One of `values`, which is not empty.
+pub(super) fn pick<T: Clone>(rng: &mut Rng, values: &[T]) -> T {
+    values[rng.below(values.len() as u64) as usize].clone()
+}

@@ -1,0 +1,158 @@
+//! A run from its first topic to its last look, and the faults that destroy a copy.
+//!
+//! No cluster survives the loss of its last good copy. So a copy is destroyed only while all replicas are in sync and all voters are
+//! known by their disks, and other faults wait until the cluster can know of the loss.
+
+use super::actor::{Actor, PATIENCE_MS};
+use super::node::Backup;
+use super::operator::{LASTING_TOPIC, PASSING_TOPIC};
+use super::plan::Feature;
+use super::scene::Scene;
+use super::truth::{Checked, ensure, key_of};
+use super::{committer, consumer, nemesis, operator, producer};
+use crate::cluster::process::NEVER;
+use engine::log::is_log_folder;
+use std::rc::Rc;
+
+/// Milliseconds until the operator restarts nodes whose disks have failed, if the cluster is not whole by then.
+const RESTART_MS: u64 = 10_000;
+/// Turns of a node in a second without clients, at most.
+const IDLE_TURNS_MAX: u64 = 1_500;
+
+pub(super) async fn tell(mut me: Actor) -> Checked {
+    let scene = Rc::clone(&me.scene);
+    let (plan, deadline) = (&scene.plan, me.now().plus_millis(PATIENCE_MS));
+    while let Some(name) = [LASTING_TOPIC, PASSING_TOPIC].into_iter().find(|name| scene.image().topic(name).is_none()) {
+        ensure!(me.now() < deadline, "stuck: no topic can be made; {:?}", scene.check_whole());
+        me.sleep(200).await;
+        operator::create(&mut me, name).await?;
+    }
+    (0..me.pick(&[2, 3])).for_each(|n| Actor::spawn(&scene, &format!("producer {n}"), producer::idempotent));
+    (0..me.pick(&[1, 2, 3])).for_each(|n| Actor::spawn(&scene, &format!("nemesis {n}"), nemesis::strike));
+    Actor::spawn(&scene, "the consumer", consumer::roam);
+    Actor::spawn(&scene, "the operator", operator::operate);
+    if plan.has(Feature::Tails) {
+        Actor::spawn(&scene, "the hasty producer", producer::hasty);
+    }
+    if plan.has(Feature::Commits) {
+        Actor::spawn(&scene, "the committer", committer::commit);
+    }
+    let losses: Vec<_> = plan.features.range(Feature::Rot..).copied().collect();
+    let act_ms = plan.seconds * 1_000 / (losses.len() as u64 + 1);
+    for loss in losses {
+        lose_copy(&mut me, loss, act_ms).await?;
+    }
+    me.sleep(act_ms).await;
+    scene.is_ending.set(true);
+    finish(&mut me).await
+}
+
+/// Ends all faults and waits until the cluster is whole.
+async fn heal(me: &Actor) -> Checked {
+    me.scene.is_held.set(true);
+    while me.scene.deeds.get() > 0 {
+        me.sleep(100).await;
+    }
+    tracing::info!("the faults have stopped");
+    if me.until(RESTART_MS, Scene::check_whole).await.is_err() {
+        for node in me.scene.nodes.borrow_mut().iter_mut().filter(|node| node.may_need_restart) {
+            tracing::info!("the operator restarts node {}", node.id);
+            *me.scene.faults.borrow_mut().entry("RestartByOperator".to_owned()).or_default() += 1;
+            node.may_need_restart = false;
+            node.process.iter_mut().for_each(|process| process.request_stop());
+        }
+    }
+    me.until(PATIENCE_MS, Scene::check_whole).await
+}
+
+/// Destroys a copy after so many milliseconds of other faults.
+async fn lose_copy(me: &mut Actor, loss: Feature, after_ms: u64) -> Checked {
+    let (id, scene, mut backup) = (me.any_node(), Rc::clone(&me.scene), Backup::new());
+    me.sleep(after_ms / 2).await;
+    if loss == Feature::Yesterday {
+        // A copy of a running node would not be noticed: it knows the process that registered last.
+        scene.node(id).machine.crash();
+        backup = scene.node(id).back_up();
+    }
+    me.sleep(after_ms / 2).await;
+    heal(me).await?;
+    // Heartbeats and packets that the faults have delayed still have their effects.
+    me.sleep(2_000).await;
+    heal(me).await?;
+    tracing::info!("{loss:?} of node {id}");
+    *scene.faults.borrow_mut().entry(format!("{loss:?}")).or_default() += 1;
+    let epoch = scene.image().broker_epoch(id);
+    scene.node(id).down_until = NEVER;
+    if loss == Feature::Rot {
+        // After a crash, rot in the last writes cannot be told from a torn write.
+        scene.node(id).process.iter_mut().for_each(|process| process.request_stop());
+    } else {
+        scene.node(id).machine.crash();
+    }
+    me.until(PATIENCE_MS, |scene| {
+        ensure!(scene.node(id).process.is_none(), "node {id} does not stop");
+        // A voter that has forgotten records under its old directory id must not be needed to elect the node that has them.
+        ensure!(loss != Feature::Yesterday || !scene.image().is_alive(id), "node {id} is not fenced");
+        Ok(())
+    })
+    .await?;
+    match loss {
+        Feature::Rot => rot(me, id)?,
+        Feature::Wipe => scene.node(id).wipe(),
+        _ => scene.node(id).restore(&backup),
+    }
+    scene.node(id).down_until = me.now();
+    me.until(PATIENCE_MS, |scene| {
+        ensure!(scene.image().broker_epoch(id) != epoch, "node {id} does not register");
+        Ok(())
+    })
+    .await?;
+    if loss == Feature::Rot {
+        // It is found when it is read.
+        heal(me).await?;
+        consumer::audit(me).await?;
+    }
+    scene.is_held.set(false);
+    Ok(())
+}
+
+fn rot(me: &mut Actor, id: i32) -> Checked {
+    let machine = me.scene.node(id).machine.clone();
+    let mut segments = machine.fs_list();
+    segments.retain(|(path, size_bytes)| {
+        let folder = path.parent().and_then(|folder| folder.file_name()?.to_str()).unwrap_or_default();
+        *size_bytes > 0 && path.extension().is_some_and(|kind| kind == "log") && folder.starts_with('t') && is_log_folder(folder)
+    });
+    if !segments.is_empty() {
+        let (path, size_bytes) = me.pick(&segments);
+        let position = me.rng.below(size_bytes);
+        tracing::info!("byte {position} of {} rots", path.display());
+        machine.flip_bit(path, position, me.rng.below(8) as u8)?;
+    }
+    Ok(())
+}
+
+/// Every client gets its answers, every replica has and serves the whole log, and the nodes come to rest.
+async fn finish(me: &mut Actor) -> Checked {
+    heal(me).await?;
+    me.until(PATIENCE_MS, |scene| {
+        ensure!(scene.running.borrow().len() == 1, "{:?} get no answer; {:?}", &scene.running.borrow()[1..], scene.check_whole());
+        scene.check_whole()?;
+        for key in scene.image().topics().flat_map(|topic| &topic.partitions).map(key_of) {
+            let mut truth = scene.truth.borrow_mut();
+            let (log, replicas): (_, Vec<_>) = (truth.log(key), scene.nodes.borrow().iter().map(|node| node.replica(key)).collect());
+            let are_level = replicas.iter().flatten().all(|it| [it.offsets.end, it.high_watermark] == [log.committed; 2]);
+            ensure!(are_level, "{} is committed up to {}, with {replicas:?}", log.name, log.committed);
+        }
+        Ok(())
+    })
+    .await?;
+    consumer::audit(me).await?;
+    me.scene.partitions().into_iter().try_for_each(|key| me.scene.truth.borrow_mut().log(key).check_compacted())?;
+    let before: Vec<u64> = me.scene.nodes.borrow().iter().map(|node| node.turns).collect();
+    me.sleep(1_000).await;
+    for (node, before) in me.scene.nodes.borrow().iter().zip(before) {
+        ensure!(node.turns - before < IDLE_TURNS_MAX, "spinning: node {} takes {} turns in an idle second", node.id, node.turns - before);
+    }
+    Ok(())
+}

@@ -176,7 +176,11 @@ fn repeat(level: Level, seed: u64, seconds: Option<u64>, once: &Done) -> Result<
 }
 
 fn command(level: Level, seed: u64) -> String {
-    let level = match level { Level::Cluster => "", Level::Logs => " --logs", Level::Nodes => " --nodes" };
+    let level = match level {
+        Level::Cluster => "",
+        Level::Logs => " --logs",
+        Level::Nodes => " --nodes",
+    };
     format!("cargo run --release -p sim -- --seed {seed}{level} --trace")
 }
 

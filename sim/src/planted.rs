@@ -81,6 +81,34 @@ pub const PLANTED: &[&str] = &[
     "broker: record an alteration that is refused",
     "broker: leave configurations out of snapshots",
     "broker: keep the settings of logs as they were",
+    "controller: elect any replica rather than none",
+    "controller: keep replicas eligible while commits go on",
+    "controller: keep a replica eligible that lost its disk",
+    "controller: take new replicas for in sync",
+    "follower: learn no producers",
+    "follower: remember batches that were cut",
+    "follower: stay below its leader's start",
+    "follower: take its whole log for committed at a start",
+    "leader: commit without a follower that is joining",
+    "leader: commit with too few in sync",
+    "leader: commit before its own flush",
+    "leader: take what is fetched for flushed",
+    "leader: propose a follower that is behind",
+    "leader: keep a proposal for ever",
+    "leader: count a fetch that diverges",
+    "leader: go on after storage dropped records",
+    "leader: let an unknown producer begin anywhere",
+    "leader: serve what is not committed",
+    "leader: let every epoch end with the log",
+    "leader: keep producers waiting as a follower",
+    "leader: forget where its epoch began",
+    "leader: coordinate without reading the commits",
+    "quorum: vote for a shorter log",
+    "quorum: lead without votes",
+    "quorum: commit without a majority",
+    "quorum: leave a lost disk among the voters",
+    "quorum: skip the flush",
+    "quorum: apply records that were cut",
 ];
 
 /// How one bug was caught, or not.
@@ -98,14 +126,18 @@ pub struct Verdict {
     pub real: Duration,
 }
 
-/// Plants `bug` and runs seeds of both levels in turn until one finds something, or `patience` is over.
+/// Plants `bug` and runs seeds of the levels that have it in turn until one finds something, or `patience` is over.
 pub fn examine(bug: &'static str, patience: Duration) -> Verdict {
     let began = Instant::now();
     let mut verdict = Verdict { bug, found: None, runs: 0, simulated: Duration::ZERO, real: Duration::ZERO };
     marks::plant(Some(bug));
     for seed in 1.. {
         // What only a broker can do wrong, logs by themselves do not show.
-        let levels = if bug.starts_with("engine") { &[Level::Cluster, Level::Logs][..] } else { &[Level::Cluster] };
+        let levels = match bug.split(':').next() {
+            Some("engine") => &[Level::Cluster, Level::Logs][..],
+            Some("broker") => &[Level::Cluster],
+            _ => &[Level::Nodes],
+        };
         for &level in levels {
             verdict.runs += 1;
             match caught(level, seed, None) {

@@ -49,10 +49,17 @@ pub fn missing() -> Vec<&'static str> {
 #[cfg(test)]
 pub(crate) fn literals(prefix: &str) -> std::collections::BTreeSet<String> {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate lies in the workspace");
-    let mut queue: Vec<_> =
-        ["engine/src", "broker/src", "raft/src", "node/src", "transport/src", "transport-tcp/src", "transport-quic/src"]
-            .map(|dir| root.join(dir))
-            .into();
+    let mut queue: Vec<_> = [
+        "engine/src",
+        "broker/src",
+        "raft/src",
+        "node/src",
+        "transport/src",
+        "transport-tcp/src",
+        "transport-quic/src",
+    ]
+    .map(|dir| root.join(dir))
+    .into();
     let mut found = std::collections::BTreeSet::new();
     while let Some(path) = queue.pop() {
         if path.is_dir() {

@@ -37,7 +37,7 @@ pub fn elect(
     // All of these have every committed record: the high watermark stands still while the ISR is too small.
     let mut eligible: Vec<i32> = old.isr.iter().chain(old.eligible_leader_replicas.iter().flatten()).copied().collect();
     eligible.retain(|id| new.replicas.contains(id) && !new.isr.contains(id));
-    if image.has_elr() {
+    if image.has_elr() && !marks::planted!("controller: keep a replica eligible that lost its disk") {
         eligible.retain(|id| election != Election::Without(*id));
     }
     let is_kept = |id: &i32| directory_of(&new, *id) != LOST_DIRECTORY;
@@ -46,7 +46,9 @@ pub fn elect(
     let in_sync = preferred.into_iter().chain([old.leader]).chain(usable()).find(|id| new.isr.contains(id));
     let clean = in_sync.or_else(|| usable().find(|id| eligible.contains(id)));
     let last = usable().find(|id| eligible.is_empty() && old.last_known_elr.as_deref() == Some(&[*id]));
-    let may_lose = election == Election::Unclean || topic.settings.unclean_leader_election_enable;
+    let may_lose = election == Election::Unclean
+        || topic.settings.unclean_leader_election_enable
+        || marks::planted!("controller: elect any replica rather than none");
     let running = new.replicas.iter().copied().filter(|id| image.is_active(*id) && is_kept(id));
     let unclean = last.or_else(|| usable().chain(running).next().filter(|_| may_lose));
 
@@ -69,7 +71,10 @@ pub fn elect(
         // Without the feature, the last members stay in the ISR.
         new.isr.clone_from(&eligible);
     }
-    let keeps_eligible = image.has_elr() && new.isr.len() < topic.min_isr(&new) && !eligible.is_empty();
+    let keeps_eligible = image.has_elr()
+        && (new.isr.len() < topic.min_isr(&new)
+            || marks::planted!("controller: keep replicas eligible while commits go on"))
+        && !eligible.is_empty();
     eligible.sort_unstable();
     new.eligible_leader_replicas = keeps_eligible.then_some(eligible);
     if new.leader >= 0 {

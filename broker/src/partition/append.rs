@@ -128,6 +128,7 @@ impl<S: Store> Partitions<S> {
                 let taken = Taken::from(accepted);
                 if self.settings.cluster.is_some()
                     && taken.sequenced.is_some_and(|batch| partition.producers.doubts(&batch))
+                    && !marks::planted!("leader: let an unknown producer begin anywhere")
                 {
                     let message =
                         Some("this leader has not seen the producer's earlier batches: send again".to_owned());
@@ -238,7 +239,9 @@ impl<S: Store> Partitions<S> {
         let Some(partition) = self.by_key.get_mut(&key) else { return };
         partition.cut(from);
         match partition.role {
-            Role::Leader(_) if partition.is_replicated => {
+            Role::Leader(_)
+                if partition.is_replicated && !marks::planted!("leader: go on after storage dropped records") =>
+            {
                 (partition.is_stepping_down, self.wants_review) = (true, true)
             }
             Role::Leader(_) => {}

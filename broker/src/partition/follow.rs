@@ -109,6 +109,7 @@ impl<S: Store> Partitions<S> {
         let is_apart = start > asked.fetch_offset || (asked.last_fetched_epoch < 0 && start != asked.fetch_offset);
         if start >= 0
             && is_apart
+            && !marks::planted!("follower: stay below its leader's start")
             && self.is_at(&key, asked)
             && let Some(partition) = self.by_key.get_mut(&key)
         {
@@ -155,7 +156,9 @@ impl<S: Store> Partitions<S> {
                 key.index
             );
         }
-        partition.cut(offsets.end);
+        if !marks::planted!("follower: remember batches that were cut") {
+            partition.cut(offsets.end);
+        }
         (partition.offsets, partition.is_truncating) = (offsets, false);
         partition.high_watermark = partition.high_watermark.min(offsets.durable).max(offsets.start);
         self.store.retain_from(partition.log, partition.high_watermark);
@@ -208,7 +211,9 @@ fn take<S: Store>(
         }
         store.append_verbatim(partition.log, &batch)?;
         partition.offsets.end = batch.next_offset();
-        if let Some(sequenced) = Sequenced::of(batch.header()) {
+        if let Some(sequenced) = Sequenced::of(batch.header())
+            && !marks::planted!("follower: learn no producers")
+        {
             partition.producers.record(&sequenced, batch.base_offset(), batch.max_timestamp(), now.wall_ms);
             partition.count_for_snapshot(batch.size_bytes());
         }

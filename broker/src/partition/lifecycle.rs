@@ -111,6 +111,11 @@ impl<S: Store> Partitions<S> {
         partition.is_offline = adopted.is_offline;
         if self.settings.cluster.is_some() {
             let checkpointed = self.checkpointed.0.remove(&key).map_or(0, |(_, offset)| offset);
+            let checkpointed = if marks::planted!("follower: take its whole log for committed at a start") {
+                i64::MAX
+            } else {
+                checkpointed
+            };
             partition.high_watermark = checkpointed.min(partition.offsets.durable).max(partition.offsets.start);
             self.store.retain_from(log, partition.high_watermark);
             partition.role = Role::Follower(Follower::default());

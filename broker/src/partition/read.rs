@@ -192,7 +192,11 @@ fn find<S: Store>(
     }
     let range = ReadRange {
         from: ask.offset,
-        upto: if is_replica { offsets.end } else { partition.high_watermark },
+        upto: if is_replica || marks::planted!("leader: serve what is not committed") {
+            offsets.end
+        } else {
+            partition.high_watermark
+        },
         max_bytes: ask.bytes_max.min(budget.left),
         // A follower that wants no bytes only acknowledges.
         at_least_one: (budget.found == 0 || ask.first_of_each) && !(is_replica && ask.bytes_max == 0),
@@ -231,6 +235,7 @@ pub(super) fn diverging<S: Store>(store: &S, partition: &Partition<S::Chunk>, as
         return None;
     }
     let (epoch, end) = end_of_epoch(store, partition, ask.last_epoch);
+    let end = if marks::planted!("leader: let every epoch end with the log") { partition.offsets.end } else { end };
     (epoch < ask.last_epoch || end < ask.offset).then_some((epoch, end))
 }
 

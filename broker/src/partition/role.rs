@@ -58,12 +58,15 @@ impl<S: Store> Partitions<S> {
         if state.leader != self.settings.node_id {
             if is_new_epoch {
                 partition.role = Role::Follower(Follower::default());
-                self.dismiss(key, ErrorCode::NotLeaderOrFollower);
+                if !marks::planted!("leader: keep producers waiting as a follower") {
+                    self.dismiss(key, ErrorCode::NotLeaderOrFollower);
+                }
             }
             return;
         }
         let mut leader = match &mut partition.role {
             Role::Leader(leader) if !is_new_epoch => std::mem::take(leader),
+            _ if marks::planted!("leader: forget where its epoch began") => Leader::new(0),
             _ => Leader::new(partition.offsets.end),
         };
         leader.assign(state, min_isr, self.now_ms);

@@ -69,7 +69,8 @@ impl Progress {
     }
 
     fn may_join(&self, committed: i64, now_ms: u64) -> bool {
-        now_ms < self.heard_until_ms && self.flushed() >= committed
+        now_ms < self.heard_until_ms
+            && (self.flushed() >= committed || marks::planted!("leader: propose a follower that is behind"))
     }
 }
 
@@ -81,7 +82,7 @@ impl Leader {
 
     /// Takes replicas and ISR as the metadata has them.
     pub(crate) fn assign(&mut self, state: &PartitionImage, min_isr: usize, now_ms: u64) {
-        if state.partition_epoch != self.partition_epoch {
+        if state.partition_epoch != self.partition_epoch && !marks::planted!("leader: keep a proposal for ever") {
             self.withdraw(0);
         }
         let follower = |id: &i32| {
@@ -116,8 +117,13 @@ impl Leader {
 
     /// Up to where all replicas that count have flushed; `None` while the high watermark stands still.
     pub(crate) fn committed(&self, own_flushed: i64, now_ms: u64) -> Option<i64> {
-        let counts = |it: &&Progress| it.is_in_isr || it.is_proposed || now_ms < it.joining_until_ms;
-        self.has_min_isr()
+        let own_flushed = if marks::planted!("leader: commit before its own flush") { i64::MAX } else { own_flushed };
+        let counts = |it: &&Progress| {
+            it.is_in_isr
+                || ((it.is_proposed || now_ms < it.joining_until_ms)
+                    && !marks::planted!("leader: commit without a follower that is joining"))
+        };
+        (self.has_min_isr() || marks::planted!("leader: commit with too few in sync"))
             .then(|| self.followers.iter().filter(counts).map(Progress::flushed).fold(own_flushed, i64::min))
     }
 
@@ -145,7 +151,11 @@ impl Leader {
         now_ms: u64,
     ) -> Result<(), ErrorCode> {
         let follower = self.followers.iter_mut().find(|it| it.id == fetch.id).ok_or(ErrorCode::UnknownLeaderEpoch)?;
-        fetch.flushed = fetch.flushed.min(offset);
+        fetch.flushed = if marks::planted!("leader: take what is fetched for flushed") {
+            offset
+        } else {
+            fetch.flushed.min(offset)
+        };
         match follower.fetch {
             Some(last) if fetch.broker_epoch != -1 && fetch.broker_epoch < last.broker_epoch => {
                 return Err(ErrorCode::NotLeaderOrFollower);

@@ -121,7 +121,8 @@ impl<S: Store> Broker<S> {
     fn coordinate(&mut self, key: PartitionKey) {
         if self.partitions.leads(&key) {
             self.group_load_begins(key.index);
-            self.partitions.start_replay(key, ReplayOf::Offsets(key.index), 0);
+            let from = if marks::planted!("leader: coordinate without reading the commits") { i64::MAX } else { 0 };
+            self.partitions.start_replay(key, ReplayOf::Offsets(key.index), from);
         } else {
             self.groups.transactions.forget(key.index);
             self.groups.coordinator.unload(self.now, key.index);

@@ -128,6 +128,7 @@ impl QuorumLog {
         match op {
             DiskOp::SaveState(text) => log::replace(&self.io, &self.dir.join(STATE), text.into_bytes()).await?,
             DiskOp::Append(batches) => self.append(batches).await?,
+            DiskOp::Flush if marks::planted!("quorum: skip the flush") => {}
             DiskOp::Flush => {
                 self.flush().await?;
                 self.promise(self.end).await?;

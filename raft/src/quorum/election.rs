@@ -72,7 +72,9 @@ impl Quorum {
 
     pub(super) fn drive_election(&mut self) {
         let (Role::Prospective(election) | Role::Candidate(election)) = &self.role else { return };
-        let is_won = self.voters().has_majority(|voter| election.is_granted_by(voter));
+        let is_won = self
+            .voters()
+            .has_majority(|voter| election.is_granted_by(voter) || marks::planted!("quorum: lead without votes"));
         let is_lost = !self.voters().has_majority(|voter| election.votes.get(&voter.id) != Some(&Vote::Rejected));
         let is_over = self.clock.poll(election.deadline_ms);
         match self.state() {
@@ -127,7 +129,7 @@ impl Quorum {
             self.enter_epoch(asked.replica_epoch);
         }
         self.check_receiver(ReplicaKey { id: voter_id, directory_id: asked.voter_directory_id })?;
-        let is_up_to_date = end >= self.log.end();
+        let is_up_to_date = end >= self.log.end() || marks::planted!("quorum: vote for a shorter log");
         let granted = match (&self.role, self.state.voted) {
             (Role::Leader(_), _) => false,
             (Role::Follower(follower), _) if follower.believes_in_leader() => false,

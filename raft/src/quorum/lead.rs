@@ -141,7 +141,7 @@ impl Quorum {
     fn raise_high_watermark(&mut self) {
         let Role::Leader(leader) = &mut self.role else { return };
         let flushed = |voter: ReplicaKey| {
-            if voter.names(self.config.local) {
+            if voter.names(self.config.local) || marks::planted!("quorum: commit without a majority") {
                 Some(self.flushed_offset)
             } else {
                 leader.replicas.progress(voter).end_offset

@@ -40,7 +40,11 @@ pub(super) struct Actor {
 }
 
 impl Actor {
-    pub(super) fn spawn<F: Future<Output = Checked> + 'static>(scene: &Rc<Scene>, name: &str, script: impl FnOnce(Actor) -> F) {
+    pub(super) fn spawn<F: Future<Output = Checked> + 'static>(
+        scene: &Rc<Scene>,
+        name: &str,
+        script: impl FnOnce(Actor) -> F,
+    ) {
         let wait = Wait::default();
         let actor = Actor { scene: Rc::clone(scene), rng: scene.plan.rng(name), wait: Rc::clone(&wait), link: None };
         scene.running.borrow_mut().push(name.to_owned());
@@ -136,6 +140,9 @@ impl Actor {
     async fn wait(&self, until: Mono, conn: Option<ConnId>) {
         self.wait.set((until, conn));
         let mut has_waited = false;
-        std::future::poll_fn(|_| if std::mem::replace(&mut has_waited, true) { Poll::Ready(()) } else { Poll::Pending }).await;
+        std::future::poll_fn(
+            |_| if std::mem::replace(&mut has_waited, true) { Poll::Ready(()) } else { Poll::Pending },
+        )
+        .await;
     }
 }

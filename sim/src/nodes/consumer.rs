@@ -3,10 +3,10 @@
 use super::actor::{Actor, PATIENCE_MS};
 use super::truth::{Checked, RecordId, ensure};
 use broker::PartitionKey;
+use protocol::Reader;
 use protocol::batch::{Limits, iter_batches};
 use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use protocol::Reader;
 
 /// Reads a while at one replica, mostly near the end, then at another.
 pub(super) async fn roam(mut me: Actor) -> Checked {
@@ -41,7 +41,10 @@ pub(super) async fn audit(me: &mut Actor) -> Checked {
                     break;
                 }
                 let name = me.scene.truth.borrow_mut().log(key).name.clone();
-                ensure!(me.now() < deadline, "stuck: node {id} does not serve {name} from {offset} to {end}, with {replica:?}");
+                ensure!(
+                    me.now() < deadline,
+                    "stuck: node {id} does not serve {name} from {offset} to {end}, with {replica:?}"
+                );
                 match fetch(me, id, key, offset).await? {
                     Some(next) if next > offset => offset = next,
                     _ => me.sleep(100).await,
@@ -54,7 +57,12 @@ pub(super) async fn audit(me: &mut Actor) -> Checked {
 
 /// Where to go on; `None` after an error.
 async fn fetch(me: &mut Actor, from: i32, key: PartitionKey, mut offset: i64) -> Checked<Option<i64>> {
-    let partition = FetchPartition { partition: key.index, fetch_offset: offset, partition_max_bytes: 32 << 10, ..Default::default() };
+    let partition = FetchPartition {
+        partition: key.index,
+        fetch_offset: offset,
+        partition_max_bytes: 32 << 10,
+        ..Default::default()
+    };
     let topics = vec![FetchTopic { topic_id: key.topic, partitions: vec![partition], ..Default::default() }];
     let request = FetchRequest { max_wait_ms: 200, min_bytes: 1, topics, ..Default::default() };
     let Some(answer) = me.ask(from, 13, &request).await? else { return Ok(None) };
@@ -72,7 +80,11 @@ async fn fetch(me: &mut Actor, from: i32, key: PartitionKey, mut offset: i64) ->
         for record in batch.records(&Limits::default())?.iter() {
             let record = record?;
             let mut value = Reader::new(record.value.unwrap_or_default());
-            log.has(record.offset, RecordId { producer: value.i64()?, serial: value.i64()? }, Some(batch.leader_epoch()))?;
+            log.has(
+                record.offset,
+                RecordId { producer: value.i64()?, serial: value.i64()? },
+                Some(batch.leader_epoch()),
+            )?;
             log.lacks(offset..record.offset, from)?;
             offset = offset.max(record.offset + 1);
         }
@@ -85,12 +97,23 @@ async fn fetch(me: &mut Actor, from: i32, key: PartitionKey, mut offset: i64) ->
 /// A leader whose metadata is up to date never says that the log ends below what was committed (KIP-207).
 async fn check_end(me: &mut Actor, id: i32, key: PartitionKey) -> Checked {
     let (image, committed) = (me.scene.image(), me.scene.truth.borrow_mut().log(key).committed);
-    let Some(topic) = image.topic_by_id(key.topic).filter(|_| me.scene.node(id).version() == image.version()) else { return Ok(()) };
+    let Some(topic) = image.topic_by_id(key.topic).filter(|_| me.scene.node(id).version() == image.version()) else {
+        return Ok(());
+    };
     let partitions = vec![ListOffsetsPartition { partition_index: key.index, timestamp: -1, ..Default::default() }];
     let topics = vec![ListOffsetsTopic { name: topic.name.to_string().into(), partitions }];
-    let Some(answer) = me.ask(id, 7, &ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }).await? else { return Ok(()) };
+    let Some(answer) = me.ask(id, 7, &ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }).await?
+    else {
+        return Ok(());
+    };
     let part = &answer.read::<ListOffsetsRequest<'_>>("a consumer")?.topics[0].partitions[0];
     let is_right = part.error_code != 0 || part.offset >= committed || !me.scene.exists(key);
-    ensure!(is_right, "the end went back: node {id} says {} of {}-{}, after {committed}", part.offset, topic.name, key.index);
+    ensure!(
+        is_right,
+        "the end went back: node {id} says {} of {}-{}, after {committed}",
+        part.offset,
+        topic.name,
+        key.index
+    );
     Ok(())
 }

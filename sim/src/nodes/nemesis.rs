@@ -110,7 +110,10 @@ async fn cut(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
     };
     tracing::info!("from {near:?} to {far:?}");
     let machine = |id: &i32| me.scene.node(*id).machine.clone();
-    let switch = |is_on| near.iter().for_each(|from| far.iter().for_each(|to| machine(from).link(&machine(to), |link| change(link, is_on))));
+    let switch = |is_on| {
+        near.iter()
+            .for_each(|from| far.iter().for_each(|to| machine(from).link(&machine(to), |link| change(link, is_on))))
+    };
     switch(true);
     me.sleep(ms).await;
     switch(false);

@@ -101,7 +101,9 @@ impl Node {
 
     /// When it acts although nothing happens in the world.
     pub(super) fn due(&self, now: Mono) -> Mono {
-        Some(if self.process.is_some() { self.paused_until } else { self.down_until }).filter(|at| *at > now).unwrap_or(NEVER)
+        Some(if self.process.is_some() { self.paused_until } else { self.down_until })
+            .filter(|at| *at > now)
+            .unwrap_or(NEVER)
     }
 
     /// The newest metadata that it acts on.

@@ -3,11 +3,15 @@
 use super::actor::Actor;
 use super::plan::Feature;
 use super::truth::{Checked, key_of};
-use protocol::messages::alter_partition_reassignments::{AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic};
+use protocol::Str;
+use protocol::messages::alter_partition_reassignments::{
+    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
+};
 use protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
-use protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest};
-use protocol::Str;
+use protocol::messages::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
 use protocol::messages::{DeleteTopicsRequest, ElectLeadersRequest};
 
 /// It is never deleted.
@@ -38,17 +42,25 @@ async fn change(me: &mut Actor, duty: Feature) -> Checked {
     match duty {
         Feature::TopicChanges if image.topic(PASSING_TOPIC).is_none() => return create(me, PASSING_TOPIC).await,
         Feature::TopicChanges if me.rng.below(3) == 0 => {
-            me.send(to, 5, &DeleteTopicsRequest { topic_names: vec![PASSING_TOPIC.into()], timeout_ms, ..Default::default() });
+            me.send(
+                to,
+                5,
+                &DeleteTopicsRequest { topic_names: vec![PASSING_TOPIC.into()], timeout_ms, ..Default::default() },
+            );
         }
         Feature::Reassignments => {
             let mut ids = me.scene.ids();
-            let target = (0..me.pick(&[2, 3, 3])).map(|_| ids.remove(me.rng.below(ids.len() as u64) as usize)).collect();
+            let target =
+                (0..me.pick(&[2, 3, 3])).map(|_| ids.remove(me.rng.below(ids.len() as u64) as usize)).collect();
             let replicas = (state.adding_replicas.is_empty() || me.rng.coin()).then_some(target);
             tracing::info!("{name}-{partition_index} is to move to {replicas:?}");
-            let topics = vec![ReassignableTopic { name, partitions: vec![ReassignablePartition { partition_index, replicas }] }];
+            let topics =
+                vec![ReassignableTopic { name, partitions: vec![ReassignablePartition { partition_index, replicas }] }];
             me.send(to, 0, &AlterPartitionReassignmentsRequest { timeout_ms, topics, ..Default::default() });
         }
-        Feature::Elections => me.send(to, 2, &ElectLeadersRequest { election_type: 0, topic_partitions: None, timeout_ms }),
+        Feature::Elections => {
+            me.send(to, 2, &ElectLeadersRequest { election_type: 0, topic_partitions: None, timeout_ms })
+        }
         // The request has only a name, and may be late: it must not meet another topic.
         Feature::DeleteRecords if &*topic.name == LASTING_TOPIC && state.leader >= 0 => {
             let (back, scene) = (me.pick(&[0, 1, 10, 50]), std::rc::Rc::clone(&me.scene));
@@ -57,7 +69,8 @@ async fn change(me: &mut Actor, duty: Feature) -> Checked {
             let offset = (log.committed - back).max(0);
             log.deletable = log.deletable.max(offset);
             tracing::info!("{} is to start at {offset}", log.name);
-            let topics = vec![DeleteRecordsTopic { name, partitions: vec![DeleteRecordsPartition { partition_index, offset }] }];
+            let topics =
+                vec![DeleteRecordsTopic { name, partitions: vec![DeleteRecordsPartition { partition_index, offset }] }];
             me.send(state.leader, 2, &DeleteRecordsRequest { topics, timeout_ms });
         }
         Feature::MinIsr => {
@@ -65,7 +78,11 @@ async fn change(me: &mut Actor, duty: Feature) -> Checked {
             // Of the topic, or the default of all brokers.
             let (resource_type, resource_name) = if me.rng.below(4) > 0 { (2, name) } else { (4, "".into()) };
             tracing::info!("{resource_name:?} is to have min.insync.replicas={count}");
-            let configs = vec![AlterableConfig { name: "min.insync.replicas".into(), config_operation: 0, value: Some(count.into()) }];
+            let configs = vec![AlterableConfig {
+                name: "min.insync.replicas".into(),
+                config_operation: 0,
+                value: Some(count.into()),
+            }];
             let resources = vec![AlterConfigsResource { resource_type, resource_name, configs }];
             me.send(to, 1, &IncrementalAlterConfigsRequest { resources, validate_only: false });
         }
@@ -92,8 +109,13 @@ pub(super) async fn create(me: &mut Actor, name: &'static str) -> Checked {
         num_partitions: me.pick(&[1, 1, 2, 3]),
         replication_factor: me.pick(&[2, 3, 3, 3]),
         assignments: Vec::new(),
-        configs: configs.into_iter().map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) }).collect(),
+        configs: configs
+            .into_iter()
+            .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) })
+            .collect(),
     };
     let to = me.any_node();
-    me.ask(to, 7, &CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false }).await.map(drop)
+    me.ask(to, 7, &CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false })
+        .await
+        .map(drop)
 }

@@ -126,7 +126,8 @@ impl Plan {
             ("max.incremental.fetch.session.cache.slots", pick(rng, &[0, 1_000, 1_000])),
         ];
         let statics: Values = numbers.into_iter().map(|(key, value)| (key.to_owned(), value.to_string())).collect();
-        let (ip, at) = (addresses[id as usize - 1], |ip: &IpAddr| Address { host: ip.to_string(), port: CONTROLLER_PORT });
+        let (ip, at) =
+            (addresses[id as usize - 1], |ip: &IpAddr| Address { host: ip.to_string(), port: CONTROLLER_PORT });
         let controller = ControllerListener { bind: SocketAddr::new(ip, CONTROLLER_PORT), advertised: at(&ip) };
         let is_voter = id as usize <= self.voters;
         let cluster = ClusterSettings {
@@ -136,7 +137,8 @@ impl Plan {
             selects_by_rack: rng.below(4) == 0,
             ..ClusterSettings::new(&statics)
         };
-        let listener = ListenerSettings { name: "PLAINTEXT".to_owned(), bind: SocketAddr::new(ip, PORT), advertised: None };
+        let listener =
+            ListenerSettings { name: "PLAINTEXT".to_owned(), bind: SocketAddr::new(ip, PORT), advertised: None };
         let mut broker = BrokerSettings::new(id, vec![listener], statics);
         (broker.cluster_id, broker.cluster) = (Some("a-simulated-cluster-00".to_owned()), Some(cluster));
         // Each node has limits of its own, so the segments of replicas end at different offsets.

@@ -70,17 +70,23 @@ async fn session(me: &mut Actor, producer: i64) -> Checked {
             let log = truth.log(key);
             if code == ErrorCode::None {
                 acknowledged_end = base + serials.end - serials.start;
-                (base..).zip(serials).try_for_each(|(offset, serial)| log.has(offset, RecordId { producer, serial }, None))?;
+                (base..)
+                    .zip(serials)
+                    .try_for_each(|(offset, serial)| log.has(offset, RecordId { producer, serial }, None))?;
             } else if RETRIABLE.contains(&code) || !queue.is_empty() {
                 leader = None;
                 queue.push_back((serials, bytes));
             } else {
                 // The batch may have been stored, and removed before this leader copied the log.
-                let is_forgotten = matches!(code, ErrorCode::OutOfOrderSequenceNumber | ErrorCode::DuplicateSequenceNumber);
+                let is_forgotten =
+                    matches!(code, ErrorCode::OutOfOrderSequenceNumber | ErrorCode::DuplicateSequenceNumber);
                 let is_stale = me.scene.node(to).replica(key).is_none_or(|it| it.offsets.end < acknowledged_end);
                 let name = &log.name;
                 let is_excused = is_forgotten && (log.compacts || log.start > acknowledged_end || is_stale);
-                ensure!(is_excused, "refused: node {to} answers {code} to {serials:?} of producer {producer} for {name}");
+                ensure!(
+                    is_excused,
+                    "refused: node {to} answers {code} to {serials:?} of producer {producer} for {name}"
+                );
                 return Ok(());
             }
         }
@@ -119,7 +125,12 @@ fn batch(me: &mut Actor, producer: i64, serials: Range<i64>) -> Vec<u8> {
     }
     for serial in serials {
         let value = [&producer.to_be_bytes()[..], &serial.to_be_bytes(), &vec![7; me.pick(&[0, 100, 900])]].concat();
-        builder.append(me.scene.world.wall_ms(), Some(RecordId { producer, serial }.key().as_bytes()), Some(&value), &[]);
+        builder.append(
+            me.scene.world.wall_ms(),
+            Some(RecordId { producer, serial }.key().as_bytes()),
+            Some(&value),
+            &[],
+        );
     }
     builder.build()
 }

@@ -44,7 +44,14 @@ pub fn run(plan: &Plan) -> Result<Done, Found> {
         return Err(Found { kind, at: time, text: format!("seed {} at {time:.3?}: {violation}", plan.seed) });
     }
     let crashes = scene.nodes.borrow().iter().map(|node| node.crashes).sum();
-    Ok(Done { time, crashes, ops: scene.answers.get(), faults: scene.faults.take(), trace: scene.world.trace(), ..Done::default() })
+    Ok(Done {
+        time,
+        crashes,
+        ops: scene.answers.get(),
+        faults: scene.faults.take(),
+        trace: scene.world.trace(),
+        ..Done::default()
+    })
 }
 
 fn play(scene: &Scene) -> Checked {

@@ -36,7 +36,8 @@ impl Scene {
         let mut rng = plan.rng("world");
         let world = SimWorld::new(rng.next_u64());
         world.take_the_clock();
-        let machines: Vec<_> = std::iter::once(world.clone()).chain((1..plan.nodes).map(|_| world.add_machine())).collect();
+        let machines: Vec<_> =
+            std::iter::once(world.clone()).chain((1..plan.nodes).map(|_| world.add_machine())).collect();
         for (from, to) in machines.iter().flat_map(|from| machines.iter().map(move |to| (from, to))) {
             from.link(to, |link| link.latency_ns = pick(&mut rng, &[50_000..250_000, 200_000..5_000_000]));
         }
@@ -95,7 +96,8 @@ impl Scene {
             ensure!(votes == (id as usize <= self.plan.voters), "node {id} is not the voter that it should be");
         }
         for (topic, state) in image.topics().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
-            let replicas: Vec<_> = state.replicas.iter().map(|id| nodes[*id as usize - 1].replica(key_of(state))).collect();
+            let replicas: Vec<_> =
+                state.replicas.iter().map(|id| nodes[*id as usize - 1].replica(key_of(state))).collect();
             let is_whole = state.isr.len() == replicas.len()
                 && state.adding_replicas.len() + state.removing_replicas.len() == 0
                 && replicas.iter().all(|it| it.is_some_and(|it| it.is_well));

@@ -121,7 +121,10 @@ fn rot(me: &mut Actor, id: i32) -> Checked {
     let mut segments = machine.fs_list();
     segments.retain(|(path, size_bytes)| {
         let folder = path.parent().and_then(|folder| folder.file_name()?.to_str()).unwrap_or_default();
-        *size_bytes > 0 && path.extension().is_some_and(|kind| kind == "log") && folder.starts_with('t') && is_log_folder(folder)
+        *size_bytes > 0
+            && path.extension().is_some_and(|kind| kind == "log")
+            && folder.starts_with('t')
+            && is_log_folder(folder)
     });
     if !segments.is_empty() {
         let (path, size_bytes) = me.pick(&segments);
@@ -136,12 +139,19 @@ fn rot(me: &mut Actor, id: i32) -> Checked {
 async fn finish(me: &mut Actor) -> Checked {
     heal(me).await?;
     me.until(PATIENCE_MS, |scene| {
-        ensure!(scene.running.borrow().len() == 1, "{:?} get no answer; {:?}", &scene.running.borrow()[1..], scene.check_whole());
+        ensure!(
+            scene.running.borrow().len() == 1,
+            "{:?} get no answer; {:?}",
+            &scene.running.borrow()[1..],
+            scene.check_whole()
+        );
         scene.check_whole()?;
         for key in scene.image().topics().flat_map(|topic| &topic.partitions).map(key_of) {
             let mut truth = scene.truth.borrow_mut();
-            let (log, replicas): (_, Vec<_>) = (truth.log(key), scene.nodes.borrow().iter().map(|node| node.replica(key)).collect());
-            let are_level = replicas.iter().flatten().all(|it| [it.offsets.end, it.high_watermark] == [log.committed; 2]);
+            let (log, replicas): (_, Vec<_>) =
+                (truth.log(key), scene.nodes.borrow().iter().map(|node| node.replica(key)).collect());
+            let are_level =
+                replicas.iter().flatten().all(|it| [it.offsets.end, it.high_watermark] == [log.committed; 2]);
             ensure!(are_level, "{} is committed up to {}, with {replicas:?}", log.name, log.committed);
         }
         Ok(())
@@ -152,7 +162,12 @@ async fn finish(me: &mut Actor) -> Checked {
     let before: Vec<u64> = me.scene.nodes.borrow().iter().map(|node| node.turns).collect();
     me.sleep(1_000).await;
     for (node, before) in me.scene.nodes.borrow().iter().zip(before) {
-        ensure!(node.turns - before < IDLE_TURNS_MAX, "spinning: node {} takes {} turns in an idle second", node.id, node.turns - before);
+        ensure!(
+            node.turns - before < IDLE_TURNS_MAX,
+            "spinning: node {} takes {} turns in an idle second",
+            node.id,
+            node.turns - before
+        );
     }
     Ok(())
 }

@@ -33,7 +33,11 @@ pub(super) struct RecordId {
 impl RecordId {
     /// Most records share a few keys, and some have one of their own, which compaction must keep.
     pub(super) fn key(self) -> String {
-        if self.serial % 11 == 10 { format!("{}/{}", self.producer, self.serial) } else { (self.serial % 7).to_string() }
+        if self.serial % 11 == 10 {
+            format!("{}/{}", self.producer, self.serial)
+        } else {
+            (self.serial % 7).to_string()
+        }
     }
 }
 
@@ -89,10 +93,14 @@ impl Truth {
         let Some(image) = node.image().filter(|it| self.versions.insert(id, it.version()) != Some(it.version())) else {
             return Ok(());
         };
-        let (version, first) = (image.version(), self.images.entry(image.version()).or_insert_with(|| Arc::clone(image)));
+        let (version, first) =
+            (image.version(), self.images.entry(image.version()).or_insert_with(|| Arc::clone(image)));
         let is_same = first.members() == image.members()
             && first.quorum().epoch == image.quorum().epoch
-            && first.topics().map(|it| (&it.partitions, &it.overrides)).eq(image.topics().map(|it| (&it.partitions, &it.overrides)));
+            && first
+                .topics()
+                .map(|it| (&it.partitions, &it.overrides))
+                .eq(image.topics().map(|it| (&it.partitions, &it.overrides)));
         ensure!(is_same, "metadata differs: node {id} at version {version}");
         if version <= self.newest.version() {
             return Ok(());
@@ -111,7 +119,17 @@ impl Truth {
             });
             let PartitionImage { leader, leader_epoch, replicas, isr, eligible_leader_replicas: elr, .. } = state;
             let (name, committed, offline) = (&log.name, log.committed, image.offline_replicas(state));
-            tracing::info!(leader, leader_epoch, ?replicas, ?isr, ?elr, ?offline, min_isr = topic.min_isr(state), committed, "{name}");
+            tracing::info!(
+                leader,
+                leader_epoch,
+                ?replicas,
+                ?isr,
+                ?elr,
+                ?offline,
+                min_isr = topic.min_isr(state),
+                committed,
+                "{name}"
+            );
             ensure!(before.is_none_or(|it| it.partition_epoch < state.partition_epoch), "metadata went back: {name}");
             log.is_led(*leader_epoch, *leader)?;
         }
@@ -120,19 +138,26 @@ impl Truth {
 
     /// Every replica that can be elected has flushed all that is committed, and none has deleted more than it may.
     pub(super) fn inspect(&mut self, key: PartitionKey, nodes: &[Node]) -> Checked {
-        let Some(state) = self.newest.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index)) else { return Ok(()) };
+        let Some(state) = self.newest.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index)) else {
+            return Ok(());
+        };
         let log = self.logs.entry(key).or_default();
-        let replicas: Vec<_> = nodes.iter().filter_map(|node| Some((node, node.replica(key).filter(|it| it.is_well)?))).collect();
+        let replicas: Vec<_> =
+            nodes.iter().filter_map(|node| Some((node, node.replica(key).filter(|it| it.is_well)?))).collect();
         log.committed = replicas.iter().map(|(_, it)| it.high_watermark).fold(log.committed, i64::max);
         for (node, replica) in replicas {
             let (id, Log { name, committed, .. }) = (node.id, &*log);
-            let is_eligible = state.isr.iter().chain(state.eligible_leader_replicas.iter().flatten()).any(|it| *it == id)
-                && directory_of(state, id) == node.directory;
+            let is_eligible =
+                state.isr.iter().chain(state.eligible_leader_replicas.iter().flatten()).any(|it| *it == id)
+                    && directory_of(state, id) == node.directory;
             ensure!(
                 !is_eligible || replica.offsets.durable >= *committed,
                 "not replicated: {name} is committed up to {committed}, and node {id}, which can be elected, has {replica:?}"
             );
-            ensure!(replica.offsets.start <= log.deletable.min(*committed), "deleted: {name} on node {id} has {replica:?}");
+            ensure!(
+                replica.offsets.start <= log.deletable.min(*committed),
+                "deleted: {name} on node {id} has {replica:?}"
+            );
             log.start = log.start.max(replica.offsets.start);
             if replica.leads {
                 log.is_led(replica.leader_epoch, id)?;
@@ -153,13 +178,21 @@ impl Log {
     pub(super) fn has(&mut self, offset: i64, id: RecordId, epoch: Option<i32>) -> Checked {
         let (name, known) = (&self.name, self.records.entry(offset).or_insert((id, epoch)));
         known.1 = known.1.or(epoch);
-        ensure!(*known == (id, epoch.or(known.1)), "diverged: {name} had {known:?} at {offset}, and has {id:?} of epoch {epoch:?}");
+        ensure!(
+            *known == (id, epoch.or(known.1)),
+            "diverged: {name} had {known:?} at {offset}, and has {id:?} of epoch {epoch:?}"
+        );
         self.committed = self.committed.max(offset + 1);
         // As in Kafka, a replica knows nothing of batches that were deleted before it copied the log.
         let other = self.offsets.insert(id, offset).unwrap_or(offset);
-        ensure!(other == offset || other.min(offset) < self.start, "doubled: {name} has {id:?} at {other} and {offset}");
+        ensure!(
+            other == offset || other.min(offset) < self.start,
+            "doubled: {name} has {id:?} at {other} and {offset}"
+        );
         let neighbours = self.offsets.range(..id).next_back().into_iter().chain(self.offsets.range(id..).nth(1));
-        for (other, at) in neighbours.filter(|(other, at)| other.producer == id.producer && offset.min(**at) >= self.start) {
+        for (other, at) in
+            neighbours.filter(|(other, at)| other.producer == id.producer && offset.min(**at) >= self.start)
+        {
             ensure!((*other < id) == (*at < offset), "reordered: {name} has {id:?} at {offset} and {other:?} at {at}");
         }
         Ok(())

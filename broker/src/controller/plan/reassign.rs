@@ -23,6 +23,11 @@ impl Plan {
         let wanted = PartitionImage {
             adding_replicas: target.into_iter().filter(is_new).collect(),
             directories: replicas.iter().filter_map(directory).collect(),
+            isr: if marks::planted!("controller: take new replicas for in sync") {
+                replicas.clone()
+            } else {
+                old.isr.clone()
+            },
             removing_replicas,
             replicas,
             ..old.clone()

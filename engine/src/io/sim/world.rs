@@ -346,7 +346,8 @@ impl World {
     fn arrive(&mut self, conn: ConnId) {
         let Some((from, to)) = self.net.way_of(conn) else { return };
         // The end that called has the lower number.
-        let (caller, called) = if self.net.far_end(conn).is_some_and(|far| conn.0 < far.0) { (from, to) } else { (to, from) };
+        let (caller, called) =
+            if self.net.far_end(conn).is_some_and(|far| conn.0 < far.0) { (from, to) } else { (to, from) };
         if !self.hear_each_other(from, to) || self.links.link(caller, called).blocks_calls {
             let again = self.now + Duration::from_nanos(RETRANSMIT_NS);
             return self.plan(again, Event::Arrival(conn));

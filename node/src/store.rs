@@ -96,6 +96,8 @@ pub struct EngineStore {
     hidden: BTreeSet<LogId>,
     /// What checkpoints promise of logs that recovery did not find.
     promised: Vec<Promised>,
+    /// In a cluster: the partitions that had a log here which is gone. A replica may come back.
+    earlier: BTreeSet<([u8; 16], i32)>,
     /// Folders that have a partition's name and do not say whose they are, and those among them that cannot be read.
     nameless: BTreeMap<PathBuf, bool>,
     /// On shard 0: the metadata log, and who writes its snapshots.
@@ -135,6 +137,7 @@ impl EngineStore {
             first_dir,
             hidden,
             promised,
+            earlier: BTreeSet::new(),
             nameless,
             metadata: None,
             cluster: None,
@@ -267,6 +270,7 @@ impl EngineStore {
             folder.logs = folder.logs.saturating_sub(1);
         }
         self.hidden.remove(&log);
+        self.earlier.extend(self.logs.identity(engine_id(log)).filter(|_| self.cluster.is_some()));
     }
 
     fn dir_of(&self, path: &Path) -> Option<DirId> {
@@ -299,7 +303,18 @@ impl Store for EngineStore {
                 None => self.home(home).join(folder),
             },
         };
-        broker_id(self.logs.create(LogName { dir }, spec.topic_id, spec.partition, config(&spec.settings), 0))
+        let id = self.logs.create(LogName { dir }, spec.topic_id, spec.partition, config(&spec.settings), 0);
+        if self.earlier.remove(&(spec.topic_id, spec.partition))
+            && !marks::planted!("follower: inherit the journal of an earlier log")
+        {
+            self.logs.supersede(id);
+        }
+        broker_id(id)
+    }
+
+    fn write_off(&mut self, spec: &LogSpec) {
+        let lost = self.promised.extract_if(.., |lost| (lost.uid, lost.partition) == (spec.topic_id, spec.partition));
+        self.earlier.extend(lost.map(|lost| (lost.uid, lost.partition)));
     }
 
     fn is_blocked(&self, topic: &str, partition: i32) -> bool {

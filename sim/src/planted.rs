@@ -85,6 +85,7 @@ pub const PLANTED: &[&str] = &[
     "controller: keep replicas eligible while commits go on",
     "controller: keep a replica eligible that lost its disk",
     "controller: take new replicas for in sync",
+    "follower: inherit the journal of an earlier log",
     "follower: learn no producers",
     "follower: remember batches that were cut",
     "follower: stay below its leader's start",

@@ -85,6 +85,12 @@ pub fn elect(
     new
 }
 
+/// Whether another broker leads, and the replica of `broker` cannot be elected before it has caught up.
+pub fn is_dispensable(partition: &PartitionImage, broker: i32) -> bool {
+    partition.leader >= 0
+        && partition.isr.iter().chain(partition.eligible_leader_replicas.iter().flatten()).all(|id| *id != broker)
+}
+
 /// The record that makes `new` of `old`.
 pub fn change(old: &PartitionImage, new: &PartitionImage) -> PartitionChangeRecord {
     fn changed<T: Clone + PartialEq>(old: &T, new: &T) -> Option<T> {

@@ -3,6 +3,7 @@
 
 use crate::config::{CleanerSettings, TopicSettings};
 use crate::controller::CONTROLLER;
+use crate::controller::elect::is_dispensable;
 use crate::controller::limits::SEGMENT_BYTES;
 use crate::io::ShardId;
 use crate::metadata::{Change, MetadataImage, OFFSETS_TOPIC, PartitionChange, TopicImage, diff, shard_of};
@@ -97,6 +98,12 @@ impl<S: Store> Broker<S> {
             settings: topic.settings.log_settings(),
             home: self.home_of(key, &topic.name),
         };
+        // A replica that was moved away and comes back has been deleted on purpose.
+        if topic.partition(key.index).is_some_and(|state| is_dispensable(state, self.settings.node_id))
+            && !self.image.is_alone()
+        {
+            self.partitions.store_mut().write_off(&spec);
+        }
         let epoch = topic.partition(key.index).map_or(0, |partition| partition.leader_epoch);
         self.partitions.open(key, Arc::clone(&topic.name), &spec, AppendRules::of(&topic.settings), epoch);
         self.assign_role(key, topic);

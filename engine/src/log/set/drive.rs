@@ -66,7 +66,7 @@ impl LogSet {
     }
 
     fn cut(&mut self, id: LogId, log: &mut Log) {
-        if !self.is_void_in_journal(id, log) {
+        if (log.empty_at.is_some() && self.leaving.holds_up(log)) || !self.is_void_in_journal(id, log) {
             return;
         }
         if log.empty_at.is_some() { self.start_emptying(id, log) } else { self.start_cut(id, log) }

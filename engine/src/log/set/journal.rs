@@ -84,7 +84,7 @@ pub(in crate::log) struct LogJournal {
     /// Since when it waits for a few bytes to be durable.
     waits_since: Option<Mono>,
     /// The journal may hold records of it.
-    holds: bool,
+    pub(super) holds: bool,
     /// A block that makes these void was asked for.
     voiding: bool,
 }

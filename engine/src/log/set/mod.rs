@@ -79,7 +79,7 @@ pub struct LogSet {
     timers: BTreeSet<(Mono, LogId)>,
     events: VecDeque<LogEvent>,
     /// Folders that are being renamed away; a new log of that name waits.
-    leaving: BTreeSet<PathBuf>,
+    leaving: remove::Leaving,
     /// Memory of all tails, in bytes.
     held: usize,
     /// Logs in the order in which their chunks were made.
@@ -195,7 +195,7 @@ impl LogSet {
             dirty: VecDeque::new(),
             timers: BTreeSet::new(),
             events: VecDeque::new(),
-            leaving: BTreeSet::new(),
+            leaving: remove::Leaving::default(),
             held: 0,
             evict: VecDeque::new(),
             unwritten: 0,

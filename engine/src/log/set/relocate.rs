@@ -442,8 +442,8 @@ impl LogSet {
             Health::Switching { .. } => log.end_switch(),
             Health::Deleting { .. } => {
                 let dir = log.name.dir.clone();
-                self.leaving.remove(&old);
-                self.leaving.insert(dir);
+                self.leaving.folders.remove(&(old.clone(), id));
+                self.leaving.folders.insert((dir, id));
             }
             _ => {}
         }

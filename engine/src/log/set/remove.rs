@@ -10,8 +10,30 @@ use crate::log::state::{Health, Leaves, Log};
 use crate::log::writer::Writer;
 use crate::log::{names, place, tasks};
 use crate::shard::Io;
+use std::collections::BTreeSet;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// The logs that are out of service and still have their folders' names. Several in a row may have had the same.
+#[derive(Default)]
+pub(super) struct Leaving {
+    pub(super) folders: BTreeSet<(PathBuf, LogId)>,
+    /// By topic id and partition.
+    partitions: BTreeSet<([u8; 16], i32, LogId)>,
+}
+
+impl Leaving {
+    pub(super) fn contains(&self, dir: &Path) -> bool {
+        !self.folders.is_empty()
+            && self.folders.range((dir.to_owned(), LogId(0))..).next().is_some_and(|it| it.0 == dir)
+    }
+
+    /// Whether one of them has the name of `log`, or is the same partition in another data folder.
+    pub(super) fn holds_up(&self, log: &Log) -> bool {
+        let of = |id| (log.uid, log.partition, LogId(id));
+        self.contains(&log.name.dir) || self.partitions.range(of(0)..=of(u32::MAX)).next().is_some()
+    }
+}
 
 impl LogSet {
     /// Takes the log out of service; `Deleted` follows once its files are gone, after the configured delay. A new log
@@ -25,6 +47,20 @@ impl LogSet {
         self.leave(id, Leaves::Aside);
     }
 
+    /// Says that a log which was just made has the topic id and partition of an earlier one. Checkpoints and the journal know logs by
+    /// these alone, so it begins by being [emptied](LogSet::empty_at), which takes back all that they say.
+    pub fn supersede(&mut self, id: LogId) {
+        let Some(log) = self.log_mut(id) else { return };
+        log.journal.holds = true;
+        let start = log.start;
+        assert!(self.empty_at(id, start).is_ok(), "a new log takes appends");
+    }
+
+    /// The topic id and partition of a log.
+    pub fn identity(&self, id: LogId) -> Option<([u8; 16], i32)> {
+        self.log(id).map(|log| (log.uid, log.partition))
+    }
+
     fn leave(&mut self, id: LogId, leaves: Leaves) {
         let Some(log) = self.log_mut(id) else { return };
         log.leaves = leaves;
@@ -35,11 +71,13 @@ impl LogSet {
         }
         let (freed, dir) = (log.tail.reset(Vec::new()), log.name.dir.clone());
         let unwritten: u64 = log.writers.iter_mut().map(Writer::forget_unwritten).sum();
+        let partition = (log.uid, log.partition, id);
         self.held -= freed;
         self.unwritten -= unwritten;
         self.files.borrow_mut().forget_log(id);
         self.indexes.borrow_mut().forget_log(id);
-        self.leaving.insert(dir);
+        self.leaving.folders.insert((dir, id));
+        self.leaving.partitions.insert(partition);
         self.is_short_no_more(id);
         self.mark_dirty(id);
     }
@@ -76,7 +114,7 @@ impl LogSet {
         let Some(log) = self.any_log_mut(id) else { return };
         let (dir, delay_ms) = (log.name.dir.clone(), log.config.file_delete_delay_ms);
         let folder = Some(names::deleted_folder(&dir, &log.uid)).filter(|_| log.leaves == Leaves::Deleted);
-        let may_lie_twice = log.may_lie_twice;
+        let Log { may_lie_twice, uid, partition, .. } = *log;
         match result {
             Ok(()) if !may_lie_twice => self.events.push_back(LogEvent::Left { id }),
             Ok(()) => {}
@@ -84,10 +122,14 @@ impl LogSet {
                 tracing::error!(folder = %dir.display(), %error, "a log that leaves could not be moved out of the way: the next start does it");
             }
         }
-        self.leaving.remove(&dir);
+        self.leaving.folders.remove(&(dir.clone(), id));
+        self.leaving.partitions.remove(&(uid, partition, id));
         self.forget_in_journal(id);
         self.checkpoint_now(id);
-        let waiting = |log: &&Log| log.name.dir == dir && !matches!(log.health, Health::Deleting { .. });
+        let waiting = |log: &&Log| {
+            (log.name.dir == dir || (log.uid, log.partition) == (uid, partition))
+                && !matches!(log.health, Health::Deleting { .. })
+        };
         let successor = self.logs.iter().position(|log| log.as_deref().as_ref().is_some_and(waiting));
         successor.into_iter().for_each(|at| self.mark_dirty(LogId(at as u32)));
         let io = self.io.clone();

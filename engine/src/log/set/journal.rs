@@ -25,6 +25,7 @@ use crate::log::{names, tasks};
 use crate::mem::Slice;
 use crate::shard::Io;
 use crate::time::Mono;
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -72,6 +73,8 @@ struct Open {
     ways: Ways,
     /// Its file is being removed.
     leaves: bool,
+    /// That is done, durably.
+    is_gone: Rc<Cell<bool>>,
 }
 
 /// Where a log stands with the journal.
@@ -208,7 +211,7 @@ impl LogSet {
         dir.journal.state = match made {
             Ok(Made { file, path, bytes }) => {
                 let (ring, ways) = (Ring::new(bytes), Ways::new(self.now));
-                State::Ready(Box::new(Open { file, path, nonce, ring, ways, leaves: false }))
+                State::Ready(Box::new(Open { file, path, nonce, ring, ways, leaves: false, is_gone: Rc::default() }))
             }
             Err(error) if Shortage::of(&error).is_some() => {
                 dir.journal.retry_at = self.now.plus_millis(JOURNAL_RETRY_MS);
@@ -405,11 +408,11 @@ impl LogSet {
         if !open.ring.is_unpinned() || std::mem::replace(&mut open.leaves, true) {
             return;
         }
-        let path = open.path.clone();
+        let (path, private, is_gone) = (open.path.clone(), names::private(data), Rc::clone(&open.is_gone));
         let io = self.io.clone();
         self.io.spawn(async move {
             // One that stays is put into segments again that have all of it.
-            let _ = tasks::unlink(&io, &path).await;
+            is_gone.set(tasks::unlink(&io, &path).await.is_ok() && tasks::sync_dir(&io, &private).await.is_ok());
         });
     }
 
@@ -458,6 +461,7 @@ impl LogSet {
         let ring = match &dir.journal.state {
             _ if !log.journal.holds => return true,
             State::Ready(open) => &open.ring,
+            State::Failed(open) if open.is_gone.get() => return true,
             State::Failed(_) => {
                 let error = io::Error::other("the journal failed earlier and may hold what is to be cut");
                 let base = log.segments.back().map_or(log.end, |segment| segment.base);
@@ -512,7 +516,7 @@ fn fitting(wanted: u64, free: u64) -> Option<u64> {
 }
 
 /// Makes an empty journal of `bytes`, or fewer where there is little room, every block of it written before, durably.
-async fn make(io: &Io, data: &Path, path: PathBuf, bytes: u64, closing: &std::cell::Cell<bool>) -> io::Result<Made> {
+async fn make(io: &Io, data: &Path, path: PathBuf, bytes: u64, closing: &Cell<bool>) -> io::Result<Made> {
     let done = io.call(Op::FreeSpace { path: data.to_owned(), free: 0, total: 0 }).await;
     done.result?;
     let Op::FreeSpace { free, .. } = done.op else { unreachable!("a completion returns its op") };

@@ -120,6 +120,15 @@ impl QuorumLog {
         }
         let mut log = QuorumLog { io: io.clone(), dir, segments, active: None, rolls: false, end, snapshots, flushed };
         log.open_last().await?;
+        if let (Some(last), Some((file, _))) = (log.segments.last(), log.active)
+            && last.base.max(promised) < end
+        {
+            // After a flush that failed, the page cache shows records which no later flush would write.
+            let (_, at) = last.below(promised);
+            let tail = found.log[found.log.len() - (last.size_bytes - at) as usize..].to_vec();
+            log.call(Op::WriteV { file, at, bufs: vec![tail.into()] }).await?;
+            log.flush().await?;
+        }
         Ok((log, found))
     }
 

@@ -1,7 +1,7 @@
 //! The loop: nodes and scripts take turns, and time passes when all of them wait.
 
 use super::actor::{Actor, Task};
-use super::plan::Plan;
+use super::plan::{Plan, pick};
 use super::scene::Scene;
 use super::story;
 use super::truth::{Checked, ensure, key_of};
@@ -56,6 +56,8 @@ pub fn run(plan: &Plan) -> Result<Done, Found> {
 
 fn play(scene: &Scene) -> Checked {
     let (mut tasks, mut inspect_at, mut second) = (scene.spawned.take(), Mono(0), (Mono(0), vec![0; scene.plan.nodes]));
+    // With coarse steps a turn has several completions, as on a busy machine, and a run takes fewer turns.
+    let step_ns = pick(&mut scene.plan.rng("steps"), &[1, 1_000_000, 2_000_000, 4_000_000]);
     while !tasks.is_empty() {
         let (now, mut ran) = (scene.world.now(), false);
         if now >= second.0 {
@@ -78,7 +80,7 @@ fn play(scene: &Scene) -> Checked {
         if !ran {
             let nodes = scene.nodes.borrow();
             let due = tasks.iter().map(|task| task.wait.get().0).chain(nodes.iter().map(|node| node.due(now)));
-            scene.world.advance_to(due.chain(scene.world.next_time()).min().unwrap_or(now).max(Mono(now.0 + 1)));
+            scene.world.advance_to(due.chain(scene.world.next_time()).min().unwrap_or(now).max(Mono(now.0 + step_ns)));
         }
     }
     Ok(())

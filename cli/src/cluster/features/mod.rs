@@ -104,7 +104,7 @@ pub fn run(args: &FeaturesArgs, io: &mut Io<'_>) -> Outcome {
     if args.cluster.common.version {
         return crate::applet::print_version(io);
     }
-    let down = |is_unsafe: &bool| if *is_unsafe { Direction::DownWithLoss } else { Direction::Down };
+    let down = |may_lose: &bool| if *may_lose { Direction::DownWithLoss } else { Direction::Down };
     let mut update = match &args.action {
         None => return Err(Failure::usage("one of describe, upgrade, downgrade and disable is needed")),
         Some(Action::Describe { node_id }) => return describe(&mut args.cluster.connect(io)?, *node_id, io),

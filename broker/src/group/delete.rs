@@ -140,9 +140,9 @@ impl Coordinator {
                 self.deleted_meanwhile.entry(partition).or_default().insert(topic.into());
             }
         }
-        for group in self.groups.values() {
+        for group in self.groups.values_mut() {
             if self.partitions.get(&group.partition) == Some(&Load::Done) {
-                group.drop_offsets(&mut self.fx, group.offsets.names_of(topic));
+                group.drop_topic(&mut self.fx, topic);
             }
         }
     }
@@ -150,9 +150,9 @@ impl Coordinator {
     /// A partition was read: what was deleted meanwhile is gone for its groups, too.
     pub(super) fn drop_deleted_meanwhile(&mut self, partition: i32) {
         let deleted = self.deleted_meanwhile.remove(&partition).unwrap_or_default();
-        for group in self.groups.values().filter(|group| group.partition == partition) {
+        for group in self.groups.values_mut().filter(|group| group.partition == partition) {
             for topic in &deleted {
-                group.drop_offsets(&mut self.fx, group.offsets.names_of(topic));
+                group.drop_topic(&mut self.fx, topic);
             }
         }
     }
@@ -195,6 +195,15 @@ impl Group {
             }
         }
         (OffsetDeleteReply { error: ErrorCode::None, topics }, removed)
+    }
+
+    /// In a cluster the offsets of a deleted topic are gone at once, since the log takes no tombstones while its ISR is too small.
+    fn drop_topic(&mut self, fx: &mut Effects, topic: &str) {
+        let removed = self.offsets.names_of(topic);
+        if !fx.image.is_alone() {
+            self.forget_offsets(&removed, Ok(()));
+        }
+        self.drop_offsets(fx, removed);
     }
 
     /// Writes tombstones of offsets for which nobody waits, in as many batches as it takes.

@@ -13,10 +13,11 @@ use super::consumer::records::{self as consumer, ConsumerFact};
 use super::ids::{GroupId, MemberId};
 use super::limits::{RECORD_OVERHEAD_BYTES_MAX, RECORD_TEXT_BYTES_MAX};
 use super::offsets::{Committed, TopicPartition};
-use protocol::batch::{BatchBuilder, HEADER_LEN};
+use crate::metadata::MetadataImage;
+use protocol::batch::{BatchBuilder, HEADER_LEN, Header};
 use protocol::messages::group_metadata_record::{GroupMetadataKey, GroupMetadataValue, MemberMetadata};
 use protocol::messages::offset_commit_record::{LegacyOffsetCommitKey, OffsetCommitKey, OffsetCommitValue};
-use protocol::{Bytes, DecodeError, EncodeError, Reader, Writer};
+use protocol::{Bytes, DecodeError, EncodeError, Reader, Uuid, Writer};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,6 +26,9 @@ const OFFSET_VALUE_VERSION: i16 = 3;
 const OFFSET_VALUE_VERSION_WITH_EXPIRY: i16 = 1;
 const GROUP_VALUE_VERSION: i16 = 3;
 const KEY_VERSION: i16 = 0;
+/// In a cluster, an offset's record names its topic's id in this header: the topic may be deleted while the group has no coordinator
+/// that would write tombstones. Other readers pass over headers.
+const TOPIC_ID_HEADER: &[u8] = b"topic.id";
 
 /// One record to be appended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,12 +80,23 @@ pub(crate) enum Fact<'a> {
 }
 
 /// The records as one batch, its offsets to be patched by the log. Timestamps are the wall clock's.
-pub(crate) fn batch(records: &[GroupRecord], wall_ms: i64) -> Vec<u8> {
+pub(crate) fn batch(records: &[GroupRecord], wall_ms: i64, image: &MetadataImage) -> Vec<u8> {
     let mut builder = BatchBuilder::new();
     for record in records {
-        builder.append(wall_ms, Some(&record.key), record.value.as_deref(), &[]);
+        let topic = match (!image.is_alone() && record.value.is_some()).then(|| decode(&record.key, None)) {
+            Some(Ok(Fact::Offset { at, .. })) => image.topic(&at.topic),
+            _ => None,
+        };
+        let header = topic.map(|topic| Header { key: TOPIC_ID_HEADER, value: Some(&topic.id.0) });
+        builder.append(wall_ms, Some(&record.key), record.value.as_deref(), header.as_slice());
     }
     builder.build()
+}
+
+/// Whether a record with this header is an offset in a topic that has been deleted.
+pub(crate) fn is_of_deleted_topic(header: Header<'_>, image: &MetadataImage) -> bool {
+    let id = header.value.filter(|_| header.key == TOPIC_ID_HEADER).and_then(|id| id.try_into().ok());
+    id.is_some_and(|id| image.topic_by_id(Uuid(id)).is_none())
 }
 
 /// Cuts records into batches that the log takes, in their order. Only a group that is written again or deleted whole, and the
@@ -369,7 +384,7 @@ mod tests {
     #[test]
     fn a_batch_holds_the_records_in_order() {
         let records = [offset(&"g".into(), &place(), &committed(None)), group_tombstone(&"g".into())];
-        let bytes = batch(&records, 1_700_000_000_000);
+        let bytes = batch(&records, 1_700_000_000_000, &Default::default());
         let batches: Vec<_> = iter_batches(&bytes).collect::<Result<_, _>>().unwrap();
         let plain = batches[0].records(&protocol::batch::Limits::default()).unwrap();
         let keys: Vec<_> = plain.iter().map(|r| r.map(|r| (r.timestamp, r.key.unwrap().to_vec())).unwrap()).collect();

@@ -58,7 +58,9 @@ pub(crate) fn replay_batch(
             let staged = (record.offset, record.value.map(<[u8]>::to_vec));
             open.0.entry(transaction).or_default().insert(key.to_vec(), staged);
         } else {
-            outcome = replay(coordinator, partition, key, record.value).and(outcome);
+            let is_gone =
+                record.headers().any(|header| super::records::is_of_deleted_topic(header, &coordinator.fx.image));
+            outcome = replay(coordinator, partition, key, record.value.filter(|_| !is_gone)).and(outcome);
             open.supersede(partition, key, record.offset);
         }
     }

@@ -183,7 +183,7 @@ impl<S: Store> Broker<S> {
             match output {
                 GroupOutput::Reply { to, reply } => self.group_reply(to, reply),
                 GroupOutput::Append { partition, records, token } => {
-                    let batch = records::batch(&records, self.now.wall_ms);
+                    let batch = records::batch(&records, self.now.wall_ms, &self.image);
                     self.append_group_records(partition, batch, token);
                 }
             }

@@ -4,7 +4,7 @@ import signal
 
 import pytest
 from clusters import Cluster, Load, Node
-from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
+from confluent_kafka import OFFSET_INVALID, Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from ours import wait_for
 
@@ -112,3 +112,22 @@ def test_a_consumer_is_sent_to_the_replica_in_its_rack(cluster):
     assert cluster.write("t", VALUES) == []
     assert [cluster[1].fetch("t", 0, 0, rack=rack).preferred_replica for rack in ("rack3", "rack1", "other")] == [3, -1, -1]
     assert cluster.read("t", **{"client.rack": "rack3"}) == {0: VALUES}
+
+
+def test_offsets_go_with_a_topic_that_is_deleted_while_their_group_has_no_coordinator(cluster):
+    cluster.create("__consumer_offsets", 1, -1, replica_assignment=[[3]])
+    places = [TopicPartition(topic, 0, 50) for topic in ("again", "stays")]
+    consumer = Consumer({**cluster.client, "group.id": "g", "enable.auto.commit": False})
+    for place in places:
+        cluster.create(place.topic, 1)
+        cluster.settled(place.topic)
+    consumer.commit(offsets=places, asynchronous=False)
+    consumer.close()
+    cluster[3].stop()
+    admin = AdminClient(cluster.client)
+    admin.delete_topics(["again"])["again"].result(30)
+    cluster.create("again", 1)
+    cluster[3].start().ready()
+    consumer = Consumer({**cluster.client, "group.id": "g", "enable.auto.commit": False})
+    assert [place.offset for place in consumer.committed(places, 30)] == [OFFSET_INVALID, 50]
+    consumer.close()

@@ -346,6 +346,9 @@ pub trait Store {
     /// Keeps retention away from `offset` and all behind it.
     fn retain_from(&mut self, log: LogId, offset: i64);
 
+    /// While on, compaction leaves tombstones however old they are.
+    fn keep_tombstones(&mut self, _log: LogId, _on: bool) {}
+
     /// Whether the log takes no appends for the rest of this run.
     fn is_fenced(&self, log: LogId) -> bool;
 

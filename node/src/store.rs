@@ -376,6 +376,10 @@ impl Store for EngineStore {
         self.logs.retain_from(engine_id(log), offset);
     }
 
+    fn keep_tombstones(&mut self, log: LogId, on: bool) {
+        self.logs.keep_tombstones(engine_id(log), on);
+    }
+
     fn is_fenced(&self, log: LogId) -> bool {
         self.logs.is_fenced(engine_id(log))
     }

@@ -92,6 +92,8 @@ pub(super) struct Log {
     pub(super) truncate_to: Option<i64>,
     /// Retention removes nothing from this offset on; `i64::MAX` for a log without other replicas.
     pub(super) retained_from: i64,
+    /// Compaction removes no tombstone for its age.
+    pub(super) keeps_tombstones: bool,
     /// The cut that was asked for takes everything, and the log then begins here.
     pub(super) empty_at: Option<i64>,
     /// What checkpoints go on promising until a cut knows its end: the offset that was asked for may lie in a gap.
@@ -302,6 +304,7 @@ impl Log {
             journal: LogJournal::default(),
             truncate_to: None,
             retained_from: i64::MAX,
+            keeps_tombstones: false,
             empty_at: None,
             promised_before_cut: None,
             relocation: None,

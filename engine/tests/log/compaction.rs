@@ -509,3 +509,20 @@ fn a_replicated_log_keeps_the_batch_that_an_epoch_began_with_and_what_is_not_com
     rig.pass(300);
     assert!(rig.set().offsets(id).start > 0);
 }
+
+#[test]
+fn tombstones_stay_beyond_their_retention_while_a_replica_is_away() {
+    let world = world(7);
+    let mut rig = boot(&world, often());
+    let id = rig.create("t-0", LogConfig { delete_retention_ms: 1, ..config() });
+    let tombstone = append_key(&mut rig, id, "deleted", None);
+    for is_away in [true, true, false] {
+        rig.set().keep_tombstones(id, is_away);
+        for _ in 0..60 {
+            append_key(&mut rig, id, "key", Some(&[0; 300]));
+            rig.until_durable(id);
+        }
+        rig.pass(300);
+        assert_eq!(read_all(&mut rig, id).records.contains_key(&tombstone), is_away);
+    }
+}

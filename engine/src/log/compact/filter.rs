@@ -25,6 +25,7 @@ pub(in crate::log) struct Filter {
     last_batches: BTreeSet<i64>,
     /// Base offsets of more such batches.
     pub(in crate::log) first_batches: BTreeSet<i64>,
+    pub(in crate::log) keeps_tombstones: bool,
     /// Records of these transactions count for nothing: they go, and no other record goes for their sake.
     aborted: ByProducer,
     /// Producers of which this pass has met records since their last marker, be they gone now.
@@ -72,6 +73,7 @@ impl Filter {
             delete_retention_ms,
             last_batches,
             first_batches: BTreeSet::new(),
+            keeps_tombstones: false,
             aborted,
             in_transaction: BTreeSet::new(),
             thinner: Thinner::default(),
@@ -194,7 +196,7 @@ impl Filter {
         if self.live.as_ref().is_some_and(|live| live.has_none(batch.base_offset(), batch.last_offset())) {
             return Ok(Thinned::Nothing);
         }
-        let is_over = batch.delete_horizon_ms().is_some_and(|over| over <= self.wall.0);
+        let is_over = !self.keeps_tombstones && batch.delete_horizon_ms().is_some_and(|over| over <= self.wall.0);
         let is_over = is_over || marks::planted!("engine: compaction drops tombstones at once");
         let opened = self.open(io, throttle, batch).await?;
         let mut walk = Walk::default();

@@ -99,6 +99,11 @@ impl Compacting {
 }
 
 impl LogSet {
+    /// While on, passes that begin leave tombstones however old they are: a replica that is away has yet to see them.
+    pub fn keep_tombstones(&mut self, id: LogId, on: bool) {
+        self.log_mut(id).into_iter().for_each(|log| log.keeps_tombstones = on);
+    }
+
     /// Compacts at this pace from now on.
     pub fn set_compaction_pace(&mut self, pace: &CompactionPace) {
         let (limits, compacting) = (&self.limits, &mut self.compacting);
@@ -152,6 +157,7 @@ impl LogSet {
         let last_batches = terms.last_batches.into_iter().collect();
         let aborted = log.aborted.as_deref().map(AbortedTransactions::by_producer).unwrap_or_default();
         let mut filter = Filter::new(keys, dirty.from, wall, log.config.delete_retention_ms, last_batches, aborted);
+        filter.keeps_tombstones = log.keeps_tombstones;
         if log.retained_from != i64::MAX {
             // A new replica learns from the batches alone where each epoch began, and cuts other replicas by that when it leads.
             filter.first_batches.extend(log.epochs.entries().iter().map(|(_, offset)| *offset));

@@ -20,6 +20,9 @@ pub struct Config {
     pub bootstrap_servers: Vec<Address>,
     /// `controller.quorum.auto.join.enable`: an observer adds itself to the voters, in place of an entry with its id.
     pub auto_join: bool,
+    /// With an empty log this node needs the votes of all. For voters that format themselves: those that lost their disks would found
+    /// the quorum anew.
+    pub founds_unanimously: bool,
     /// Bytes of log or snapshot to ask for at a time. One batch of the log always comes, however large.
     pub fetch_bytes_max: i32,
     /// How long everything waits.

@@ -52,6 +52,8 @@ pub struct ClusterSettings {
 
     /// A controller makes itself a voter, in place of one with its id and another disk.
     pub auto_join: bool,
+    /// No operator has said that the cluster begins, so it does only when all voters are there.
+    pub founds_unanimously: bool,
     /// `controller.quorum.*`.
     pub quorum_timeouts: Timeouts,
     pub quorum_fetch_max_bytes: i32,
@@ -93,6 +95,7 @@ impl ClusterSettings {
             directory_ids: Vec::new(),
             metadata_directory: 0,
             voters_are_in_log: false,
+            founds_unanimously: false,
 
             auto_join: at.flag("controller.quorum.auto.join.enable"),
             quorum_timeouts: Timeouts {

@@ -65,9 +65,7 @@ impl Founding {
             return Ok(());
         }
         let (running, past) = join::ask_controllers(cluster).unzip();
-        if let Some(id) =
-            running.as_ref().filter(|id| self.standalone || self.cluster_id.as_ref().is_some_and(|own| own != *id))
-        {
+        if let Some(id) = running.as_ref().filter(|id| self.cluster_id.as_ref().is_some_and(|own| own != *id)) {
             return Err(failed(format!("the controllers of this file run already, as cluster {id}"))
                 .hint("start the node, and it joins them"));
         }
@@ -75,9 +73,15 @@ impl Founding {
         check_id(&cluster_id)?;
         let drawn: Uuid = identity::random_id().map_err(failed)?.parse().map_err(failed)?;
         let voters = self.voters(cluster, ReplicaKey { id: node_id, directory_id: drawn })?;
+        // The script that began the cluster runs again when this node has lost its disk.
+        let rejoins = past.is_some() && self.standalone;
+        if rejoins {
+            io.notice("the controllers of this file run already: this node joins them");
+        }
+        let voters = voters.filter(|_| !rejoins);
         let write = || {
             // Without static voters the operator has said who votes, and adds further ones.
-            past.filter(|_| !cluster.voters.is_empty()).unwrap_or(Past::Member).mark(data)?;
+            past.filter(|_| rejoins || !cluster.voters.is_empty()).unwrap_or(Past::Member).mark(data)?;
             let Some(voters) = &voters else { return Ok(()) };
             let name = SnapshotId { end_offset: 0, epoch: 0 }.file_name();
             fs::create_dir_all(data.join(FOLDER))?;

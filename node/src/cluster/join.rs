@@ -74,6 +74,7 @@ impl Past {
 /// Returns once the data folders have a cluster's id, or `config` has one for them. No folder is locked meanwhile.
 pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past, IdentityError> {
     let Some(cluster) = &mut config.cluster else { return Ok(Past::Alone) };
+    cluster.founds_unanimously = file.is_none() && config.is_in_kafkas_place && !cluster.voters.is_empty();
     let mut is_told = false;
     while stored(&config.data_dirs)?.is_none() {
         if let Some((id, past)) = ask_controllers(cluster) {
@@ -83,7 +84,11 @@ pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past
             config.cluster_id.get_or_insert(id);
             return Ok(past);
         }
-        if file.is_none() && config.is_in_kafkas_place && !cluster.voters.is_empty() {
+        if cluster.founds_unanimously {
+            tracing::info!(
+                "{} is empty: a new cluster begins once all voters run, if all are empty",
+                config.data_dirs[0].display()
+            );
             config.cluster_id.get_or_insert_with(|| IMAGES_CLUSTER_ID.to_owned());
             break;
         }

@@ -75,6 +75,8 @@ impl Quorum {
         let is_won = self
             .voters()
             .has_majority(|voter| election.is_granted_by(voter) || marks::planted!("quorum: lead without votes"));
+        let needs_all = self.config.founds_unanimously && self.log.end().offset == 0;
+        let is_won = is_won && (!needs_all || self.voters().iter().all(|voter| election.is_granted_by(voter.key)));
         let is_lost = !self.voters().has_majority(|voter| election.votes.get(&voter.id) != Some(&Vote::Rejected));
         let is_over = self.clock.poll(election.deadline_ms);
         match self.state() {

@@ -250,3 +250,16 @@ fn a_leader_whose_port_is_closed_is_not_waited_for() {
     let ms = cluster.until(|it| it[2].quorum.state() == State::Prospective);
     assert!(ms < 100, "{ms}");
 }
+
+#[test]
+fn voters_that_formatted_themselves_begin_only_together() {
+    let mut cluster = Cluster::formatted(0, 3, 0);
+    cluster.down.values_mut().for_each(|(config, _)| config.founds_unanimously = true);
+    (1..=2).for_each(|id| cluster.start(id));
+    cluster.run(10_000);
+    assert_eq!(cluster.leader(), None);
+    cluster.start(3);
+    let leader = cluster.settle();
+    cluster.crash(leader);
+    cluster.until(|it| it.leader().is_some());
+}

@@ -27,6 +27,7 @@ pub(crate) fn config(id: i32) -> Config {
         static_voters: VoterSet::default(),
         bootstrap_servers: Vec::new(),
         auto_join: false,
+        founds_unanimously: false,
         fetch_bytes_max: 1 << 20,
         timeouts: Timeouts::default(),
         seed: id as u64,

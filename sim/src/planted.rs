@@ -86,6 +86,7 @@ pub const PLANTED: &[&str] = &[
     "controller: keep a replica eligible that lost its disk",
     "controller: take new replicas for in sync",
     "follower: inherit the journal of an earlier log",
+    "leader: keep a log that its coordinator cannot read",
     "follower: learn no producers",
     "follower: remember batches that were cut",
     "follower: stay below its leader's start",

@@ -2,7 +2,7 @@
 //! owner is loading and says so to its clients.
 
 use super::disk::DiskWait;
-use super::state::{Waiter, wait};
+use super::state::{Health, Role, Waiter, wait};
 use super::{PartitionKey, PartitionOutput, Partitions};
 use crate::io::ReadFault;
 use crate::limits::REPLAY_STEP_BYTES;
@@ -104,8 +104,20 @@ impl<S: Store> Partitions<S> {
     }
 
     fn replay_ends(&mut self, log: LogId, result: Result<(), ReadFault>) {
-        if let Some(replay) = self.replays.remove(&log) {
-            self.outputs.push_back(PartitionOutput::ReplayDone(replay.of, result));
+        let Some(replay) = self.replays.remove(&log) else { return };
+        if let (Err(fault), Some(key)) = (&result, self.key_of(log)) {
+            self.replay_failed(key, fault);
+        }
+        self.outputs.push_back(PartitionOutput::ReplayDone(replay.of, result));
+    }
+
+    /// Another replica may be able to read its copy: this one gives up the lead as soon as there is one in sync.
+    fn replay_failed(&mut self, key: PartitionKey, fault: &ReadFault) {
+        if let Some(Role::Leader(leader)) = self.by_key.get_mut(&key).map(|partition| &mut partition.role) {
+            leader.wants_successor = !marks::planted!("leader: keep a log that its coordinator cannot read");
+        }
+        if let ReadFault::Corrupt(_) = fault {
+            self.worsen(key, Health::Damaged);
         }
     }
 }

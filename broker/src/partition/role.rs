@@ -65,11 +65,13 @@ impl<S: Store> Partitions<S> {
             }
             return;
         }
+        let wants_successor = matches!(&partition.role, Role::Leader(leader) if leader.wants_successor);
         let mut leader = match &mut partition.role {
             Role::Leader(leader) if !is_new_epoch => std::mem::take(leader),
             _ if marks::planted!("leader: forget where its epoch began") => Leader::new(0),
             _ => Leader::new(partition.offsets.end),
         };
+        leader.wants_successor = wants_successor;
         leader.assign(state, min_isr, self.now_ms);
         let mut refused = Vec::new();
         if !leader.has_min_isr() {
@@ -135,9 +137,10 @@ impl<S: Store> Partitions<S> {
                 state.isr.iter().chain(state.eligible_leader_replicas.iter().flatten()).any(|id| *id == me);
             let may_replace =
                 matches!(partition.health, Health::Damaged | Health::Fenced) && !self.replaced.contains(key);
+            let wants_successor = matches!(&partition.role, Role::Leader(leader) if leader.wants_successor);
             let is_lost = partition.is_stepping_down
                 || (partition.is_replicated && partition.health >= Health::Fenced)
-                || (may_replace && state.isr.iter().any(|id| *id != me));
+                || ((may_replace || wants_successor) && state.isr.iter().any(|id| *id != me));
             let own =
                 self.store.place(partition.log).dir.and_then(|dir| directory_ids.get(usize::from(dir.0)).copied());
             // A last leader that comes back with an empty disk must not look as if it had its records.

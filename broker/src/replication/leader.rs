@@ -54,6 +54,8 @@ pub(crate) struct Leader {
     /// Where the log ended when the epoch began. An earlier leader may have committed all of that.
     pub(crate) epoch_start: i64,
     pub(crate) partition_epoch: i32,
+    /// Its coordinator could not read the log.
+    pub(crate) wants_successor: bool,
     min_isr: usize,
     is_recovering: bool,
     followers: Vec<Progress>,

@@ -5,7 +5,7 @@
 
 use crate::limits::{JOINING_MS, PROPOSAL_RETRY_MS};
 use crate::metadata::PartitionImage;
-use crate::metadata::image::RECOVERING;
+use crate::metadata::image::{LOST_DIRECTORY, RECOVERING, directory_of};
 
 use protocol::ErrorCode;
 use protocol::messages::alter_partition::BrokerState;
@@ -94,6 +94,7 @@ impl Leader {
             match (known.is_in_isr, is_in_isr) {
                 // It has to show again what it has.
                 (true, false) => new,
+                (_, false) if directory_of(state, *id) == LOST_DIRECTORY => new,
                 (false, true) => Progress { is_in_isr, caught_up_ms: now_ms, ..known },
                 _ => known,
             }

@@ -10,14 +10,15 @@ const EMFILE: i32 = 24;
 
 pub(super) async fn strike(mut me: Actor) -> Checked {
     let faults: Vec<_> = me.scene.plan.features.range(Feature::Kill..Feature::Rot).copied().collect();
-    let gap_ms = me.pick(&[300, 1_000, 2_000]);
+    let gap_ms = me.pick(&[200, 700, 1_500]);
     while !faults.is_empty() && !me.scene.is_ending.get() {
         me.sleep_about(gap_ms).await;
+        let ambushed = if me.rng.coin() { ambush(&mut me).await } else { None };
         if me.scene.is_held.get() {
             continue;
         }
         let (fault, any, scale_ms) = (me.pick(&faults), me.any_node(), me.pick(&[200, 2_000, 5_000]));
-        let id = me.scene.image().controller_id().filter(|_| me.rng.below(4) == 0).unwrap_or(any);
+        let id = ambushed.or(me.scene.image().controller_id().filter(|_| me.rng.below(3) == 0)).unwrap_or(any);
         let ms = 1 + me.rng.below(scale_ms);
         tracing::info!("{fault:?} of node {id} for {ms} ms");
         *me.scene.faults.borrow_mut().entry(format!("{fault:?}")).or_default() += 1;
@@ -32,11 +33,35 @@ pub(super) async fn strike(mut me: Actor) -> Checked {
     Ok(())
 }
 
+/// Waits a while for a node that has just become a leader, a replica or a member of an ISR: that is when a fault finds most.
+async fn ambush(me: &mut Actor) -> Option<i32> {
+    let old = me.scene.image();
+    for _ in 0..100 {
+        me.sleep(10).await;
+        let (new, mut ids) = (me.scene.image(), Vec::new());
+        for state in new.topics().flat_map(|topic| &topic.partitions) {
+            let Some(before) = old.topic_by_id(state.topic_id).and_then(|topic| topic.partition(state.partition_id))
+            else {
+                continue;
+            };
+            ids.extend(Some(state.leader).filter(|id| ![-1, before.leader].contains(id)));
+            ids.extend(state.replicas.iter().filter(|id| !before.replicas.contains(id)));
+            ids.extend(state.isr.iter().filter(|id| !before.isr.contains(id)));
+        }
+        if !ids.is_empty() {
+            return Some(me.pick(&ids));
+        }
+    }
+    None
+}
+
 async fn trouble_machine(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
     let (machine, until) = (me.scene.node(id).machine.clone(), me.now().plus_millis(ms));
     let end = if fault == Feature::Kill { End::Kill } else { End::PowerCut };
     match fault {
-        Feature::Kill | Feature::PowerCut if me.rng.coin() => machine.end_after_names(1 + me.rng.below(6), end),
+        Feature::Kill | Feature::PowerCut if ms > 500 && me.rng.coin() => {
+            machine.end_after_names(1 + me.rng.below(4), end)
+        }
         Feature::Kill | Feature::PowerCut => machine.end_after(1 + me.rng.below(100), end),
         Feature::Blackout => {
             for node in me.scene.nodes.borrow_mut().iter_mut() {
@@ -75,11 +100,11 @@ async fn trouble_disk(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
         Feature::SlowDisk => faults.disk_slowness = 50,
         Feature::FullDisk if me.rng.coin() => faults.short_of = EMFILE,
         Feature::FullDisk => faults.capacity = used_bytes + me.rng.below(10_000),
-        _ => faults.set_odds(me.pick(&ERRORS), 50_000),
+        _ => faults.set_odds(me.pick(&ERRORS), me.pick(&[30_000, 300_000])),
     });
     me.scene.node(id).disk_faults += u32::from(fails);
     me.scene.node(id).is_troubled |= fails;
-    me.scene.node(id).may_need_restart |= fails;
+    me.scene.node(id).may_be_damaged |= fails;
     me.sleep(ms).await;
     machine.faults(|faults| match fault {
         Feature::SlowDisk => faults.disk_slowness = 1,

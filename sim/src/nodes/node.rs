@@ -20,7 +20,8 @@ pub(super) struct Node {
     pub(super) id: i32,
     pub(super) machine: SimWorld,
     pub(super) process: Option<Process>,
-    pub(super) directory: Uuid,
+    /// The ids of its data folders.
+    pub(super) directories: Vec<Uuid>,
     /// No process starts before.
     pub(super) down_until: Mono,
     pub(super) paused_until: Mono,
@@ -28,8 +29,8 @@ pub(super) struct Node {
     pub(super) disk_faults: u32,
     /// This process has met one, and may give up.
     pub(super) is_troubled: bool,
-    /// It may keep a log out of service until it is restarted.
-    pub(super) may_need_restart: bool,
+    /// Its disk has had one, or rot, so that a replica may be out of service.
+    pub(super) may_be_damaged: bool,
     /// Since they were last counted.
     pub(super) turns: u64,
     pub(super) crashes: u64,
@@ -47,12 +48,12 @@ impl Node {
             id,
             machine,
             process: None,
-            directory: Uuid::ZERO,
+            directories: Vec::new(),
             down_until: Mono(0).plus_millis(rng.below(2) * rng.below(1_000)),
             paused_until: Mono(0),
             disk_faults: 0,
             is_troubled: false,
-            may_need_restart: false,
+            may_be_damaged: false,
             turns: 0,
             crashes: 0,
             setup: Setup { shards: pick(&mut rng, &[1, 1, 2, 3]), ..plan.setup(id, addresses) },
@@ -122,9 +123,11 @@ impl Node {
 
     /// Gives it an empty disk.
     pub(super) fn wipe(&mut self) {
-        self.restore(&vec![(Path::new(DATA[0]).join(".keep"), Vec::new())]);
-        self.directory = Uuid((1 << 64 | u128::from(self.rng.next_u64())).to_be_bytes());
-        self.setup.broker.cluster.iter_mut().for_each(|cluster| cluster.directory_ids = vec![self.directory]);
+        let folders = &DATA[..self.setup.folders];
+        self.restore(&folders.iter().map(|folder| (Path::new(folder).join(".keep"), Vec::new())).collect());
+        self.directories =
+            folders.iter().map(|_| Uuid(((1 << 64) | u128::from(self.rng.next_u64())).to_be_bytes())).collect();
+        self.setup.broker.cluster.iter_mut().for_each(|cluster| cluster.directory_ids.clone_from(&self.directories));
     }
 
     pub(super) fn back_up(&self) -> Backup {

@@ -94,7 +94,7 @@ impl Plan {
             _ => 15,
         };
         let features = Feature::value_variants().iter().copied().filter(|it| rng.below(100) < odds(it)).collect();
-        let (nodes, voters) = pick(&mut rng, &[(3, 3), (3, 3), (3, 3), (3, 3), (5, 3), (5, 5)]);
+        let (nodes, voters) = pick(&mut rng, &[(3, 3), (3, 3), (3, 3), (3, 3), (3, 3), (3, 3), (5, 3), (5, 5)]);
         Plan { seed, features, seconds: 10 + rng.below(20), nodes, voters }
     }
 
@@ -144,8 +144,13 @@ impl Plan {
         // Each node has limits of its own, so the segments of replicas end at different offsets.
         let own = &mut self.rng(&format!("limits of {id}"));
         let alone = cluster::Plan::draw(own.next_u64()).setup();
-        let log_limits = LogLimits { segment_bytes_max: pick(own, &[8 << 10, 16 << 10, 64 << 10]), ..alone.log_limits };
-        Setup { log_limits, folders: 1, quic: None, broker, ..alone }
+        let log_limits = LogLimits {
+            segment_bytes_max: pick(own, &[8 << 10, 16 << 10, 64 << 10]),
+            checkpoint_ms: pick(own, &[300, 5_000]),
+            clean_backoff_ms: Some(pick(own, &[200, 2_000])),
+            ..alone.log_limits
+        };
+        Setup { log_limits, folders: pick(own, &[1, 1, 2]), quic: None, broker, ..alone }
     }
 }
 

@@ -92,7 +92,7 @@ impl Scene {
             let (id, phase) = (node.id, node.process.as_ref().map(|process| process.phase()));
             ensure!(phase == Some(Phase::Serving) && image.is_active(id), "node {id} does not serve, in {phase:?}");
             ensure!(node.version() == image.version(), "node {id} has old metadata");
-            let votes = image.quorum().voters().contains(&(id, node.directory));
+            let votes = image.quorum().voters().contains(&(id, node.directories[0]));
             ensure!(votes == (id as usize <= self.plan.voters), "node {id} is not the voter that it should be");
         }
         for (topic, state) in image.topics().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {

@@ -4,7 +4,7 @@
 //! known by their disks, and other faults wait until the cluster can know of the loss.
 
 use super::actor::{Actor, PATIENCE_MS};
-use super::node::Backup;
+use super::node::{Backup, Node};
 use super::operator::{LASTING_TOPIC, PASSING_TOPIC};
 use super::plan::Feature;
 use super::scene::Scene;
@@ -14,8 +14,8 @@ use crate::cluster::process::NEVER;
 use engine::log::is_log_folder;
 use std::rc::Rc;
 
-/// Milliseconds until the operator restarts nodes whose disks have failed, if the cluster is not whole by then.
-const RESTART_MS: u64 = 10_000;
+/// Milliseconds until the operator restarts nodes that keep a replica out of service.
+const RESTART_MS: u64 = 5_000;
 /// Turns of a node in a second without clients, at most.
 const IDLE_TURNS_MAX: u64 = 1_500;
 
@@ -55,10 +55,12 @@ async fn heal(me: &Actor) -> Checked {
     }
     tracing::info!("the faults have stopped");
     if me.until(RESTART_MS, Scene::check_whole).await.is_err() {
-        for node in me.scene.nodes.borrow_mut().iter_mut().filter(|node| node.may_need_restart) {
+        let keys: Vec<_> = me.scene.image().topics().flat_map(|topic| &topic.partitions).map(key_of).collect();
+        let is_unwell = |node: &Node| keys.iter().any(|key| node.replica(*key).is_some_and(|it| !it.is_well));
+        for node in me.scene.nodes.borrow_mut().iter_mut().filter(|node| is_unwell(node)) {
             tracing::info!("the operator restarts node {}", node.id);
             *me.scene.faults.borrow_mut().entry("RestartByOperator".to_owned()).or_default() += 1;
-            node.may_need_restart = false;
+
             node.process.iter_mut().for_each(|process| process.request_stop());
         }
     }
@@ -118,6 +120,7 @@ async fn lose_copy(me: &mut Actor, loss: Feature, after_ms: u64) -> Checked {
 
 fn rot(me: &mut Actor, id: i32) -> Checked {
     let machine = me.scene.node(id).machine.clone();
+    me.scene.node(id).may_be_damaged = true;
     let mut segments = machine.fs_list();
     segments.retain(|(path, size_bytes)| {
         let folder = path.parent().and_then(|folder| folder.file_name()?.to_str()).unwrap_or_default();

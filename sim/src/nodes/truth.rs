@@ -142,6 +142,15 @@ impl Truth {
             return Ok(());
         };
         let log = self.logs.entry(key).or_default();
+        // The cluster would copy it anew, and so hide the fault.
+        for node in nodes.iter().filter(|node| !node.may_be_damaged) {
+            ensure!(
+                node.replica(key).is_none_or(|it| it.is_well),
+                "damaged: {} on node {}, whose disk works",
+                log.name,
+                node.id
+            );
+        }
         let replicas: Vec<_> =
             nodes.iter().filter_map(|node| Some((node, node.replica(key).filter(|it| it.is_well)?))).collect();
         log.committed = replicas.iter().map(|(_, it)| it.high_watermark).fold(log.committed, i64::max);
@@ -149,7 +158,7 @@ impl Truth {
             let (id, Log { name, committed, .. }) = (node.id, &*log);
             let is_eligible =
                 state.isr.iter().chain(state.eligible_leader_replicas.iter().flatten()).any(|it| *it == id)
-                    && directory_of(state, id) == node.directory;
+                    && node.directories.contains(&directory_of(state, id));
             ensure!(
                 !is_eligible || replica.offsets.durable >= *committed,
                 "not replicated: {name} is committed up to {committed}, and node {id}, which can be elected, has {replica:?}"

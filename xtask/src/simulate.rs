@@ -9,6 +9,9 @@ use std::path::Path;
 /// `sim/tests/cluster.rs` sees to.
 const BRIEF_SEEDS: &str = "12";
 
+/// Clusters cost more: a few short ones, each twice to see that a seed repeats its run.
+const BRIEF_NODES: &[&str] = &["--nodes", "--seeds", "5", "--seconds", "8", "--twice"];
+
 /// Far more than they need, on a machine that does other things too: all of them are to be run.
 const BRIEF_MINUTES: &str = "20";
 
@@ -19,7 +22,8 @@ pub(crate) fn campaign(root: &Path, minutes: &str) -> Result<(), String> {
 
 /// The first seeds, by the simulator that CI has built.
 pub(crate) fn brief(root: &Path) -> Result<(), String> {
-    run(root, &test::program(root, "sim"), &["--minutes", BRIEF_MINUTES, "--seeds", BRIEF_SEEDS], &[])
+    run(root, &test::program(root, "sim"), &["--minutes", BRIEF_MINUTES, "--seeds", BRIEF_SEEDS], &[])?;
+    run(root, &test::program(root, "sim"), &[&["--minutes", BRIEF_MINUTES], BRIEF_NODES].concat(), &[])
 }
 
 /// Plants every bug whose name contains `name`.

@@ -63,8 +63,10 @@ impl Actor {
         pick(&mut self.rng, &self.scene.ids())
     }
 
+    /// Half of the time the first, so that clients, changes and faults meet there.
     pub(super) fn any_partition(&mut self) -> PartitionKey {
-        pick(&mut self.rng, &self.scene.partitions())
+        let all = self.scene.partitions();
+        if self.rng.coin() { all[0] } else { self.pick(&all) }
     }
 
     /// A partition as any of the nodes would describe it, however far behind that is.

@@ -24,6 +24,7 @@ pub(super) async fn strike(mut me: Actor) -> Checked {
         *me.scene.faults.borrow_mut().entry(format!("{fault:?}")).or_default() += 1;
         me.scene.deeds.update(|count| count + 1);
         match fault {
+            Feature::Relay => relay(&mut me, id).await,
             Feature::Partitions | Feature::OneWay => cut(&mut me, fault, id, ms).await,
             Feature::SlowDisk | Feature::FullDisk | Feature::DiskErrors => trouble_disk(&mut me, fault, id, ms).await,
             _ => trouble_machine(&mut me, fault, id, ms).await,
@@ -53,6 +54,19 @@ async fn ambush(me: &mut Actor) -> Option<i32> {
         }
     }
     None
+}
+
+async fn relay(me: &mut Actor, mut id: i32) {
+    for _ in 0..3 {
+        let ms = 700 + me.rng.below(1_000);
+        me.scene.node(id).machine.kill();
+        me.scene.node(id).down_until = me.now().plus_millis(ms);
+        let overlap_ms = me.rng.below(200);
+        me.sleep(ms - 100 + overlap_ms).await;
+        let key = me.any_partition();
+        let leader = me.look_up(key).map(|state| state.leader).filter(|id| *id >= 0 && me.rng.coin());
+        id = leader.or(me.scene.image().controller_id()).unwrap_or(id);
+    }
 }
 
 async fn trouble_machine(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
@@ -100,7 +114,7 @@ async fn trouble_disk(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
         Feature::SlowDisk => faults.disk_slowness = 50,
         Feature::FullDisk if me.rng.coin() => faults.short_of = EMFILE,
         Feature::FullDisk => faults.capacity = used_bytes + me.rng.below(10_000),
-        _ => faults.set_odds(me.pick(&ERRORS), me.pick(&[30_000, 300_000])),
+        _ => faults.set_odds(me.pick(&ERRORS), me.pick(&[30_000, 300_000, 1_000_000])),
     });
     me.scene.node(id).disk_faults += u32::from(fails);
     me.scene.node(id).is_troubled |= fails;

@@ -21,7 +21,7 @@ const TIMEOUT_MS: i32 = 2_000;
 
 pub(super) async fn operate(mut me: Actor) -> Checked {
     let duties: Vec<_> = me.scene.plan.features.range(Feature::TopicChanges..=Feature::MinIsr).copied().collect();
-    let gap_ms = me.pick(&[100, 400, 1_000]);
+    let gap_ms = me.pick(&[30, 150, 700]);
     while !duties.is_empty() && !me.scene.is_ending.get() {
         if !me.scene.is_held.get() {
             let duty = me.pick(&duties);
@@ -36,8 +36,13 @@ pub(super) async fn operate(mut me: Actor) -> Checked {
 
 async fn change(me: &mut Actor, duty: Feature) -> Checked {
     let (image, to) = (me.scene.image(), me.any_node());
-    let topic = me.pick(&image.topics().collect::<Vec<_>>());
-    let (state, name): (_, Str<'_>) = (me.pick(&topic.partitions), topic.name.to_string().into());
+    let mut all: Vec<_> =
+        image.topics().flat_map(|topic| topic.partitions.iter().map(move |state| (topic, state))).collect();
+    if me.rng.coin() {
+        all.retain(|(_, state)| key_of(state) == me.scene.partitions()[0]);
+    }
+    let (topic, state) = me.pick(&all);
+    let name: Str<'_> = topic.name.to_string().into();
     let (partition_index, timeout_ms) = (state.partition_id, TIMEOUT_MS);
     match duty {
         Feature::TopicChanges if image.topic(PASSING_TOPIC).is_none() => return create(me, PASSING_TOPIC).await,
@@ -65,7 +70,7 @@ async fn change(me: &mut Actor, duty: Feature) -> Checked {
         Feature::DeleteRecords if &*topic.name == LASTING_TOPIC && state.leader >= 0 => {
             let (back, scene) = (me.pick(&[0, 1, 10, 50]), std::rc::Rc::clone(&me.scene));
             let mut truth = scene.truth.borrow_mut();
-            let log = truth.log(key_of(&state));
+            let log = truth.log(key_of(state));
             let offset = (log.committed - back).max(0);
             log.deletable = log.deletable.max(offset);
             tracing::info!("{} is to start at {offset}", log.name);

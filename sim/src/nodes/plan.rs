@@ -45,6 +45,8 @@ pub enum Feature {
     Blackout,
     /// A clean stop.
     Restart,
+    /// A node that has fallen behind returns just as a leader is killed, several times in a row.
+    Relay,
     /// A process stands still.
     Pause,
     /// Nothing passes between some nodes and the others.

@@ -39,7 +39,7 @@ pub(super) async fn idempotent(mut me: Actor) -> Checked {
 }
 
 async fn session(me: &mut Actor, producer: i64) -> Checked {
-    let (key, records, gap_ms) = (me.any_partition(), me.pick(&[10, 100, 1_000]), me.pick(&[60, 200]));
+    let (key, records, gap_ms) = (me.any_partition(), me.pick(&[10, 10, 30, 300]), me.pick(&[60, 200]));
     let (mut queue, mut serial, mut leader, mut acknowledged_end) = (VecDeque::new(), 0, None, 0);
     while me.scene.exists(key) {
         me.sleep_about(gap_ms).await;
@@ -99,7 +99,7 @@ pub(super) async fn hasty(mut me: Actor) -> Checked {
     let mut producer = 0;
     while !me.scene.is_ending.get() {
         me.sleep_about(50).await;
-        let key = me.any_partition();
+        let (key, gap_ms) = (me.any_partition(), me.pick(&[5, 80]));
         let Some(to) = leader_of(&mut me, key) else { continue };
         producer -= 1;
         for serial in 0..40 {
@@ -108,7 +108,7 @@ pub(super) async fn hasty(mut me: Actor) -> Checked {
             if receive(&mut me).await?.0 != ErrorCode::None || me.scene.is_ending.get() {
                 break;
             }
-            me.sleep_about(80).await;
+            me.sleep_about(gap_ms).await;
         }
     }
     Ok(())

@@ -395,6 +395,8 @@ mod tests {
     fn a_batch_is_never_larger_than_estimated() {
         let records: Vec<_> = (0..50).map(|_| offset(&"g".into(), &place(), &committed(None))).collect();
         let estimate: usize = records.iter().map(GroupRecord::size_bytes_max).sum();
-        assert!(batch(&records, 1_700_000_000_000).len() <= protocol::batch::HEADER_LEN + estimate);
+        assert!(
+            batch(&records, 1_700_000_000_000, &Default::default()).len() <= protocol::batch::HEADER_LEN + estimate
+        );
     }
 }

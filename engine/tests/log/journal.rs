@@ -3,7 +3,7 @@
 
 use crate::crash::{Model, act, config, hot};
 use crate::rig::{Rig, limits, on_every_driver, small};
-use engine::io::sim::{Rng, SimWorld};
+use engine::io::sim::{OpKind, Rng, SimWorld};
 use engine::log::{LogConfig, LogEvent, LogId, LogLimits};
 use std::path::Path;
 
@@ -86,6 +86,46 @@ fn what_the_journal_holds_is_read_from_memory_and_filled_when_the_log_falls_idle
     rig.pass(200);
     assert_eq!(rig.set().held_bytes(), 0, "idle logs give their memory back");
     ids.iter().for_each(|&id| rig.check_whole(id));
+}
+
+#[test]
+fn a_log_that_is_made_again_gets_nothing_of_the_earlier_one() {
+    for seed in 1..=8 {
+        let (world, config) = (world(seed), LogConfig { preallocate: true, ..small() });
+        let mut rig = boot(&world, &config, LogLimits { journal_bytes: 4 << 20, ..journaling(limits()) });
+        let ids = logs(&mut rig, &config);
+        warm_up(&mut rig, &ids);
+        rig.set().delete(ids[0]);
+        let id = rig.create("t-0", config.clone());
+        rig.set().supersede(id);
+        rig.until("it takes a batch", |rig| rig.append(id, 7, 20_000).is_ok());
+        rig.until_durable(id);
+        world.crash();
+        let mut rig = boot(&world, &config, limits());
+        let id = rig.logs["t-0"];
+        assert_eq!((rig.set().offsets(id).end, rig.set().is_fenced(id)), (7, false), "seed {seed}");
+        rig.check_whole(id);
+    }
+}
+
+#[test]
+fn a_log_is_cut_after_its_journal_has_failed() {
+    let (world, config) = (world(1), LogConfig { preallocate: true, ..small() });
+    let quiet = LogLimits { checkpoint_ms: 60_000, scrub_interval_ms: 0, idle_ms: 60_000, ..limits() };
+    let mut rig = boot(&world, &config, LogLimits { journal_bytes: 4 << 20, ..journaling(quiet) });
+    let ids = logs(&mut rig, &config);
+    warm_up(&mut rig, &ids);
+    assert!(has_journal(&world));
+    world.faults(|faults| faults.fail_nth(OpKind::WriteV, 1, libc::EIO));
+    rig.append(ids[0], 1, 300).unwrap();
+    rig.pass(100);
+    assert!(!has_journal(&world));
+    rig.set().truncate_suffix(ids[1], 30);
+    rig.until_event("the cut", |event| matches!(event, LogEvent::Truncated { end: 30, .. }));
+    world.crash();
+    let mut rig = boot(&world, &config, limits());
+    let ends: Vec<i64> = logs(&mut rig, &config).into_iter().map(|id| rig.set().offsets(id).end).collect();
+    assert_eq!(ends, [41, 30, 40]);
 }
 
 #[test]

@@ -3,9 +3,13 @@
 use super::actor::Actor;
 use super::plan::Feature;
 use super::truth::{Checked, key_of};
+use crate::cluster::process::DATA;
 use protocol::Str;
 use protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
+};
+use protocol::messages::alter_replica_log_dirs::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
 use protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
@@ -18,6 +22,9 @@ use protocol::messages::{DeleteTopicsRequest, ElectLeadersRequest};
 pub(super) const LASTING_TOPIC: &str = "t0";
 pub(super) const PASSING_TOPIC: &str = "t1";
 const TIMEOUT_MS: i32 = 2_000;
+/// Kinds of resources that have settings.
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
 
 pub(super) async fn operate(mut me: Actor) -> Checked {
     let duties: Vec<_> = me.scene.plan.features.range(Feature::TopicChanges..=Feature::MinIsr).copied().collect();
@@ -78,17 +85,29 @@ async fn change(me: &mut Actor, duty: Feature) -> Checked {
                 vec![DeleteRecordsTopic { name, partitions: vec![DeleteRecordsPartition { partition_index, offset }] }];
             me.send(state.leader, 2, &DeleteRecordsRequest { topics, timeout_ms });
         }
+        Feature::Folders => {
+            let path = me.pick(&DATA[..2]);
+            tracing::info!("{name}-{partition_index} is to lie in {path} of node {to}");
+            let topics = vec![AlterReplicaLogDirTopic { name, partitions: vec![partition_index] }];
+            me.send(
+                to,
+                2,
+                &AlterReplicaLogDirsRequest { dirs: vec![AlterReplicaLogDir { path: path.into(), topics }] },
+            );
+        }
+        Feature::Throttles => {
+            let (side, replicas) = (me.pick(&["leader", "follower"]), me.pick(&["*", "*", ""]));
+            let resources = vec![
+                setting((TOPIC, name), format!("{side}.replication.throttled.replicas"), replicas),
+                setting((BROKER, to.to_string().into()), format!("{side}.replication.throttled.rate"), "500000"),
+            ];
+            me.send(to, 1, &IncrementalAlterConfigsRequest { resources, validate_only: false });
+        }
         Feature::MinIsr => {
             let count = me.pick(&["1", "2", "3"]);
             // Of the topic, or the default of all brokers.
-            let (resource_type, resource_name) = if me.rng.below(4) > 0 { (2, name) } else { (4, "".into()) };
-            tracing::info!("{resource_name:?} is to have min.insync.replicas={count}");
-            let configs = vec![AlterableConfig {
-                name: "min.insync.replicas".into(),
-                config_operation: 0,
-                value: Some(count.into()),
-            }];
-            let resources = vec![AlterConfigsResource { resource_type, resource_name, configs }];
+            let resource = if me.rng.below(4) > 0 { (TOPIC, name) } else { (BROKER, "".into()) };
+            let resources = vec![setting(resource, "min.insync.replicas".to_owned(), count)];
             me.send(to, 1, &IncrementalAlterConfigsRequest { resources, validate_only: false });
         }
         _ => return Ok(()),
@@ -123,4 +142,10 @@ pub(super) async fn create(me: &mut Actor, name: &'static str) -> Checked {
     me.ask(to, 7, &CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false })
         .await
         .map(drop)
+}
+
+fn setting<'a>((resource_type, resource_name): (i8, Str<'a>), key: String, value: &'a str) -> AlterConfigsResource<'a> {
+    tracing::info!("{resource_name:?} is to have {key}={value}");
+    let configs = vec![AlterableConfig { name: key.into(), config_operation: 0, value: Some(value.into()) }];
+    AlterConfigsResource { resource_type, resource_name, configs }
 }

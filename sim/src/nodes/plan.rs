@@ -33,6 +33,10 @@ pub enum Feature {
     Elections,
     /// Records are deleted by request.
     DeleteRecords,
+    /// Replicas are moved between the data folders of their nodes.
+    Folders,
+    /// Replicas outside the ISR are copied at a limited rate.
+    Throttles,
     /// `min.insync.replicas` is altered.
     MinIsr,
     /// A start has another number of shards.
@@ -152,7 +156,7 @@ impl Plan {
             clean_backoff_ms: Some(pick(own, &[200, 2_000])),
             ..alone.log_limits
         };
-        Setup { log_limits, folders: pick(own, &[1, 1, 2]), quic: None, broker, ..alone }
+        Setup { log_limits, folders: 1 + usize::from(self.has(Feature::Folders)), quic: None, broker, ..alone }
     }
 }
 

@@ -128,7 +128,6 @@ impl<S: Store> Partitions<S> {
                 let taken = Taken::from(accepted);
                 if self.settings.cluster.is_some()
                     && taken.sequenced.is_some_and(|batch| partition.producers.doubts(&batch))
-                    && !marks::planted!("leader: let an unknown producer begin anywhere")
                 {
                     let message =
                         Some("this leader has not seen the producer's earlier batches: send again".to_owned());

@@ -47,8 +47,7 @@ impl<S: Store> Partitions<S> {
         partition.check_leader(ask.current_epoch)?;
         let offsets = partition.offsets;
         if (offsets.start..=offsets.end).contains(&ask.offset)
-            && (diverging(&self.store, partition, ask).is_none()
-                || marks::planted!("leader: count a fetch that diverges"))
+            && diverging(&self.store, partition, ask).is_none()
             && let Role::Leader(leader) = &mut partition.role
         {
             leader.fetched(fetch, ask.offset, offsets.end, self.now_ms)?;

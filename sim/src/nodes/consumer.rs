@@ -34,8 +34,7 @@ pub(super) async fn audit(me: &mut Actor) -> Checked {
         let end = me.scene.truth.borrow_mut().log(key).committed;
         for id in me.scene.ids() {
             let mut offset = 0;
-            loop {
-                let Some(replica) = me.scene.node(id).replica(key) else { break };
+            while let Some(replica) = me.scene.replica(id, key) {
                 offset = offset.max(replica.offsets.start);
                 if offset >= end {
                     break;

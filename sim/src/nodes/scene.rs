@@ -7,6 +7,7 @@ use super::truth::{Checked, Truth, ensure, key_of};
 use crate::cluster::process::Phase;
 use broker::PartitionKey;
 use broker::metadata::MetadataImage;
+use broker::partition::ReplicaState;
 use engine::io::sim::SimWorld;
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::BTreeMap;
@@ -64,6 +65,10 @@ impl Scene {
 
     pub(super) fn node(&self, id: i32) -> RefMut<'_, Node> {
         RefMut::map(self.nodes.borrow_mut(), |nodes| &mut nodes[id as usize - 1])
+    }
+
+    pub(super) fn replica(&self, id: i32, key: PartitionKey) -> Option<ReplicaState> {
+        self.node(id).replica(key)
     }
 
     /// The newest metadata that any node has acted on.

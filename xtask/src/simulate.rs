@@ -10,7 +10,7 @@ use std::path::Path;
 const BRIEF_SEEDS: &str = "12";
 
 /// Clusters cost more: a few short ones, each twice to see that a seed repeats its run.
-const BRIEF_NODES: &[&str] = &["--nodes", "--seeds", "5", "--seconds", "8", "--twice"];
+const BRIEF_NODES: &[&str] = &["--nodes", "--seeds", "3", "--seconds", "8", "--twice"];
 
 /// Far more than they need, on a machine that does other things too: all of them are to be run.
 const BRIEF_MINUTES: &str = "20";

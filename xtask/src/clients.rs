@@ -10,9 +10,10 @@ const AT_ONCE: &str = "4";
 
 /// Files whose tests wait for JVMs, heartbeats and terminals within limits of time, by the beginning of their names. As in
 /// `programs.rs`, tests of what is stored are not among them.
-const OF_THE_MACHINE: [&str; 13] = [
+const OF_THE_MACHINE: [&str; 15] = [
     "test_burrow",
     "test_cli",
+    "test_cluster_tools",
     "test_configs",
     "test_connect",
     "test_consumer_protocol",
@@ -24,6 +25,7 @@ const OF_THE_MACHINE: [&str; 13] = [
     "test_tools",
     "test_topic_configs",
     "test_unserved",
+    "test_zookeeper",
 ];
 
 const SUITE: &str = "node/tests/clients";

@@ -30,9 +30,9 @@ enum Action {
         #[arg(short, long, value_name = "server.properties")]
         config: PathBuf,
     },
-    /// Nothing to look up: feature levels are fixed.
+    /// See kafka-features.
     VersionMapping(super::Ignored),
-    /// Nothing to look up: feature levels are fixed.
+    /// See kafka-features.
     FeatureDependencies(super::Ignored),
 }
 
@@ -50,10 +50,10 @@ struct FormatArgs {
     /// Refused: there are no users yet.
     #[arg(short = 'S', long, value_name = "CREDENTIAL")]
     add_scram: Vec<String>,
-    /// Without effect: feature levels are fixed.
+    /// Without effect: every folder begins with the same feature levels.
     #[arg(short, long, value_name = "VERSION")]
     release_version: Option<String>,
-    /// Without effect: feature levels are fixed.
+    /// Without effect: every folder begins with the same feature levels.
     #[arg(short, long, value_name = "NAME=LEVEL")]
     feature: Vec<String>,
 }
@@ -65,7 +65,7 @@ pub(super) fn run(args: &StorageArgs, io: &mut Io<'_>) -> Outcome {
         Action::Info { config } => info(&load(config)?, io),
         Action::VersionMapping(_) | Action::FeatureDependencies(_) => {
             io.notice(
-                "feature levels are fixed here; Kafka's own `kafka-features describe` shows those of a running broker",
+                "every folder begins with the same feature levels; `kafka-features` has this command, and `describe`",
             );
             Ok(())
         }

@@ -52,8 +52,7 @@ impl<S: Store> Partitions<S> {
     fn read_part(&mut self, ticket: PartTicket, key: PartitionKey, ask: &FetchAsk, budget: &mut Budget) {
         let is_throttled = matches!(ask.fetcher, Fetcher::Replica(fetch) if fetch.is_throttled);
         let is_held_back = is_throttled && self.leader_throttle.free_ms() > self.now_ms;
-        let (ask, found_before) =
-            (&FetchAsk { bytes_max: if is_held_back { 0 } else { ask.bytes_max }, ..*ask }, budget.found);
+        let ask = &FetchAsk { bytes_max: if is_held_back { 0 } else { ask.bytes_max }, ..*ask };
         let found = match self.by_key.get(&key) {
             Some(partition) => find(&mut self.store, partition, ask, budget),
             None => Err(self.absent()),
@@ -61,6 +60,9 @@ impl<S: Store> Partitions<S> {
         match found {
             Ok(Found::Now(fetched)) => {
                 let bytes = fetched.size_bytes();
+                if is_throttled {
+                    self.leader_throttle.charge(bytes, self.now_ms);
+                }
                 budget.found += bytes;
                 budget.left = budget.left.saturating_sub(bytes);
                 budget.failed |= fetched.diverging.is_some();
@@ -78,9 +80,6 @@ impl<S: Store> Partitions<S> {
                 budget.failed = true;
                 self.tell(ticket, Tell::Fetched(Fetched::failed(code)));
             }
-        }
-        if is_throttled {
-            self.leader_throttle.charge(budget.found - found_before, self.now_ms);
         }
     }
 
@@ -105,6 +104,10 @@ impl<S: Store> Partitions<S> {
         match result {
             Ok(pieces) => {
                 fetched.pieces = pieces;
+                // A read ends with its segment, so it may bring far less than was asked for.
+                if matches!(ask.fetcher, Fetcher::Replica(fetch) if fetch.is_throttled) {
+                    self.leader_throttle.charge(fetched.size_bytes(), self.now_ms);
+                }
                 if let Some(partition) = self.by_key.get(&key) {
                     tell_aborted(&self.store, partition.log, ask, &mut fetched);
                 }

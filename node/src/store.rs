@@ -96,8 +96,8 @@ pub struct EngineStore {
     hidden: BTreeSet<LogId>,
     /// What checkpoints promise of logs that recovery did not find.
     promised: Vec<Promised>,
-    /// In a cluster: the partitions that had a log here which is gone. A replica may come back.
-    earlier: BTreeSet<([u8; 16], i32)>,
+    /// In a cluster: the partitions that had a log here which is gone, and its data folder. A replica may come back.
+    earlier: BTreeMap<([u8; 16], i32), Option<DirId>>,
     /// Folders that have a partition's name and do not say whose they are, and those among them that cannot be read.
     nameless: BTreeMap<PathBuf, bool>,
     /// On shard 0: the metadata log, and who writes its snapshots.
@@ -137,7 +137,7 @@ impl EngineStore {
             first_dir,
             hidden,
             promised,
-            earlier: BTreeSet::new(),
+            earlier: BTreeMap::new(),
             nameless,
             metadata: None,
             cluster: None,
@@ -269,8 +269,10 @@ impl EngineStore {
             let folder = &mut self.dirs[usize::from(dir.0)];
             folder.logs = folder.logs.saturating_sub(1);
         }
+        if let Some(key) = self.logs.identity(engine_id(log)).filter(|_| self.cluster.is_some()) {
+            self.earlier.insert(key, self.place(log).dir);
+        }
         self.hidden.remove(&log);
-        self.earlier.extend(self.logs.identity(engine_id(log)).filter(|_| self.cluster.is_some()));
     }
 
     fn dir_of(&self, path: &Path) -> Option<DirId> {
@@ -289,6 +291,8 @@ impl Store for EngineStore {
             return log;
         }
         let folder = format!("{}-{}", spec.topic, spec.partition);
+        // The earlier log's folder may not have left, and no start could choose between two.
+        let earlier = self.earlier.get(&(spec.topic_id, spec.partition)).copied().flatten();
         let dir = match spec.home {
             Home::Offline => {
                 // No file of that name is touched: the log takes no appends.
@@ -300,11 +304,11 @@ impl Store for EngineStore {
             }
             home => match self.left_behind(&folder).filter(|_| home == Home::Any) {
                 Some(dir) => dir,
-                None => self.home(home).join(folder),
+                None => self.home(earlier.map_or(home, Home::Dir)).join(folder),
             },
         };
         let id = self.logs.create(LogName { dir }, spec.topic_id, spec.partition, config(&spec.settings), 0);
-        if self.earlier.remove(&(spec.topic_id, spec.partition))
+        if self.earlier.remove(&(spec.topic_id, spec.partition)).is_some()
             && !marks::planted!("follower: inherit the journal of an earlier log")
         {
             self.logs.supersede(id);
@@ -314,7 +318,7 @@ impl Store for EngineStore {
 
     fn write_off(&mut self, spec: &LogSpec) {
         let lost = self.promised.extract_if(.., |lost| (lost.uid, lost.partition) == (spec.topic_id, spec.partition));
-        self.earlier.extend(lost.map(|lost| (lost.uid, lost.partition)));
+        self.earlier.extend(lost.map(|lost| ((lost.uid, lost.partition), None)));
     }
 
     fn is_blocked(&self, topic: &str, partition: i32) -> bool {

@@ -41,11 +41,16 @@ pub(super) async fn idempotent(mut me: Actor) -> Checked {
 async fn session(me: &mut Actor, producer: i64) -> Checked {
     let (key, records, gap_ms) = (me.any_partition(), me.pick(&[10, 10, 30, 300]), me.pick(&[60, 200]));
     let (mut queue, mut serial, mut leader, mut acknowledged_end) = (VecDeque::new(), 0, None, 0);
+    // The first serial of each batch from the oldest unacknowledged one on. A broker remembers five.
+    let mut span = Vec::new();
     while me.scene.exists(key) {
         me.sleep_about(gap_ms).await;
         let window = me.pick(&[1, 1, 2, 5]);
-        while queue.len() < window && serial < records && !me.scene.is_ending.get() {
+        let oldest = queue.front().map_or(serial, |(serials, _): &(Range<i64>, _)| serials.start);
+        span.retain(|first| *first >= oldest);
+        while span.len() < 5 && queue.len() < window && serial < records && !me.scene.is_ending.get() {
             let serials = serial..serial + me.pick(&[1, 2, 4]);
+            span.push(serial);
             serial = serials.end;
             queue.push_back((serials.clone(), batch(me, producer, serials)));
         }

@@ -7,6 +7,7 @@
 
 use super::names::{self, FileKind};
 use super::recovery::topic_file;
+use super::shortage::Shortage;
 use super::tasks;
 use crate::io::DirEntry;
 use crate::shard::Io;
@@ -19,14 +20,19 @@ const PATIENCE_MS: u64 = 10_000;
 /// Returns once nothing of another log is at `dir`, where the log `uid` is to have its folder.
 pub(super) async fn clear(io: &Io, dir: &Path, uid: &[u8; 16], partition: i32) -> io::Result<()> {
     let end = io.now().plus_millis(PATIENCE_MS);
-    let mut pause_ms = 1;
+    let (mut pause_ms, mut looked) = (1, None);
     loop {
         let entries = match tasks::list(io, dir).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             Err(error) if error.kind() == io::ErrorKind::NotADirectory => return put_aside(io, dir).await,
             listed => listed?,
         };
-        match topic_file::look(io, dir, partition).await {
+        let Some(owner) = looked.take() else {
+            // It is listed again behind this: a folder that its owner takes away in between would seem to be there without one.
+            looked = Some(topic_file::look(io, dir, partition).await);
+            continue;
+        };
+        match owner {
             Ok((Some(other), _)) if other != *uid => {
                 if io.now() >= end {
                     let other = super::base64_url(&other);
@@ -39,6 +45,7 @@ pub(super) async fn clear(io: &Io, dir: &Path, uid: &[u8; 16], partition: i32) -
                 pause_ms = (2 * pause_ms).min(1_000);
             }
             Ok((Some(_), _)) => return Ok(()),
+            Err(error) if Shortage::of(&error).is_some() => return Err(error),
             // A crash may have left a folder that had not said yet whose it is.
             _ if entries.iter().all(is_begun) => return Ok(()),
             _ => return put_aside(io, dir).await,

@@ -13,6 +13,7 @@ mod follower;
 mod journal;
 mod leases;
 mod life;
+mod names;
 mod replacement;
 mod rig;
 mod rot;

@@ -3,7 +3,7 @@
 
 use crate::crash::{Model, act, config, hot};
 use crate::rig::{Rig, limits, on_every_driver, small};
-use engine::io::sim::{OpKind, Rng, SimWorld};
+use engine::io::sim::{Chance, OpKind, Rng, SimWorld};
 use engine::log::{LogConfig, LogEvent, LogId, LogLimits};
 use std::path::Path;
 
@@ -106,6 +106,50 @@ fn a_log_that_is_made_again_gets_nothing_of_the_earlier_one() {
         assert_eq!((rig.set().offsets(id).end, rig.set().is_fenced(id)), (7, false), "seed {seed}");
         rig.check_whole(id);
     }
+}
+
+/// Cuts the power while the journal has records, and lets `spoil` make a start go wrong. What it returns mends that, and then a
+/// second start must find all records.
+fn check_spoilt_start<Mend: FnOnce(&SimWorld)>(seed: u64, spoil: impl FnOnce(&SimWorld) -> Mend) {
+    let (world, config) = (world(seed), LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() });
+    let mut rig = boot(&world, &config, LogLimits { journal_bytes: 4 << 20, ..journaling(limits()) });
+    let ids = logs(&mut rig, &config);
+    (0..3).for_each(|_| warm_up(&mut rig, &ids));
+    world.crash();
+    assert!(has_journal(&world));
+    let mend = spoil(&world);
+    let _spoilt = Rig::try_boot(Box::new(world.restart()), Path::new(DATA), &config, limits());
+    world.kill();
+    world.faults(|faults| faults.end_all());
+    mend(&world);
+    let mut rig = boot(&world, &config, limits());
+    for id in logs(&mut rig, &config) {
+        assert_eq!(rig.set().offsets(id).end, 120, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_start_that_cannot_read_something_keeps_the_journal_for_the_next() {
+    for nth in 1..=12 {
+        check_spoilt_start(nth, |world| {
+            world.faults(|faults| faults.fail_nth(OpKind::List, nth, libc::EIO));
+            |_| ()
+        });
+        check_spoilt_start(nth, |world| {
+            world.faults(|faults| faults.set_odds(Chance::ReadError, 300_000));
+            |_| ()
+        });
+    }
+}
+
+#[test]
+fn so_does_one_that_finds_a_folder_without_its_name() {
+    check_spoilt_start(1, |world| {
+        let name = world.read_file("/data/t-1/partition.metadata").unwrap();
+        world.remove_file("/data/t-1/partition.metadata").unwrap();
+        world.remove_file("/data/t-1/ringlog.origin").unwrap();
+        move |world| world.write_file("/data/t-1/partition.metadata", &name).unwrap()
+    });
 }
 
 #[test]

@@ -24,6 +24,8 @@ pub(in crate::log) enum ReplayError {
     Io { path: PathBuf, error: io::Error },
     /// Something that was acknowledged may have been in the part that is lost.
     Damage { path: PathBuf, damage: JournalDamage },
+    /// It has records that may be those of this folder, whose log is unknown.
+    Unplaced { dir: PathBuf, journal: PathBuf },
 }
 
 /// Records of one segment, ascending in position unless a log was written anew from further down.
@@ -40,14 +42,19 @@ pub(in crate::log) async fn load(io: &Io, path: PathBuf) -> Result<(PathBuf, Vec
 }
 
 /// Fills the segments of `logs`, by topic id and partition, from `journals`, and removes these once that is durable. Records of
-/// logs that are not there any more say nothing.
+/// logs that are not there any more say nothing, unless one of the `unknown` folders, by partition, may be theirs.
 pub(in crate::log) async fn replay(
     io: &Io,
     journals: Vec<(PathBuf, Vec<u8>)>,
     logs: &BTreeMap<([u8; 16], i32), PathBuf>,
+    unknown: &BTreeMap<i32, PathBuf>,
 ) -> Result<(), ReplayError> {
     for (path, file) in &journals {
         let live = read_journal(file).map_err(|damage| ReplayError::Damage { path: path.clone(), damage })?;
+        let mut homeless = live.iter().filter(|it| !logs.contains_key(&(it.place.uid, it.place.partition)));
+        if let Some(dir) = homeless.find_map(|it| unknown.get(&it.place.partition)) {
+            return Err(ReplayError::Unplaced { dir: dir.clone(), journal: path.clone() });
+        }
         let (records, mut placed) = (live.len(), 0);
         let logs = by_log(&live, logs).into_iter().map(|(dir, segments)| fill_log(io, dir, segments));
         for filled in side_by_side(FILLED_AT_ONCE, logs).await {

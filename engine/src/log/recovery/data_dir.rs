@@ -107,12 +107,24 @@ pub enum DataDirError {
         /// Number of the block.
         sequence: u64,
     },
+    /// A journal has records that may belong into a folder whose log is unknown.
+    #[error(
+        "{dir}: whose log it is cannot be read, and {journal} may hold its newest acknowledged records. Make the folder and its \
+         partition.metadata readable and start again, or move the folder out of the data folder to start without it"
+    )]
+    Unplaced {
+        /// The folder, or a link that leads nowhere.
+        dir: PathBuf,
+        /// The journal.
+        journal: PathBuf,
+    },
 }
 
 impl From<ReplayError> for DataDirError {
     fn from(error: ReplayError) -> DataDirError {
         match error {
             ReplayError::Io { path, error } => DataDirError::Io { path, error },
+            ReplayError::Unplaced { dir, journal } => DataDirError::Unplaced { dir, journal },
             ReplayError::Damage { path, damage } => {
                 DataDirError::Journal { path, position: damage.position, sequence: damage.sequence }
             }
@@ -142,6 +154,7 @@ pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError
     let incarnation = checkpoints.incarnation + 1;
     let mut found = DataDir { path: path.to_owned(), incarnation, logs: Vec::new(), ..DataDir::default() };
     found.report = report;
+    let mut unknown = BTreeMap::new();
     for entry in entries.into_iter().filter(|entry| entry.name != names::PRIVATE) {
         let dir = path.join(&entry.name);
         if !entry.is_dir || (entry.is_link && marks::planted!("engine: pass over folders that are links")) {
@@ -149,6 +162,8 @@ pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError
                 let what = if entry.is_link { "a link that leads to no folder" } else { "no folder" };
                 tracing::warn!("{} has a partition's name and is {what}: it is left alone", dir.display());
             }
+            unknown
+                .extend(names::topic_partition(&entry.name).filter(|_| entry.is_link).map(|(_, index)| (index, dir)));
             continue;
         }
         if entry.name.ends_with(names::DELETE_FOLDER) {
@@ -190,7 +205,14 @@ pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError
         found.logs.iter().filter_map(|log| Some(((log.uid?, log.partition), log.name.dir.clone()))).collect();
     let unclaimed = checkpoints.entries.iter().filter(|(key, _)| !logs.contains_key(key));
     found.unclaimed = unclaimed.filter_map(|(_, (_, _, entry))| Promised::of(path, entry)).collect();
-    replay(io, journals, &logs).await?;
+    for log in found.logs.iter().filter(|log| log.uid.is_none() && !journals.is_empty()) {
+        // What a crash has left of a folder that was being made has no segment.
+        let is_segment = |entry: &DirEntry| matches!(names::FileKind::of(&entry.name), names::FileKind::Segment(_));
+        if list(io, &log.name.dir).await.map_or(true, |entries| entries.iter().any(is_segment)) {
+            unknown.insert(log.partition, log.name.dir.clone());
+        }
+    }
+    replay(io, journals, &logs, &unknown).await?;
     unfinished_journals(io, path).await.map_err(failed)?;
     Ok(found)
 }
@@ -214,8 +236,12 @@ pub(super) async fn list(io: &Io, path: &Path) -> io::Result<Vec<DirEntry>> {
 async fn journals(io: &Io, data: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>, DataDirError> {
     let private = names::private(data);
     let mut journals = Vec::new();
-    // There is no such folder before the first start.
-    for entry in list(io, &private).await.unwrap_or_default() {
+    let entries = match list(io, &private).await {
+        // There is no such folder before the first start.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        listed => listed.map_err(|error| DataDirError::Io { path: private.clone(), error })?,
+    };
+    for entry in entries {
         if entry.name.ends_with(names::JOURNAL) {
             journals.push(load(io, private.join(entry.name)).await?);
         }

@@ -385,6 +385,7 @@ impl<'a> Walk<'a> {
                 Next::Batch(view) => {
                     let range = place..place + view.size_bytes();
                     let header = self.rule.check(view.base_offset(), view.leader_epoch());
+                    let header = header.and_then(|()| self.check_room(&view, &block[range.end..]));
                     header.map_err(|reason| self.corrupt(view.base_offset(), reason))?;
                     if view.last_offset() >= from {
                         self.check_known()?;
@@ -397,6 +398,21 @@ impl<'a> Walk<'a> {
                 }
             }
         }
+    }
+
+    /// Behind a gap any higher base offset passes the rule. It must also leave room for what is `behind` the batch.
+    fn check_room(&self, view: &BatchView<'_>, behind: &[u8]) -> Result<(), String> {
+        if self.rule.is_exact() {
+            return Ok(());
+        }
+        let next = behind.first_chunk().map(|raw| i64::from_be_bytes(*raw));
+        // One that does not fit in any case is at fault itself.
+        let room =
+            next.filter(|base| (self.rule.next + 1..self.segment.end).contains(base)).unwrap_or(self.segment.end);
+        if view.next_offset() <= room {
+            return Ok(());
+        }
+        Err(format!("the batch ends at offset {}, expected {room} at most", view.next_offset()))
     }
 
     /// Nothing that the scrub has found bad is handed out.

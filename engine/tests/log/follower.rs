@@ -201,6 +201,17 @@ fn a_base_offset_that_rots_below_the_checkpoint_is_not_served() {
 }
 
 #[test]
+fn one_that_rots_beyond_its_neighbour_or_the_end_is_refused_by_the_read() {
+    // Offset 20 becomes 52, and 2^54 more.
+    for (byte, bit) in [(7, 5), (1, 6)] {
+        let (world, mut rig, id) = log_of(1, &[(10, 1), (20, 1), (30, 1), (90, 1)]);
+        rig.pass(60_000);
+        world.flip_bit("/data/t-0/00000000000000000000.log", 200 + byte, bit).unwrap();
+        assert!(matches!(rig.fetch(id, 11, 1 << 20), Err(ReadError::Corrupt { position: 200, .. })), "byte {byte}");
+    }
+}
+
+#[test]
 fn a_missing_segment_is_no_gap() {
     let (world, rig, _) = log_of(1, &PLACES);
     world.remove_file("/data/t-0/00000000000000000002.log").unwrap();

@@ -20,6 +20,8 @@ pub(super) struct SourceReader {
     position: u64,
     /// Lowest offset that the next batch may have.
     expected: i64,
+    /// Exclusive end of the segment's offsets.
+    end: i64,
     buf: Option<Buf>,
     buf_at: u64,
     /// Bytes to read at a time: room for two of the largest batches so far.
@@ -37,6 +39,7 @@ impl SourceReader {
             limit: source.bytes,
             position: 0,
             expected: source.base,
+            end: source.end,
             buf: None,
             buf_at: 0,
             wanted: READ_BYTES,
@@ -87,6 +90,9 @@ impl SourceReader {
             Next::Bad(stop) => {
                 let (file, position) = (self.path.clone(), self.position);
                 Err(CleanError::Damaged { file, position, reason: stop.to_string() })
+            }
+            Next::Batch(view) if view.next_offset() > self.end => {
+                Err(self.damaged("the batch ends behind its segment"))
             }
             Next::Batch(view) => {
                 self.position += view.size_bytes() as u64;

@@ -262,6 +262,7 @@ fn settings(
             budget_bytes: budget.network_bytes
                 / (usize::from(config.transports.tcp) + usize::from(config.transports.quic)),
             is_large_ask,
+            may_overtake,
             is_brief,
             ..Limits::default()
         },
@@ -274,6 +275,11 @@ fn settings(
 /// Fetches can ask for much more than they are.
 pub fn is_large_ask(frame: &[u8]) -> bool {
     frame.starts_with(&(ApiKey::Fetch as i16).to_be_bytes())
+}
+
+/// ApiVersions depends on no request before it. With it a follower ends the wait of its fetches.
+pub fn may_overtake(frame: &[u8]) -> bool {
+    frame.starts_with(&(ApiKey::ApiVersions as i16).to_be_bytes())
 }
 
 /// Record sets are appended in the turn that they come in; what else a request holds may have to wait.

@@ -59,6 +59,8 @@ pub struct Limits {
     /// the answer to the one before has been taken by the socket, as Kafka does with every frame; those behind it wait too.
     /// It gets a reply, or its connection is closed.
     pub is_large_ask: fn(&[u8]) -> bool,
+    /// Whether a frame that is the newest of its connection is handed out before those that wait so. Its answer keeps its place.
+    pub may_overtake: fn(&[u8]) -> bool,
     /// Whether a frame is done with in the turn that it is handed out in, so that it may lie in the large buffer that it was
     /// received into. Others get memory of their own where they would waste much of that.
     pub is_brief: fn(&[u8]) -> bool,
@@ -75,6 +77,7 @@ impl Default for Limits {
             unsent_bytes_max: 16 << 20,
             budget_bytes: 256 << 20,
             is_large_ask: |_| false,
+            may_overtake: |_| false,
             is_brief: |_| false,
             idle_ms: Some(600_000),
         }

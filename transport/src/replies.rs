@@ -71,6 +71,11 @@ impl Replies {
         }
     }
 
+    /// Whether the answer to request `seq` was sent on.
+    pub fn has_passed(&self, seq: u64) -> bool {
+        seq < self.first
+    }
+
     /// Requests without a known answer.
     pub fn waiting(&self) -> usize {
         self.waiting

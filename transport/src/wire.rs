@@ -23,7 +23,7 @@ enum Large {
     /// Its request was handed out.
     Asked(u64),
     /// It is known and not sent yet.
-    Known,
+    Known(u64),
 }
 
 /// An ordered sequence of frames in each direction.
@@ -114,7 +114,8 @@ impl Wire {
         let (seq, frame) = self.held.front()?;
         if matches!(frame, Whole::Frame(frame) if (limits.is_large_ask)(frame)) {
             if self.large != Large::Free {
-                return None;
+                let may_overtake = |it: &Whole| matches!(it, Whole::Frame(frame) if (limits.may_overtake)(frame));
+                return self.held.pop_back_if(|(_, last)| may_overtake(last));
             }
             self.large = Large::Asked(*seq);
         }
@@ -162,7 +163,7 @@ impl Wire {
     /// end behind it.
     pub fn answer(&mut self, seq: u64, answer: Answer) -> Option<String> {
         if self.large == Large::Asked(seq) {
-            self.large = Large::Known;
+            self.large = Large::Known(seq);
         }
         self.held_back_bytes += bytes_of(&answer);
         self.replies.answer(seq, answer);
@@ -198,7 +199,7 @@ impl Wire {
         assert!(bytes <= self.unsent_bytes, "sent {bytes} of {} bytes", self.unsent_bytes);
         self.unsent_bytes -= bytes;
         self.stalled_since = None;
-        if self.large == Large::Known && self.unsent_bytes + self.held_back_bytes == 0 {
+        if self.unsent_bytes == 0 && matches!(self.large, Large::Known(seq) if self.replies.has_passed(seq)) {
             self.large = Large::Free;
         }
     }
@@ -274,6 +275,24 @@ mod tests {
         wire.answer(2, Answer::Silence);
         assert_eq!(wire.answer(3, Answer::Close("enough".into())), Some("enough".into()));
         assert!(wire.is_answered() && wire.is_flushed() && wire.cost_bytes() == 0);
+    }
+
+    #[test]
+    fn a_frame_overtakes_large_asks_and_its_answer_keeps_its_place() {
+        let limits =
+            Limits { is_large_ask: |it| it == b"large", may_overtake: |it| it == b"hurry", ..Limits::default() };
+        let mut wire = Wire::new(Inbound::new(100), Pace::default());
+        for frame in ["large", "large", "hurry"] {
+            wire.hold(Whole::Frame(Slice::from_static(frame.as_bytes())));
+        }
+        assert_eq!(handed_out(&mut wire, &limits), [0, 2]);
+        wire.answer(2, send("2"));
+        wire.answer(0, send("0"));
+        assert_eq!(wire.next_send(9, 100).len(), 1);
+        wire.sent(1);
+        assert_eq!(handed_out(&mut wire, &limits), [1]);
+        wire.answer(1, send("1"));
+        assert_eq!(wire.next_send(9, 100).iter().flat_map(|part| part.to_vec()).collect::<Vec<_>>(), b"12");
     }
 
     #[test]

@@ -398,6 +398,7 @@ fn settings(setup: &Setup, incarnation: u64) -> ShardSettings {
         limits: Limits {
             budget_bytes: setup.network_bytes,
             is_large_ask: node::boot::is_large_ask,
+            may_overtake: node::boot::may_overtake,
             is_brief: node::boot::is_brief,
             ..Limits::default()
         },

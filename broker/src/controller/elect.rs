@@ -85,10 +85,11 @@ pub fn elect(
     new
 }
 
-/// Whether another broker leads, and the replica of `broker` cannot be elected before it has caught up.
+/// Whether another broker leads or is waited for, and the replica of `broker` cannot be elected before it has caught up.
 pub fn is_dispensable(partition: &PartitionImage, broker: i32) -> bool {
-    partition.leader >= 0
-        && partition.isr.iter().chain(partition.eligible_leader_replicas.iter().flatten()).all(|id| *id != broker)
+    let eligible = [&partition.eligible_leader_replicas, &partition.last_known_elr].into_iter().flatten().flatten();
+    let mut candidates = partition.isr.iter().chain(eligible).peekable();
+    candidates.peek().is_some() && candidates.all(|id| *id != broker)
 }
 
 /// The record that makes `new` of `old`.
@@ -144,5 +145,19 @@ fn finish_reassignment(topic: &TopicImage, partition: &mut PartitionImage) {
     let needed = if adding.len() < removing.len() { done.replicas.len() } else { topic.min_isr(&done) };
     if done.isr.len() >= needed.min(partition.isr.len()).max(1) {
         *partition = done;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_a_leader_a_replica_is_dispensable_while_another_is_waited_for() {
+        let none = PartitionImage { leader: -1, replicas: vec![1, 2, 3], ..Default::default() };
+        let waiting =
+            PartitionImage { eligible_leader_replicas: Some(vec![1]), last_known_elr: Some(vec![2]), ..none.clone() };
+        assert_eq!([1, 2, 3].map(|id| is_dispensable(&waiting, id)), [false, false, true]);
+        assert!(!is_dispensable(&none, 3));
     }
 }

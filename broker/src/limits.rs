@@ -63,6 +63,8 @@ pub const PROPOSAL_RETRY_MS: u64 = 1_000;
 /// A follower's first pause after an error, in milliseconds: mostly its leader is just that far behind in the metadata. It doubles up
 /// to `replica.fetch.backoff.ms`.
 pub const FETCH_PAUSE_MS: u64 = 5;
+/// Fetches for records that a follower has in flight on one connection to a Ringlog, while records come.
+pub const FETCHES_IN_FLIGHT: usize = 4;
 
 /// Milliseconds until the controller is asked again after a failure.
 pub const CONTROLLER_RETRY_MS: u64 = 50;

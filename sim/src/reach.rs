@@ -34,6 +34,7 @@ pub const MARKS: &[&str] = &[
     "controller: a silent broker was fenced",
     "controller: a replica outside the ISR was elected",
     "follower: a log was cut to its leader's",
+    "leader: a fetch continued the one before it",
     "follower: a log began again at its leader's start",
     "follower: a damaged replica was copied anew",
     "quorum: a node took its leader's snapshot",

@@ -54,6 +54,7 @@ impl<'a> Sender<'a> {
             Sender::Replica { id, broker_epoch } => Ok(Fetcher::Replica(ReplicaFetch {
                 id,
                 broker_epoch,
+                partition_epoch: want.partition_epoch,
                 flushed: want.flushed,
                 log_start: want.log_start,
                 high_watermark: want.high_watermark,

@@ -33,6 +33,7 @@ use crate::io::ShardId;
 use crate::partition::ask::{Ask, FetchAsk, Fetched, Tell};
 use crate::partition::convert::{DownConverted, FETCH_BATCHES_SINCE, FETCH_WHOLE_FIRST_SINCE, down_convert};
 use crate::partition::restore::restore;
+use crate::replication::session::end_of;
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::gather::{Gather, GatherKind, Parts};
 use crate::{Broker, Chunk, Origin, Store, store};
@@ -100,7 +101,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         }
     };
     let bytes_max = body.max_bytes.min(broker.settings.fetch_max_bytes).max(0).unsigned_abs() as usize;
-    let waits = body.max_wait_ms > 0;
+    let follower = broker.connections.by_id.get(&request.origin.conn).filter(|_| is_replica);
+    let waits =
+        body.max_wait_ms > 0 && follower.is_none_or(|it| it.follower_wait.allows(request.origin.seq, body.continues));
     let bytes_min = if waits { (body.min_bytes.max(0).unsigned_abs() as usize).min(bytes_max) } else { 0 };
     let mut wait = FetchWait {
         bytes_min,
@@ -118,7 +121,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let deadline_ms = waits.then(|| broker.now.mono_ms + u64::from(body.max_wait_ms.unsigned_abs()));
     let gather = broker.gather(request.origin, &request.header, deadline_ms, parts, GatherKind::Fetch(wait));
     if is_replica && let Some(conn) = broker.connections.by_id.get_mut(&request.origin.conn) {
-        conn.replica_fetch = Some(gather);
+        conn.follower_wait.gather = Some(gather);
     }
     Ok(())
 }
@@ -149,7 +152,10 @@ fn plan<S: Store>(
                 })
                 .collect();
             let now_ms = broker.now.mono_ms;
-            let places = broker.sessions.resume(id, epoch, by_id, wants(body, by_id), &forgotten, now_ms)?;
+            let places = broker
+                .sessions
+                .resume(id, epoch, by_id, wants(body, by_id), &forgotten, now_ms)?
+                .map_or_else(Vec::new, |session| session.in_turn(body.continues));
             let session = if places.is_empty() { SessionUse::None } else { SessionUse::Resume { id, epoch } };
             Ok((session, places))
         }
@@ -170,7 +176,12 @@ fn wants(body: &FetchRequest<'_>, by_id: bool) -> Vec<(Place, Want)> {
                 bytes_max: partition.partition_max_bytes,
                 current_epoch: partition.current_leader_epoch,
                 last_epoch: partition.last_fetched_epoch,
-                flushed: if partition.flushed_offset < 0 { partition.fetch_offset } else { partition.flushed_offset },
+                partition_epoch: partition.partition_epoch,
+                flushed: if partition.flushed_offset < 0 {
+                    partition.fetch_offset
+                } else {
+                    partition.flushed_offset.min(partition.fetch_offset)
+                },
                 log_start: partition.log_start_offset,
                 high_watermark: partition.high_watermark,
             };
@@ -289,10 +300,10 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
         Ok(settled) => settled,
         Err(code) => return refuse(broker, gather.origin, &gather.header, code),
     };
-    if session_id != 0
-        && let Some(conn) = broker.connections.by_id.get_mut(&gather.origin.conn)
-    {
-        conn.session = Some(session_id);
+    if let Some(conn) = broker.connections.by_id.get_mut(&gather.origin.conn) {
+        conn.session = (session_id != 0).then_some(session_id).or(conn.session);
+        conn.follower_wait.was_in_vain =
+            gather.deadline_ms.is_none_or(|ms| ms <= broker.now.mono_ms) && records.iter().all(Vec::is_empty);
     }
     let mut responses: Vec<FetchableTopicResponse<'_>> = Vec::new();
     let mut slot = 0;
@@ -396,7 +407,8 @@ fn settle<S: Store>(
 ) -> Result<(i32, Option<Vec<bool>>), ErrorCode> {
     let news = wait.places.iter().zip(fetched).zip(records).map(|(((place, want), fetched), records)| {
         let told = Told { high_watermark: fetched.high_watermark, log_start: fetched.log_start };
-        let news = News { told, has_records: !records.is_empty(), is_trouble: is_trouble(fetched) };
+        let end = records.last().filter(|_| wait.is_replica).and_then(|piece| end_of(piece));
+        let news = News { told, end, has_records: !records.is_empty(), is_trouble: is_trouble(fetched) };
         (place.clone(), *want, news)
     });
     match wait.session {

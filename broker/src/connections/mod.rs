@@ -1,9 +1,10 @@
 //! What is known of the connections of one shard.
 //!
 //! [`client`] is who asks. [`sessions`] remembers what consumers fetch (KIP-227), [`traffic`] which shard a connection works
-//! for, [`heartbeat_wait`] whether its client waits for news.
+//! for, [`heartbeat_wait`] whether its client waits for news, `follower_wait` whether a follower's fetches do.
 
 pub mod client;
+pub(crate) mod follower_wait;
 pub mod heartbeat_wait;
 pub mod sessions;
 pub mod traffic;
@@ -14,6 +15,7 @@ pub use traffic::MovedState;
 
 use crate::io::ConnId;
 use crate::limits::WARNED_CLIENTS_MAX;
+use follower_wait::FollowerWait;
 use heartbeat_wait::OpenHeartbeat;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -30,13 +32,13 @@ pub(crate) struct Conn {
     pub(crate) session: Option<i32>,
     /// Its heartbeat that may be waiting.
     pub(crate) open_heartbeat: Option<OpenHeartbeat>,
-    /// The gather of a follower's fetch, which waits only until the next request: so a follower adds partitions at once.
-    pub(crate) replica_fetch: Option<u64>,
+    pub(crate) follower_wait: FollowerWait,
 }
 
 impl Conn {
     pub(crate) fn new(client: Client) -> Conn {
-        Conn { client, traffic: Traffic::default(), session: None, open_heartbeat: None, replica_fetch: None }
+        let (traffic, follower_wait) = (Traffic::default(), FollowerWait::default());
+        Conn { client, traffic, session: None, open_heartbeat: None, follower_wait }
     }
 }
 

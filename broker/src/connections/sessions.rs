@@ -30,7 +30,8 @@ pub(crate) struct Want {
     pub(crate) bytes_max: i32,
     pub(crate) current_epoch: i32,
     pub(crate) last_epoch: i32,
-    /// These three say where a follower stands.
+    /// These four say where a follower stands.
+    pub(crate) partition_epoch: i32,
     pub(crate) flushed: i64,
     pub(crate) log_start: i64,
     pub(crate) high_watermark: i64,
@@ -51,6 +52,8 @@ pub(crate) struct Told {
 pub(crate) struct News {
     pub(crate) told: Told,
     pub(crate) has_records: bool,
+    /// For a follower: the offset behind those records, and the epoch of the last.
+    pub(crate) end: Option<(i64, i32)>,
     /// An error or a diverging epoch: always told, and forgotten, so that its end is told too.
     pub(crate) is_trouble: bool,
 }
@@ -59,6 +62,10 @@ pub(crate) struct News {
 struct Cached {
     want: Want,
     told: Option<Told>,
+    /// Where the answers to a follower ended, since its last fetch that continued none.
+    end: Option<(i64, i32)>,
+    /// That of the last answer, which `told` forgets where the answer was urgent.
+    high_watermark: i64,
     /// Its place in `Session::order`.
     turn: u64,
 }
@@ -143,8 +150,8 @@ impl Sessions {
         self.by_id.remove(&id);
     }
 
-    /// Continues a session: checks the epoch, takes over what the request changes, and returns everything to be fetched in
-    /// order. An empty list means that nothing was left, and the session is gone.
+    /// Goes on with a session: checks the epoch, and takes over what the request changes. `None` means that nothing was left, and
+    /// the session is gone.
     pub(crate) fn resume(
         &mut self,
         id: i32,
@@ -153,7 +160,7 @@ impl Sessions {
         wanted: Vec<(Place, Want)>,
         forgotten: &[Place],
         now_ms: u64,
-    ) -> Result<Vec<(Place, Want)>, ErrorCode> {
+    ) -> Result<Option<&mut Session>, ErrorCode> {
         let session = self.by_id.get_mut(&id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         if session.epoch != epoch {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
@@ -171,12 +178,11 @@ impl Sessions {
         }
         if session.parts.is_empty() {
             self.by_id.remove(&id);
-            return Ok(Vec::new());
+            return Ok(None);
         }
         session.epoch = next_epoch(epoch);
         session.used_ms = now_ms;
-        let in_turn = session.order.values().filter_map(|place| Some((place.clone(), session.parts.get(place)?.want)));
-        Ok(in_turn.collect())
+        Ok(self.by_id.get_mut(&id))
     }
 
     /// Opens a session for a full fetch that is being answered, if there is room. Returns its id, or 0.
@@ -243,14 +249,35 @@ impl Sessions {
 }
 
 impl Session {
+    /// Everything to be fetched, in order. A fetch that `continues` those before it was sent before their answers came, and is taken
+    /// as if the follower had them.
+    pub(crate) fn in_turn(&mut self, continues: bool) -> Vec<(Place, Want)> {
+        let wanted = |place: &Place| {
+            let cached = self.parts.get_mut(place)?;
+            let mut want = cached.want;
+            if continues {
+                marks::reached!("leader: a fetch continued the one before it");
+                (want.offset, want.last_epoch) = cached.end.unwrap_or((want.offset, want.last_epoch));
+                want.high_watermark = want.high_watermark.max(cached.high_watermark);
+            } else {
+                cached.end = None;
+            }
+            Some((place.clone(), want))
+        };
+        self.order.values().filter_map(wanted).collect()
+    }
+
     fn put(&mut self, place: Place, want: Want) {
         match self.parts.get_mut(&place) {
-            Some(cached) => cached.want = want,
+            Some(cached) => {
+                cached.end.take_if(|_| want.current_epoch != cached.want.current_epoch);
+                cached.want = want;
+            }
             None => {
                 let turn = self.next_turn;
                 self.next_turn += 1;
                 self.order.insert(turn, place.clone());
-                self.parts.insert(place, Cached { want, told: None, turn });
+                self.parts.insert(place, Cached { want, told: None, end: None, high_watermark: -1, turn });
             }
         }
     }
@@ -260,7 +287,9 @@ impl Session {
         let Some(cached) = self.parts.get_mut(place) else { return news.is_trouble };
         let must = news.is_trouble || news.has_records || cached.told != Some(news.told);
         cached.told = (!news.is_trouble).then_some(news.told);
+        cached.high_watermark = news.told.high_watermark;
         if news.has_records {
+            cached.end = news.end;
             self.order.remove(&cached.turn);
             cached.turn = self.next_turn;
             self.next_turn += 1;
@@ -279,11 +308,23 @@ mod tests {
         bytes_max: 100,
         current_epoch: -1,
         last_epoch: -1,
+        partition_epoch: -1,
         flushed: 0,
         log_start: 0,
         high_watermark: 0,
     };
-    const QUIET: News = News { told: Told { high_watermark: 5, log_start: 0 }, has_records: false, is_trouble: false };
+    const QUIET: News =
+        News { told: Told { high_watermark: 5, log_start: 0 }, has_records: false, end: None, is_trouble: false };
+
+    #[test]
+    fn a_fetch_that_continues_is_taken_as_if_the_answers_before_it_had_come() {
+        let sessions = &mut sessions(1);
+        let urgent = News { has_records: true, end: Some((9, 2)), is_trouble: true, ..QUIET };
+        let id = sessions.open(false, vec![(place(0), WANT, urgent)], 0);
+        let session = sessions.resume(id, 1, false, Vec::new(), &[], 0).unwrap().unwrap();
+        assert_eq!(session.in_turn(true)[0].1, Want { offset: 9, last_epoch: 2, high_watermark: 5, ..WANT });
+        assert_eq!([false, true].map(|continues| session.in_turn(continues)[0].1.offset), [0, 0]);
+    }
 
     fn place(index: i32) -> Place {
         (TopicRef::Name(Arc::from("t")), index)
@@ -298,7 +339,7 @@ mod tests {
     }
 
     fn resumed(sessions: &mut Sessions, id: i32, epoch: i32) -> Result<Vec<i32>, ErrorCode> {
-        let parts = sessions.resume(id, epoch, false, Vec::new(), &[], 0)?;
+        let parts = sessions.resume(id, epoch, false, Vec::new(), &[], 0)?.unwrap().in_turn(false);
         Ok(parts.into_iter().map(|((_, index), _)| index).collect())
     }
 
@@ -332,9 +373,9 @@ mod tests {
         let id = open(&mut sessions, 2, 0);
         let further = Want { offset: 9, ..WANT };
         let wanted = vec![(place(7), WANT), (place(0), further)];
-        let parts = sessions.resume(id, 1, false, wanted, &[place(1)], 0).unwrap();
+        let parts = sessions.resume(id, 1, false, wanted, &[place(1)], 0).unwrap().unwrap().in_turn(false);
         assert_eq!(parts, [(place(0), further), (place(7), WANT)]);
-        assert_eq!(sessions.resume(id, 2, false, Vec::new(), &[place(0), place(7)], 0), Ok(Vec::new()));
+        assert!(sessions.resume(id, 2, false, Vec::new(), &[place(0), place(7)], 0).unwrap().is_none());
         assert_eq!(resumed(&mut sessions, id, 3), Err(ErrorCode::FetchSessionIdNotFound));
     }
 
@@ -343,7 +384,7 @@ mod tests {
         let mut sessions = sessions(10);
         let id = open(&mut sessions, 1, 0);
         assert_eq!(resumed(&mut sessions, id, 2), Err(ErrorCode::InvalidFetchSessionEpoch));
-        assert_eq!(sessions.resume(id, 1, true, Vec::new(), &[], 0), Err(ErrorCode::FetchSessionTopicIdError));
+        assert_eq!(sessions.resume(id, 1, true, Vec::new(), &[], 0).err(), Some(ErrorCode::FetchSessionTopicIdError));
         assert_eq!(resumed(&mut sessions, id + 3, 1), Err(ErrorCode::FetchSessionIdNotFound));
         sessions.by_id.get_mut(&id).unwrap().epoch = i32::MAX;
         assert_eq!(resumed(&mut sessions, id, i32::MAX), Ok(vec![0]));

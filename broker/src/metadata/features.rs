@@ -6,7 +6,7 @@ use super::record::{METADATA_VERSION, METADATA_VERSIONS};
 pub const ELR_VERSION: &str = "eligible.leader.replicas.version";
 /// Voters in the log (KIP-853).
 pub const KRAFT_VERSION: &str = "kraft.version";
-/// Ours, and never in force: a node that registers with it sends quick heartbeats and understands `FlushedOffset` in Fetch.
+/// Ours, and never in force: a node that registers with it sends quick heartbeats and understands our tagged fields in Fetch.
 pub const RINGLOG_REPLICATION: &str = "ringlog.replication";
 
 /// The first `metadata.version` in which controllers register (3.7-IV0).

@@ -6,6 +6,7 @@ use super::state::{Health, Partition, Role};
 use super::{PartitionKey, Partitions};
 use crate::io::{Now, Timer};
 use crate::limits::FETCH_PAUSE_MS;
+use crate::replication::session::{is_setback, place};
 use crate::store::{AppendRefused, Store, VerbatimRefused};
 use protocol::ErrorCode;
 use protocol::batch::iter_batches;
@@ -52,6 +53,7 @@ impl<S: Store> Partitions<S> {
         timer.is_due(follower.paused_until_ms).then(|| FetchPartition {
             partition: key.index,
             current_leader_epoch: partition.leader_epoch,
+            partition_epoch: partition.partition_epoch,
             fetch_offset: partition.offsets.end.max(follower.first_offset),
             flushed_offset: partition.offsets.durable.max(follower.first_offset),
             last_fetched_epoch: self.store.end_of_epoch(partition.log, i32::MAX).map_or(-1, |(epoch, _)| epoch),
@@ -63,13 +65,12 @@ impl<S: Store> Partitions<S> {
 
     /// Whether the follower still is where it was when it asked.
     fn is_at(&self, key: &PartitionKey, asked: &FetchPartition) -> bool {
-        let place = |it: &FetchPartition| (it.current_leader_epoch, it.fetch_offset, it.last_fetched_epoch);
         self.position(key, &mut Timer { now_ms: u64::MAX, wake_ms: 0 }).is_some_and(|now| place(&now) == place(asked))
     }
 
     /// The leader's answer to `asked`.
     pub(crate) fn follow(&mut self, now: Now, key: PartitionKey, asked: &FetchPartition, answer: &PartitionData<'_>) {
-        if !self.is_at(&key, asked) {
+        if !self.is_at(&key, asked) && !marks::planted!("follower: take an answer for another offset") {
             return;
         }
         let Some(partition) = self.by_key.get_mut(&key) else { return };
@@ -91,7 +92,7 @@ impl<S: Store> Partitions<S> {
             return;
         };
         let Role::Follower(follower) = &mut partition.role else { return };
-        if answer.error_code != ErrorCode::None.code() || answer.diverging_epoch.epoch >= 0 {
+        if is_setback(answer) {
             return;
         }
         follower.told = follower.told.max(answer.high_watermark);
@@ -100,6 +101,7 @@ impl<S: Store> Partitions<S> {
         if start > partition.offsets.start {
             self.store.advance_start(partition.log, start);
             partition.offsets.start = start;
+            self.progressed.insert(key);
         }
         self.commit(key);
     }
@@ -114,8 +116,14 @@ impl<S: Store> Partitions<S> {
             && let Some(partition) = self.by_key.get_mut(&key)
         {
             marks::reached!("follower: a log began again at its leader's start");
-            tracing::info!("{}-{} begins again at offset {start}, where its leader starts", partition.name, key.index);
             let outcome = begin_again(&mut self.store, partition, start, start);
+            if outcome.is_ok() {
+                tracing::info!(
+                    "{}-{} begins again at offset {start}, where its leader starts",
+                    partition.name,
+                    key.index
+                );
+            }
             self.note_outcome(key, outcome);
         }
     }

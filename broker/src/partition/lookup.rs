@@ -1,6 +1,6 @@
 //! Finding offsets: by name, by time, by epoch; raising a log's start; telling of its producers.
 
-use super::ask::{ListAsk, Listed, PartTicket, Tell};
+use super::ask::{Fetcher, ListAsk, Listed, PartTicket, Tell};
 use super::disk::DiskWait;
 use super::read::{end_of_epoch, fault_code};
 use super::state::{Partition, Waiter, wait};
@@ -138,6 +138,12 @@ impl<S: Store> Partitions<S> {
         if to > partition.offsets.start {
             self.store.advance_start(partition.log, to);
             partition.offsets.start = to;
+            // Followers that wait are answered as for a new high watermark, and so hear of the start.
+            for ask in partition.watches.values_mut() {
+                if let Fetcher::Replica(fetch) = &mut ask.fetcher {
+                    fetch.high_watermark = -1;
+                }
+            }
         }
         partition.deleting.push((ticket, to));
         self.commit(key);

@@ -52,6 +52,7 @@ impl<S: Store> Partitions<S> {
     pub(crate) fn assign(&mut self, key: PartitionKey, state: &PartitionImage, min_isr: usize) {
         let Some(partition) = self.by_key.get_mut(&key) else { return };
         let is_new_epoch = std::mem::replace(&mut partition.leader_epoch, state.leader_epoch) != state.leader_epoch;
+        partition.partition_epoch = state.partition_epoch;
         partition.is_replicated = state.replicas.len() > 1;
         self.store.keep_tombstones(partition.log, state.isr.len() < state.replicas.len());
         partition.is_stepping_down &= !is_new_epoch;

@@ -70,6 +70,8 @@ pub(crate) struct Partition<C> {
     pub(crate) log: LogId,
     pub(crate) rules: AppendRules,
     pub(crate) leader_epoch: i32,
+    /// In a cluster.
+    pub(crate) partition_epoch: i32,
     /// Its log could not be read when the broker started: what is in it is unknown, not absent.
     pub(crate) is_offline: bool,
     /// The last read from disk failed.
@@ -126,6 +128,7 @@ impl<C> Partition<C> {
             high_watermark: offsets.durable,
             role: Role::Leader(Leader::default()),
             is_replicated: false,
+            partition_epoch: -1,
             health: Health::Good,
             is_stepping_down: false,
             is_truncating: false,

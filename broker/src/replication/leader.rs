@@ -17,6 +17,8 @@ pub struct ReplicaFetch {
     pub id: i32,
     /// The epoch of that broker's registration, or -1.
     pub broker_epoch: i64,
+    /// The partition epoch that it knew, or -1. In a later one its log may have been replaced by an empty one.
+    pub partition_epoch: i32,
     /// What it acknowledges.
     pub flushed: i64,
     /// Where its log starts.
@@ -70,8 +72,10 @@ impl Progress {
         self.fetch.map_or(-1, |fetch| fetch.flushed)
     }
 
-    fn may_join(&self, committed: i64, now_ms: u64) -> bool {
-        now_ms < self.heard_until_ms
+    fn may_join(&self, committed: i64, partition_epoch: i32, now_ms: u64) -> bool {
+        let is_stale = self.fetch.is_some_and(|fetch| (0..partition_epoch).contains(&fetch.partition_epoch));
+        (!is_stale || marks::planted!("leader: propose a follower by what its earlier log had"))
+            && now_ms < self.heard_until_ms
             && (self.flushed() >= committed || marks::planted!("leader: propose a follower that is behind"))
     }
 }
@@ -164,8 +168,14 @@ impl Leader {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
             // A follower has several connections, so a fetch may be older than the last one. Outside the ISR it may have begun anew.
-            Some(last) if fetch.broker_epoch == last.broker_epoch && (follower.is_in_isr || offset >= last.flushed) => {
-                fetch.flushed = fetch.flushed.max(last.flushed);
+            Some(last) if fetch.broker_epoch == last.broker_epoch => {
+                if (0..last.partition_epoch).contains(&fetch.partition_epoch) {
+                    return Ok(());
+                }
+                if follower.is_in_isr || (offset >= last.flushed && fetch.partition_epoch == last.partition_epoch) {
+                    (fetch.flushed, fetch.log_start) =
+                        (fetch.flushed.max(last.flushed), fetch.log_start.max(last.log_start));
+                }
             }
             _ => {}
         }
@@ -184,7 +194,9 @@ impl Leader {
 
     /// Whether [`Leader::propose`] would add a follower now.
     pub(crate) fn can_grow(&self, high_watermark: i64, now_ms: u64) -> bool {
-        let may_join = |it: &Progress| !it.is_in_isr && it.may_join(high_watermark.max(self.epoch_start), now_ms);
+        let may_join = |it: &Progress| {
+            !it.is_in_isr && it.may_join(high_watermark.max(self.epoch_start), self.partition_epoch, now_ms)
+        };
         self.proposal.is_none() && now_ms >= self.propose_ms && self.followers.iter().any(may_join)
     }
 
@@ -203,7 +215,7 @@ impl Leader {
             let (committed, is_recovering) = (high_watermark.max(self.epoch_start), self.is_recovering);
             let belongs = |it: &Progress| match it.is_in_isr {
                 true => it.flushed() >= end || now_ms <= it.caught_up_ms.saturating_add(lag_ms_max),
-                false => !is_recovering && it.may_join(committed, now_ms),
+                false => !is_recovering && it.may_join(committed, self.partition_epoch, now_ms),
             };
             if !is_recovering && self.followers.iter().all(|it| it.is_in_isr == belongs(it)) {
                 return None;
@@ -223,5 +235,58 @@ impl Leader {
     pub(crate) fn withdraw(&mut self, next_ms: u64) {
         (self.proposal, self.propose_ms) = (None, next_ms);
         self.followers.iter_mut().for_each(|it| it.is_proposed = false);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn assign(leader: &mut Leader, partition_epoch: i32, isr: &[i32]) {
+        let state =
+            PartitionImage { leader: 1, replicas: vec![1, 2], isr: isr.into(), partition_epoch, ..Default::default() };
+        leader.assign(&state, 1, 0);
+    }
+
+    fn fetch(leader: &mut Leader, partition_epoch: i32, flushed: i64) {
+        let fetch = ReplicaFetch {
+            id: 2,
+            broker_epoch: 9,
+            partition_epoch,
+            flushed,
+            log_start: 0,
+            high_watermark: 0,
+            may_join: true,
+            is_throttled: false,
+        };
+        leader.fetched(fetch, flushed, 100, 0).unwrap();
+    }
+
+    #[test]
+    fn a_late_fetch_of_a_log_that_was_replaced_counts_for_nothing() {
+        let leader = &mut Leader::new(0);
+        assign(leader, 5, &[1]);
+        fetch(leader, 4, 100);
+        assert_eq!(leader.propose(50, 100, 1_000, 0), None);
+        fetch(leader, 5, 60);
+        assert_eq!(leader.propose(50, 100, 1_000, 0), Some(vec![BrokerState { broker_id: 2, broker_epoch: 9 }]));
+        assign(leader, 6, &[1, 2]);
+        fetch(leader, 4, 100);
+        assert_eq!(leader.committed(100, 0), Some(60));
+    }
+
+    #[test]
+    fn a_kafka_joins_without_an_epoch_unless_its_replica_is_lost() {
+        let leader = &mut Leader::new(0);
+        assign(leader, 5, &[1]);
+        fetch(leader, -1, 100);
+        assert!(leader.can_grow(50, 0));
+        let directories = vec![LOST_DIRECTORY; 2];
+        leader.assign(
+            &PartitionImage { leader: 1, replicas: vec![1, 2], isr: vec![1], directories, ..Default::default() },
+            1,
+            0,
+        );
+        assert!(!leader.can_grow(50, 0));
     }
 }

@@ -219,7 +219,7 @@ impl<S: Store> Broker<S> {
         self.end_wait(conn, Ending::NextRequest);
         let Some(known) = self.connections.by_id.get_mut(&conn) else { return };
         let client = known.client.clone();
-        if let Some(gather) = known.replica_fetch.take() {
+        if let Some(gather) = known.follower_wait.hurry(seq) {
             self.late(gather);
         }
         self.serve(Origin { shard: self.me, conn, seq }, client, frame);

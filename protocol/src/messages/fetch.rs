@@ -46,6 +46,8 @@ pub struct FetchRequest<'a> {
     pub forgotten_topics_data: Vec<ForgottenTopic<'a>>,
     /// `RackId`; versions 11-18; default "".
     pub rack_id: Str<'a>,
+    /// `Continues`: ours: reads on where the last answer of its session ended; versions 18; tag 7000.
+    pub continues: bool,
 }
 
 impl Default for FetchRequest<'_> {
@@ -63,6 +65,7 @@ impl Default for FetchRequest<'_> {
             topics: Vec::new(),
             forgotten_topics_data: Vec::new(),
             rack_id: Str::Borrowed(""),
+            continues: false,
         }
     }
 }
@@ -107,11 +110,13 @@ impl<'a> FetchRequest<'a> {
             Vec::new()
         };
         let rack_id = if version >= 11 { r.string(flexible)? } else { Str::Borrowed("") };
+        let mut continues = false;
         if flexible {
             r.tags(|r, tag| {
                 match tag {
                     0 if version >= 12 => cluster_id = r.string_opt(flexible)?,
                     1 if version >= 15 => replica_state = ReplicaState::read(r, version)?,
+                    7000 if version == 18 => continues = r.bool()?,
                     _ => return Ok(false),
                 }
                 Ok(true)
@@ -130,6 +135,7 @@ impl<'a> FetchRequest<'a> {
             topics,
             forgotten_topics_data,
             rack_id,
+            continues,
         })
     }
 }
@@ -175,10 +181,12 @@ impl Wire for FetchRequest<'_> {
         if version >= 11 {
             s.string(&self.rack_id, flexible)?;
         }
+
         if flexible {
             s.varint(
                 u32::from(version >= 12 && self.cluster_id.is_some())
-                    + u32::from(version >= 15 && self.replica_state != ReplicaState::default()),
+                    + u32::from(version >= 15 && self.replica_state != ReplicaState::default())
+                    + u32::from(version == 18 && self.continues),
             );
             if version >= 12 && self.cluster_id.is_some() {
                 let start = s.begin_tag(0);
@@ -193,6 +201,11 @@ impl Wire for FetchRequest<'_> {
             if version >= 15 && self.replica_state != ReplicaState::default() {
                 let start = s.begin_tag(1);
                 self.replica_state.write(s, version)?;
+                s.end_tag(start)?;
+            }
+            if version == 18 && self.continues {
+                let start = s.begin_tag(7000);
+                s.bool(self.continues);
                 s.end_tag(start)?;
             }
         }
@@ -398,6 +411,8 @@ pub struct FetchPartition {
     pub high_watermark: i64,
     /// `FlushedOffset`: ours: acknowledges in place of FetchOffset; versions 18; tag 7000; default -1.
     pub flushed_offset: i64,
+    /// `PartitionEpoch`: ours: what the follower knew when it asked; versions 18; tag 7001; default -1.
+    pub partition_epoch: i32,
 }
 
 impl Default for FetchPartition {
@@ -412,6 +427,7 @@ impl Default for FetchPartition {
             replica_directory_id: Uuid::ZERO,
             high_watermark: 9223372036854775807,
             flushed_offset: -1,
+            partition_epoch: -1,
         }
     }
 }
@@ -431,12 +447,14 @@ impl FetchPartition {
         let mut replica_directory_id = Uuid::ZERO;
         let mut high_watermark = 9223372036854775807;
         let mut flushed_offset = -1;
+        let mut partition_epoch = -1;
         if flexible {
             r.tags(|r, tag| {
                 match tag {
                     0 if version >= 17 => replica_directory_id = r.uuid()?,
                     1 if version == 18 => high_watermark = r.i64()?,
                     7000 if version == 18 => flushed_offset = r.i64()?,
+                    7001 if version == 18 => partition_epoch = r.i32()?,
                     _ => return Ok(false),
                 }
                 Ok(true)
@@ -452,6 +470,7 @@ impl FetchPartition {
             replica_directory_id,
             high_watermark,
             flushed_offset,
+            partition_epoch,
         })
     }
 }
@@ -478,7 +497,8 @@ impl Wire for FetchPartition {
             s.varint(
                 u32::from(version >= 17 && !self.replica_directory_id.is_zero())
                     + u32::from(version == 18 && self.high_watermark != 9223372036854775807)
-                    + u32::from(version == 18 && self.flushed_offset != -1),
+                    + u32::from(version == 18 && self.flushed_offset != -1)
+                    + u32::from(version == 18 && self.partition_epoch != -1),
             );
             if version >= 17 && !self.replica_directory_id.is_zero() {
                 let start = s.begin_tag(0);
@@ -493,6 +513,11 @@ impl Wire for FetchPartition {
             if version == 18 && self.flushed_offset != -1 {
                 let start = s.begin_tag(7000);
                 s.i64(self.flushed_offset);
+                s.end_tag(start)?;
+            }
+            if version == 18 && self.partition_epoch != -1 {
+                let start = s.begin_tag(7001);
+                s.i32(self.partition_epoch);
                 s.end_tag(start)?;
             }
         }

@@ -616,6 +616,7 @@ impl Sample for fetch::FetchRequest<'static> {
             topics: rng.vec(version),
             forgotten_topics_data: if version >= 7 { rng.vec(version) } else { Self::default().forgotten_topics_data },
             rack_id: if version >= 11 { Sample::sample(rng, version) } else { Self::default().rack_id },
+            continues: if version == 18 { Sample::sample(rng, version) } else { Self::default().continues },
         }
     }
 }
@@ -680,6 +681,7 @@ impl Sample for fetch::FetchPartition {
             },
             high_watermark: if version == 18 { Sample::sample(rng, version) } else { Self::default().high_watermark },
             flushed_offset: if version == 18 { Sample::sample(rng, version) } else { Self::default().flushed_offset },
+            partition_epoch: if version == 18 { Sample::sample(rng, version) } else { Self::default().partition_epoch },
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A shard's fetches from the leaders of its partitions: for each leader one for the replicas in sync, and others for the rest.
 //!
-//! A Kafka takes the offset that is asked for as acknowledged, so it is asked only when all is flushed. A Ringlog is asked for more at
-//! once, and is told of flushes by fetches of their own, which want no records.
+//! A Kafka takes the offset that is asked for as acknowledged, so it is asked only when all is flushed. A Ringlog has several fetches in
+//! flight while records come, and is told of flushes by fetches of their own, which want no records.
 
 use super::Purpose;
 use crate::api::fetchers::REPLICA_STATE_SINCE;
@@ -24,13 +24,12 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A leader's id, and which of the fetches from it is meant.
 pub(super) type FetcherKey = (i32, Lane);
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// What the fetches in flight are worth.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     #[default]
-    Idle,
-    /// A fetch is out, and may be waiting for records.
-    Asked,
-    /// The same, and there is more to ask for.
+    Current,
+    /// There is something else to ask for.
     Outdated,
     /// The leader has been told not to wait.
     Hurried,
@@ -42,7 +41,7 @@ struct Fetcher {
     to: Address,
     /// Of the leader's process.
     broker_epoch: i64,
-    /// With their leader epochs.
+    /// With the epoch that the leader must hear of at once: outside the ISR the partition epoch, else the leader epoch.
     partitions: BTreeMap<PartitionKey, i32>,
     session: Session,
     step: Step,
@@ -78,11 +77,15 @@ impl<S: Store> Broker<S> {
         let me = ReplicaState { replica_id, replica_epoch: self.image.broker_epoch(replica_id) };
         let deadline_ms = timer.now_ms + cluster.replica_fetch_wait_max_ms + cluster.replica_socket_timeout_ms;
         let (fetchers, links) = (&mut self.cluster.fetchers, &mut self.cluster.links);
-        fetchers.by_key.retain(|_, fetcher| fetcher.step != Step::Idle || !fetcher.partitions.is_empty());
+        fetchers.by_key.retain(|_, fetcher| !fetcher.session.is_idle() || !fetcher.partitions.is_empty());
         for (&(leader, lane), fetcher) in &mut fetchers.by_key {
             let is_ringlog = self.image.is_ringlog(leader);
             let free_ms = if lane == Lane::Throttled { fetchers.throttle.free_ms() } else { 0 };
-            if fetcher.step == Step::Idle && timer.is_due(fetcher.paused_until_ms.max(free_ms)) {
+            let may_continue = |it: &Fetcher| {
+                is_ringlog && lane != Lane::Throttled && it.step == Step::Current && it.session.has_room()
+            };
+            let begins = fetcher.session.is_idle() && timer.is_due(fetcher.paused_until_ms.max(free_ms));
+            if begins || (!fetcher.session.is_idle() && may_continue(fetcher)) {
                 let mut pauses = Timer::new(self.now);
                 let mut wanted: Positions = fetcher
                     .partitions
@@ -90,35 +93,41 @@ impl<S: Store> Broker<S> {
                     .filter_map(|key| Some((*key, self.partitions.position(key, &mut pauses)?)))
                     .collect();
                 timer.is_due(pauses.wake_ms);
-                if wanted.is_empty()
-                    || (!is_ringlog && wanted.iter().any(|(_, at)| at.flushed_offset < at.fetch_offset))
+                if begins
+                    && (wanted.is_empty()
+                        || (!is_ringlog && wanted.iter().any(|(_, at)| at.flushed_offset < at.fetch_offset)))
                 {
                     continue;
                 }
                 for (_, at) in &mut wanted {
                     at.partition_max_bytes = cluster.replica_fetch_max_bytes;
                     if !is_ringlog {
-                        at.flushed_offset = -1;
+                        (at.flushed_offset, at.partition_epoch) = (-1, -1);
                     }
                     // To hear of every new high watermark costs an answer, and matters only where consumers read from followers.
                     if !cluster.selects_by_rack {
                         at.high_watermark = i64::MAX;
                     }
                 }
-                let request = FetchRequest {
-                    replica_state: me.clone(),
-                    max_wait_ms: cluster.replica_fetch_wait_max_ms.min(pauses.wake_ms - timer.now_ms) as i32,
-                    min_bytes: 1,
-                    max_bytes: if lane == Lane::Throttled {
-                        cluster.replica_fetch_max_bytes
-                    } else {
-                        cluster.replica_fetch_response_max_bytes
-                    },
-                    ..fetcher.session.request(wanted)
-                };
-                links.call(&fetcher.to, lane, fetch_call(request), Purpose::Fetch((leader, lane)), deadline_ms);
-                fetcher.step = Step::Asked;
-            } else if is_ringlog {
+                fetcher.step =
+                    if begins || fetcher.session.is_in_step(&wanted) { Step::Current } else { Step::Outdated };
+                while fetcher.session.is_idle() || may_continue(fetcher) {
+                    let request = FetchRequest {
+                        replica_state: me.clone(),
+                        max_wait_ms: cluster.replica_fetch_wait_max_ms.min(pauses.wake_ms - timer.now_ms) as i32,
+                        min_bytes: 1,
+                        max_bytes: if lane == Lane::Throttled {
+                            cluster.replica_fetch_max_bytes
+                        } else {
+                            cluster.replica_fetch_response_max_bytes
+                        },
+                        ..fetcher.session.request(wanted.clone())
+                    };
+                    links.call(&fetcher.to, lane, fetch_call(request), Purpose::Fetch((leader, lane)), deadline_ms);
+                }
+            }
+            // What a fetch acknowledges counts only when its turn comes, which is at once for the first.
+            if is_ringlog && !begins {
                 for key in progressed.iter().filter(|key| fetcher.partitions.contains_key(key)) {
                     fetchers
                         .unacknowledged
@@ -126,12 +135,12 @@ impl<S: Store> Broker<S> {
                         .or_insert_with(|| (fetcher.to.clone(), BTreeSet::new()))
                         .1
                         .insert(*key);
-                    if fetcher.step == Step::Asked && fetcher.session.asked(key).is_none() {
-                        fetcher.step = Step::Outdated;
+                    if fetcher.session.asked(key).is_none() {
+                        fetcher.step = fetcher.step.max(Step::Outdated);
                     }
                 }
-                if fetcher.step == Step::Outdated {
-                    // Any request behind the fetch ends its wait.
+                if fetcher.step == Step::Outdated && !fetcher.session.is_idle() {
+                    // Any other request behind the fetches ends their wait.
                     let any = Call { versions: VersionRange::new(0, 0), ..Call::of(ApiVersionsRequest::default()) };
                     links.call(&fetcher.to, lane, any, Purpose::Nothing, deadline_ms);
                     fetcher.step = Step::Hurried;
@@ -179,7 +188,8 @@ impl<S: Store> Broker<S> {
                 Lane::CatchingUp
             };
             let lane = if state.isr.contains(&me) { Lane::InSync } else { behind };
-            dealt.entry((state.leader, lane)).or_default().insert(key, state.leader_epoch);
+            let epoch = if lane == Lane::InSync { state.leader_epoch } else { state.partition_epoch };
+            dealt.entry((state.leader, lane)).or_default().insert(key, epoch);
         }
         for ((leader, lane), mut partitions) in dealt {
             let listener = &cluster.inter_broker_listener_name;
@@ -198,9 +208,7 @@ impl<S: Store> Broker<S> {
             self.cluster.links.hang_up(|at, of| *at == fetcher.to && is_unwanted(of));
             if partitions.iter().any(|(key, epoch)| fetcher.partitions.get(key) != Some(epoch)) {
                 (fetcher.pause_ms, fetcher.paused_until_ms) = (0, 0);
-                if fetcher.step == Step::Asked {
-                    fetcher.step = Step::Outdated;
-                }
+                fetcher.step = fetcher.step.max(Step::Outdated);
             }
             (fetcher.to, fetcher.broker_epoch, fetcher.partitions) = (to, broker_epoch, partitions);
         }
@@ -214,25 +222,31 @@ impl<S: Store> Broker<S> {
     ) {
         let fetchers = &mut self.cluster.fetchers;
         let Some(fetcher) = fetchers.by_key.get_mut(&(leader, lane)) else { return };
-        fetcher.step = Step::Idle;
         let Some(response) =
             outcome.read(FetchResponse::decode).ok().filter(|it| it.error_code == ErrorCode::None.code())
         else {
-            fetcher.session.reset();
-            fetcher.pause_ms = (fetcher.pause_ms * 2).max(FETCH_PAUSE_MS).min(cluster.replica_fetch_backoff_ms);
-            fetcher.paused_until_ms = self.now.mono_ms + fetcher.pause_ms;
+            fetcher.session.failed();
+            fetcher.step = fetcher.step.max(Step::Outdated);
+            if fetcher.session.is_idle() {
+                fetcher.pause_ms = (fetcher.pause_ms * 2).max(FETCH_PAUSE_MS).min(cluster.replica_fetch_backoff_ms);
+                fetcher.paused_until_ms = self.now.mono_ms + fetcher.pause_ms;
+            }
             return;
         };
         fetcher.session.answered(response.session_id);
         fetcher.pause_ms = 0;
         let mut out_of_range = Positions::new();
         for (key, answer) in answers(&response) {
-            let Some(asked) = fetcher.session.asked(&key).filter(|_| fetcher.partitions.contains_key(&key)) else {
+            let Some(asked) = fetcher.session.advance(&key, answer).filter(|_| fetcher.partitions.contains_key(&key))
+            else {
                 continue;
             };
-            self.partitions.follow(self.now, key, asked, answer);
+            self.partitions.follow(self.now, key, &asked, answer);
+            if session::is_setback(answer) {
+                fetcher.step = fetcher.step.max(Step::Outdated);
+            }
             if answer.error_code == ErrorCode::OffsetOutOfRange.code() {
-                out_of_range.push((key, asked.clone()));
+                out_of_range.push((key, asked));
             }
             if lane == Lane::Throttled {
                 fetchers.throttle.charge(answer.records.len(), self.now.mono_ms);

@@ -22,6 +22,8 @@ pub enum Level {
     Logs,
     /// Several nodes.
     Nodes,
+    /// The same, and what they send each other is garbled.
+    Garbled,
 }
 
 /// What a finished run adds to a campaign.
@@ -74,9 +76,9 @@ pub fn caught(level: Level, seed: u64, seconds: Option<u64>) -> Result<Done, Fou
             let drawn = Plan::draw(seed);
             caught_plan(&Plan { seconds: seconds.unwrap_or(drawn.seconds), ..drawn })
         }
-        Level::Nodes => {
-            let drawn = nodes::Plan::draw(seed);
-            guarded(|| nodes::run(&nodes::Plan { seconds: seconds.unwrap_or(drawn.seconds), ..drawn }))
+        Level::Nodes | Level::Garbled => {
+            let drawn = nodes::Plan { is_garbled: level == Level::Garbled, ..nodes::Plan::draw(seed) };
+            caught_nodes(&nodes::Plan { seconds: seconds.unwrap_or(drawn.seconds), ..drawn })
         }
         Level::Logs => guarded(|| {
             let found = |finding: Box<logs::Finding>| Found {
@@ -106,6 +108,11 @@ pub fn caught_plan(plan: &Plan) -> Result<Done, Found> {
     })
 }
 
+/// Runs a plan of several nodes.
+pub fn caught_nodes(plan: &nodes::Plan) -> Result<Done, Found> {
+    guarded(|| nodes::run(plan))
+}
+
 fn guarded(run: impl FnOnce() -> Result<Done, Found>) -> Result<Done, Found> {
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
@@ -130,11 +137,13 @@ pub struct Campaign {
     pub seconds: Option<u64>,
     /// Of all seeds; without one, they are shared between one node and its logs.
     pub level: Option<Level>,
+    /// Seeds whose cluster has another number of nodes are left out.
+    pub size: Option<usize>,
 }
 
 /// Runs seeds until there are no more, or no more time.
 pub fn campaign(plan: &Campaign, tell: &(dyn Fn(&str) + Sync)) -> Tally {
-    let Campaign { seeds, time, threads, twice, seconds, level } = plan.clone();
+    let Campaign { seeds, time, threads, twice, seconds, level, size } = plan.clone();
     let began = Instant::now();
     let next = AtomicU64::new(seeds.start);
     let tally = Mutex::new(Tally::default());
@@ -143,6 +152,8 @@ pub fn campaign(plan: &Campaign, tell: &(dyn Fn(&str) + Sync)) -> Tally {
             let seed = next.fetch_add(1, Ordering::Relaxed);
             if seed >= seeds.end {
                 return;
+            } else if size.is_some_and(|size| size != nodes::Plan::draw(seed).nodes) {
+                continue;
             }
             let level = level.unwrap_or(if seed.is_multiple_of(LOGS_EVERY) { Level::Logs } else { Level::Cluster });
             let start = Instant::now();
@@ -180,6 +191,7 @@ fn command(level: Level, seed: u64) -> String {
         Level::Cluster => "",
         Level::Logs => " --logs",
         Level::Nodes => " --nodes",
+        Level::Garbled => " --nodes --garbled",
     };
     format!("cargo run --release -p sim -- --seed {seed}{level} --trace")
 }

@@ -38,6 +38,12 @@ struct Options {
     /// A cluster of several nodes instead of one node.
     #[arg(long, conflicts_with_all = ["logs", "with", "without", "clients", "shards", "shrink"])]
     nodes: bool,
+    /// Of the seeds of --minutes, only those with so many nodes: 3 or 5.
+    #[arg(long, value_name = "NODES", requires_all = ["nodes", "minutes"])]
+    size: Option<usize>,
+    /// Garbles what the nodes send each other; only a panic or a node that spins is a finding.
+    #[arg(long, requires = "nodes")]
+    garbled: bool,
     /// The features of a seed of --nodes, in place of its own, e.g. --only kill,reassignments.
     #[arg(long, value_delimiter = ',', value_name = "FEATURE", requires = "nodes", conflicts_with = "minutes")]
     only: Vec<nodes::Feature>,
@@ -136,7 +142,7 @@ fn one(options: &Options) -> bool {
 }
 
 fn one_of_nodes(options: &Options) -> bool {
-    let mut plan = nodes::Plan::draw(options.seed);
+    let mut plan = nodes::Plan { is_garbled: options.garbled, ..nodes::Plan::draw(options.seed) };
     plan.seconds = options.seconds.unwrap_or(plan.seconds);
     if !options.only.is_empty() {
         plan.features = options.only.iter().copied().collect();
@@ -191,10 +197,11 @@ fn search(options: &Options, minutes: f64) -> bool {
         threads,
         twice: options.twice,
         seconds: options.seconds,
-        level: options.nodes.then_some(Level::Nodes),
+        level: options.nodes.then_some(if options.garbled { Level::Garbled } else { Level::Nodes }),
+        size: options.size,
     };
     let tally = campaign(&plan, &|line| eprintln!("{line}"));
-    report(&tally, began.elapsed(), threads);
+    report(&tally, processor_time().unwrap_or(began.elapsed() * threads as u32));
     let written = options.traces.as_ref().is_none_or(|path| match std::fs::write(path, traces(&tally)) {
         Ok(()) => true,
         Err(error) => {
@@ -209,12 +216,20 @@ fn traces(tally: &Tally) -> String {
     tally.traces.iter().map(|(seed, trace)| format!("{seed} {trace:016x}\n")).collect()
 }
 
-fn report(tally: &Tally, real: Duration, threads: usize) {
+/// What this process has had of the cores, which on a shared machine is less than the clock says.
+fn processor_time() -> Option<Duration> {
+    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
+    // Behind the name: the state, ten fields, then user and system time in hundredths of a second.
+    let ticks = stat.rsplit(") ").next()?.split(' ').skip(11).take(2).map(|field| field.parse::<u64>().ok());
+    Some(Duration::from_millis(10 * ticks.sum::<Option<u64>>()?))
+}
+
+fn report(tally: &Tally, worked: Duration) {
     let Tally { runs, sum, logs, failed, .. } = tally;
     let hours = |time: Duration| time.as_secs_f64() / 3600.0;
     println!(
         "{runs} seeds in {:.2} core-hours: {:.2} simulated hours of clusters with {} crashes, {:.1} of logs alone with {}",
-        hours(real) * threads as f64,
+        hours(worked),
         hours(sum.time),
         sum.crashes,
         hours(logs.time),

@@ -2,7 +2,8 @@
 //!
 //! Without it a campaign that finds nothing says nothing. Each bug gets seeds until one of them finds it.
 
-use crate::campaign::{Found, Level, caught};
+use crate::campaign::{Found, Level, caught, caught_nodes};
+use crate::nodes::{self, Feature};
 use std::time::{Duration, Instant};
 
 /// Every bug that is planted. A test holds the list against the sources.
@@ -88,6 +89,7 @@ pub const PLANTED: &[&str] = &[
     "follower: inherit the journal of an earlier log",
     "leader: keep a log that its coordinator cannot read",
     "follower: learn no producers",
+    "follower: take an answer for another offset",
     "follower: remember batches that were cut",
     "follower: stay below its leader's start",
     "follower: take its whole log for committed at a start",
@@ -96,6 +98,7 @@ pub const PLANTED: &[&str] = &[
     "leader: commit before its own flush",
     "leader: take what is fetched for flushed",
     "leader: propose a follower that is behind",
+    "leader: propose a follower by what its earlier log had",
     "leader: keep a proposal for ever",
     "leader: go on after storage dropped records",
     "leader: serve what is not committed",
@@ -110,6 +113,37 @@ pub const PLANTED: &[&str] = &[
     "quorum: skip the flush",
     "quorum: apply records that were cut",
 ];
+
+/// The features that bring a bug of several nodes about. Few seeds have all of them, and other faults then get in the way.
+const SETTINGS: &[(&str, &[Feature])] = {
+    use Feature::*;
+    &[
+        ("controller: elect any replica rather than none", &[Kill, Relay, Partitions]),
+        ("controller: keep replicas eligible while commits go on", &[MinIsr, Kill, Relay]),
+        ("controller: keep a replica eligible that lost its disk", &[Relay, Wipe, Yesterday]),
+        ("controller: take new replicas for in sync", &[Reassignments, Throttles]),
+        ("follower: inherit the journal of an earlier log", &[Reassignments, Kill, PowerCut]),
+        ("follower: take an answer for another offset", &[Tails, Elections, FullDisk]),
+        ("follower: remember batches that were cut", &[Elections, Relay, Partitions]),
+        ("follower: stay below its leader's start", &[Retention, Reassignments, DeleteRecords]),
+        ("follower: take its whole log for committed at a start", &[Tails, Relay]),
+        ("leader: keep a log that its coordinator cannot read", &[Commits, Elections, Restart, DiskErrors]),
+        ("leader: commit without a follower that is joining", &[Reassignments, OneWay, SlowDisk]),
+        ("leader: commit with too few in sync", &[Tails, MinIsr, Kill, Partitions]),
+        ("leader: propose a follower that is behind", &[Reassignments, Throttles]),
+        ("leader: propose a follower by what its earlier log had", &[Reassignments, OneWay, DiskErrors]),
+        ("leader: keep a proposal for ever", &[Relay, Resets]),
+        ("leader: go on after storage dropped records", &[Tails, FullDisk]),
+        ("leader: let every epoch end with the log", &[Tails, Elections, Partitions]),
+        ("leader: keep producers waiting as a follower", &[Elections, Partitions]),
+        ("leader: forget where its epoch began", &[Reassignments, Elections, Throttles, Relay]),
+        ("leader: coordinate without reading the commits", &[Commits, Elections]),
+        ("quorum: vote for a shorter log", &[TopicChanges, Relay]),
+        ("quorum: leave a lost disk among the voters", &[Wipe]),
+        ("quorum: skip the flush", &[TopicChanges, Blackout]),
+        ("quorum: apply records that were cut", &[TopicChanges, Elections, Partitions]),
+    ]
+};
 
 /// How one bug was caught, or not.
 #[derive(Debug)]
@@ -126,7 +160,8 @@ pub struct Verdict {
     pub real: Duration,
 }
 
-/// Plants `bug` and runs seeds of the levels that have it in turn until one finds something, or `patience` is over.
+/// Plants `bug` and runs seeds of the levels that have it in turn until one finds something, or `patience` is over. Two seeds
+/// of three have just the bug's own features, if it has any.
 pub fn examine(bug: &'static str, patience: Duration) -> Verdict {
     let began = Instant::now();
     let mut verdict = Verdict { bug, found: None, runs: 0, simulated: Duration::ZERO, real: Duration::ZERO };
@@ -140,7 +175,13 @@ pub fn examine(bug: &'static str, patience: Duration) -> Verdict {
         };
         for &level in levels {
             verdict.runs += 1;
-            match caught(level, seed, None) {
+            let outcome = match SETTINGS.iter().find(|(name, _)| *name == bug && seed % 3 != 0) {
+                Some((_, only)) => {
+                    caught_nodes(&nodes::Plan { features: only.iter().copied().collect(), ..nodes::Plan::draw(seed) })
+                }
+                None => caught(level, seed, None),
+            };
+            match outcome {
                 Ok(done) => verdict.simulated += done.time,
                 Err(Found { at, text, .. }) => {
                     verdict.simulated += at;
@@ -166,5 +207,6 @@ mod tests {
     fn the_list_is_what_is_planted() {
         let listed: BTreeSet<String> = PLANTED.iter().map(|name| (*name).to_owned()).collect();
         assert_eq!(crate::reach::literals("planted!(\""), listed);
+        assert!(SETTINGS.iter().all(|(bug, _)| listed.contains(*bug)));
     }
 }

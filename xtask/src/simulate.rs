@@ -11,6 +11,8 @@ const BRIEF_SEEDS: &str = "12";
 
 /// Clusters cost more: a few short ones, each twice to see that a seed repeats its run.
 const BRIEF_NODES: &[&str] = &["--nodes", "--seeds", "3", "--seconds", "8", "--twice"];
+/// The same with nonsense between the nodes.
+const BRIEF_GARBLED: &[&str] = &["--nodes", "--garbled", "--seeds", "4", "--seconds", "8"];
 
 /// Far more than they need, on a machine that does other things too: all of them are to be run.
 const BRIEF_MINUTES: &str = "20";
@@ -22,8 +24,9 @@ pub(crate) fn campaign(root: &Path, minutes: &str) -> Result<(), String> {
 
 /// The first seeds, by the simulator that CI has built.
 pub(crate) fn brief(root: &Path) -> Result<(), String> {
-    run(root, &test::program(root, "sim"), &["--minutes", BRIEF_MINUTES, "--seeds", BRIEF_SEEDS], &[])?;
-    run(root, &test::program(root, "sim"), &[&["--minutes", BRIEF_MINUTES], BRIEF_NODES].concat(), &[])
+    [&["--seeds", BRIEF_SEEDS], BRIEF_NODES, BRIEF_GARBLED].into_iter().try_for_each(|options| {
+        run(root, &test::program(root, "sim"), &[&["--minutes", BRIEF_MINUTES], options].concat(), &[])
+    })
 }
 
 /// Plants every bug whose name contains `name`.

@@ -88,6 +88,8 @@ pub struct Plan {
     pub nodes: usize,
     /// So many of the first are controllers too.
     pub voters: usize,
+    /// What nodes send each other is garbled. No promise holds then, but that no node panics or spins.
+    pub is_garbled: bool,
 }
 
 impl Plan {
@@ -101,7 +103,7 @@ impl Plan {
         };
         let features = Feature::value_variants().iter().copied().filter(|it| rng.below(100) < odds(it)).collect();
         let (nodes, voters) = pick(&mut rng, &[(3, 3), (3, 3), (3, 3), (3, 3), (3, 3), (3, 3), (5, 3), (5, 5)]);
-        Plan { seed, features, seconds: 10 + rng.below(20), nodes, voters }
+        Plan { seed, features, seconds: 10 + rng.below(20), nodes, voters, is_garbled: false }
     }
 
     /// Whether the run has it.

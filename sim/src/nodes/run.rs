@@ -58,22 +58,24 @@ fn play(scene: &Scene) -> Checked {
     let (mut tasks, mut inspect_at, mut second) = (scene.spawned.take(), Mono(0), (Mono(0), vec![0; scene.plan.nodes]));
     // With coarse steps a turn has several completions, as on a busy machine, and a run takes fewer turns.
     let step_ns = pick(&mut scene.plan.rng("steps"), &[1, 1_000_000, 2_000_000, 3_000_000, 4_000_000, 5_000_000]);
-    while !tasks.is_empty() {
+    let end = scene.plan.is_garbled.then(|| Mono(0).plus_millis(scene.plan.seconds * 1_000));
+    while !tasks.is_empty() && end.is_none_or(|end| scene.world.now() < end) {
         let (now, mut ran) = (scene.world.now(), false);
         if now >= second.0 {
             second = (now.plus_millis(1_000), scene.nodes.borrow().iter().map(|node| node.turns).collect());
         }
         for (node, before) in scene.nodes.borrow_mut().iter_mut().zip(&second.1) {
             ACTING.set((now, node.id));
+            node.is_troubled |= scene.plan.is_garbled;
             if node.step(now)? {
                 ran = true;
-                scene.truth.borrow_mut().observe(node)?;
+                promised(scene, scene.truth.borrow_mut().observe(node))?;
                 ensure!(node.turns - before < TURNS_MAX, "spinning: node {}", node.id);
             }
         }
         ACTING.set((now, 0));
         ran |= resume(scene, &mut tasks)?;
-        if now >= inspect_at {
+        if now >= inspect_at && !scene.plan.is_garbled {
             inspect_at = now.plus_millis(INSPECT_MS);
             scene.image().topics().flat_map(|topic| &topic.partitions).try_for_each(|it| scene.inspect(key_of(it)))?;
         }
@@ -98,10 +100,15 @@ fn resume(scene: &Scene, tasks: &mut Vec<Task>) -> Checked<bool> {
         let poll = tasks[at].script.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         tasks.append(&mut scene.spawned.borrow_mut());
         if let Poll::Ready(outcome) = poll {
-            outcome?;
+            promised(scene, outcome)?;
             let name = tasks.remove(at).name;
             scene.running.borrow_mut().retain(|other| *other != name);
         }
     }
     Ok(ran)
+}
+
+/// A broken promise counts only among nodes that hear each other right.
+fn promised(scene: &Scene, checked: Checked) -> Checked {
+    if scene.plan.is_garbled { Ok(()) } else { checked }
 }

@@ -37,6 +37,9 @@ pub(super) async fn tell(mut me: Actor) -> Checked {
     if plan.has(Feature::Commits) {
         Actor::spawn(&scene, "the committer", committer::commit);
     }
+    if plan.is_garbled {
+        return garble(&mut me).await;
+    }
     let losses: Vec<_> = plan.features.range(Feature::Rot..).copied().collect();
     let act_ms = plan.seconds * 1_000 / (losses.len() as u64 + 1);
     for loss in losses {
@@ -47,6 +50,17 @@ pub(super) async fn tell(mut me: Actor) -> Checked {
     finish(&mut me).await
 }
 
+/// Each second another node sends nonsense, to itself too.
+async fn garble(me: &mut Actor) -> Checked {
+    let machines: Vec<_> = me.scene.nodes.borrow().iter().map(|node| node.machine.clone()).collect();
+    loop {
+        let (from, ppm) = (me.pick(&machines), me.pick(&[10_000, 100_000, 400_000]));
+        machines.iter().for_each(|to| from.link(to, |link| link.garbled_ppm = ppm));
+        me.sleep(1_000).await;
+        machines.iter().for_each(|to| from.link(to, |link| link.garbled_ppm = 0));
+    }
+}
+
 /// Ends all faults and waits until the cluster is whole.
 async fn heal(me: &Actor) -> Checked {
     me.scene.is_held.set(true);
@@ -55,16 +69,31 @@ async fn heal(me: &Actor) -> Checked {
     }
     tracing::info!("the faults have stopped");
     if me.until(RESTART_MS, Scene::check_whole).await.is_err() {
-        let keys: Vec<_> = me.scene.image().topics().flat_map(|topic| &topic.partitions).map(key_of).collect();
-        let is_unwell = |node: &Node| keys.iter().any(|key| node.replica(*key).is_some_and(|it| !it.is_well));
-        for node in me.scene.nodes.borrow_mut().iter_mut().filter(|node| is_unwell(node)) {
-            tracing::info!("the operator restarts node {}", node.id);
-            *me.scene.faults.borrow_mut().entry("RestartByOperator".to_owned()).or_default() += 1;
-
-            node.process.iter_mut().for_each(|process| process.request_stop());
-        }
+        restart_unwell(&me.scene, |_| true);
     }
-    me.until(PATIENCE_MS, Scene::check_whole).await
+    attend(me, Scene::check_whole).await
+}
+
+/// Waits until `check` passes. What a disk's error has done to a process may show only much later, and needs a restart then.
+async fn attend(me: &Actor, check: impl Fn(&Scene) -> Checked) -> Checked {
+    for _ in 1..PATIENCE_MS / RESTART_MS {
+        if me.until(RESTART_MS, &check).await.is_ok() {
+            return Ok(());
+        }
+        restart_unwell(&me.scene, |node| node.is_troubled);
+    }
+    me.until(RESTART_MS, check).await
+}
+
+/// Restarts those among the nodes that keep a replica out of service.
+fn restart_unwell(scene: &Scene, among: fn(&Node) -> bool) {
+    let keys: Vec<_> = scene.image().topics().flat_map(|topic| &topic.partitions).map(key_of).collect();
+    let is_unwell = |node: &Node| keys.iter().any(|key| node.replica(*key).is_some_and(|it| !it.is_well));
+    for node in scene.nodes.borrow_mut().iter_mut().filter(|node| among(node) && is_unwell(node)) {
+        tracing::info!("the operator restarts node {}", node.id);
+        *scene.faults.borrow_mut().entry("RestartByOperator".to_owned()).or_default() += 1;
+        node.process.iter_mut().for_each(|process| process.request_stop());
+    }
 }
 
 /// Destroys a copy after so many milliseconds of other faults.
@@ -141,7 +170,7 @@ fn rot(me: &mut Actor, id: i32) -> Checked {
 /// Every client gets its answers, every replica has and serves the whole log, and the nodes come to rest.
 async fn finish(me: &mut Actor) -> Checked {
     heal(me).await?;
-    me.until(PATIENCE_MS, |scene| {
+    attend(me, |scene| {
         ensure!(
             scene.running.borrow().len() == 1,
             "{:?} get no answer; {:?}",

@@ -17,6 +17,8 @@ pub struct SimLink {
     pub lost_ppm: u64,
     /// How many datagrams arrive twice, per million.
     pub doubled_ppm: u64,
+    /// How many of a connection's segments arrive with other bytes, per million: what a peer with a bug sends.
+    pub garbled_ppm: u64,
     /// Nothing gets through: with the way back cut too, this is a partition.
     pub is_cut: bool,
     /// As behind a firewall: connections that are made this way carry nothing, and those that are made the other way work.
@@ -25,7 +27,14 @@ pub struct SimLink {
 
 impl Default for SimLink {
     fn default() -> SimLink {
-        SimLink { latency_ns: 50_000..250_000, lost_ppm: 0, doubled_ppm: 0, is_cut: false, blocks_calls: false }
+        SimLink {
+            latency_ns: 50_000..250_000,
+            lost_ppm: 0,
+            doubled_ppm: 0,
+            garbled_ppm: 0,
+            is_cut: false,
+            blocks_calls: false,
+        }
     }
 }
 
@@ -38,6 +47,23 @@ impl SimLink {
     /// Draws nothing where none is lost.
     pub(super) fn loses(&self, rng: &mut Rng) -> bool {
         self.lost_ppm > 0 && rng.below(MILLION) < self.lost_ppm
+    }
+
+    /// Mostly a byte is a little off, or what could be a number becomes an extreme one: then the frame can still be read.
+    pub(super) fn garble(&self, bytes: &mut [u8], rng: &mut Rng) {
+        if self.garbled_ppm == 0 || rng.below(MILLION) >= self.garbled_ppm {
+            return;
+        }
+        let at = rng.below(bytes.len() as u64) as usize;
+        let (first, rest) = [(0x7f, 0xff), (0x80, 0), (0xff, 0xff), (0, 0)][rng.below(4) as usize];
+        match rng.below(5) {
+            0 => bytes[at] = bytes[at].wrapping_add([1, 2, 0xfe, 0xff][rng.below(4) as usize]),
+            1 => bytes[at] ^= 1 << rng.below(8),
+            _ => {
+                bytes[at..].iter_mut().take(if rng.coin() { 4 } else { 8 }).for_each(|byte| *byte = rest);
+                bytes[at] = first;
+            }
+        }
     }
 
     pub(super) fn doubles(&self, rng: &mut Rng) -> bool {

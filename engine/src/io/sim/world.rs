@@ -2,6 +2,7 @@
 
 use super::super::{ConnId, Done, Op, Token, Waker};
 use super::datagrams::Packet;
+use super::far::Parcel;
 use super::faults::Chance;
 use super::links::Links;
 use super::machine::{Covered, Machine};
@@ -334,7 +335,10 @@ impl World {
     /// Puts on its way what `conn` has for its other end, if that is in this world, too.
     fn send_on(&mut self, conn: ConnId) {
         let Some((from, to)) = self.net.way_of(conn) else { return };
-        while let Some(parcel) = self.net.next_parcel(conn) {
+        while let Some(mut parcel) = self.net.next_parcel(conn) {
+            if let Parcel::Bytes(bytes) = &mut parcel {
+                self.links.link(from, to).garble(bytes, &mut self.rng);
+            }
             let at = self.arrival(from, to);
             let Some(arrives) = self.net.send_on(conn, parcel, at) else { return };
             self.plan(arrives, Event::Arrival(conn));

@@ -177,7 +177,7 @@ mod tests {
             kafka: Default::default(),
             nats: "nats-server".into(),
         };
-        let context = Context { tools, dir: ".".into(), broker_cpu: 0, load_cpu: 1, timing };
+        let context = Context { tools, dir: ".".into(), broker_cpu: 0, load_cpu: 1, timing, busy_with: None };
         Plan { context, scenarios, rounds, peers: vec![Peer::Kafka], budget: None }
     }
 

@@ -37,7 +37,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("sim", &["protocol", "engine", "broker", "raft", "transport", "transport-tcp", "transport-quic", "node", "marks"]),
     ("rigs", &["protocol"]),
-    ("bench", &["protocol", "gateway", "engine", "transport", "transport-quic"]),
+    ("bench", &["protocol", "gateway", "engine", "rigs", "transport", "transport-quic"]),
     ("loom-tests", &["engine"]),
     ("fuzz", &["protocol", "engine", "broker", "transport", "transport-tcp", "transport-quic", "node", "sim"]),
     ("xtask", &[]),

@@ -65,6 +65,12 @@ pub(crate) struct Compare {
     /// Seconds of cluster-busy; fewer cannot meet its goal [default: 3600, quick: 30].
     #[arg(long)]
     busy_seconds: Option<u64>,
+    /// A shell command that fills the processors in cluster-busy, in place of spinning threads; the scenario lasts as long as it does.
+    #[arg(long, value_name = "COMMAND", conflicts_with = "busy_seconds")]
+    busy_with: Option<String>,
+    /// Cuts of cluster-power-cuts; fewer cannot meet its goals [default: 100, quick: 5].
+    #[arg(long)]
+    power_cuts: Option<u64>,
     /// Seconds of cluster-random-kills; fewer cannot meet its goals [default: 600, quick: 30].
     #[arg(long)]
     kills_seconds: Option<u64>,
@@ -160,9 +166,10 @@ impl Compare {
             busy_s: self.busy_seconds.unwrap_or(base.busy_s),
             kills_s: self.kills_seconds.unwrap_or(base.kills_s),
             cluster_partitions: self.cluster_partitions.unwrap_or(base.cluster_partitions),
+            power_cuts: self.power_cuts.unwrap_or(base.power_cuts),
             ..base
         };
-        let context = self.host.context(timing);
+        let context = measure::Context { busy_with: self.busy_with.clone(), ..self.host.context(timing) };
         let minutes = self.minutes.or(self.quick.then_some(QUICK_MINUTES));
         Plan {
             context,

@@ -48,6 +48,7 @@ impl Host {
             dir: self.dir.clone(),
             broker_cpu: self.broker_cpu,
             load_cpu: self.load_cpu,
+            busy_with: None,
             timing,
         }
     }

@@ -38,6 +38,8 @@ pub struct Context {
     pub load_cpu: usize,
     /// How long.
     pub timing: Timing,
+    /// A shell command that keeps the processors full in `cluster-busy`.
+    pub busy_with: Option<String>,
 }
 
 impl Context {
@@ -53,6 +55,9 @@ pub enum MeasureError {
     /// A broker.
     #[error(transparent)]
     Broker(#[from] BrokerError),
+    /// A disk whose power is cut.
+    #[error(transparent)]
+    Disk(#[from] rigs::disk::DiskError),
     /// A request of ours.
     #[error("{what}: {error}")]
     Ask {

@@ -3,6 +3,7 @@
 
 use super::process::{Broker, BrokerError, Tools, confined, fresh_folder, run_tool};
 use super::{Contender, Peer, kafka};
+use rigs::disk::Disk;
 use std::fs;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -11,8 +12,14 @@ use std::path::{Path, PathBuf};
 /// Nodes of a cluster, and replicas of a partition. A node's id is its index.
 pub const NODES: usize = 3;
 
-/// Formats and starts the nodes, all on the processors `cpus`, and waits until they listen.
-pub fn start(contender: Contender, tools: &Tools, cpus: &str, parent: &Path) -> Result<Vec<Broker>, BrokerError> {
+/// Formats and starts the nodes, all on the processors `cpus`, and waits until they listen. Their data is on `disks`, if there are any.
+pub fn start(
+    contender: Contender,
+    tools: &Tools,
+    cpus: &str,
+    parent: &Path,
+    disks: &[Disk],
+) -> Result<Vec<Broker>, BrokerError> {
     let addresses = free_addresses().map_err(|e| BrokerError::file(Path::new("free ports on 127.0.0.1"), e))?;
     let (brokers, controllers) = addresses.split_at(NODES);
     let voters: Vec<String> = controllers.iter().enumerate().map(|(id, address)| format!("{id}@{address}")).collect();
@@ -25,7 +32,7 @@ pub fn start(contender: Contender, tools: &Tools, cpus: &str, parent: &Path) -> 
              listeners=PLAINTEXT://{address},CONTROLLER://{controller}\ncontroller.listener.names=CONTROLLER\n\
              log.dirs={}\nmin.insync.replicas=2\n",
             voters.join(","),
-            folder.path().join("data").display(),
+            disks.get(id).map_or(folder.path(), Disk::path).join("data").display(),
         );
         let program = match contender.peer {
             Peer::Kafka => kafka_node(tools, &file, &text)?,

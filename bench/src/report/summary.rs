@@ -98,6 +98,9 @@ pub(super) fn columns(work: &Work) -> Vec<(&'static str, &'static str)> {
         Work::Cluster(ClusterWork::RandomKills) => {
             ["acknowledged", "kills", "lost", "doubled", "reordered", "errors"].map(|key| (key, key)).into()
         }
+        Work::Cluster(ClusterWork::PowerCuts) => {
+            ["acknowledged", "cuts", "lost", "doubled", "reordered", "errors"].map(|key| (key, key)).into()
+        }
         Work::Cluster(ClusterWork::Partitions) => vec![
             ("serving_ms", "ms until serving"),
             ("moved_ms", "ms until moved"),
@@ -157,6 +160,8 @@ fn row<'a>(scenario: &'a Scenario, all: Vec<&'a Pair>) -> Option<Row<'a>> {
     let fio = Estimate::of(&pairs.iter().filter_map(|p| p.fio_mb_per_s).collect::<Vec<_>>());
     let mut warnings = Vec::new();
     warnings.extend(shortened(scenario, &all).map(|how| format!("shortened to {how}")));
+    let busy_with = all.iter().find_map(|pair| pair.of(scenario.ours.id())?["busy_with"].as_str());
+    warnings.extend(busy_with.map(|command| format!("the cores ran `{command}`")));
     warnings.extend(
         fio.filter(|_| scenario.is_cluster()).map(|fio| format!("a third of fio is {:.0} MB/s", fio.median / 3.0)),
     );

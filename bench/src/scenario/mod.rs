@@ -114,6 +114,8 @@ pub enum ClusterWork {
     Busy,
     /// SIGKILL of a random node, again and again.
     RandomKills,
+    /// All nodes lose their power at once, again and again.
+    PowerCuts,
     /// SIGKILL of a node that leads a third of many partitions.
     Partitions,
     /// Nothing.
@@ -176,6 +178,8 @@ pub struct Timing {
     pub busy_s: u64,
     /// Seconds for which random nodes are killed.
     pub kills_s: u64,
+    /// How often all nodes lose their power.
+    pub power_cuts: u64,
     /// Partitions of the cluster that has many.
     pub cluster_partitions: i32,
 }
@@ -194,6 +198,7 @@ impl Timing {
         cold_limit: 1 << 30,
         busy_s: 3_600,
         kills_s: 600,
+        power_cuts: 100,
         cluster_partitions: 10_000,
     };
 
@@ -210,6 +215,7 @@ impl Timing {
         cold_limit: 1 << 30,
         busy_s: 30,
         kills_s: 30,
+        power_cuts: 5,
         cluster_partitions: 10_000,
     };
 
@@ -241,6 +247,7 @@ impl Timing {
                                 40
                             }
                         }
+                        ClusterWork::PowerCuts => 7 + 3 * self.power_cuts,
                         ClusterWork::Idle => 6,
                     }
             }

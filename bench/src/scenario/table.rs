@@ -315,7 +315,7 @@ fn quic() -> Vec<Scenario> {
 
 /// Row 18.
 fn cluster() -> Vec<Scenario> {
-    use ClusterWork::{Busy, Idle, InTurn, Partitions, RandomKills};
+    use ClusterWork::{Busy, Idle, InTurn, Partitions, PowerCuts, RandomKills};
     let one = |name: &str, title: &str, work, goals: &[Goal]| {
         scenario(18, format!("cluster-{name}"), title, Work::Cluster(work), goals.to_vec())
     };
@@ -350,6 +350,16 @@ fn cluster() -> Vec<Scenario> {
             RandomKills,
             &[LOST, DOUBLED, REORDERED].map(never),
         ),
+        // Kafka does not flush, and so promises nothing here.
+        Scenario {
+            rival: None,
+            ..one(
+                "power-cuts",
+                "all nodes lose their power together, 100 times",
+                PowerCuts,
+                &[LOST, DOUBLED, REORDERED].map(never),
+            )
+        },
         one(
             "10k",
             "kill -9 of a node with 10,000 partitions, from its fencing on",

@@ -84,15 +84,20 @@ pub struct Disk {
 impl Disk {
     /// Makes and mounts an empty one; its file and its mount point are in `folder`.
     pub fn make(folder: &Path, file_system: FileSystem) -> Result<Disk, DiskError> {
-        static SERIAL: AtomicU32 = AtomicU32::new(0);
-        let name = format!("{NAME}{}-{}", std::process::id(), SERIAL.fetch_add(1, Ordering::Relaxed));
-        Disk::make_named(folder, &name, file_system)
+        Disk::make_sized(folder, file_system, IMAGE_BYTES)
     }
 
-    fn make_named(folder: &Path, name: &str, file_system: FileSystem) -> Result<Disk, DiskError> {
+    /// The same of so many bytes.
+    pub fn make_sized(folder: &Path, file_system: FileSystem, size_bytes: u64) -> Result<Disk, DiskError> {
+        static SERIAL: AtomicU32 = AtomicU32::new(0);
+        let name = format!("{NAME}{}-{}", std::process::id(), SERIAL.fetch_add(1, Ordering::Relaxed));
+        Disk::make_named(folder, &name, file_system, size_bytes)
+    }
+
+    fn make_named(folder: &Path, name: &str, file_system: FileSystem, size_bytes: u64) -> Result<Disk, DiskError> {
         let (image, mount) = (folder.join(format!("{name}.img")), folder.join(name));
         let disk = Disk { file_system, image, mount };
-        let made = File::create_new(&disk.image).and_then(|file| file.set_len(IMAGE_BYTES));
+        let made = File::create_new(&disk.image).and_then(|file| file.set_len(size_bytes));
         made.map_err(|error| DiskError::File { path: disk.image.clone(), error })?;
         fs::create_dir(&disk.mount).map_err(|error| DiskError::File { path: disk.mount.clone(), error })?;
         let (program, quiet): (_, &[&str]) = match file_system {
@@ -224,7 +229,8 @@ mod tests {
         }
         let folder = tempfile::tempdir().expect("a temporary folder");
         // Linux gives out no process id above 2^22.
-        let left = Disk::make_named(folder.path(), &format!("{NAME}4194305-0"), FileSystem::Ext4).expect("a disk");
+        let left = Disk::make_named(folder.path(), &format!("{NAME}4194305-0"), FileSystem::Ext4, IMAGE_BYTES)
+            .expect("a disk");
         let point = left.path().to_owned();
         std::mem::forget(left);
         let mine = Disk::make(folder.path(), FileSystem::Ext4).expect("another");

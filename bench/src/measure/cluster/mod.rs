@@ -15,8 +15,10 @@ use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use nodes::Cluster;
 use producer::Producer;
+use rigs::disk::{Disk, FileSystem};
 use serde_json::{Value, json};
 use std::hash::{BuildHasher, RandomState};
+use std::process::Command;
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
@@ -33,14 +35,20 @@ const DOWN_MS_MAX: u64 = 2_000;
 
 /// Threads that spin on each processor to keep it full.
 const SPINNERS: usize = 2;
+/// The longest that a cluster works between two power cuts, in milliseconds.
+const POWERED_MS_MAX: u64 = 1_000;
+/// A node's disk where power is cut. Its file is sparse.
+const DISK_BYTES: u64 = 8 << 30;
 
 pub(super) fn run(job: &Job<'_>, work: &ClusterWork) -> Result<Value, MeasureError> {
-    let cluster = &mut Cluster::start(job)?;
+    let disks = if *work == ClusterWork::PowerCuts { make_disks(job)? } else { Vec::new() };
+    let cluster = &mut Cluster::start(job, &disks)?;
     let figures = match work {
         ClusterWork::Produce(load) => produce(job, cluster, load),
         ClusterWork::InTurn(fault) => in_turn(job, cluster, *fault),
         ClusterWork::Busy => busy(job, cluster),
         ClusterWork::RandomKills => random_kills(job, cluster),
+        ClusterWork::PowerCuts => power_cuts(job, cluster, &disks),
         ClusterWork::Partitions => partitions(job, cluster),
         ClusterWork::Idle => idle(cluster),
     };
@@ -109,7 +117,25 @@ fn in_turn(job: &Job<'_>, cluster: &mut Cluster, fault: Fault) -> Result<Value, 
 
 fn busy(job: &Job<'_>, cluster: &mut Cluster) -> Result<Value, MeasureError> {
     let mut producer = Producer::start(job, cluster, None)?;
-    let (seconds, begin, ticks) = (job.timing().busy_s, Instant::now(), Ticks::now());
+    let (begin, ticks) = (Instant::now(), Ticks::now());
+    match &job.context.busy_with {
+        Some(command) => run_on_both(job, command)?,
+        None => spin(job),
+    }
+    let seconds = begin.elapsed().as_secs();
+    let (machine_busy, _) = Ticks::now().shares_since(&ticks);
+    let gap_ms = producer.gap_ms()?;
+    let mut figures = producer.finish()?;
+    figures["fenced"] = json!(cluster.fencings(&ALL));
+    figures["gap_ms"] = json!(gap_ms);
+    figures["machine_busy"] = json!(machine_busy);
+    figures["busy_with"] = json!(job.context.busy_with);
+    figures["shortened"] = shortened(seconds, Timing::FULL.busy_s, "s");
+    Ok(figures)
+}
+
+fn spin(job: &Job<'_>) {
+    let (seconds, begin) = (job.timing().busy_s, Instant::now());
     thread::scope(|scope| {
         for cpu in [job.context.broker_cpu, job.context.load_cpu].repeat(SPINNERS) {
             scope.spawn(move || {
@@ -120,14 +146,12 @@ fn busy(job: &Job<'_>, cluster: &mut Cluster) -> Result<Value, MeasureError> {
             });
         }
     });
-    let (machine_busy, _) = Ticks::now().shares_since(&ticks);
-    let gap_ms = producer.gap_ms()?;
-    let mut figures = producer.finish()?;
-    figures["fenced"] = json!(cluster.fencings(&ALL));
-    figures["gap_ms"] = json!(gap_ms);
-    figures["machine_busy"] = json!(machine_busy);
-    figures["shortened"] = shortened(seconds, Timing::FULL.busy_s, "s");
-    Ok(figures)
+}
+
+/// How the command ends does not matter: one that ends early makes a shortened run.
+fn run_on_both(job: &Job<'_>, command: &str) -> Result<(), MeasureError> {
+    let ended = Command::new("taskset").args(["-c", &job.context.both_cpus(), "sh", "-c", command]).status();
+    ended.map(drop).map_err(|error| MeasureError::Load { program: command.into(), reason: error.to_string() })
 }
 
 fn random_kills(job: &Job<'_>, cluster: &mut Cluster) -> Result<Value, MeasureError> {
@@ -147,6 +171,37 @@ fn random_kills(job: &Job<'_>, cluster: &mut Cluster) -> Result<Value, MeasureEr
     let mut figures = producer.finish()?;
     figures["kills"] = json!(kills);
     figures["shortened"] = shortened(seconds, Timing::FULL.kills_s, "s");
+    Ok(figures)
+}
+
+fn make_disks(job: &Job<'_>) -> Result<Vec<Disk>, MeasureError> {
+    let refused = |reason| MeasureError::Load { program: "a disk whose power can be cut".into(), reason };
+    FileSystem::Ext4.missing().map_or(Ok(()), |reason| Err(refused(reason)))?;
+    // Mounts are listed by their whole paths.
+    let folder = job.context.dir.canonicalize().map_err(|error| refused(error.to_string()))?;
+    rigs::disk::remove_leftovers(&folder)?;
+    ALL.iter().map(|_| Ok(Disk::make_sized(&folder, FileSystem::Ext4, DISK_BYTES)?)).collect()
+}
+
+/// Each cut comes after every partition has taken records again, whether or not all replicas are back in sync.
+fn power_cuts(job: &Job<'_>, cluster: &mut Cluster, disks: &[Disk]) -> Result<Value, MeasureError> {
+    let mut producer = Producer::start(job, cluster, None)?;
+    let (cuts, random) = (job.timing().power_cuts, RandomState::new());
+    for cut in 0..cuts {
+        sleep(Duration::from_millis(random.hash_one(cut) % POWERED_MS_MAX));
+        cluster.check_alive()?;
+        // No node is to see that another has gone.
+        cluster.nodes.iter_mut().for_each(|node| node.signal(Signal::SIGSTOP));
+        disks.iter().try_for_each(Disk::cut_power)?;
+        cluster.nodes.iter_mut().for_each(|node| node.signal(Signal::SIGKILL));
+        disks.iter().try_for_each(Disk::power_up)?;
+        cluster.nodes.iter_mut().try_for_each(|node| node.kill_and_restart().map(drop))?;
+        producer.gap_ms()?;
+    }
+    cluster.settle(&[])?;
+    let mut figures = producer.finish()?;
+    figures["cuts"] = json!(cuts);
+    figures["shortened"] = shortened(cuts, Timing::FULL.power_cuts, "cuts");
     Ok(figures)
 }
 

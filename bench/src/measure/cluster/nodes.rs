@@ -6,6 +6,7 @@ use crate::measure::restart::Topic;
 use crate::measure::{Job, MeasureError};
 use crate::peers::Broker;
 use crate::peers::cluster::{self, NODES};
+use rigs::disk::Disk;
 use std::collections::BTreeSet;
 use std::fs;
 use std::thread;
@@ -26,9 +27,9 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    pub(super) fn start(job: &Job<'_>) -> Result<Cluster, MeasureError> {
+    pub(super) fn start(job: &Job<'_>, disks: &[Disk]) -> Result<Cluster, MeasureError> {
         let (context, tools) = (job.context, &job.context.tools);
-        let nodes = cluster::start(job.contender, tools, &context.both_cpus(), &context.dir)?;
+        let nodes = cluster::start(job.contender, tools, &context.both_cpus(), &context.dir, disks)?;
         Ok(Cluster {
             nodes,
             away: None,

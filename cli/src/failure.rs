@@ -114,7 +114,7 @@ impl From<Error> for Failure {
         match error {
             Error::Unreachable(Unreachable { named_by_cluster: true, .. }) => failure.hint(
                 "the cluster says that a broker is there (its advertised.listeners): the address must work from this machine",
-            ),
+            ).hint("a cluster without a majority of its controllers goes on naming brokers that have ended: see ringlog cluster status"),
             Error::Unreachable(_) => {
                 failure.hint("is the broker running, and is this its address? see --bootstrap-server, and quic:// for one with --transport quic")
             }

@@ -6,6 +6,7 @@ use crate::controller::CONTROLLER;
 use crate::controller::elect::is_dispensable;
 use crate::controller::limits::SEGMENT_BYTES;
 use crate::io::ShardId;
+use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY};
 use crate::metadata::{Change, MetadataImage, OFFSETS_TOPIC, PartitionChange, TopicImage, diff, shard_of};
 use crate::partition::accept::AppendRules;
 use crate::partition::replay::ReplayOf;
@@ -13,6 +14,7 @@ use crate::partition::{METADATA_LOG, PartitionKey};
 use crate::serve::effects::Effect;
 use crate::store::{Home, LogSettings, LogSpec, Store};
 use crate::{Broker, Message};
+use protocol::Uuid;
 use std::sync::Arc;
 
 impl<S: Store> Broker<S> {
@@ -103,6 +105,19 @@ impl<S: Store> Broker<S> {
             && !self.image.is_alone()
         {
             self.partitions.store_mut().write_off(&spec);
+        }
+        if let (Some(state), Some(cluster)) = (topic.partition(key.index), &self.settings.cluster)
+            && let [directory] = state.directories[..]
+            && ![Uuid::ZERO, UNASSIGNED_DIRECTORY, LOST_DIRECTORY].contains(&directory)
+            && !cluster.directory_ids.contains(&directory)
+            && spec.home != Home::Offline
+            && !self.partitions.is_adopted(&key)
+        {
+            tracing::error!(
+                "{}-{} begins again empty: its only replica was in a folder with directory.id={directory}, which this node lacks",
+                topic.name,
+                key.index
+            );
         }
         let epoch = topic.partition(key.index).map_or(0, |partition| partition.leader_epoch);
         self.partitions.open(key, Arc::clone(&topic.name), &spec, AppendRules::of(&topic.settings), epoch);

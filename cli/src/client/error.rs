@@ -174,7 +174,7 @@ pub enum Cause {
     #[error("connection refused: nothing listens on this port")]
     RefusedConnection,
     /// No answer at all.
-    #[error("no answer within {} ms (wrong address, or a firewall drops packets)", .0.as_millis())]
+    #[error("no answer within {} ms (wrong address, or a firewall drops packets), or the node still starts or waits for its controllers", .0.as_millis())]
     Timeout(Duration),
     /// Connected, but what came is no answer of a Kafka broker.
     #[error("something listens, but it does not speak Kafka's protocol in plaintext ({0})")]

@@ -67,6 +67,16 @@ pub fn run(args: &ClusterArgs, io: &mut Io<'_>) -> Outcome {
             let response = answer.read();
             Error::check(response.error_code, response.error_message.as_deref(), || format!("broker {id}"))?;
             writeln!(io.out, "Broker {id} is no longer registered.")?;
+            if let Ok(cluster) = client.metadata(Topics::All) {
+                let partitions = cluster.topics.iter().flat_map(|topic| &topic.partitions);
+                let count = partitions.filter(|partition| partition.replicas.contains(&id)).count() as u64;
+                if count > 0 {
+                    io.notice(format!(
+                        "broker {id} still has {}: start it again, and move them with kafka-reassign-partitions",
+                        crate::progress::counted(count, "replica")
+                    ));
+                }
+            }
         }
         Action::ListEndpoints { include_fenced_brokers, .. } => {
             let mut nodes = client.nodes()?;

@@ -73,6 +73,8 @@ def test_an_address_that_no_node_can_reach(cluster, tmp_path):
     cluster.create("led-from-nowhere", 1, -1, replica_assignment=[[7, 1]])
     cluster[1].says(f"{nowhere} cannot be reached")
     node.stop()
+    told = ours("kafka-cluster", "unregister", "--bootstrap-server", cluster[1].address, "--id", 7)
+    assert "broker 7 still has 1 replica" in told.err
 
 
 def test_a_follower_that_claims_what_it_never_had(cluster):

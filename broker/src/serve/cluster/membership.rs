@@ -11,7 +11,7 @@ use crate::settings::ClusterSettings;
 use crate::transaction_state::TRANSACTIONS_TOPIC;
 use crate::{Broker, ShardId, Store};
 use protocol::messages::{BrokerHeartbeatResponse, BrokerRegistrationResponse};
-use raft::Address;
+use raft::{Address, VoterSet};
 use std::sync::Arc;
 
 /// Milliseconds between two warnings that there is no controller.
@@ -70,7 +70,7 @@ impl<S: Store> Broker<S> {
             standing.warn_ms = timer.after(WARN_AGAIN_MS);
             let meanwhile =
                 if is_ready { "Partitions keep their leaders, and nothing can be changed" } else { "This node waits" };
-            tracing::warn!("{}. {meanwhile}", super::NO_CONTROLLER);
+            tracing::warn!("{}. {meanwhile}{}", super::NO_CONTROLLER, voters_by_disk(seat.replica.quorum.voters()));
         }
         // While none is known, the last one still gets the heartbeats: it may be only this node that doubts it.
         if controller.is_some() && controller != standing.controller {
@@ -160,6 +160,19 @@ impl<S: Store> Broker<S> {
             seat.member.heard(outcome.read(BrokerHeartbeatResponse::decode), self.now.mono_ms);
         }
     }
+}
+
+/// Controllers that run may still not be the voters; nothing where the log does not know their disks.
+fn voters_by_disk(voters: &VoterSet) -> String {
+    let keys = voters.iter().map(|voter| voter.key).filter(|key| !key.directory_id.is_zero());
+    let named: Vec<String> = keys.map(|key| format!("node {} has directory.id={}", key.id, key.directory_id)).collect();
+    if named.is_empty() {
+        return String::new();
+    }
+    format!(
+        ". Among the voters {}. If most of these disks are lost, keep this one, and see docs/cluster.md",
+        named.join(", ")
+    )
 }
 
 /// The first controller wrote its own value down for all brokers, and that counts above their files.

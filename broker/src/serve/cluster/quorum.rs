@@ -218,8 +218,8 @@ impl<S: Store> Broker<S> {
                 raft::Effect::LoadSnapshot(_) => {}
                 raft::Effect::Leader(leader) => self.leader_changed(leader),
                 raft::Effect::Alarm(Alarm::Refused(at, ErrorCode::InconsistentClusterId)) => tracing::error!(
-                    "{at} belongs to another cluster than this node ({}): all nodes need the same cluster.id in meta.properties. A node \
-                     with an empty data folder takes that of the others",
+                    "{at} belongs to another cluster than this node ({}): one of the two was formatted by itself. Keep the data \
+                     folders that have your records, and do not edit their cluster.id. Start the other with an empty folder: it joins",
                     self.settings.cluster_id.as_deref().unwrap_or_default()
                 ),
                 raft::Effect::Alarm(alarm) => tracing::error!("the quorum of the controllers: {alarm}"),
@@ -238,7 +238,10 @@ impl<S: Store> Broker<S> {
         (seat.epoch, seat.uncommitted, self.cluster.wake_ms) = (epoch, None, 0);
         let Some(leader) = leader_id else { return };
         let predecessor = seat.last_leader.replace(leader);
-        if predecessor != leader_id {
+        if predecessor.is_none() && leader != self.settings.node_id {
+            // A start may have this from its files, and has not heard from that node then.
+            tracing::info!("this node follows node {leader}, which was elected controller in epoch {epoch}");
+        } else if predecessor != leader_id {
             tracing::info!("node {leader} is the active controller, in epoch {epoch}");
         }
         if leader == self.settings.node_id {

@@ -143,6 +143,11 @@ impl BrokerSettings {
         }
     }
 
+    /// Whether the directory at this place in `log_dirs` is for partitions. One for the metadata log alone is shown to no client or controller.
+    pub fn is_for_partitions(&self, at: usize) -> bool {
+        self.cluster.as_ref().is_none_or(|cluster| !cluster.is_metadata_apart || at != cluster.metadata_directory)
+    }
+
     /// Whether new partitions keep away from the log directory at `path` (`cordoned.log.dirs`).
     pub fn is_cordoned(&self, path: &str) -> bool {
         let cordoned = self.statics.get("cordoned.log.dirs").map_or("", String::as_str);

@@ -401,13 +401,13 @@ async fn open_metadata(
 
 /// The folders of `log.dirs` as the store knows them.
 fn folders(settings: &ShardSettings) -> Vec<Folder> {
-    let folder = |(dir, path): (&LogDir, &PathBuf)| Folder {
+    let folder = |(at, (dir, path)): (usize, (&LogDir, &PathBuf))| Folder {
         path: path.clone(),
-        is_online: !dir.is_offline,
+        is_online: !dir.is_offline && settings.broker.is_for_partitions(at),
         is_cordoned: settings.broker.is_cordoned(&dir.path),
         logs: 0,
     };
-    settings.broker.log_dirs.iter().zip(&settings.log_dirs).map(folder).collect()
+    settings.broker.log_dirs.iter().zip(&settings.log_dirs).enumerate().map(folder).collect()
 }
 
 type Opened = (FoundLog, Result<log::RecoveredLog, log::RecoverError>);

@@ -116,7 +116,7 @@ pub struct EngineStore {
 pub struct Folder {
     /// Where it is, as logs there are found.
     pub path: PathBuf,
-    /// It can be used.
+    /// It can be used for partitions.
     pub is_online: bool,
     /// New logs keep away from it.
     pub is_cordoned: bool,
@@ -125,9 +125,9 @@ pub struct Folder {
 }
 
 impl EngineStore {
-    /// A store that puts new logs into `dirs`, the first of which can be used.
+    /// A store that puts new logs into those of `dirs` that can be used.
     pub fn new(logs: LogSet, shard: u16, dirs: Vec<Folder>, share: CleanerShare) -> EngineStore {
-        assert!(dirs.first().is_some_and(|dir| dir.is_online), "a broker has a data folder");
+        assert!(!dirs.is_empty(), "a broker has a data folder");
         let first_dir = usize::from(shard) % dirs.len();
         let (hidden, promised, rebuilt) = (BTreeSet::new(), Vec::new(), Gauge::default());
         let nameless = BTreeMap::new();

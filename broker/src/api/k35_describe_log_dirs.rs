@@ -41,7 +41,8 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, mut gather: DirGather) {
     gather.replicas.sort_by_cached_key(order);
     let settings = Arc::clone(&broker.settings);
     let volumes = gather.volumes.iter().copied().chain(std::iter::repeat(None));
-    let results = settings.log_dirs.iter().zip(volumes).enumerate().map(|(at, (dir, volume))| {
+    let dirs = settings.log_dirs.iter().zip(volumes).enumerate().filter(|(at, _)| settings.is_for_partitions(*at));
+    let results = dirs.map(|(at, (dir, volume))| {
         let here = gather.replicas.iter().filter(|replica| usize::from(replica.dir.0) == at);
         result(dir, broker.is_cordoned(DirId(at as u16)), volume.filter(|_| !dir.is_offline), here)
     });

@@ -8,6 +8,7 @@ use super::incarnation_id;
 use super::links::{Call, CallError};
 use crate::io::Timer;
 use crate::limits::CONTROLLER_RETRY_MS;
+use crate::log_dirs::LogDir;
 use crate::metadata::{MetadataImage, features};
 use crate::settings::{BrokerSettings, ClusterSettings};
 use crate::store::Durability;
@@ -130,7 +131,7 @@ impl Member {
             features: features.collect(),
             rack: settings.rack.clone().map(Into::into),
             is_migrating_zk_broker: false,
-            log_dirs: cluster.directory_ids.iter().copied().filter(|id| !id.is_zero()).collect(),
+            log_dirs: directories(settings, cluster).map(|(_, id)| id).collect(),
             previous_broker_epoch: previous.map_or(-1, |last| last.broker_epoch),
         })
     }
@@ -178,9 +179,8 @@ impl Member {
 
     /// The heartbeat, when all shards act on the metadata below `applied`.
     pub(crate) fn heartbeat(&self, settings: &BrokerSettings, cluster: &ClusterSettings, applied: i64) -> Call {
-        let directories = settings.log_dirs.iter().zip(&cluster.directory_ids);
         let cordoned =
-            directories.filter(|(dir, id)| !id.is_zero() && settings.is_cordoned(&dir.path)).map(|(_, id)| *id);
+            directories(settings, cluster).filter(|(dir, _)| settings.is_cordoned(&dir.path)).map(|(_, id)| id);
         let request = BrokerHeartbeatRequest {
             broker_id: settings.node_id,
             broker_epoch: self.epoch.unwrap_or(-1),
@@ -240,6 +240,15 @@ impl Member {
             features: features.collect(),
         }))
     }
+}
+
+/// Those that can take partitions, with their ids.
+fn directories<'a>(
+    settings: &'a BrokerSettings,
+    cluster: &'a ClusterSettings,
+) -> impl Iterator<Item = (&'a LogDir, Uuid)> {
+    let all = settings.log_dirs.iter().zip(cluster.directory_ids.iter().copied()).enumerate();
+    all.filter(|(at, (_, id))| !id.is_zero() && settings.is_for_partitions(*at)).map(|(_, dir)| dir)
 }
 
 /// Whether this version has all feature levels that are in force; if not, what the operator can do.

@@ -51,7 +51,7 @@ impl<S: Store> Broker<S> {
     /// The directory at a path, which must be written as DescribeLogDirs writes it.
     pub(crate) fn dir_at(&self, path: &str) -> Option<DirId> {
         let at = self.settings.log_dirs.iter().position(|dir| dir.path == path)?;
-        u16::try_from(at).ok().map(DirId)
+        u16::try_from(at).ok().filter(|_| self.settings.is_for_partitions(at)).map(DirId)
     }
 
     /// Whether new partitions keep away from a directory (`cordoned.log.dirs`, a list of paths or `*`).

@@ -49,6 +49,8 @@ pub struct ClusterSettings {
     pub directory_ids: Vec<Uuid>,
     /// Which of them has the metadata log.
     pub metadata_directory: usize,
+    /// That one is `metadata.log.dir` and none of `log.dirs`.
+    pub is_metadata_apart: bool,
 
     /// A controller makes itself a voter, in place of one with its id and another disk.
     pub auto_join: bool,
@@ -94,6 +96,7 @@ impl ClusterSettings {
             bootstrap_servers: Vec::new(),
             directory_ids: Vec::new(),
             metadata_directory: 0,
+            is_metadata_apart: false,
             voters_are_in_log: false,
             founds_unanimously: false,
 

@@ -74,9 +74,14 @@ impl Past {
 /// Returns once the data folders have a cluster's id, or `config` has one for them. No folder is locked meanwhile.
 pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past, IdentityError> {
     let Some(cluster) = &mut config.cluster else { return Ok(Past::Alone) };
-    cluster.founds_unanimously = file.is_none() && config.is_in_kafkas_place && !cluster.voters.is_empty();
+    // The other folders know the cluster, but not how this node has voted.
+    let has_lost_metadata = Past::of(&config.data_dirs) == Past::Unused
+        && stored(&config.data_dirs[..1])?.is_none()
+        && config.data_dirs[1..].iter().any(|dir| matches!(identity::stored(dir), Ok(Some(_))));
+    cluster.founds_unanimously =
+        file.is_none() && config.is_in_kafkas_place && !cluster.voters.is_empty() && !has_lost_metadata;
     let mut is_told = false;
-    while stored(&config.data_dirs)?.is_none() {
+    while has_lost_metadata || stored(&config.data_dirs)?.is_none() {
         if let Some((id, past)) = ask_controllers(cluster) {
             cluster.voters_are_in_log = past == Past::Joined;
             cluster.auto_join |=
@@ -92,11 +97,16 @@ pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past
             config.cluster_id.get_or_insert_with(|| IMAGES_CLUSTER_ID.to_owned());
             break;
         }
-        if !std::mem::replace(&mut is_told, true) {
+        if has_lost_metadata && !std::mem::replace(&mut is_told, true) {
+            tracing::warn!(
+                "{} has no metadata log, and no controller answers: this node waits to copy theirs. Is its disk mounted?",
+                config.data_dirs[0].display()
+            );
+        } else if !std::mem::replace(&mut is_told, true) {
             let own = file.filter(|_| cluster.controller.is_some());
             tracing::warn!(
                 "{} belongs to no cluster yet, and no controller answers: this node waits, and joins when one does. To begin a new \
-                 cluster, run this for ONE of its controllers: ringlog format {}{}",
+                 cluster, which has no topics, run this for ONE of its controllers: ringlog format {}{}",
                 config.data_dirs[0].display(),
                 if cluster.voters.is_empty() { "--standalone " } else { "" },
                 own.unwrap_or(Path::new("FILE")).display()

@@ -7,16 +7,15 @@
 //! | a member's | a node of their cluster | the same, if the file names a quorum at all |
 
 use super::listeners::{self, Listener};
-use super::{ConfigError, Gathered, Notice, node_id};
-use crate::cluster::join::Past;
+use super::{ConfigError, Gathered, Notice, folders, node_id};
+use crate::cluster::join::{MEMBER, Past};
 use crate::listen;
-use crate::metadata_log::FOLDER;
 use broker::config::value::words_of;
 use broker::settings::{ClusterSettings, ControllerListener};
 use raft::Address;
 use std::collections::BTreeMap;
 use std::net::UdpSocket;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 const VOTERS: &str = "controller.quorum.voters";
 const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
@@ -136,15 +135,35 @@ fn settings(from: &Gathered, past: Past) -> Result<ClusterSettings, ConfigError>
     })
 }
 
-/// A member keeps the metadata log in its first data folder. With a log of Kafka's elsewhere it would begin without its votes.
-pub(super) fn check_metadata_dir(from: &Gathered, first: &Path) -> Result<(), ConfigError> {
-    let log_in = |dir: &Path| dir.join(FOLDER).canonicalize().ok();
-    match from.value("metadata.log.dir").and_then(|dir| log_in(Path::new(dir))) {
-        Some(log) if Some(&log) != log_in(first).as_ref() => Err(from.unfit(
-            "metadata.log.dir",
-            "a node of a cluster has its metadata log in the first of log.dirs: name this folder there, first",
-        )),
-        _ => Ok(()),
+/// What the folders have been. That of `metadata.log.dir` counts only if it was a member's.
+pub(super) fn past(from: &Gathered, log_dirs: &[PathBuf]) -> Past {
+    match (Past::of(log_dirs), Past::of(folders::metadata_dir(from).as_slice())) {
+        (Past::Unused, apart) if apart != Past::Alone => apart,
+        (past, _) => past,
+    }
+}
+
+/// Puts the folder of `metadata.log.dir` first among `dirs`, which is where a member begins its metadata log.
+pub(super) fn place_metadata(
+    from: &Gathered,
+    cluster: &mut ClusterSettings,
+    dirs: &mut Vec<PathBuf>,
+    notices: &mut Vec<Notice>,
+) {
+    let Some(wanted) = folders::metadata_dir(from) else { return };
+    let real = |dir: &Path| dir.canonicalize().or_else(|_| std::path::absolute(dir)).ok();
+    let listed = dirs.iter().position(|dir| real(dir) == real(&wanted));
+    match (dirs.iter().position(|dir| dir.join(MEMBER).exists()), listed) {
+        (Some(home), _) if Some(home) != listed => {
+            let text = format!("the metadata log stays in {}, where it began", dirs[home].display());
+            notices.push(from.warning("metadata.log.dir", text));
+        }
+        (_, Some(at)) => dirs[..=at].rotate_right(1),
+        _ if !cluster.is_broker => *dirs = vec![wanted],
+        _ => {
+            dirs.insert(0, wanted);
+            cluster.is_metadata_apart = true;
+        }
     }
 }
 

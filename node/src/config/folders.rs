@@ -25,6 +25,12 @@ pub(super) fn data_dirs(from: &Gathered, notices: &mut Vec<Notice>) -> Result<Ve
     Ok(dirs)
 }
 
+/// That of `metadata.log.dir`. `--data-dir` takes its place too.
+pub(super) fn metadata_dir(from: &Gathered) -> Option<PathBuf> {
+    let word = from.value("metadata.log.dir").map(str::trim).filter(|word| !word.is_empty());
+    word.filter(|_| from.place("log.dirs") != Place::Flag).map(PathBuf::from)
+}
+
 /// The folder of a file that names none: Kafka's, if its data is there and none of ours.
 fn unnamed(from: &Gathered, kafkas: &Path, ours: &Path, notices: &mut Vec<Notice>) -> PathBuf {
     let has_file = from.settings.values().any(|(_, place)| matches!(place, Place::File { .. }));

@@ -247,14 +247,14 @@ impl Config {
             notices.push(from.warning("log.cleaner.enable", text.to_owned()));
         }
         from.add_flags(args, &mut notices)?;
-        let data_dirs = folders::data_dirs(&from, &mut notices)?;
-        let past = match Past::of(&data_dirs) {
+        let mut data_dirs = folders::data_dirs(&from, &mut notices)?;
+        let past = match cluster::past(&from, &data_dirs) {
             Past::Unused if args.is_member => Past::Member,
             past => past,
         };
         let mut cluster = cluster::plan(&from, past, &mut notices)?;
-        if cluster.is_some() {
-            cluster::check_metadata_dir(&from, &data_dirs[0])?;
+        if let Some(cluster) = &mut cluster {
+            cluster::place_metadata(&from, cluster, &mut data_dirs, &mut notices);
         }
         let listeners = match &mut cluster {
             Some(cluster) => cluster::listeners(&from, cluster)?,

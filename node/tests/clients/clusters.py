@@ -61,10 +61,10 @@ class Node:
     def ready(self):
         self.says(self.READY)
 
-    def votes(self):
-        """Waits until it is a voter with the disk that it has now."""
+    def votes(self, folder=None):
+        """Waits until it is a voter with the disk that it has now; `folder` is that of its metadata log."""
         self.ready()
-        [directory] = (line for line in (self.data / "meta.properties").read_text().split() if line.startswith("directory.id="))
+        [directory] = (line for line in ((folder or self.data) / "meta.properties").read_text().split() if line.startswith("directory.id="))
         self.says(f"node {self.id} votes with {directory}")
 
     @property

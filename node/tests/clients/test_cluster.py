@@ -1,12 +1,14 @@
 """Three of our nodes under unmodified clients: what is acknowledged stays, once and in order, whichever node goes."""
+import re
 import shutil
 import signal
+from pathlib import Path
 
 import pytest
-from clusters import Cluster, Load, Node
+from clusters import CLUSTER_ID, Cluster, Load, Node
 from confluent_kafka import OFFSET_INVALID, Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-from ours import wait_for
+from ours import ours, wait_for
 
 pytestmark = pytest.mark.ours
 VALUES = [b"%04d" % n * 50 for n in range(500)]
@@ -64,6 +66,7 @@ def test_a_group_goes_on_at_its_offsets_under_each_coordinator(cluster):
 def test_a_node_with_an_empty_disk_gets_its_records_and_its_vote_again(cluster):
     cluster.create("t", 1)
     cluster.create("for-snapshots", 30)
+    cluster.create("only", 1, -1, replica_assignment=[[2]])
     assert cluster.write("t", VALUES) == []
     admin = AdminClient(cluster.client)
     [deleted] = admin.delete_records([TopicPartition("t", 0, 123)]).values()
@@ -74,9 +77,30 @@ def test_a_node_with_an_empty_disk_gets_its_records_and_its_vote_again(cluster):
     cluster[2].start().ready()
     cluster.settled("t", 123)
     cluster[2].votes()
+    assert re.findall(r"\S+(?= begins again empty)", cluster[2].said()) == ["only-0"]
     cluster[1].kill()
     cluster[3].says("broker 1 no longer serves")
     assert cluster.read("t") == {0: VALUES[123:]}
+
+
+def test_one_disk_of_three_is_enough_by_the_steps_of_the_manual(cluster):
+    cluster.create("t", 3)
+    assert cluster.write("t", VALUES) == []
+    for node in cluster.nodes:
+        node.votes()
+    cluster.settled("t")
+    for node in cluster.nodes:
+        node.kill()
+    for node in cluster.nodes[:2]:
+        shutil.rmtree(node.data)
+    cluster[3].start().says("keep this one")
+    [directory] = re.findall(r"node 1 has (directory.id=[\w-]+)", cluster[3].said())
+    cluster[1].data.mkdir()
+    (cluster[1].data / "meta.properties").write_text(f"version=1\nnode.id=1\ncluster.id={CLUSTER_ID}\n{directory}\n")
+    cluster[1].start().ready()
+    cluster[2].start().votes()
+    cluster.settled("t")
+    assert cluster.read("t") == {0: VALUES}
 
 
 def test_a_damaged_replica_is_copied_from_another(cluster):
@@ -131,3 +155,26 @@ def test_offsets_go_with_a_topic_that_is_deleted_while_their_group_has_no_coordi
     consumer = Consumer({**cluster.client, "group.id": "g", "enable.auto.commit": False})
     assert [place.offset for place in consumer.committed(places, 30)] == [OFFSET_INVALID, 50]
     consumer.close()
+
+
+def test_the_metadata_log_has_a_disk_of_its_own_and_is_copied_when_that_is_lost(tmp_path):
+    with Cluster([Node(tmp_path, n) for n in (1, 2, 3)]) as cluster:
+        for node in cluster.nodes:
+            node.configure({**cluster.settings, "metadata.log.dir": f"{node.data}-metadata"})
+        cluster.start().create("t", 4)
+        assert not any(cluster.write("t", VALUES, partition) for partition in range(4))
+        cluster.settled("t")
+        node, apart = cluster[2], Path(f"{cluster[2].data}-metadata")
+        assert [folder.name for folder in apart.glob("*-?")] == ["__cluster_metadata-0"]
+        assert sorted(folder.name for folder in node.data.glob("*-?")) == ["t-0", "t-1", "t-2", "t-3"]
+        assert b"-metadata" not in ours("log-dirs", "-b", node.address).out
+        node.votes(apart)
+        for each in cluster.nodes:
+            each.kill()
+        shutil.rmtree(apart)
+        node.start().says("this node waits to copy theirs")
+        node.kill()
+        (node.data / ".ringlog" / "log-dirs").unlink()
+        cluster.start().settled("t")
+        node.votes(apart)
+        assert cluster.read("t") == dict.fromkeys(range(4), VALUES)

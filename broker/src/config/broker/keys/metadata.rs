@@ -6,8 +6,9 @@ use crate::config::broker::why::METADATA;
 use crate::config::value::Rule::{Any, Min};
 
 pub(super) const KEYS: &[BrokerKey] = &[
-    string("metadata.log.dir", None, Any, Fixed)
-        .unused(METADATA, "Folder of the metadata log, where it is not the first of log.dirs."),
+    string("metadata.log.dir", None, Any, Fixed).used(
+        "Folder of the metadata log, where it is not the first of log.dirs. In a cluster, from its first start on.",
+    ),
     long("metadata.log.max.record.bytes.between.snapshots", Some("20971520"), Min(1), Fixed)
         .used("Bytes of changes after which the metadata is written as a whole. In a cluster; 1 MiB unless set."),
     long("metadata.log.max.snapshot.interval.ms", Some("3600000"), Min(0), Fixed)

@@ -68,15 +68,22 @@ impl<S: Store> Partitions<S> {
         self.position(key, &mut Timer { now_ms: u64::MAX, wake_ms: 0 }).is_some_and(|now| place(&now) == place(asked))
     }
 
-    /// The leader's answer to `asked`.
-    pub(crate) fn follow(&mut self, now: Now, key: PartitionKey, asked: &FetchPartition, answer: &PartitionData<'_>) {
+    /// The leader's answer to `asked`. False if the follower is elsewhere by now.
+    pub(crate) fn follow(
+        &mut self,
+        now: Now,
+        key: PartitionKey,
+        asked: &FetchPartition,
+        answer: &PartitionData<'_>,
+    ) -> bool {
         if !self.is_at(&key, asked) && !marks::planted!("follower: take an answer for another offset") {
-            return;
+            return false;
         }
-        let Some(partition) = self.by_key.get_mut(&key) else { return };
+        let Some(partition) = self.by_key.get_mut(&key) else { return false };
         let outcome = take(&mut self.store, partition, answer, now);
         self.hear_committed(key, asked.current_leader_epoch, i64::MAX, answer);
         self.note_outcome(key, outcome);
+        true
     }
 
     /// Takes the high watermark and the start of an answer which speaks for the log below `upto`.

@@ -112,6 +112,11 @@ impl Session {
         Some(asked)
     }
 
+    /// A part of an answer was not taken, and within a session the leader does not say it again: the next request opens another.
+    pub(crate) fn missed(&mut self) {
+        self.epoch = 0;
+    }
+
     /// The oldest request has failed, so what the leader knows is unknown. Later answers are ignored, and the next request closes the
     /// session and opens another.
     pub(crate) fn failed(&mut self) {
@@ -192,5 +197,7 @@ mod tests {
         assert_eq!(answer(session, &[&batch(2)[..], &batch(3)[..30]].concat()), Some(2));
         assert!(!session.is_in_step(&at(3)));
         assert_eq!(answer(session, &batch(4)), None, "offset 3 would be missing");
+        session.missed();
+        assert_eq!(session.request(at(3)).session_epoch, 0);
     }
 }

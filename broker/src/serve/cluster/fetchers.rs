@@ -237,14 +237,18 @@ impl<S: Store> Broker<S> {
         fetcher.pause_ms = 0;
         let mut out_of_range = Positions::new();
         for (key, answer) in answers(&response) {
-            let Some(asked) = fetcher.session.advance(&key, answer).filter(|_| fetcher.partitions.contains_key(&key))
-            else {
+            let asked = fetcher.session.advance(&key, answer);
+            if !fetcher.partitions.contains_key(&key) {
                 continue;
-            };
-            self.partitions.follow(self.now, key, &asked, answer);
+            }
+            let is_taken = asked.as_ref().is_some_and(|asked| self.partitions.follow(self.now, key, asked, answer));
             if session::is_setback(answer) {
                 fetcher.step = fetcher.step.max(Step::Outdated);
+            } else if !is_taken {
+                fetcher.session.missed();
+                fetcher.step = fetcher.step.max(Step::Outdated);
             }
+            let Some(asked) = asked else { continue };
             if answer.error_code == ErrorCode::OffsetOutOfRange.code() {
                 out_of_range.push((key, asked));
             }

@@ -64,7 +64,7 @@ impl Check {
     /// All of a segment that `index` covers.
     pub(super) fn whole(index: &SegmentIndex) -> Check {
         let rule = HeaderRule { next: index.base_offset, epochs: index.exact_epochs() };
-        Check::new(Known::of(index), index.base_offset, Start { position: 0, rule })
+        Check::new(Known::of(index), index.base_offset, Start { position: 0, rule, epochs: None })
     }
 
     /// From the last batch that `index` has an entry for.
@@ -74,7 +74,7 @@ impl Check {
     }
 
     pub(super) fn new(known: Known, base: i64, start: Start) -> Check {
-        let Start { position, rule } = start;
+        let Start { position, rule, .. } = start;
         Check { known, base, position, rule, chain: 0, batches: 0, damage: Vec::new() }
     }
 

@@ -175,7 +175,8 @@ impl SegmentIndex {
     fn start_at(&self, entry: Option<&IndexEntry>) -> Start {
         let (position, offset) =
             entry.map_or((0, self.base_offset), |entry| (u64::from(entry.position), self.offset_at(entry)));
-        Start { position, rule: HeaderRule { next: offset, epochs: self.exact_epochs() } }
+        let rule = HeaderRule { next: offset, epochs: self.exact_epochs() };
+        Start { position, rule, epochs: (!self.plain).then(|| self.epochs.clone()) }
     }
 
     /// The epochs, where every batch obeys them.
@@ -236,6 +237,15 @@ pub(super) struct Start {
     pub(super) position: u64,
     /// What that batch and the next ones must be.
     pub(super) rule: HeaderRule,
+    /// Where the rule is not exact: the epochs that the index has seen rise, and their first offsets.
+    pub(super) epochs: Option<Vec<(i32, i64)>>,
+}
+
+impl Start {
+    /// At the first batch of a segment of which only the base offset is known.
+    pub(super) fn loose(base: i64) -> Start {
+        Start { position: 0, rule: HeaderRule::loose(base), epochs: None }
+    }
 }
 
 /// What a batch's header must say where its checksum does not look: base offset and leader epoch were patched after the
@@ -267,8 +277,7 @@ impl HeaderRule {
         if base_offset != self.next {
             return Err(wrong_offset(base_offset, self.next));
         }
-        let after = epochs.partition_point(|&(_, from)| from <= base_offset);
-        let expected = after.checked_sub(1).and_then(|at| epochs.get(at)).map_or(-1, |&(epoch, _)| epoch);
+        let expected = epoch_at(epochs, base_offset);
         if leader_epoch == expected {
             return Ok(());
         }
@@ -279,6 +288,12 @@ impl HeaderRule {
     pub(super) fn passed(&mut self, next_offset: i64) {
         self.next = next_offset;
     }
+}
+
+/// The epoch that a list of them has for an offset; -1 before the first.
+pub(super) fn epoch_at(epochs: &[(i32, i64)], offset: i64) -> i32 {
+    let after = epochs.partition_point(|&(_, from)| from <= offset);
+    after.checked_sub(1).and_then(|at| epochs.get(at)).map_or(-1, |&(epoch, _)| epoch)
 }
 
 fn wrong_offset(got: i64, expected: i64) -> String {

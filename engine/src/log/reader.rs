@@ -4,7 +4,7 @@
 use super::config::LogId;
 use super::event::ReadError;
 use super::files::{OpenFile, ReadFiles, read_mode};
-use super::index::{HeaderRule, SegmentIndex, Start};
+use super::index::{HeaderRule, SegmentIndex, Start, epoch_at};
 use super::limits::{BLOCK_BYTES, INDEX_BYTES_MAX, INDEXES_CACHED, MISSING_MS_MAX, OPEN_PAUSE_MS, READ_BYTES};
 use super::names;
 use super::scan::{Damage, Next, Stop, judge};
@@ -66,6 +66,8 @@ pub(super) struct PlanSegment {
     /// Exclusive end of the offsets in those bytes.
     pub(super) end: i64,
     pub(super) alive: Rc<Cell<bool>>,
+    /// Ringlog wrote every byte of the log, so its epochs never fall.
+    pub(super) ours: bool,
     /// Where to begin, where the index is in memory.
     pub(super) start: Option<Start>,
     /// The file, while its name changes.
@@ -292,7 +294,7 @@ impl Reader {
 
     /// Where to begin by the sealed index; at the first batch without one.
     async fn start(&self, id: LogId, segment: &PlanSegment, by: impl FnOnce(&SegmentIndex) -> Start) -> Start {
-        let first = || Start { position: 0, rule: HeaderRule::loose(segment.base) };
+        let first = || Start::loose(segment.base);
         self.index(id, segment).await.map_or_else(first, |index| by(&index))
     }
 
@@ -351,11 +353,14 @@ struct Walk<'a> {
     block_at: u64,
     /// What the batch at `position` must be.
     rule: HeaderRule,
+    /// See [`Start::epochs`].
+    epochs: Option<Vec<(i32, i64)>>,
 }
 
 impl<'a> Walk<'a> {
     fn new(segment: &'a PlanSegment, start: Start) -> Walk<'a> {
-        Walk { segment, position: start.position, needed: HEADER_LEN, block_at: 0, rule: start.rule }
+        let Start { position, rule, epochs } = start;
+        Walk { segment, position, needed: HEADER_LEN, block_at: 0, rule, epochs }
     }
 
     /// Passes over the batches of `block`, showing those that reach `from` to `each` until it says no.
@@ -385,7 +390,9 @@ impl<'a> Walk<'a> {
                 Next::Batch(view) => {
                     let range = place..place + view.size_bytes();
                     let header = self.rule.check(view.base_offset(), view.leader_epoch());
-                    let header = header.and_then(|()| self.check_room(&view, &block[range.end..]));
+                    let header = header
+                        .and_then(|()| self.check_room(&view, &block[range.end..]))
+                        .and_then(|()| self.check_epoch(&view));
                     header.map_err(|reason| self.corrupt(view.base_offset(), reason))?;
                     if view.last_offset() >= from {
                         self.check_known()?;
@@ -413,6 +420,16 @@ impl<'a> Walk<'a> {
             return Ok(());
         }
         Err(format!("the batch ends at offset {}, expected {room} at most", view.next_offset()))
+    }
+
+    /// Among gaps too the index knows each batch's epoch, or its upper bound. A converted batch has none.
+    fn check_epoch(&self, view: &BatchView<'_>) -> Result<(), String> {
+        let Some(epochs) = &self.epochs else { return Ok(()) };
+        let (got, expected) = (view.leader_epoch(), epoch_at(epochs, view.base_offset()));
+        if got == expected || got == -1 || (got < expected && !self.segment.ours) {
+            return Ok(());
+        }
+        Err(format!("leader epoch {got}, expected {expected}"))
     }
 
     /// Nothing that the scrub has found bad is handed out.

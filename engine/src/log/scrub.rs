@@ -5,7 +5,7 @@ use super::check::{Check, Known, Pace, check_segment};
 use super::config::LogId;
 use super::envelope::{self, Kind};
 use super::files::{OpenFile, read_mode};
-use super::index::{HeaderRule, SegmentIndex, Start};
+use super::index::{SegmentIndex, Start};
 use super::limits::{INDEX_BYTES_MAX, SHORT_RETRY_MS, STATE_BYTES_MAX};
 use super::reader::PlanSegment;
 use super::scan::Damage;
@@ -96,7 +96,7 @@ impl Job {
                     Ok(index) => Check::whole(&index),
                     Err(reason) => {
                         others.push((path.clone(), reason));
-                        let start = Start { position: 0, rule: HeaderRule::loose(segment.base) };
+                        let start = Start::loose(segment.base);
                         Check::new(known(&segment), segment.base, start)
                     }
                 }
@@ -130,7 +130,7 @@ fn known(segment: &PlanSegment) -> Known {
 }
 
 fn first(segment: &PlanSegment) -> Start {
-    let first = || Start { position: 0, rule: HeaderRule::loose(segment.base) };
+    let first = || Start::loose(segment.base);
     segment.start.clone().unwrap_or_else(first)
 }
 

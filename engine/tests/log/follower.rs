@@ -201,14 +201,29 @@ fn a_base_offset_that_rots_below_the_checkpoint_is_not_served() {
 }
 
 #[test]
-fn one_that_rots_beyond_its_neighbour_or_the_end_is_refused_by_the_read() {
-    // Offset 20 becomes 52, and 2^54 more.
-    for (byte, bit) in [(7, 5), (1, 6)] {
+fn one_that_rots_out_of_its_gap_is_refused_by_the_read_and_so_is_a_rotten_epoch() {
+    // Offset 20 becomes 52, or 2^54 more; epoch 1 becomes 0, 5, or negative.
+    for (byte, bit) in [(7, 5), (1, 6), (15, 0), (15, 2), (12, 7)] {
         let (world, mut rig, id) = log_of(1, &[(10, 1), (20, 1), (30, 1), (90, 1)]);
         rig.pass(60_000);
         world.flip_bit("/data/t-0/00000000000000000000.log", 200 + byte, bit).unwrap();
         assert!(matches!(rig.fetch(id, 11, 1 << 20), Err(ReadError::Corrupt { position: 200, .. })), "byte {byte}");
     }
+}
+
+#[test]
+fn compaction_does_not_seal_a_rotten_header_anew() {
+    let (world, mut rig, id) = log_of(1, &[(10, 1), (20, 1), (31, 1), (1 << 40, 1)]);
+    let path = "/data/t-0/00000000000000000000.log";
+    // Offset 20 becomes 22, which fits its gap.
+    world.flip_bit(path, 207, 1).unwrap();
+    let rotten = world.read_file(path).unwrap();
+    rig.set().set_config(id, LogConfig { compact_policy: true, ..small() });
+    rig.pass(200);
+    assert!(world.read_file(path).unwrap() == rotten);
+    world.flip_bit(path, 207, 1).unwrap();
+    rig.pass(5_000);
+    assert_eq!(held(&mut rig, id), [(20, 1), (31, 1), (1 << 40, 1)]);
 }
 
 #[test]

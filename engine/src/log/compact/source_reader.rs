@@ -3,13 +3,16 @@
 use super::pass::{CleanError, Source};
 use super::throttle::Throttle;
 use crate::log::files::{OpenFile, read_mode};
-use crate::log::limits::{BLOCK_BYTES, READ_BYTES};
+use crate::log::index::{SegmentIndex, chain};
+use crate::log::limits::{BLOCK_BYTES, INDEX_BYTES_MAX, READ_BYTES};
+use crate::log::names;
 use crate::log::scan::{Next, judge, read_at};
+use crate::log::tasks::read_whole;
 use crate::mem::Buf;
 use crate::shard::Io;
 use protocol::batch::BatchView;
 use protocol::batch::layout::HEADER_LEN;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 /// See the module. Alternate [`SourceReader::fill`], which waits, and [`SourceReader::next`] until it has none.
@@ -22,6 +25,9 @@ pub(super) struct SourceReader {
     expected: i64,
     /// Exclusive end of the segment's offsets.
     end: i64,
+    /// The chained checksum of the headers so far, and the sealed index's for all of them.
+    chain: u32,
+    sealed_chain: Option<u32>,
     buf: Option<Buf>,
     buf_at: u64,
     /// Bytes to read at a time: room for two of the largest batches so far.
@@ -33,7 +39,14 @@ impl SourceReader {
     pub(super) async fn open(io: &Io, source: &Source) -> Result<SourceReader, CleanError> {
         let failed = |error| CleanError::Io { file: source.path.clone(), error };
         let file = OpenFile::open(io, &source.path, read_mode(io)).await.map_err(failed)?;
+        let index = names::index(source.path.parent().unwrap_or(Path::new(".")), source.base);
+        let index = read_whole(io, &index, INDEX_BYTES_MAX).await.ok();
+        let index = index.and_then(|file| SegmentIndex::from_file(&file).ok());
+        let is_its =
+            |it: &SegmentIndex| (it.base_offset, it.end_offset, it.bytes) == (source.base, source.end, source.bytes);
         Ok(SourceReader {
+            chain: 0,
+            sealed_chain: index.filter(is_its).map(|index| index.header_crc),
             file,
             path: source.path.clone(),
             limit: source.bytes,
@@ -50,6 +63,10 @@ impl SourceReader {
     /// Reads on; false at the segment's end.
     pub(super) async fn fill(&mut self, io: &Io, throttle: &mut Throttle) -> Result<bool, CleanError> {
         if self.position >= self.limit {
+            // The new segment's index would vouch for the damage.
+            if self.sealed_chain.is_some_and(|sealed| sealed != self.chain) {
+                return Err(self.damaged("a base offset or a leader epoch before it is not what was sealed"));
+            }
             return Ok(false);
         }
         if !self.has_moved && self.wanted as u64 >= self.limit - self.position + BLOCK_BYTES {
@@ -95,6 +112,7 @@ impl SourceReader {
                 Err(self.damaged("the batch ends behind its segment"))
             }
             Next::Batch(view) => {
+                self.chain = bytes.first_chunk().map_or(self.chain, |header| chain(self.chain, header));
                 self.position += view.size_bytes() as u64;
                 self.expected = view.next_offset();
                 self.has_moved = true;

@@ -115,6 +115,7 @@ impl Log {
             limit,
             end,
             alive: Rc::clone(&segment.alive),
+            ours: !self.is_adopted,
             open: segment.unsettled.clone(),
             damage: Rc::clone(&segment.damage),
             start: match &segment.index {

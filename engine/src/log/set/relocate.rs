@@ -10,7 +10,7 @@ use super::outcome::Result;
 use crate::log::check::{Check, Known};
 use crate::log::config::LogId;
 use crate::log::event::LogEvent;
-use crate::log::index::{HeaderRule, Start};
+use crate::log::index::Start;
 use crate::log::limits::{RELOCATE_BYTES, SHORT_RETRY_MS};
 use crate::log::relocate::{self, CopyJob, ReadyJob, SwitchError, SwitchJob};
 use crate::log::shortage::Shortage;
@@ -221,7 +221,7 @@ impl LogSet {
     fn copy_some(&self, id: LogId, log: &mut Log, base: i64, upto: (u64, i64)) {
         let from = names::segment(&log.name.dir, base);
         let first = || {
-            let start = Start { position: 0, rule: HeaderRule::loose(base) };
+            let start = Start::loose(base);
             Check::new(Known::part(upto.0, upto.1), base, start)
         };
         let Some(moving) = &mut log.relocation else { return };

@@ -338,7 +338,8 @@ impl Truth {
     pub(crate) fn watermark(&mut self, part: Part, high: i64, known: i64) -> Result<(), Violation> {
         let at = self.place(part);
         let partition = self.partition(part);
-        if high < known && !partition.is_damaged {
+        // Over QUIC a request may outlive a power cut, which takes back what a topic without `fsync` had told.
+        if high < known.min(partition.high) && !partition.is_damaged {
             return Err(Violation::WatermarkWentBack { at, from: known, to: high });
         }
         partition.high = partition.high.max(high);

@@ -12,6 +12,8 @@ use super::truth::{Checked, ensure, key_of};
 use super::{committer, consumer, nemesis, operator, producer};
 use crate::cluster::process::NEVER;
 use engine::log::is_log_folder;
+use protocol::batch::iter_batches;
+use std::path::Path;
 use std::rc::Rc;
 
 /// Milliseconds until the operator restarts nodes that keep a replica out of service.
@@ -161,10 +163,32 @@ fn rot(me: &mut Actor, id: i32) -> Checked {
     if !segments.is_empty() {
         let (path, size_bytes) = me.pick(&segments);
         let position = me.rng.below(size_bytes);
+        if !is_read_for_sure(&me.scene, &path, &machine.read_file(&path)?, position as usize) {
+            return Ok(());
+        }
         tracing::info!("byte {position} of {} rots", path.display());
         machine.flip_bit(path, position, me.rng.below(8) as u8)?;
     }
     Ok(())
+}
+
+/// Whether a read finds rot at this position of a segment. Only the scrub finds it in a deleted batch, or in an offset that has moved
+/// within its gap.
+fn is_read_for_sure(scene: &Scene, path: &Path, segment: &[u8], position: usize) -> bool {
+    let (mut batches, mut begin) = (iter_batches(segment), 0);
+    while let Some(Ok(batch)) = batches.next() {
+        if position < batches.position() {
+            return scene.partitions().into_iter().any(|key| {
+                let mut truth = scene.truth.borrow_mut();
+                let log = truth.log(key);
+                path.parent().is_some_and(|folder| folder.ends_with(&log.name))
+                    && batch.next_offset() > log.start
+                    && !(log.compacts && position == begin + 7)
+            });
+        }
+        begin = batches.position();
+    }
+    true
 }
 
 /// Every client gets its answers, every replica has and serves the whole log, and the nodes come to rest.

@@ -4,7 +4,7 @@
 use crate::crash::{Model, act, config, hot};
 use crate::rig::{Rig, limits, on_every_driver, small};
 use engine::io::sim::{Chance, OpKind, Rng, SimWorld};
-use engine::log::{LogConfig, LogEvent, LogId, LogLimits};
+use engine::log::{Durability, LogConfig, LogEvent, LogId, LogLimits};
 use std::path::Path;
 
 const DATA: &str = "/data";
@@ -106,6 +106,18 @@ fn a_log_that_is_made_again_gets_nothing_of_the_earlier_one() {
         assert_eq!((rig.set().offsets(id).end, rig.set().is_fenced(id)), (7, false), "seed {seed}");
         rig.check_whole(id);
     }
+}
+
+#[test]
+fn a_log_that_gives_up_fsync_is_cut_while_the_journal_has_its_records() {
+    let (world, config) = (world(1), LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() });
+    let mut rig = boot(&world, &config, LogLimits { journal_bytes: 4 << 20, ..journaling(limits()) });
+    let ids = logs(&mut rig, &config);
+    (0..3).for_each(|_| warm_up(&mut rig, &ids));
+    rig.set().set_config(ids[0], LogConfig { durability: Durability::None, ..config });
+    rig.set().truncate_suffix(ids[0], 119);
+    rig.pass(500);
+    assert!(rig.events.iter().any(|event| matches!(event, LogEvent::Truncated { .. })));
 }
 
 /// Cuts the power while the journal has records, and lets `spoil` make a start go wrong. What it returns mends that, and then a

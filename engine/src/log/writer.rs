@@ -182,11 +182,6 @@ impl Writer {
         self.synced < self.written && self.synced < self.direct_upto && !self.syncing
     }
 
-    /// Some of what the journal has of the segment is not flushed here.
-    pub(super) fn is_needed_by_journal(&self) -> bool {
-        self.synced < self.cover.submitted
-    }
-
     /// Everything below is flushed.
     pub(super) fn synced(&self) -> u64 {
         self.synced

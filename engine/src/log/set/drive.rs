@@ -248,7 +248,7 @@ impl LogSet {
             Durability::Fsync => {}
             _ if self.closing.get() || (log.writers[at].closed && log.writers[at].is_written()) => {}
             // The topic had `fsync` until lately. The journal's room, a cut and a move all wait for this.
-            _ if log.writers[at].is_needed_by_journal() => {}
+            _ if log.writers[at].is_behind_journal() => {}
             Durability::None => return,
             Durability::Interval { ms } => {
                 let due = *log.flush_at.get_or_insert_with(|| {

@@ -185,6 +185,20 @@ fn a_log_is_cut_after_its_journal_has_failed() {
 }
 
 #[test]
+fn a_log_whose_deletion_a_clean_stop_cuts_short_is_found_whole() {
+    let (world, config) = (world(1), LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() });
+    let mut rig = boot(&world, &config, LogLimits { journal_bytes: 4 << 20, ..journaling(limits()) });
+    let ids = logs(&mut rig, &config);
+    (0..3).for_each(|_| warm_up(&mut rig, &ids));
+    world.faults(|faults| faults.fail_nth(OpKind::List, 1, libc::EMFILE));
+    rig.set().delete(ids[0]);
+    rig.shutdown();
+    let mut rig = boot(&world, &config, limits());
+    let id = rig.logs["t-0"];
+    assert_eq!((rig.set().offsets(id).end, rig.set().is_fenced(id)), (120, false));
+}
+
+#[test]
 fn a_clean_stop_leaves_no_journal() {
     on_every_driver(|driver, data| {
         let config = small();

@@ -7,7 +7,7 @@ use protocol::batch::BatchBuilder;
 use protocol::messages::InitProducerIdRequest;
 use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use protocol::{ErrorCode, Records};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 /// What a producer sends again after.
@@ -40,7 +40,9 @@ pub(super) async fn idempotent(mut me: Actor) -> Checked {
 
 async fn session(me: &mut Actor, producer: i64) -> Checked {
     let (key, records, gap_ms) = (me.any_partition(), me.pick(&[10, 10, 30, 300]), me.pick(&[60, 200]));
-    let (mut queue, mut serial, mut leader, mut acknowledged_end) = (VecDeque::new(), 0, None, 0);
+    let (mut queue, mut serial, mut leader) = (VecDeque::new(), 0, None);
+    // The offset behind each acknowledged batch, by its first serial.
+    let mut ends = BTreeMap::new();
     // The first serial of each batch from the oldest unacknowledged one on. A broker remembers five.
     let mut span = Vec::new();
     while me.scene.exists(key) {
@@ -74,7 +76,7 @@ async fn session(me: &mut Actor, producer: i64) -> Checked {
             let mut truth = me.scene.truth.borrow_mut();
             let log = truth.log(key);
             if code == ErrorCode::None {
-                acknowledged_end = base + serials.end - serials.start;
+                ends.insert(serials.start, base + serials.end - serials.start);
                 (base..)
                     .zip(serials)
                     .try_for_each(|(offset, serial)| log.has(offset, RecordId { producer, serial }, None))?;
@@ -85,9 +87,11 @@ async fn session(me: &mut Actor, producer: i64) -> Checked {
                 // The batch may have been stored, and removed before this leader copied the log.
                 let is_forgotten =
                     matches!(code, ErrorCode::OutOfOrderSequenceNumber | ErrorCode::DuplicateSequenceNumber);
-                let is_stale = me.scene.node(to).replica(key).is_none_or(|it| it.offsets.end < acknowledged_end);
+                let earliest = ends.range(..serials.start).next_back().map_or(0, |(_, end)| *end);
+                // A leader that has been replaced may lack the batches before it.
+                let is_stale = me.scene.node(to).replica(key).is_none_or(|it| it.leader_epoch < log.leader_epoch());
                 let name = &log.name;
-                let is_excused = is_forgotten && (log.compacts || log.start > acknowledged_end || is_stale);
+                let is_excused = is_forgotten && (log.compacts || log.start > earliest || is_stale);
                 ensure!(
                     is_excused,
                     "refused: node {to} answers {code} to {serials:?} of producer {producer} for {name}"

@@ -177,6 +177,11 @@ impl Truth {
 }
 
 impl Log {
+    /// The newest that any node has known of.
+    pub(super) fn leader_epoch(&self) -> i32 {
+        self.leaders.last_key_value().map_or(-1, |(epoch, _)| *epoch)
+    }
+
     fn is_led(&mut self, epoch: i32, id: i32) -> Checked {
         let first = *self.leaders.entry(epoch).or_insert(id);
         ensure!(first == id, "two leaders: {} has {first} and {id} in epoch {epoch}", self.name);

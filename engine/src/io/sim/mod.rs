@@ -448,7 +448,10 @@ impl Driver for SimDriver {
     }
 
     fn release_conn(&mut self, conn: ConnId) -> Option<Loose> {
-        self.world.world.borrow_mut().net.assert_idle(conn);
+        // A process that has ended in this turn has no connections any more.
+        if self.world.is_alive(self.index) {
+            self.world.world.borrow_mut().net.assert_idle(conn);
+        }
         Some(Loose(LooseSocket::Sim(conn)))
     }
 

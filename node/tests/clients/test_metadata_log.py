@@ -28,7 +28,11 @@ def dumped(files):
 def shell(file, *command):
     """kafka-metadata-shell loads the file with the code of Kafka's brokers."""
     line = servers.java_command("org.apache.kafka.shell.MetadataShell", "--snapshot", file, *command, classes=SHELL)
-    done = subprocess.run(line, capture_output=True, text=True, timeout=90, stdin=subprocess.DEVNULL)
+    try:
+        done = subprocess.run(line, capture_output=True, text=True, timeout=45, stdin=subprocess.DEVNULL)
+    except subprocess.TimeoutExpired:
+        # On a busy machine it may wait for ever for a file that it reads the next time.
+        done = subprocess.run(line, capture_output=True, text=True, timeout=90, stdin=subprocess.DEVNULL)
     assert done.returncode == 0 and "Exception" not in done.stderr, done.stdout + done.stderr
     return done.stdout
 

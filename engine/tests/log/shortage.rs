@@ -202,6 +202,24 @@ fn retention_gives_the_room_back() {
     everything_works(&mut rig, &ids, "after retention");
 }
 
+#[test]
+fn offsets_go_on_after_retention_has_taken_everything_from_a_full_disk() {
+    let world = world(1);
+    let mut rig = boot(&world, LogLimits { retention_check_ms: 100, ..limits() });
+    let id = create(&mut rig, "t-0", small());
+    rig.append(id, 22, 3000).unwrap();
+    rig.until_durable(id);
+    world.faults(|faults| faults.short_of = ENOSPC);
+    rig.set().set_config(id, LogConfig { retention_ms: 0, ..small() });
+    rig.pass(3_000);
+    assert_eq!(rig.set().offsets(id).start, 22);
+    world.kill();
+    world.faults(SimFaults::end_all);
+    let mut rig = boot(&world, limits());
+    let id = rig.logs["t-0"];
+    assert_eq!(rig.set().offsets(id).end, 22);
+}
+
 /// A disk that has no room left even for a checkpoint.
 #[test]
 fn retention_makes_room_on_a_full_disk() {

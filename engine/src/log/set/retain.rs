@@ -156,7 +156,9 @@ impl LogSet {
         {
             checkpoints.insert(data.to_owned(), SharedCheckpoint::new(&self.io, checkpoint));
         }
+        let oldest = log.segments.front().map(|segment| segment.base);
         let job = RemoveJob {
+            leaves_no_file: log.writers.iter().any(|writer| Some(writer.base) == oldest && writer.unnamed),
             checkpoint: checkpoints.get(data).cloned(),
             dir: log.name.dir.clone(),
             segments: std::mem::take(&mut log.obsolete.segments),
@@ -338,6 +340,8 @@ struct RemoveJob {
     dir: PathBuf,
     /// Oldest first.
     segments: Vec<OldSegment>,
+    /// The segment behind them has no file yet, so only a checkpoint can say where the log's offsets go on.
+    leaves_no_file: bool,
     /// Names for files that may be written again: no more are kept.
     recycled: Vec<PathBuf>,
     data: PathBuf,
@@ -374,6 +378,10 @@ impl RemoveJob {
         }
         let mut names = if self.has_room_to_recycle(io).await { self.recycled.iter() } else { [].iter() };
         for (at, segment) in self.segments.iter().enumerate() {
+            if in_order && self.leaves_no_file && at + 1 == self.segments.len() {
+                removed.left.push(*segment);
+                break;
+            }
             let recycle = if segment.reusable_bytes > 0 { names.next() } else { None };
             let taken = self.take_away(io, segment.base, recycle, in_order).await;
             match (taken, recycle) {

@@ -179,7 +179,11 @@ pub(in crate::log) async fn remove_folder(io: &Io, folder: &Path) -> io::Result<
             if entry.is_dir && !entry.is_link { folders.push(path) } else { tasks::unlink(io, &path).await? }
         }
         if folders.last() == Some(&inner) {
-            io.call(Op::RemoveDir { path: inner }).await.result?;
+            match io.call(Op::RemoveDir { path: inner }).await.result {
+                // Two logs of one partition leave under the same name, and both make room for it.
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
             folders.pop();
         }
     }

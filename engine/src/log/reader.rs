@@ -422,11 +422,11 @@ impl<'a> Walk<'a> {
         Err(format!("the batch ends at offset {}, expected {room} at most", view.next_offset()))
     }
 
-    /// Among gaps too the index knows each batch's epoch, or its upper bound. A converted batch has none.
+    /// Among gaps too the index of a log of ours knows each batch's epoch. A converted batch has none.
     fn check_epoch(&self, view: &BatchView<'_>) -> Result<(), String> {
-        let Some(epochs) = &self.epochs else { return Ok(()) };
+        let Some(epochs) = self.epochs.as_ref().filter(|_| self.segment.ours) else { return Ok(()) };
         let (got, expected) = (view.leader_epoch(), epoch_at(epochs, view.base_offset()));
-        if got == expected || got == -1 || (got < expected && !self.segment.ours) {
+        if got == expected || got == -1 {
             return Ok(());
         }
         Err(format!("leader epoch {got}, expected {expected}"))

@@ -246,8 +246,9 @@ async fn add_epochs(epochs: &mut Vec<(i32, i64)>, io: &Io, source: &Source) {
 /// what the batches that stay say counts as well: each is held against these epochs when it is read.
 fn with_noted(mut known: Vec<(i32, i64)>, noted: &[(i32, i64)]) -> Vec<(i32, i64)> {
     for &(epoch, offset) in noted {
-        if let Err(at) = known.binary_search_by_key(&epoch, |&(epoch, _)| epoch) {
-            known.insert(at, (epoch, offset));
+        match known.binary_search_by_key(&epoch, |&(epoch, _)| epoch) {
+            Ok(at) => known[at].1 = known[at].1.min(offset),
+            Err(at) => known.insert(at, (epoch, offset)),
         }
     }
     known
@@ -265,6 +266,11 @@ mod tests {
             [(1, 0), (2, 10), (3, 20), (4, 30), (5, 40)]
         );
         assert_eq!(with_noted(known.clone(), &[]), known);
+        assert_eq!(
+            with_noted(known, &[(3, 15)]),
+            [(1, 0), (3, 15), (4, 30)],
+            "it began in the segment without an index"
+        );
         assert_eq!(with_noted(Vec::new(), &[(2, 10)]), [(2, 10)]);
     }
 }

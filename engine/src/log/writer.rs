@@ -353,7 +353,12 @@ impl Writer {
         newly
     }
 
-    /// The last batch end that is on the device: what survives when the rest has to be dropped.
+    /// What survives when the rest has to be dropped: nothing of a file that has not got its name, however much was written to it.
+    pub(super) fn surviving_end(&self) -> i64 {
+        if self.unnamed { self.settled.offset } else { self.last_written_mark().offset }
+    }
+
+    /// The last batch end that is on the device.
     pub(super) fn last_written_mark(&self) -> Mark {
         let written = self.marks.partition_point(|mark| mark.position <= self.written);
         written.checked_sub(1).and_then(|at| self.marks.get(at)).copied().unwrap_or(self.settled)

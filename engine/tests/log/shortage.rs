@@ -127,6 +127,26 @@ fn any_single_op_may_meet_one() {
     }
 }
 
+/// A prepared file is written while it gets its name, and may be full before that fails.
+#[test]
+fn a_full_segment_that_gets_no_name_is_dropped() {
+    for (kind, nth) in [OpKind::Open, OpKind::Rename].into_iter().flat_map(|kind| (1..=4).map(move |nth| (kind, nth))) {
+        let world = world(nth);
+        let mut rig = boot(&world, limits());
+        let id = create(&mut rig, "t-0", small());
+        while !world.fs_list().iter().any(|(path, _)| path.ends_with(".next")) {
+            rig.append(id, 1, 1000).unwrap();
+            rig.until_durable(id);
+        }
+        rig.pass(50);
+        world.faults(|faults| faults.fail_nth(kind, nth, EMFILE));
+        for _ in 0..small().segment_bytes * 2 / 1000 {
+            rig.append(id, 1, 1000).unwrap();
+        }
+        everything_works(&mut rig, &[id], &format!("{kind:?} number {nth}"));
+    }
+}
+
 /// A full disk is no excuse: what such a flush covered may be gone as well.
 #[test]
 fn a_failed_flush_does_not_pass() {

@@ -117,7 +117,7 @@ impl LogSet {
     /// Everything in flight has finished: what is not on the device is dropped.
     pub(super) fn drop_unwritten(&mut self, id: LogId, log: &mut Log, lack: Lack) {
         let unfinished = log.writers.iter().find(|writer| !writer.is_written() || writer.unnamed);
-        let to = unfinished.map_or(log.end, |writer| writer.last_written_mark().offset);
+        let to = unfinished.map_or(log.end, Writer::surviving_end);
         if let Some(writer) = unfinished.filter(|_| to < log.durable) {
             // The journal has it, and its place in the segment was reserved: a disk that refuses it does not keep its word.
             let error = io::ErrorKind::StorageFull.into();

@@ -134,11 +134,13 @@ fn a_full_segment_that_gets_no_name_is_dropped() {
         let world = world(nth);
         let mut rig = boot(&world, limits());
         let id = create(&mut rig, "t-0", small());
-        while !world.fs_list().iter().any(|(path, _)| path.ends_with(".next")) {
+        let is_prepared = (0..1_000).any(|_| {
             rig.append(id, 1, 1000).unwrap();
-            rig.until_durable(id);
-        }
-        rig.pass(50);
+            rig.pass(5);
+            world.fs_list().iter().any(|(path, _)| path.extension().is_some_and(|suffix| suffix == "next"))
+        });
+        assert!(is_prepared, "a busy log has its next file ready");
+        rig.pass(20);
         world.faults(|faults| faults.fail_nth(kind, nth, EMFILE));
         for _ in 0..small().segment_bytes * 2 / 1000 {
             rig.append(id, 1, 1000).unwrap();

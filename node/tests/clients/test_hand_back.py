@@ -59,9 +59,13 @@ def commit(address, offsets):
 def contents(address):
     """Everything that a client can know: topics with ids, own settings and records, and committed offsets."""
     from confluent_kafka import Consumer, TopicCollection, TopicPartition
-    from confluent_kafka.admin import ConfigResource
-    a = admin(address)
-    names = sorted(a.list_topics(timeout=30).topics)
+    from confluent_kafka.admin import AdminClient, ConfigResource
+    # A client of its own, and only once there is a controller to ask: a broker's port is open before that.
+    a, deadline = AdminClient({"bootstrap.servers": address}), time.monotonic() + 60
+    while (metadata := a.list_topics(timeout=30)).controller_id not in metadata.brokers:
+        assert time.monotonic() < deadline, f"{address} names no controller"
+        time.sleep(0.1)
+    names = sorted(metadata.topics)
     described = a.describe_topics(TopicCollection(names))
     resources = {resource.name: future for resource, future in a.describe_configs([ConfigResource("topic", n) for n in names]).items()}
     c = Consumer({"bootstrap.servers": address, "group.id": GROUP, "enable.auto.commit": False, "auto.offset.reset": "error"})

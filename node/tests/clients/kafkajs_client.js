@@ -92,15 +92,22 @@ async function group(id, seconds) {
 async function fire(id, session) {
   const consumer = kafka.consumer({ groupId: id, sessionTimeout: session, heartbeatInterval: 500, rebalanceTimeout: 20000 })
   const us = () => process.hrtime.bigint() / 1000n
-  const { GROUP_JOIN, REBALANCING, CRASH } = consumer.events
-  let owned = []
+  const { GROUP_JOIN, HEARTBEAT, REBALANCING, CRASH } = consumer.events
+  let owned = [], assigned = [], generation
+  const takes = () => { owned = assigned; console.log(`A ${us()} -1 ${owned.join(',') || '-'}`) }
   const gives = (how) => { if (owned.length) console.log(`${how} ${us()} ${owned.join(',')}`); owned = [] }
   consumer.on(REBALANCING, () => gives('R'))
   consumer.on(CRASH, () => gives('L'))
   consumer.on(GROUP_JOIN, (e) => {
     gives('R')
-    owned = e.payload.memberAssignment[topic] || []
-    console.log(`A ${us()} -1 ${owned.join(',') || '-'}`)
+    assigned = e.payload.memberAssignment[topic] || []
+    generation = undefined
+    takes()
+  })
+  // A broker that dies in a rebalance comes back with the generation before it, in which KafkaJS goes on without another join.
+  consumer.on(HEARTBEAT, ({ payload: { groupGenerationId } }) => {
+    if (owned.length) generation = groupGenerationId
+    if (groupGenerationId === generation && assigned.length && !owned.length) takes()
   })
   process.on('SIGTERM', async () => { await consumer.disconnect(); gives('R'); process.exit(0) })
   await consumer.connect()

@@ -231,11 +231,14 @@ class Load(threading.Thread):
 
     def run(self):
         while not self.ends.is_set():
-            for partition in self.partitions:
-                self.producer.produce(self.topic, b"%d" % self.sent, partition=partition, on_delivery=self.delivered)
-            self.sent += 1
-            self.producer.poll(0)
+            self.send()
             time.sleep(0.02)
+
+    def send(self):
+        for partition in self.partitions:
+            self.producer.produce(self.topic, b"%d" % self.sent, partition=partition, on_delivery=self.delivered)
+        self.sent += 1
+        self.producer.poll(0)
 
     def delivered(self, error, message):
         self.errors += [error] if error else []
@@ -247,6 +250,10 @@ class Load(threading.Thread):
         wait_for(lambda: all(self.acknowledged[partition] >= goal for partition in self.partitions), seconds=60, every=0.02)
 
     def __enter__(self):
+        if any(isinstance(node, KafkaNode) for node in self.cluster.nodes):
+            # A Kafka that learns of a partition between two batches takes the second, and the first is lost (KAFKA-15591).
+            self.send()
+            assert self.producer.flush(60) == 0
         self.start()
         self.goes_on()
         return self
@@ -257,4 +264,11 @@ class Load(threading.Thread):
         if not failure:
             assert (self.producer.flush(60), self.errors) == (0, [])
             self.cluster.settled(self.topic)
-            assert self.cluster.read(self.topic) == {index: [b"%d" % n for n in range(self.sent)] for index in self.partitions}
+            read = {index: runs_of(map(int, values)) for index, values in self.cluster.read(self.topic).items()}
+            assert read == {index: [(0, self.sent - 1)] for index in self.partitions}, f"sent {self.sent}, read {read}"
+
+
+def runs_of(numbers):
+    """First and last of each stretch that counts upwards: short enough to show what was lost or doubled."""
+    stretches = (list(pairs) for _, pairs in itertools.groupby(enumerate(numbers), lambda pair: pair[1] - pair[0]))
+    return [(pairs[0][1], pairs[-1][1]) for pairs in stretches]

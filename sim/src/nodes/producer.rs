@@ -61,6 +61,8 @@ async fn session(me: &mut Actor, producer: i64) -> Checked {
         }
         leader = leader.or_else(|| leader_of(me, key));
         let Some(to) = leader else { continue };
+        // By the time that an answer is read, the node may know better than when it gave it.
+        let leader_epoch = me.scene.node(to).replica(key).map(|it| it.leader_epoch);
         for (_, bytes) in &queue {
             send(me, to, key, -1, bytes);
             if !me.is_connected() {
@@ -89,7 +91,7 @@ async fn session(me: &mut Actor, producer: i64) -> Checked {
                     matches!(code, ErrorCode::OutOfOrderSequenceNumber | ErrorCode::DuplicateSequenceNumber);
                 let earliest = ends.range(..serials.start).next_back().map_or(0, |(_, end)| *end);
                 // A leader that has been replaced may lack the batches before it.
-                let is_stale = me.scene.node(to).replica(key).is_none_or(|it| it.leader_epoch < log.leader_epoch());
+                let is_stale = leader_epoch.is_none_or(|epoch| epoch < log.leader_epoch());
                 let name = &log.name;
                 let is_excused = is_forgotten && (log.compacts || log.start > earliest || is_stale);
                 ensure!(

@@ -26,6 +26,9 @@ pub(super) async fn strike(mut me: Actor) -> Checked {
         match fault {
             Feature::Relay => relay(&mut me, id).await,
             Feature::Partitions | Feature::OneWay => cut(&mut me, fault, id, ms).await,
+            Feature::DiskErrors if me.scene.plan.has(Feature::OneWay) && me.rng.coin() => {
+                fail_unheard(&mut me, id).await
+            }
             Feature::SlowDisk | Feature::FullDisk | Feature::DiskErrors => trouble_disk(&mut me, fault, id, ms).await,
             _ => trouble_machine(&mut me, fault, id, ms).await,
         }
@@ -128,6 +131,16 @@ async fn trouble_disk(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
     me.scene.node(id).disk_faults -= u32::from(fails);
 }
 
+/// A disk fails for a moment while its node's words take a second to another: they tell of a log that has been replaced by then.
+async fn fail_unheard(me: &mut Actor, id: i32) {
+    let other = me.any_node();
+    let [from, to] = [id, other].map(|id| me.scene.node(id).machine.clone());
+    from.link(&to, |link| link.latency_ns = 900_000_000..1_000_000_000);
+    trouble_disk(me, Feature::DiskErrors, id, 300).await;
+    me.sleep(700).await;
+    from.link(&to, |link| link.latency_ns = 200_000..1_000_000);
+}
+
 fn set_odds(faults: &mut SimFaults, chances: &[Chance], per_million: u64) {
     chances.iter().for_each(|chance| faults.set_odds(*chance, per_million));
 }
@@ -145,7 +158,7 @@ async fn cut(me: &mut Actor, fault: Feature, id: i32, ms: u64) {
     let change: fn(&mut SimLink, bool) = match fault {
         Feature::Partitions => |link, is_on| link.is_cut = is_on,
         _ if me.rng.coin() => |link, is_on| link.blocks_calls = is_on,
-        _ => |link, is_on| link.latency_ns.end = if is_on { 2_000_000_000 } else { 1_000_000 },
+        _ => |link, is_on| link.latency_ns = 50_000..if is_on { 2_000_000_000 } else { 1_000_000 },
     };
     tracing::info!("from {near:?} to {far:?}");
     let machine = |id: &i32| me.scene.node(*id).machine.clone();

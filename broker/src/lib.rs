@@ -9,7 +9,6 @@ pub mod io;
 pub mod limits;
 pub mod settings;
 pub mod store;
-pub mod transaction_state;
 
 pub mod api;
 pub mod cluster;
@@ -26,6 +25,7 @@ pub mod partition;
 pub mod replication;
 pub mod request;
 pub mod serve;
+pub mod txn;
 
 #[cfg(feature = "testing")]
 #[expect(clippy::expect_used, reason = "a mistake of a test ends the test")]

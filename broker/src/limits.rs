@@ -10,6 +10,18 @@ pub const PRODUCERS_PER_PARTITION_MAX: usize = 100_000;
 /// Bytes appended to a partition with idempotent producers between two producer snapshots: what recovery reads at most.
 pub const SNAPSHOT_INTERVAL_BYTES: u64 = 16 << 20;
 
+/// So many times a snapshot's own size is appended before the next, at least: it lists every aborted transaction of its log.
+pub const SNAPSHOT_SHARE: u64 = 16;
+
+/// Bytes of a snapshot that storage loads for sure: six million aborted transactions. A log with more is read at each start.
+pub const SNAPSHOT_BYTES_MAX: usize = 200 << 20;
+
+/// Transactions that may be open in one partition; further ones are told to come again. Their producers are not forgotten.
+pub const OPEN_TRANSACTIONS_MAX: usize = PRODUCERS_PER_PARTITION_MAX / 2;
+
+/// Batches of one producer that wait in a partition for its coordinator: five in flight, and those of connections that it gave up.
+pub const UNVERIFIED_BATCHES_MAX: usize = 4 * PRODUCER_BATCHES_MAX;
+
 /// Bytes of one step of replaying an internal log.
 pub const REPLAY_STEP_BYTES: usize = 1 << 20;
 
@@ -26,9 +38,6 @@ pub const REFUSED_RECORDS_MAX: usize = 1_000;
 /// Bytes that one answer to a fetch may take of batches which have to be compressed anew for it, beyond the first: its shard does
 /// nothing else meanwhile.
 pub const RESTORED_BYTES_MAX: usize = 1 << 20;
-
-/// Clients that a shard remembers having warned about; beyond it no more are.
-pub const WARNED_CLIENTS_MAX: usize = 1_000;
 
 /// Milliseconds between two looks for expired producers (Kafka's `producer.id.expiration.check.interval.ms`).
 pub const PRODUCER_CHECK_INTERVAL_MS: u64 = 600_000;

@@ -84,6 +84,13 @@ pub struct BrokerSettings {
     pub fetch_session_slots: usize,
     pub max_request_partition_size_limit: i32,
     pub transaction_max_timeout_ms: i32,
+    pub transaction_state_log_num_partitions: i32,
+    pub transaction_state_log_replication_factor: i16,
+    pub transaction_abort_timed_out_transaction_cleanup_interval_ms: u64,
+    pub transaction_remove_expired_transaction_cleanup_interval_ms: u64,
+    pub transactional_id_expiration_ms: i64,
+    /// The highest epoch that a transactional producer gets before its id changes. No key sets it; the simulator lowers it.
+    pub producer_epoch_max: i16,
     pub request_timeout_ms: i32,
     /// `core.connection.moves`: a connection goes to the shard that does nearly all of its work.
     pub core_connection_moves: bool,
@@ -128,6 +135,14 @@ impl BrokerSettings {
             fetch_session_slots: at.number("max.incremental.fetch.session.cache.slots"),
             max_request_partition_size_limit: at.number("max.request.partition.size.limit"),
             transaction_max_timeout_ms: at.number("transaction.max.timeout.ms"),
+            transaction_state_log_num_partitions: at.number("transaction.state.log.num.partitions"),
+            transaction_state_log_replication_factor: at.number("transaction.state.log.replication.factor"),
+            transaction_abort_timed_out_transaction_cleanup_interval_ms: at
+                .number("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
+            transaction_remove_expired_transaction_cleanup_interval_ms: at
+                .number("transaction.remove.expired.transaction.cleanup.interval.ms"),
+            transactional_id_expiration_ms: at.number("transactional.id.expiration.ms"),
+            producer_epoch_max: i16::MAX - 1,
             request_timeout_ms: at.number("request.timeout.ms"),
             core_connection_moves: at.flag("core.connection.moves"),
             core_connection_moves_bytes: at.number("core.connection.moves.bytes"),

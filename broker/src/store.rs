@@ -3,7 +3,7 @@
 
 use crate::config::CleanerSettings;
 use crate::log_dirs::DirId;
-use protocol::batch::BatchView;
+use protocol::batch::{AbortedTransaction, BatchView};
 use std::ops::{Deref, Range};
 
 /// A shared, immutable run of bytes: a frame as received, or a piece of a log. Cloning is a reference count.
@@ -225,13 +225,15 @@ pub struct ReadRange {
     pub at_least_one: bool,
 }
 
-/// A transaction of another broker's time whose records count for nothing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AbortedTransaction {
-    /// Whose it was.
-    pub producer_id: i64,
-    /// Offset of its first record.
-    pub first_offset: i64,
+/// What compaction has to go by.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CompactionTerms {
+    /// Nothing from this offset on is touched.
+    pub upto: i64,
+    /// Last offsets of batches that stay even without records.
+    pub last_batches: Vec<i64>,
+    /// Their records count for nothing, and their markers stay.
+    pub aborted: Vec<AbortedTransaction>,
 }
 
 /// Something that storage found out by itself.
@@ -346,7 +348,7 @@ pub trait Store {
     /// Keeps retention away from `offset` and all behind it.
     fn retain_from(&mut self, log: LogId, offset: i64);
 
-    /// While on, compaction leaves tombstones however old they are.
+    /// While on, compaction leaves tombstones and markers however old they are.
     fn keep_tombstones(&mut self, _log: LogId, _on: bool) {}
 
     /// Whether the log takes no appends for the rest of this run.
@@ -362,11 +364,8 @@ pub trait Store {
     fn end_of_epoch(&self, log: LogId, epoch: i32) -> Option<(i32, i64)>;
     /// The largest timestamp in the log and the offset of the batch that holds it.
     fn max_timestamp(&self, log: LogId) -> Option<(i64, i64)>;
-    /// Offset of the last marker that aborted a transaction; `None` where none was.
-    fn last_abort(&self, log: LogId) -> Option<i64>;
-    /// The aborted transactions that a reader of committed records has to know who gets the offsets in `range`, by their first
-    /// offsets.
-    fn aborted_transactions(&self, log: LogId, range: Range<i64>) -> Vec<AbortedTransaction>;
+    /// What was never compacted begins here. It rises when a pass has durably done all below it.
+    fn first_dirty(&self, log: LogId) -> i64;
     /// Bytes on disk of the log.
     fn size_bytes(&self, log: LogId) -> u64;
     /// Base offset and largest timestamp, in milliseconds, of each segment, oldest first.
@@ -380,9 +379,8 @@ pub trait Store {
     /// Moves the log's files to another directory, in the background; appends and reads go on. A move that is under way to
     /// another directory is given up; to move a log to where it lies only does that.
     fn move_log(&mut self, log: LogId, to: DirId) -> Result<(), MoveRefused>;
-    /// Compacts the log below `upto` in the background, the answer to [`StoreEvent::Uncompacted`]. The batches whose last
-    /// offsets are `last_batches` stay even without records.
-    fn compact(&mut self, log: LogId, upto: i64, last_batches: Vec<i64>);
+    /// Compacts the log in the background, the answer to [`StoreEvent::Uncompacted`].
+    fn compact(&mut self, log: LogId, terms: CompactionTerms);
     /// Compacts as `settings` say from now on, and as at its start where they say nothing.
     fn set_cleaner(&mut self, settings: &CleanerSettings);
     /// Keeps the owner's opaque state as of offset `upto`; recovery hands the newest usable one back.

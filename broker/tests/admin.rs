@@ -279,7 +279,7 @@ fn producer_ids_are_new_on_every_shard() {
         (None, 5, 3, ErrorCode::None),
         (None, 5, -1, ErrorCode::InvalidRequest),
         (None, -1, 3, ErrorCode::InvalidRequest),
-        (Some("tx".into()), -1, -1, ErrorCode::InvalidRequest),
+        (Some("tx".into()), -1, -1, ErrorCode::NotCoordinator),
     ] {
         let request = InitProducerIdRequest { transactional_id, producer_id, producer_epoch, ..Default::default() };
         let answer = ask!(world, conn, 4, request, InitProducerIdResponse);

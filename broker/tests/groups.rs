@@ -398,20 +398,12 @@ fn the_coordinator_is_the_broker_as_the_client_reached_it() {
                 assert_eq!(keys, [("g", 1, NONE), ("h", 1, NONE)]);
             }
         }
-        for (key_type, version, error) in [
-            // What each client takes for final.
-            (1, 2, ErrorCode::TransactionalIdAuthorizationFailed),
-            (1, 3, ErrorCode::InvalidRequest),
-            (2, 3, ErrorCode::InvalidRequest),
-            (9, 3, ErrorCode::InvalidRequest),
-        ] {
+        for (key_type, version, error) in [(2, 3, ErrorCode::InvalidRequest), (9, 3, ErrorCode::InvalidRequest)] {
             let request = FindCoordinatorRequest { key: "x".into(), key_type, coordinator_keys: Vec::new() };
             let response = ask!(world, conn, FindCoordinator, version, request => FindCoordinatorResponse);
             assert_eq!((response.error_code, response.node_id), (error.code(), -1));
-            let says_why = response.error_message.as_deref().is_some_and(|text| text.contains("no transactions"));
-            assert_eq!(says_why, key_type == 1);
         }
-        let request = FindCoordinatorRequest { key_type: 1, coordinator_keys: vec!["x".into()], ..Default::default() };
+        let request = FindCoordinatorRequest { key_type: 9, coordinator_keys: vec!["x".into()], ..Default::default() };
         let response = ask!(world, conn, FindCoordinator, 6, request => FindCoordinatorResponse);
         assert_eq!(response.coordinators[0].error_code, ErrorCode::InvalidRequest.code());
     }

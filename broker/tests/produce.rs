@@ -112,7 +112,7 @@ fn unknown_ids_and_acks() {
 }
 
 #[test]
-fn a_transactional_id_is_refused_and_nothing_is_appended() {
+fn a_transactional_id_does_not_make_a_batch_transactional() {
     let mut world = World::new(1, 1);
     world.topic("t", 1, &[]);
     let conn = world.connect(0);
@@ -122,8 +122,8 @@ fn a_transactional_id_is_refused_and_nothing_is_appended() {
     let request =
         ProduceRequest { transactional_id: Some("tx".into()), acks: -1, timeout_ms: 1000, topic_data: vec![topic] };
     let frame = Call::new(ApiKey::Produce, 9).frame(|writer, version| request.encode(writer, version));
-    assert_eq!(produced(&world.ask(conn, frame), 9), [Produced::failed(ErrorCode::InvalidTxnState)]);
-    assert_eq!(fetch(&mut world, conn, &[("t", 0, 0)])[0].high_watermark, 0);
+    assert_eq!(produced(&world.ask(conn, frame), 9)[0].code, ErrorCode::None);
+    assert_eq!(fetch(&mut world, conn, &[("t", 0, 0)])[0].high_watermark, 1);
 }
 
 #[test]

@@ -83,7 +83,7 @@ fn nobody_is_known() {
     each_version!(DescribeTransactions, request.clone() => DescribeTransactionsResponse,
     |response: DescribeTransactionsResponse<'_>, _| {
         let state = &response.transaction_states[0];
-        let code = ErrorCode::TransactionalIdNotFound.code();
+        let code = ErrorCode::NotCoordinator.code();
         assert_eq!((&*state.transactional_id, state.error_code), ("x", code));
     });
     each_version!(DescribeAcls, DescribeAclsRequest { resource_type_filter: 1, pattern_type_filter: 3, operation: 1, permission_type: 1, ..Default::default() } => DescribeAclsResponse,

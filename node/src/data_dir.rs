@@ -18,8 +18,8 @@ const LOCK: &str = ".lock";
 const ORIGIN: &str = "ringlog.origin";
 /// What it has instead if another broker began it or went on with it.
 const ADOPTED: &str = "ringlog.adopted";
-/// In the folder of an adopted log: transactions that were aborted.
-const TRANSACTIONS: &str = "ringlog.transactions";
+/// In the folder of an adopted log: all of it was read once.
+const CHECKED: &str = "ringlog.checked";
 /// Says that a later release than the first made the folder ours. The first took batches that Kafka's consumers cannot read, and gave the
 /// topics that it took over limits of their own.
 pub const NOT_BY_FIRST: &str = ".ringlog/not-by-first-release";
@@ -267,7 +267,7 @@ fn give_up(data: &Path) -> io::Result<()> {
         for file in fs::read_dir(&dir)? {
             let file = file?.path();
             // They know nothing of what Kafka has appended and compacted since.
-            if file.extension().is_some_and(|kind| kind == "ridx") || file.ends_with(TRANSACTIONS) {
+            if file.extension().is_some_and(|kind| kind == "ridx") || file.ends_with(CHECKED) {
                 fs::remove_file(file)?;
             }
         }

@@ -10,10 +10,9 @@ use broker::controller::plan::{FoundTopic, TakeOver, first_image};
 use broker::log_dirs::LogDir;
 use broker::metadata::{MetadataImage, shard_of};
 use broker::partition::METADATA_LOG;
-use broker::transaction_state::{Committed, TRANSACTIONS_TOPIC};
 use broker::{Broker, ShardId};
 use engine::io::Op;
-use engine::log::{self, Ending, FoundLog, LogSet, OpenTransaction, Promised, RecoverHints, ShardDir};
+use engine::log::{self, FoundLog, LogSet, Promised, RecoverHints, ShardDir};
 use engine::shard::{Io, side_by_side};
 use protocol::Uuid;
 use std::collections::{BTreeMap, BTreeSet};
@@ -92,8 +91,6 @@ pub struct Found {
     promised: Vec<Promised>,
     /// Folders that do not say whose logs they hold, and whether they cannot be read.
     nameless: BTreeMap<PathBuf, bool>,
-    /// Folders of `__transaction_state`, whatever shard has them.
-    transactions: Vec<PathBuf>,
     /// Topics that this broker has never served, for the controller.
     pub topics: Vec<FoundTopic>,
     /// What Kafka's metadata say of them.
@@ -110,7 +107,6 @@ impl Found {
             moves: Vec::new(),
             promised: not_found(&dirs),
             nameless: BTreeMap::new(),
-            transactions: Vec::new(),
             topics: Vec::new(),
             kafka,
         };
@@ -124,8 +120,6 @@ impl Found {
             found.nameless.extend(nameless.map(|log| (log.name.dir, log.unreadable.is_some())));
             found.logs.extend(known);
         }
-        let transactions = found.logs.iter().filter(|log| log.topic == TRANSACTIONS_TOPIC);
-        found.transactions = transactions.map(|log| log.name.dir.clone()).collect();
         found
     }
 
@@ -334,23 +328,12 @@ pub async fn open(
     if let Some((ours, hints)) = found.metadata.filter(|_| me == ShardId(0)) {
         open_metadata(io, &mut broker, ours, hints).await?;
     }
-    let is_alone = settings.broker.cluster.is_none();
-    if !is_alone {
+    if settings.broker.cluster.is_some() {
         ClusterFiles::open(io, me, &settings.data_dirs[0], &mut broker).await?;
     }
-    let mut committed = None;
     for (log, recovered) in open_logs(io, found.logs).await {
         match recovered {
-            // To end them here would make this replica differ from the others.
-            Ok(recovered) if !is_alone && !recovered.open_transactions.is_empty() => {
-                adopt_unreadable(&mut broker, &log, &format!("{} has open transactions", log.name.dir.display()));
-            }
-            Ok(mut recovered) => {
-                if !recovered.open_transactions.is_empty() {
-                    end_transactions(io, &mut recovered, &log, &found.transactions, &mut committed).await;
-                }
-                adopt(&mut broker, log.topic, recovered, &found.moves);
-            }
+            Ok(recovered) => adopt(&mut broker, log.topic, recovered, &found.moves),
             Err(error) => adopt_unreadable(&mut broker, &log, &error),
         }
     }
@@ -394,7 +377,7 @@ async fn open_metadata(
         topic_id,
         partition,
         snapshot: newest.usable,
-        headers: Vec::new(),
+        batches: Vec::new(),
     });
     Ok(())
 }
@@ -426,37 +409,6 @@ fn adopt_unreadable(broker: &mut Broker<EngineStore>, found: &FoundLog, error: &
     broker.adopt_unreadable(store::broker_id(log), &found.topic, Uuid(found.uid.unwrap_or_default()), found.partition);
 }
 
-/// Ends what another broker's clients had begun in a log: by its own word if it had decided, and otherwise as a coordinator does when
-/// time is up. `committed` is what was decided, once somebody had to know.
-async fn end_transactions(
-    io: &Io,
-    recovered: &mut log::RecoveredLog,
-    found: &FoundLog,
-    transactions: &[PathBuf],
-    committed: &mut Option<Committed>,
-) {
-    if committed.is_none() {
-        let mut read = Committed::default();
-        for dir in transactions {
-            if let Err(error) = log::read_batches(io, dir, |batch| read.note(batch)).await {
-                let (log, file) = (found.name.dir.display(), dir.display());
-                tracing::error!(
-                    "{file}: {error}: which transactions were committed is unknown, so open ones in {log} are not shown until the next start"
-                );
-                return;
-            }
-        }
-        *committed = Some(read);
-    }
-    let ending = |open: &OpenTransaction| {
-        let decided = committed.as_ref().and_then(|all| all.epoch_of(open.producer_id, &found.topic, found.partition));
-        let producer_epoch = decided.unwrap_or(open.producer_epoch);
-        Ending { producer_id: open.producer_id, producer_epoch, is_committed: decided.is_some() }
-    };
-    let endings: Vec<_> = recovered.open_transactions.iter().map(ending).collect();
-    recovered.end_transactions(io, &endings).await;
-}
-
 /// `moves` are those that the last run did not end.
 fn adopt(
     broker: &mut Broker<EngineStore>,
@@ -472,7 +424,7 @@ fn adopt(
             damage.reason
         );
     }
-    let headers = recovered.batches_after_snapshot.iter().map(|(header, _)| header.encode()).collect();
+    let batches = std::mem::take(&mut recovered.batches_after_snapshot);
     let (topic_id, index) = (recovered.uid, recovered.partition);
     let snapshot = recovered.snapshot.take();
     let dir = recovered.name.data_dir().to_owned();
@@ -486,5 +438,5 @@ fn adopt(
         let _ = store.logs.relocate(store::engine_id(log), to);
     }
     let topic_id = Uuid(topic_id);
-    broker.adopt(&broker::RecoveredLog { log, topic: name, topic_id, partition: index, snapshot, headers });
+    broker.adopt(&broker::RecoveredLog { log, topic: name, topic_id, partition: index, snapshot, batches });
 }

@@ -7,12 +7,10 @@ use broker::config::CleanerSettings;
 use broker::io::ReadFault;
 use broker::log_dirs::DirId;
 use broker::store::{
-    AbortedTransaction, Append, AppendRefused, BatchFacts, Chunk, Durability, Future, Home, LogId, LogOffsets,
-    LogPlace, LogSettings, LogSpec, MoveRefused, ReadRange, Store, StoreEvent, StoreRead, VerbatimRefused,
+    Append, AppendRefused, BatchFacts, Chunk, CompactionTerms, Durability, Future, Home, LogId, LogOffsets, LogPlace,
+    LogSettings, LogSpec, MoveRefused, ReadRange, Store, StoreEvent, StoreRead, VerbatimRefused,
 };
-use engine::log::{
-    self, AppendError, CompactionTerms, LeasedAppend, LogConfig, LogEvent, LogLimits, LogName, LogSet, Promised,
-};
+use engine::log::{self, AppendError, LeasedAppend, LogConfig, LogEvent, LogLimits, LogName, LogSet, Promised};
 use engine::mem::{Buf, Gauge, Lease, Slice};
 use engine::shard::Io;
 use protocol::batch::BatchView;
@@ -414,17 +412,8 @@ impl Store for EngineStore {
         self.logs.max_timestamp(engine_id(log))
     }
 
-    fn last_abort(&self, log: LogId) -> Option<i64> {
-        self.logs.aborted_transactions(engine_id(log))?.last()
-    }
-
-    fn aborted_transactions(&self, log: LogId, range: Range<i64>) -> Vec<AbortedTransaction> {
-        let aborted = self.logs.aborted_transactions(engine_id(log)).map(|all| all.touching(range.start, range.end));
-        let of_broker = |aborted: log::AbortedTransaction| AbortedTransaction {
-            producer_id: aborted.producer_id,
-            first_offset: aborted.first,
-        };
-        aborted.unwrap_or_default().into_iter().map(of_broker).collect()
+    fn first_dirty(&self, log: LogId) -> i64 {
+        self.logs.first_dirty(engine_id(log))
     }
 
     fn size_bytes(&self, log: LogId) -> u64 {
@@ -460,8 +449,8 @@ impl Store for EngineStore {
         self.logs.relocate(engine_id(log), &path).map_err(|_| MoveRefused)
     }
 
-    fn compact(&mut self, log: LogId, upto: i64, last_batches: Vec<i64>) {
-        self.logs.compact(engine_id(log), CompactionTerms { upto, last_batches });
+    fn compact(&mut self, log: LogId, CompactionTerms { upto, last_batches, aborted }: CompactionTerms) {
+        self.logs.compact(engine_id(log), log::CompactionTerms { upto, last_batches, aborted });
     }
 
     fn set_cleaner(&mut self, settings: &CleanerSettings) {

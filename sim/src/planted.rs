@@ -32,7 +32,6 @@ pub const PLANTED: &[&str] = &[
     "engine: compaction takes the newest record of a key too",
     "engine: compaction drops tombstones at once",
     "engine: compaction learns aborted records",
-    "engine: forget the aborted transactions at a start",
     "engine: swap what compaction has not flushed",
     "engine: remove what compaction read before its swap is durable",
     "engine: forget where compaction leaves gaps",
@@ -112,6 +111,17 @@ pub const PLANTED: &[&str] = &[
     "quorum: leave a lost disk among the voters",
     "quorum: skip the flush",
     "quorum: apply records that were cut",
+    "partition: take the high watermark for stable",
+    "partition: keep a transaction ended whose marker was cut",
+    "partition: believe a coordinator after a marker",
+    "partition: let compaction count aborted records",
+    "partition: forget the aborted transactions at a start",
+    "coordinator: abort without raising the epoch",
+    "coordinator: answer before the record is durable",
+    "coordinator: send no markers after a start",
+    "coordinator: send each marker once",
+    "coordinator: call staged offsets stable",
+    "coordinator: count the offsets of an aborted transaction",
 ];
 
 /// The features that bring a bug of several nodes about. Few seeds have all of them, and other faults then get in the way.
@@ -131,7 +141,7 @@ const SETTINGS: &[(&str, &[Feature])] = {
         ("leader: commit without a follower that is joining", &[Reassignments, OneWay, SlowDisk]),
         ("leader: commit with too few in sync", &[Tails, MinIsr, Kill, Partitions]),
         ("leader: propose a follower that is behind", &[Reassignments, Throttles]),
-        ("leader: propose a follower by what its earlier log had", &[Reassignments, OneWay, DiskErrors]),
+        ("leader: propose a follower by what its earlier log had", &[MinIsr, OneWay, DiskErrors]),
         ("leader: keep a proposal for ever", &[Relay, Resets]),
         ("leader: go on after storage dropped records", &[Tails, FullDisk]),
         ("leader: let every epoch end with the log", &[Tails, Elections, Partitions]),
@@ -142,6 +152,17 @@ const SETTINGS: &[(&str, &[Feature])] = {
         ("quorum: leave a lost disk among the voters", &[Wipe]),
         ("quorum: skip the flush", &[TopicChanges, Blackout]),
         ("quorum: apply records that were cut", &[TopicChanges, Elections, Partitions]),
+        ("partition: take the high watermark for stable", &[Transactions]),
+        ("partition: keep a transaction ended whose marker was cut", &[Transactions, Elections, Partitions, Relay]),
+        ("partition: believe a coordinator after a marker", &[Transactions, OneWay]),
+        ("partition: let compaction count aborted records", &[Transactions, Compaction]),
+        ("partition: forget the aborted transactions at a start", &[Transactions, Restart]),
+        ("coordinator: abort without raising the epoch", &[Transactions]),
+        ("coordinator: answer before the record is durable", &[Transactions, Relay, Blackout]),
+        ("coordinator: send no markers after a start", &[Transactions, Elections, Relay]),
+        ("coordinator: send each marker once", &[Transactions, Elections, Relay]),
+        ("coordinator: call staged offsets stable", &[Transactions, SlowDisk]),
+        ("coordinator: count the offsets of an aborted transaction", &[Transactions]),
     ]
 };
 

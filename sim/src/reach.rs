@@ -38,6 +38,12 @@ pub const MARKS: &[&str] = &[
     "follower: a log began again at its leader's start",
     "follower: a damaged replica was copied anew",
     "quorum: a node took its leader's snapshot",
+    "partition: a marker overtook a coordinator's answer",
+    "coordinator: a producer ran out of epochs",
+    "coordinator: a decided transaction was found at a start",
+    "coordinator: a request waited for the end of a transaction",
+    "coordinator: a marker was sent again",
+    "coordinator: a transaction timed out",
 ];
 
 /// Marks that nothing has reached in this process.

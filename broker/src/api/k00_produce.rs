@@ -10,7 +10,8 @@
 //! | error | when |
 //! |---|---|
 //! | INVALID_REQUIRED_ACKS | acks other than -1, 0, 1 |
-//! | INVALID_TXN_STATE | transactional id, or a transactional batch: transactions are not supported yet |
+//! | TRANSACTION_ABORTABLE, to version 10 INVALID_TXN_STATE | the partition is not in the batch's transaction; from version 12 on it is added |
+//! | TRANSACTIONAL_ID_AUTHORIZATION_FAILED, INVALID_PRODUCER_ID_MAPPING | a transactional batch without an id, or with another's |
 //! | UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID | no such partition, by name (to 12) or id (13) |
 //! | INVALID_TOPIC_EXCEPTION | an internal topic, unless the client calls itself `__admin_client` |
 //! | CORRUPT_MESSAGE, INVALID_RECORD, MESSAGE_TOO_LARGE, RECORD_LIST_TOO_LARGE, UNSUPPORTED_COMPRESSION_TYPE, INVALID_TIMESTAMP | the record set itself |
@@ -18,10 +19,10 @@
 //! | OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH | idempotent producers |
 //! | KAFKA_STORAGE_ERROR | disk full, or the log was fenced by an I/O error |
 //! | NOT_LEADER_OR_FOLLOWER | another broker leads, or none |
-//! | NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND | acks=all, and the ISR is or became too small |
+//! | NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND | acks=all, and the ISR is or became too small; or the transaction's coordinator does not answer |
 //! | REQUEST_TIMED_OUT | not durable within `timeout_ms`; the records may become so later |
 //!
-//! KIPs: 98 (idempotence), 467 (record errors), 516 (topic ids), 951 (leader hints).
+//! KIPs: 98 (idempotence, transactions), 467 (record errors), 516 (topic ids), 890 (verification), 951 (leader hints).
 //!
 //! Deviations: acks=1 waits for the leader's disk. A batch older than the five remembered ones of its producer is
 //! DUPLICATE_SEQUENCE_NUMBER, which clients take for success; Kafka 4.3.1 says OUT_OF_ORDER_SEQUENCE_NUMBER. A repeated
@@ -30,7 +31,7 @@
 
 use crate::limits::PRODUCE_WAIT_MIN_MS;
 use crate::metadata::TopicImage;
-use crate::partition::ask::{Acks, Ask, Failure, ProduceAsk, Produced, Tell};
+use crate::partition::ask::{Acks, Ask, Enlisting, Failure, ProduceAsk, Produced, Tell};
 use crate::partition::convert::PRODUCE_BATCHES_SINCE;
 use crate::request::{Disconnect, Request};
 use crate::serve::effects::Effect;
@@ -50,6 +51,10 @@ const ADMIN_CLIENT: &str = "__admin_client";
 
 /// From this version on an answer can name the leader.
 const HINTS_SINCE: i16 = 10;
+/// From this one on clients know TRANSACTION_ABORTABLE.
+const ABORTABLE_SINCE: i16 = 11;
+/// From this one on the broker adds partitions to transactions.
+const ADDS_SINCE: i16 = 12;
 
 /// Appends the record sets of one request.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
@@ -88,14 +93,11 @@ fn produce<S: Store>(
     mut apart: Option<S::Chunk>,
 ) -> Result<(), Disconnect> {
     let body = request.body(ProduceRequest::decode)?;
-    let refused = match (body.acks, &body.transactional_id) {
-        (-1..=1, None) => None,
-        (-1..=1, Some(_)) => Some(transactional()),
-        _ => Some(ErrorCode::InvalidRequiredAcks.into()),
-    };
+    let refused = (!(-1..=1).contains(&body.acks)).then(|| ErrorCode::InvalidRequiredAcks.into());
+    let enlisting = body.transactional_id.as_ref().map(|id| broker.enlisting(id, request.header.version >= ADDS_SINCE));
     let mut parts = Parts::new();
     for data in &body.topic_data {
-        let terms = Terms { refused: refused.as_ref(), acks: body.acks };
+        let terms = Terms { refused: refused.as_ref(), acks: body.acks, enlisting: enlisting.as_ref() };
         add_topic(broker, request, data, terms, &mut apart, &mut parts);
     }
     // Nobody waits for acks=0; everybody else no longer than they said.
@@ -110,11 +112,7 @@ fn produce<S: Store>(
 struct Terms<'a> {
     refused: Option<&'a Failure>,
     acks: i16,
-}
-
-fn transactional() -> Failure {
-    let message = Some("transactions are not supported".to_owned());
-    Failure { code: ErrorCode::InvalidTxnState, message, records: Vec::new() }
+    enlisting: Option<&'a Enlisting>,
 }
 
 fn add_topic<S: Store>(
@@ -148,7 +146,7 @@ fn add_topic<S: Store>(
                     1 => Acks::Leader,
                     _ => Acks::All,
                 };
-                let ask = ProduceAsk { records, acks, zstd_allowed, message_set };
+                let ask = ProduceAsk { records, acks, zstd_allowed, message_set, enlisting: terms.enlisting.cloned() };
                 parts.ask(owner, key, Ask::Produce(ask));
             }
         }
@@ -176,8 +174,12 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
     let mut results = gather.slots.iter().map(result_of);
     let mut responses = Vec::with_capacity(gather.topics.len());
     for topic in &gather.topics {
-        let partition_responses =
-            topic.partitions.iter().zip(&mut results).map(|(index, result)| encode(*index, result)).collect();
+        let partition_responses = topic
+            .partitions
+            .iter()
+            .zip(&mut results)
+            .map(|(index, result)| encode(gather.header.version, *index, result))
+            .collect();
         responses.push(TopicProduceResponse { name: name_of(topic), topic_id: topic.id, partition_responses });
     }
     let mut response = ProduceResponse { responses, ..ProduceResponse::default() };
@@ -235,7 +237,7 @@ fn result_of<C>(slot: &Option<Tell<C>>) -> Result<Produced, Failure> {
     }
 }
 
-fn encode(index: i32, result: Result<Produced, Failure>) -> PartitionProduceResponse<'static> {
+fn encode(version: i16, index: i32, result: Result<Produced, Failure>) -> PartitionProduceResponse<'static> {
     match result {
         Ok(produced) => PartitionProduceResponse {
             index,
@@ -251,7 +253,10 @@ fn encode(index: i32, result: Result<Produced, Failure>) -> PartitionProduceResp
             });
             PartitionProduceResponse {
                 index,
-                error_code: failure.code.code(),
+                error_code: match failure.code {
+                    ErrorCode::TransactionAbortable if version < ABORTABLE_SINCE => ErrorCode::InvalidTxnState.code(),
+                    code => code.code(),
+                },
                 base_offset: -1,
                 record_errors: record_errors.collect(),
                 error_message: failure.message.map(Into::into),

@@ -23,8 +23,9 @@
 //! UNSUPPORTED_COMPRESSION_TYPE there. Where all that was read of a partition is nothing for such a client (control batches), what
 //! follows is read for it, up to [`SKIPS_MAX`] times. Up to version 5 KAFKA_STORAGE_ERROR is told as NOT_LEADER_OR_FOLLOWER, as Kafka does.
 //!
-//! Deviations: the last stable offset is the high watermark, since there are no transactions of our own, and those that a Kafka left
-//! open were ended when its log was taken over. Readers of committed records are told which of its transactions were aborted. Batches are never cut at a limit, they are left out. With several shards each may read up to the limit; what
+//! A reader of committed records gets nothing from the last stable offset on, and is told which of its records were aborted.
+//!
+//! Deviations: Batches are never cut at a limit, they are left out. With several shards each may read up to the limit; what
 //! does not fit the answer is left for the next fetch.
 
 use super::fetchers::Sender;
@@ -36,7 +37,7 @@ use crate::partition::restore::restore;
 use crate::replication::session::end_of;
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::gather::{Gather, GatherKind, Parts};
-use crate::{Broker, Chunk, Origin, Store, store};
+use crate::{Broker, Chunk, Origin, Store};
 use protocol::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
 };
@@ -406,7 +407,11 @@ fn settle<S: Store>(
     records: &[Vec<S::Chunk>],
 ) -> Result<(i32, Option<Vec<bool>>), ErrorCode> {
     let news = wait.places.iter().zip(fetched).zip(records).map(|(((place, want), fetched), records)| {
-        let told = Told { high_watermark: fetched.high_watermark, log_start: fetched.log_start };
+        let told = Told {
+            high_watermark: fetched.high_watermark,
+            last_stable_offset: fetched.last_stable_offset,
+            log_start: fetched.log_start,
+        };
         let end = records.last().filter(|_| wait.is_replica).and_then(|piece| end_of(piece));
         let news = News { told, end, has_records: !records.is_empty(), is_trouble: is_trouble(fetched) };
         (place.clone(), *want, news)
@@ -424,9 +429,8 @@ fn settle<S: Store>(
     }
 }
 
-fn aborted(transaction: &store::AbortedTransaction) -> AbortedTransaction {
-    let store::AbortedTransaction { producer_id, first_offset } = *transaction;
-    AbortedTransaction { producer_id, first_offset }
+fn aborted(transaction: &protocol::batch::AbortedTransaction) -> AbortedTransaction {
+    AbortedTransaction { producer_id: transaction.producer_id, first_offset: transaction.first }
 }
 
 fn encode<C: Chunk>(
@@ -442,7 +446,7 @@ fn encode<C: Chunk>(
         partition_index,
         error_code: fetched.code.code(),
         high_watermark: fetched.high_watermark,
-        last_stable_offset: fetched.high_watermark,
+        last_stable_offset: fetched.last_stable_offset,
         log_start_offset: fetched.log_start,
         diverging_epoch: diverging.unwrap_or_default(),
         aborted_transactions: read_committed

@@ -1,7 +1,7 @@
 //! ListOffsets, key 2, versions 1 to 11; 0 for clients before 0.10.1.
 //!
 //! Behaviour: for each partition the offset of the first record at or past a timestamp, or one of Kafka's sentinels: -1 latest (the
-//! high watermark), -2 earliest, -3 the record with the largest timestamp (from 7, KIP-734), -4 earliest on local disks (from
+//! high watermark, for readers of committed records the last stable offset), -2 earliest, -3 the record with the largest timestamp (from 7, KIP-734), -4 earliest on local disks (from
 //! 8, KIP-405), -5 latest tiered (from 9, KIP-1005) and -6 earliest waiting for upload (from 11, KIP-1023), which without
 //! tiering are unknown. Unknown is offset and timestamp -1 without an error. A sentinel that the version does not have is
 //! UNSUPPORTED_VERSION, a partition that is asked twice INVALID_REQUEST. Timestamps are compared record by record, which
@@ -10,8 +10,8 @@
 //! Version 0 answers a list: where segments begin that had begun by the timestamp, newest first, as many as asked; for -1 the high
 //! watermark before them, for -2 the log's start.
 //!
-//! Deviations: a segment's age is its largest timestamp where Kafka 3.9 took its file's. The isolation level changes nothing, since no transaction
-//! is ever open (see Fetch); `timeout_ms` neither, since nothing is remote. Followers (replica id 0 and above) get TOPIC_AUTHORIZATION_FAILED from a node that is alone.
+//! Deviations: a segment's age is its largest timestamp where Kafka 3.9 took its file's. `timeout_ms` changes nothing, since
+//! nothing is remote. Followers (replica id 0 and above) get TOPIC_AUTHORIZATION_FAILED from a node that is alone.
 
 use crate::partition::ask::{Ask, ListAsk, Listed, Tell};
 use crate::partition::lookup;
@@ -59,7 +59,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
                 .and_then(|topic| broker.locate(topic, partition.partition_index));
             match place {
                 Err(code) => parts.told(partition.partition_index, Tell::Listed(Err(code))),
-                Ok((owner, key)) => parts.ask(owner, key, ask(partition, body.replica_id, request.header.version)),
+                Ok((owner, key)) => parts.ask(owner, key, ask(partition, &body, request.header.version)),
             }
         }
     }
@@ -69,12 +69,17 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     Ok(())
 }
 
-fn ask<C>(partition: &ListOffsetsPartition, replica_id: i32, version: i16) -> Ask<C> {
+fn ask<C>(partition: &ListOffsetsPartition, body: &ListOffsetsRequest<'_>, version: i16) -> Ask<C> {
     let timestamp = partition.timestamp;
     if version < ONE_OFFSET_SINCE {
         return Ask::ListSegments { timestamp, count_max: partition.max_num_offsets.max(0).unsigned_abs() as usize };
     }
-    Ask::ListOffset(ListAsk { timestamp, current_epoch: partition.current_leader_epoch, replica_id })
+    Ask::ListOffset(ListAsk {
+        timestamp,
+        current_epoch: partition.current_leader_epoch,
+        replica_id: body.replica_id,
+        read_committed: body.isolation_level == 1,
+    })
 }
 
 fn check_timestamp(timestamp: i64, version: i16) -> Result<(), ErrorCode> {

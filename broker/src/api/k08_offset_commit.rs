@@ -39,6 +39,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         generation: body.generation_id_or_member_epoch,
         retention_ms: (body.retention_time_ms >= 0).then_some(body.retention_time_ms),
         topics: body.topics.iter().map(|topic| commit_topic(broker, topic, version)).collect(),
+        transaction: None,
     };
     let ticket = broker.wait_for_group(request);
     broker.groups.coordinator.commit(broker.now, ticket, &commit);

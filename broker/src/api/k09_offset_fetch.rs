@@ -5,11 +5,11 @@
 //! version 2 on) all offsets of the group. From version 8 on several groups at once, each with its own error, which may live on
 //! several shards.
 //!
-//! KIPs: 320 (leader epoch), 447 (require_stable: nothing is unstable before transactions commit offsets), 709 (several groups),
+//! KIPs: 320 (leader epoch), 447 (require_stable: UNSTABLE_OFFSET_COMMIT while a transaction has one), 709 (several groups),
 //! 848 (member epoch, of groups of the new protocol), 516 (topic ids from version 10 on). Deviations: none known.
 
 use crate::group::ask::{GroupAnswer, GroupQuestion, OffsetsAnswer, OffsetsQuestion, OffsetsTopic};
-use crate::group::offsets::Committed;
+use crate::group::offsets::{Committed, TopicPartition};
 use crate::request::{Disconnect, Request};
 use crate::serve::group_gather::GroupGather;
 use crate::{Broker, Store};
@@ -34,7 +34,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let body = request.body(OffsetFetchRequest::decode)?;
     let version = request.header.version;
     let asks = if version >= GROUPS_SINCE {
-        body.groups.iter().map(|group| ask_group(broker, group, version)).collect()
+        body.groups.iter().map(|group| ask_group(broker, group, version, body.require_stable)).collect()
     } else {
         let topics = body.topics.as_ref().map(|topics| {
             let topic = topics.iter().map(|t| OffsetsTopic {
@@ -44,7 +44,12 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             });
             topic.collect()
         });
-        vec![OffsetsQuestion { group: (&*body.group_id).into(), reader: None, topics }]
+        vec![OffsetsQuestion {
+            group: (&*body.group_id).into(),
+            reader: None,
+            topics,
+            require_stable: body.require_stable,
+        }]
     };
     let asks = asks.into_iter().map(|ask| (broker.ask_about_group(ask.group.as_str()), GroupQuestion::Fetch(ask)));
     let asks = asks.collect();
@@ -52,7 +57,12 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     Ok(())
 }
 
-fn ask_group<S: Store>(broker: &Broker<S>, group: &OffsetFetchRequestGroup<'_>, version: i16) -> OffsetsQuestion {
+fn ask_group<S: Store>(
+    broker: &Broker<S>,
+    group: &OffsetFetchRequestGroup<'_>,
+    version: i16,
+    require_stable: bool,
+) -> OffsetsQuestion {
     let name = |name: &str, id: Uuid| match version >= TOPIC_IDS_SINCE {
         true => broker.image.topic_by_id(id).map_or_else(|| Arc::from(""), |topic| topic.name.clone()),
         false => Arc::from(name),
@@ -66,7 +76,7 @@ fn ask_group<S: Store>(broker: &Broker<S>, group: &OffsetFetchRequestGroup<'_>, 
         topic.collect()
     });
     let reader = group.member_id.as_deref().map(|member| (member.into(), group.member_epoch));
-    OffsetsQuestion { group: (&*group.group_id).into(), reader, topics }
+    OffsetsQuestion { group: (&*group.group_id).into(), reader, topics, require_stable }
 }
 
 /// Answers once every group was looked up.
@@ -112,7 +122,7 @@ fn encode_group<'a, S: Store>(
         let missing = version >= TOPIC_IDS_SINCE && topic.name.is_empty();
         let error = if missing { ErrorCode::UnknownTopicId } else { ErrorCode::None };
         let partitions = topic.partitions.iter().zip(found).map(|(index, committed)| {
-            let offset = Offset::from(committed.as_ref());
+            let (offset, error) = stable(tell, topic, *index, committed.as_ref(), error);
             OffsetFetchResponsePartitions {
                 partition_index: *index,
                 committed_offset: offset.offset,
@@ -146,18 +156,35 @@ fn encode_single(tell: &OffsetsAnswer, version: i16) -> OffsetFetchResponse<'_> 
             .iter()
             .zip(found)
             .map(|(index, committed)| {
-                let offset = Offset::from(committed.as_ref());
+                let error = if version < NONE_SINCE && committed.is_none() { missing } else { tell.error };
+                let (offset, error) = stable(tell, topic, *index, committed.as_ref(), error);
                 OffsetFetchResponsePartition {
                     partition_index: *index,
                     committed_offset: offset.offset,
                     committed_leader_epoch: offset.leader_epoch,
                     metadata: Some(offset.metadata.into()),
-                    error_code: if version < NONE_SINCE && committed.is_none() { missing } else { tell.error }.code(),
+                    error_code: error.code(),
                 }
             })
             .collect(),
     });
     OffsetFetchResponse { topics: topics.collect(), ..OffsetFetchResponse::default() }
+}
+
+/// What is said of one partition: `committed` and `error`, unless a transaction may be about to replace it.
+fn stable<'a>(
+    tell: &OffsetsAnswer,
+    topic: &OffsetsTopic,
+    partition: i32,
+    committed: Option<&'a Committed>,
+    error: ErrorCode,
+) -> (Offset<'a>, ErrorCode) {
+    if !tell.unstable.is_empty()
+        && tell.unstable.contains(&TopicPartition { topic: Arc::clone(&topic.name), partition })
+    {
+        return (None.into(), ErrorCode::UnstableOffsetCommit);
+    }
+    (committed.into(), error)
 }
 
 /// An offset as the wire has it.

@@ -39,11 +39,12 @@ struct Feature {
 }
 
 /// Tools derive the cluster's version from metadata.version; 30 is 4.3-IV0, 7 is 3.3-IV3, the lowest that 4.3 supports. What we
-/// do not have yet is supported at level 0, which is "off". These are the levels of a node that is alone.
-const FEATURES: &[Feature] = &[
+/// do not have yet is supported at level 0, which is "off". These are the levels of a node that is alone, but for that of transactions,
+/// which its metadata says.
+const FEATURES: [Feature; 7] = [
     Feature { name: "metadata.version", min: 7, max: 30, finalized: 30 },
     Feature { name: "kraft.version", min: 0, max: 0, finalized: 0 },
-    Feature { name: "transaction.version", min: 0, max: 0, finalized: 0 },
+    Feature { name: features::TRANSACTION_VERSION, min: 0, max: 2, finalized: 0 },
     Feature { name: "group.version", min: 0, max: 1, finalized: 1 },
     Feature { name: "eligible.leader.replicas.version", min: 0, max: 0, finalized: 0 },
     Feature { name: "share.version", min: 0, max: 0, finalized: 0 },
@@ -109,7 +110,9 @@ fn response<S: Store>(
             finalized: broker.kraft_version().filter(|_| name == features::KRAFT_VERSION).unwrap_or(finalized),
         }
     };
-    let features = if broker.image.is_alone() { FEATURES } else { &features::SUPPORTED.map(in_cluster) };
+    let alone =
+        |it: Feature| if it.name == features::TRANSACTION_VERSION { in_cluster((it.name, it.min, it.max)) } else { it };
+    let features = if broker.image.is_alone() { FEATURES.map(alone) } else { features::SUPPORTED.map(in_cluster) };
     let listed = features.iter().filter(|feature| version >= 4 || feature.min > 0);
     ApiVersionsResponse {
         error_code: code.code(),

@@ -4,23 +4,34 @@
 //! reserved in the metadata log. A producer that brings its id and epoch to have the epoch raised (KIP-360) is given a new id as
 //! well, as in Kafka, where raising is for transactional producers; bringing one without the other is INVALID_REQUEST.
 //!
-//! KIPs: 98, 360. Deviations: a transactional id is INVALID_REQUEST until there are transactions; producers fail at once with
-//! that, where a retriable code would have them wait for ever.
+//! With a transactional id the coordinator gives the id's next epoch, which fences every earlier producer, and aborts what one of them
+//! has left open.
+//!
+//! KIPs: 98, 360, 588. Deviations: the answer waits for that abort, where Kafka answers CONCURRENT_TRANSACTIONS. A producer that brings
+//! an old epoch is fenced without harm to the open transaction of its successor.
 
+use super::k24_add_partitions_to_txn::known_to;
 use crate::request::{Disconnect, Header, Request};
+use crate::txn::ask::{Told, TxnAnswer, TxnQuestion, TxnRequest};
 use crate::{Broker, Origin, Store};
 use protocol::ErrorCode;
 use protocol::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 
 const NONE: i64 = -1;
+/// First version that knows PRODUCER_FENCED.
+const FENCED_SINCE: i16 = 4;
 
 /// Gives a producer its id.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(InitProducerIdRequest::decode)?;
     let half = (body.producer_id == NONE) != (i64::from(body.producer_epoch) == NONE);
     let origin = request.origin;
-    if body.transactional_id.is_some() || half {
+    if half {
         give(broker, origin, &request.header, Err(ErrorCode::InvalidRequest));
+    } else if let Some(id) = &body.transactional_id {
+        let current = (body.producer_id != NONE).then_some((body.producer_id, body.producer_epoch));
+        let init = TxnRequest::Init { timeout_ms: body.transaction_timeout_ms, current };
+        broker.ask_transactions(request, [TxnQuestion::Request((&**id).into(), init)]);
     } else if broker.is_ready() {
         broker.give_producer_id(origin, request.header.clone());
     } else {
@@ -29,11 +40,31 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     Ok(())
 }
 
-/// Answers with an id, or with the reason why there is none.
-pub(crate) fn give<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &Header, id: Result<i64, ErrorCode>) {
+/// Answers once the coordinator has.
+pub(crate) fn answer<S: Store>(
+    broker: &mut Broker<S>,
+    request: &Request<S::Chunk>,
+    answers: &[TxnAnswer],
+) -> Result<(), Disconnect> {
+    let producer = match answers[0] {
+        Ok(Told::Producer(id, epoch)) => Ok((id, epoch)),
+        Ok(_) => unreachable!("a producer is answered with its id"),
+        Err(code) => Err(known_to(request.header.version, FENCED_SINCE, code)),
+    };
+    give(broker, request.origin, &request.header, producer);
+    Ok(())
+}
+
+/// Answers with an id and an epoch, or with the reason why there is none.
+pub(crate) fn give<S: Store>(
+    broker: &mut Broker<S>,
+    origin: Origin,
+    header: &Header,
+    id: Result<(i64, i16), ErrorCode>,
+) {
     let response = match id {
-        Ok(producer_id) => {
-            InitProducerIdResponse { producer_id, producer_epoch: 0, ..InitProducerIdResponse::default() }
+        Ok((producer_id, producer_epoch)) => {
+            InitProducerIdResponse { producer_id, producer_epoch, ..InitProducerIdResponse::default() }
         }
         Err(code) => InitProducerIdResponse {
             error_code: code.code(),

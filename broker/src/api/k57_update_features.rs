@@ -1,8 +1,9 @@
-//! UpdateFeatures, key 57, versions 0 to 2, in a cluster.
+//! UpdateFeatures, key 57, versions 0 to 2.
 //!
 //! Behaviour: all levels of a request are set, or none. A level falls only where the request says that it may.
 //!
-//! KIPs: 584, 778, 1022. Deviations: `metadata.version` never falls, and `kraft.version` rises without being asked.
+//! KIPs: 584, 778, 1022. Deviations: `metadata.version` never falls, and `kraft.version` rises without being asked. A node that is alone
+//! has only `transaction.version` to change.
 
 use super::answer::{Change, Planning, error_of};
 use crate::controller::plan::Rejection;

@@ -1,9 +1,10 @@
 //! DescribeProducers, key 61, version 0.
 //!
-//! Behaviour: what a partition remembers of its producers: id, epoch, the last sequence and its timestamp. A producer that was
+//! Behaviour: what a partition remembers of its producers: id, epoch, the last sequence and its timestamp, the epoch of the
+//! coordinator that wrote its last marker, and where its open transaction begins. A producer without one that was
 //! silent for `producer.id.expiration.ms` is forgotten and not listed.
 //!
-//! KIPs: 664. Deviations: without transactions no coordinator has spoken (-1) and none is open (-1).
+//! KIPs: 664. Deviations: none known.
 
 use crate::partition::ask::{Ask, Tell};
 use crate::partition::producers::Active;
@@ -56,8 +57,8 @@ fn encode<C>(partition_index: i32, slot: &Option<Tell<C>>) -> PartitionResponse<
         producer_epoch: i32::from(active.epoch),
         last_sequence: active.last_sequence,
         last_timestamp: active.last_timestamp,
-        coordinator_epoch: -1,
-        current_txn_start_offset: -1,
+        coordinator_epoch: active.coordinator_epoch,
+        current_txn_start_offset: active.transaction_start,
     };
     PartitionResponse {
         partition_index,

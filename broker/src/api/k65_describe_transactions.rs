@@ -1,23 +1,58 @@
 //! DescribeTransactions, key 65, version 0.
 //!
-//! Behaviour: there are no transactions, so that no id is known: TRANSACTIONAL_ID_NOT_FOUND.
+//! Behaviour: what the coordinator has durably of each id; TRANSACTIONAL_ID_NOT_FOUND for one that it does not know.
+//! Of a prepared transaction the partitions are shown that lack their marker.
 //!
-//! KIPs: 664. Deviations: clients that look for the coordinator first are told there that there is none (`k10_find_coordinator`).
+//! KIPs: 664. Deviations: an id that is named twice is answered once.
 
+use crate::group::offsets::by_topic;
 use crate::request::{Disconnect, Request};
+use crate::store::Chunk;
+use crate::txn::ask::{Told, TxnAnswer, TxnQuestion};
 use crate::{Broker, Store};
-use protocol::ErrorCode;
 use protocol::messages::describe_transactions::{
-    DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionState,
+    DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
 };
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
-/// Describes transactions: none.
+/// Asks the coordinators.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
-    let body = request.body(DescribeTransactionsRequest::decode)?;
-    let states = body.transactional_ids.iter().map(|id| TransactionState {
-        error_code: ErrorCode::TransactionalIdNotFound.code(),
-        transactional_id: id.clone(),
-        ..TransactionState::default()
+    broker.ask_transactions(request, ids(request)?.iter().map(|id| TxnQuestion::Describe(Arc::from(&**id))));
+    Ok(())
+}
+
+/// Each once: its answer may be thousands of times as long.
+fn ids<C: Chunk>(request: &Request<C>) -> Result<Vec<Cow<'_, str>>, Disconnect> {
+    let (mut ids, mut seen) = (request.body(DescribeTransactionsRequest::decode)?.transactional_ids, BTreeSet::new());
+    ids.retain(|id| seen.insert(id.clone()));
+    Ok(ids)
+}
+
+/// Answers once every coordinator has.
+pub(crate) fn answer<S: Store>(
+    broker: &mut Broker<S>,
+    request: &Request<S::Chunk>,
+    answers: &[TxnAnswer],
+) -> Result<(), Disconnect> {
+    let topic = |(topic, partitions): (Arc<str>, _)| TopicData { topic: topic.to_string().into(), partitions };
+    let states = ids(request)?.into_iter().zip(answers).map(|(transactional_id, answer)| match answer {
+        Ok(Told::Transactions(found)) => {
+            let (_, it) = &found[0];
+            TransactionState {
+                error_code: 0,
+                transactional_id,
+                transaction_state: it.state.name().into(),
+                transaction_timeout_ms: it.timeout_ms,
+                transaction_start_time_ms: it.started_ms,
+                producer_id: it.producer_id,
+                producer_epoch: it.epoch,
+                topics: by_topic(&it.partitions).into_iter().map(topic).collect(),
+            }
+        }
+        Ok(_) => unreachable!("an id is described by its transaction"),
+        Err(code) => TransactionState { error_code: code.code(), transactional_id, ..TransactionState::default() },
     });
     let response = DescribeTransactionsResponse { transaction_states: states.collect(), ..Default::default() };
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));

@@ -1,30 +1,65 @@
 //! ListTransactions, key 66, versions 0 to 2.
 //!
-//! Behaviour: there are no transactions. States that are none come back as such.
+//! Behaviour: the ids that this broker coordinates, by state, producer id, age of the transaction and a pattern for the whole id.
+//! States that are none come back as such, and match nothing. While any partition is being read there is no list.
 //!
-//! KIPs: 664, 994 (duration, version 1), 1152 (pattern, version 2). Deviations: a pattern is not looked at.
+//! KIPs: 664, 994 (duration, version 1), 1152 (pattern, version 2). Deviations: none known.
 
+use crate::group::consumer::pattern::Pattern;
 use crate::request::{Disconnect, Request};
+use crate::txn::ask::{Filter, Told, TxnAnswer, TxnQuestion};
+use crate::txn::state::State;
 use crate::{Broker, Store};
-use protocol::messages::list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
+use protocol::ErrorCode;
+use protocol::messages::list_transactions::{ListTransactionsRequest, ListTransactionsResponse, TransactionState};
+use std::sync::Arc;
 
-/// Kafka's names of a transaction's states.
-const STATES: [&str; 8] = [
-    "Empty",
-    "Ongoing",
-    "PrepareCommit",
-    "PrepareAbort",
-    "CompleteCommit",
-    "CompleteAbort",
-    "Dead",
-    "PrepareEpochFence",
-];
-
-/// Lists nothing.
+/// Asks every shard.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(ListTransactionsRequest::decode)?;
-    let unknown = body.state_filters.iter().filter(|state| !STATES.contains(&&***state)).cloned();
-    let response = ListTransactionsResponse { unknown_state_filters: unknown.collect(), ..Default::default() };
+    let Ok(pattern) =
+        body.transactional_id_pattern.as_deref().filter(|text| !text.is_empty()).map(Pattern::new).transpose()
+    else {
+        return answer(broker, request, &[Err(ErrorCode::InvalidRegularExpression)]);
+    };
+    let is_wanted = |state: &State| body.state_filters.contains(&state.name().into());
+    let filter = Filter {
+        states: (!body.state_filters.is_empty()).then(|| State::ALL.into_iter().filter(is_wanted).collect()),
+        duration_ms: Some(body.duration_filter).filter(|ms| *ms >= 0),
+        producer_ids: body.producer_id_filters,
+        pattern,
+        metadata_version: 0,
+    };
+    broker.ask_transactions(request, [TxnQuestion::List(Arc::new(filter))]);
+    Ok(())
+}
+
+/// Answers once every shard has.
+pub(crate) fn answer<S: Store>(
+    broker: &mut Broker<S>,
+    request: &Request<S::Chunk>,
+    answers: &[TxnAnswer],
+) -> Result<(), Disconnect> {
+    let mut unknown_state_filters = request.body(ListTransactionsRequest::decode)?.state_filters;
+    let names = State::ALL.map(State::name);
+    unknown_state_filters.retain(|name| names.iter().all(|known| known != name));
+    let mut response = ListTransactionsResponse { unknown_state_filters, ..Default::default() };
+    for answer in answers {
+        match answer {
+            Ok(Told::Transactions(all)) => {
+                response.transaction_states.extend(all.iter().map(|(id, it)| TransactionState {
+                    transactional_id: (&**id).into(),
+                    producer_id: it.producer_id,
+                    transaction_state: it.state.name().into(),
+                }))
+            }
+            Ok(_) => unreachable!("a list has transactions"),
+            Err(code) => {
+                response = ListTransactionsResponse { error_code: code.code(), ..Default::default() };
+                break;
+            }
+        }
+    }
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())
 }

@@ -20,6 +20,11 @@ pub mod k20_delete_topics;
 pub mod k21_delete_records;
 pub mod k22_init_producer_id;
 pub mod k23_offset_for_leader_epoch;
+pub mod k24_add_partitions_to_txn;
+pub mod k25_add_offsets_to_txn;
+pub mod k26_end_txn;
+pub mod k27_write_txn_markers;
+pub mod k28_txn_offset_commit;
 pub mod k32_describe_configs;
 pub mod k33_alter_configs;
 pub mod k34_alter_replica_log_dirs;
@@ -109,7 +114,6 @@ pub(crate) fn of<S: Store>(broker: &Broker<S>, client: &Client, key: ApiKey) -> 
 pub(crate) fn cluster_row<S: Store>(key: ApiKey) -> Api<S> {
     match key {
         ApiKey::DescribeQuorum | ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter => Api::Quorum,
-        ApiKey::UpdateFeatures => Api::Change(k57_update_features::change),
         _ => row(key),
     }
 }
@@ -158,11 +162,11 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::DeleteRecords => Api::Served(k21_delete_records::handle),
         Key::InitProducerId => Api::Served(k22_init_producer_id::handle),
         Key::OffsetForLeaderEpoch => Api::Served(k23_offset_for_leader_epoch::handle),
-        Key::AddPartitionsToTxn => unserved(each::partitions_to_txn),
-        Key::AddOffsetsToTxn => unserved(whole!(AddOffsetsToTxnRequest => AddOffsetsToTxnResponse)),
-        Key::EndTxn => unserved(whole!(EndTxnRequest => EndTxnResponse)),
-        Key::WriteTxnMarkers => unserved(each::markers),
-        Key::TxnOffsetCommit => unserved(each::txn_offsets),
+        Key::AddPartitionsToTxn => Api::Served(k24_add_partitions_to_txn::handle),
+        Key::AddOffsetsToTxn => Api::Served(k25_add_offsets_to_txn::handle),
+        Key::EndTxn => Api::Served(k26_end_txn::handle),
+        Key::WriteTxnMarkers => Api::Served(k27_write_txn_markers::handle),
+        Key::TxnOffsetCommit => Api::Served(k28_txn_offset_commit::handle),
         Key::DescribeAcls => as_kafka(AUTHORIZER, whole!(DescribeAclsRequest => DescribeAclsResponse, text)),
         Key::CreateAcls => as_kafka(AUTHORIZER, each::create_acls),
         Key::DeleteAcls => as_kafka(AUTHORIZER, each::delete_acls),
@@ -195,7 +199,7 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::DescribeUserScramCredentials => Api::Served(k50_describe_user_scram_credentials::handle),
         Key::AlterUserScramCredentials => unserved(each::scram),
         Key::DescribeQuorum => Api::Served(k55_describe_quorum::handle),
-        Key::UpdateFeatures => unserved(whole!(UpdateFeaturesRequest => UpdateFeaturesResponse, text)),
+        Key::UpdateFeatures => Api::Change(k57_update_features::change),
         Key::DescribeCluster => Api::Served(k60_describe_cluster::handle),
         Key::DescribeProducers => Api::Served(k61_describe_producers::handle),
         Key::UnregisterBroker => Api::Change(k64_unregister_broker::change),

@@ -36,6 +36,10 @@ pub(crate) enum Lane {
     Throttled,
     /// What a follower asks that is answered at once.
     Acknowledgements,
+    /// What leaders ask the coordinators of transactions.
+    Verifications,
+    /// What these send to leaders.
+    Markers,
 }
 
 /// Why a call has no answer. The peer may have acted on it all the same.
@@ -151,6 +155,11 @@ impl<P, C: Chunk> Links<P, C> {
         });
         link.unsent.push_back((call, purpose, deadline_ms));
         self.send(id);
+    }
+
+    /// Ends a call for which there is no address.
+    pub(crate) fn refuse(&mut self, purpose: P) {
+        self.ended.push_back((purpose, Outcome(Err(CallError::Refused))));
     }
 
     fn send(&mut self, id: LinkId) {

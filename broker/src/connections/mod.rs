@@ -14,12 +14,9 @@ pub use heartbeat_wait::HeartbeatWait;
 pub use traffic::MovedState;
 
 use crate::io::ConnId;
-use crate::limits::WARNED_CLIENTS_MAX;
 use follower_wait::FollowerWait;
 use heartbeat_wait::OpenHeartbeat;
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use traffic::Traffic;
 
 /// One accepted connection.
@@ -46,13 +43,4 @@ impl Conn {
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
     pub(crate) by_id: BTreeMap<ConnId, Conn>,
-    /// Clients that a warning was logged about.
-    warned: BTreeSet<(IpAddr, Arc<str>)>,
-}
-
-impl Connections {
-    /// Whether a warning about this client is its first: a client that is refused may ask again at once.
-    pub(crate) fn is_first_warning(&mut self, peer: IpAddr, client_id: &Arc<str>) -> bool {
-        self.warned.len() < WARNED_CLIENTS_MAX && self.warned.insert((peer, Arc::clone(client_id)))
-    }
 }

@@ -44,6 +44,7 @@ pub(crate) type Place = (TopicRef, i32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Told {
     pub(crate) high_watermark: i64,
+    pub(crate) last_stable_offset: i64,
     pub(crate) log_start: i64,
 }
 
@@ -313,8 +314,12 @@ mod tests {
         log_start: 0,
         high_watermark: 0,
     };
-    const QUIET: News =
-        News { told: Told { high_watermark: 5, log_start: 0 }, has_records: false, end: None, is_trouble: false };
+    const QUIET: News = News {
+        told: Told { high_watermark: 5, last_stable_offset: 5, log_start: 0 },
+        has_records: false,
+        end: None,
+        is_trouble: false,
+    };
 
     #[test]
     fn a_fetch_that_continues_is_taken_as_if_the_answers_before_it_had_come() {
@@ -348,8 +353,12 @@ mod tests {
         let mut sessions = sessions(10);
         let id = open(&mut sessions, 4, 0);
         assert_eq!(resumed(&mut sessions, id, 1), Ok(vec![0, 1, 2, 3]));
-        let moved = News { told: Told { high_watermark: 6, log_start: 0 }, ..QUIET };
-        let trouble = News { told: Told { high_watermark: -1, log_start: -1 }, is_trouble: true, ..QUIET };
+        let moved = News { told: Told { high_watermark: 6, last_stable_offset: 6, log_start: 0 }, ..QUIET };
+        let trouble = News {
+            told: Told { high_watermark: -1, last_stable_offset: -1, log_start: -1 },
+            is_trouble: true,
+            ..QUIET
+        };
         let records = News { has_records: true, ..QUIET };
         let news = [(place(0), QUIET), (place(1), moved), (place(2), trouble), (place(3), records)];
         assert_eq!(sessions.select(id, 1, &news), Ok(vec![false, true, true, true]));

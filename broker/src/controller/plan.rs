@@ -24,7 +24,7 @@ use super::random::Random;
 use crate::config::resource::ResourceType;
 use crate::config::{InvalidValue, Values};
 use crate::metadata::record::{self, Record};
-use crate::metadata::{INTERNAL_TOPICS, MetadataImage, TopicImage, cluster_id, random_uuid};
+use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicImage, cluster_id, random_uuid};
 use protocol::messages::{PartitionChangeRecord, PartitionRecord};
 use protocol::metadata_record::Note;
 use protocol::{ErrorCode, Uuid};
@@ -364,11 +364,14 @@ pub fn auto_topic(image: &MetadataImage, name: &str) -> NewTopic {
     let settings = image.settings();
     let name = name.to_owned();
     let configs = Values::new();
-    if name != INTERNAL_TOPICS[0] {
-        return NewTopic { name, layout: Layout::Count { partitions: None, replication_factor: None }, configs };
-    }
+    let (partitions, factor) = match &*name {
+        OFFSETS_TOPIC => (settings.offsets_topic_num_partitions, settings.offsets_topic_replication_factor),
+        TRANSACTIONS_TOPIC => {
+            (settings.transaction_state_log_num_partitions, settings.transaction_state_log_replication_factor)
+        }
+        _ => return NewTopic { name, layout: Layout::Count { partitions: None, replication_factor: None }, configs },
+    };
     // A cluster waits for as many brokers as the factor asks for, as in Kafka; a node that is alone would wait for ever.
-    let factor = settings.offsets_topic_replication_factor.min(if image.is_alone() { 1 } else { i16::MAX });
-    let partitions = Some(settings.offsets_topic_num_partitions);
+    let (partitions, factor) = (Some(partitions), factor.min(if image.is_alone() { 1 } else { i16::MAX }));
     NewTopic { name, layout: Layout::Count { partitions, replication_factor: Some(factor) }, configs }
 }

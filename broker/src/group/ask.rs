@@ -3,8 +3,9 @@
 use super::consumer::describe::DescribedConsumerGroup;
 use super::describe::{DescribedGroup, ListedGroup};
 use super::ids::{GroupId, MemberId};
-use super::offsets::Committed;
+use super::offsets::{Committed, TopicPartition};
 use protocol::ErrorCode;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// What another shard's coordinator is asked.
@@ -83,6 +84,8 @@ pub(crate) struct OffsetsQuestion {
     pub(crate) reader: Option<(MemberId, i32)>,
     /// Which offsets; all without it.
     pub(crate) topics: Option<Vec<OffsetsTopic>>,
+    /// None is wanted that a transaction may be about to replace (KIP-447).
+    pub(crate) require_stable: bool,
 }
 
 /// A topic of an offset fetch.
@@ -103,6 +106,8 @@ pub(crate) struct OffsetsAnswer {
     pub(crate) group: GroupId,
     /// For the whole group.
     pub(crate) error: ErrorCode,
+    /// Those that the reader has to ask for again.
+    pub(crate) unstable: BTreeSet<TopicPartition>,
     /// In the order of the question, with the question's partitions.
     pub(crate) topics: Vec<(OffsetsTopic, Vec<Option<Committed>>)>,
 }

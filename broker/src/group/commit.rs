@@ -8,6 +8,7 @@ use super::limits::RECORD_TEXT_BYTES_MAX;
 use super::offsets::{Committed, TopicPartition};
 use super::records;
 use super::state::{Group, GroupKind};
+use super::transactional::InTransaction;
 use crate::Now;
 use crate::metadata::MetadataImage;
 use protocol::ErrorCode;
@@ -33,6 +34,8 @@ pub(crate) struct CommitRequest {
     pub(crate) retention_ms: Option<i64>,
     /// In the order of the request.
     pub(crate) topics: Vec<CommitTopic>,
+    /// Of TxnOffsetCommit, whose version `version` is then.
+    pub(crate) transaction: Option<InTransaction>,
 }
 
 /// Offsets of one topic.
@@ -175,7 +178,10 @@ impl Coordinator {
 
 impl Group {
     fn check_commit(&self, request: &CommitRequest, image: &MetadataImage) -> Result<(), ErrorCode> {
-        if request.generation < 0 && self.is_empty() {
+        // Producers before KIP-447 do not say which member they are of.
+        let is_nameless =
+            request.transaction.is_some() && request.member.as_str().is_empty() && request.instance.is_none();
+        if request.generation < 0 && (self.is_empty() || is_nameless) {
             return Ok(());
         }
         match &self.kind {
@@ -199,19 +205,23 @@ impl Group {
         let records = written.iter().map(|w| records::offset(&self.id, &w.at, &w.committed)).collect();
         if marks::planted!("broker: answer a commit before it is durable") {
             fx.reply(ticket, Reply::Commit(reply));
-            return self.on_committed(written, Ok(()));
+            return self.on_committed(written, None, Ok(()));
         }
-        written.iter().for_each(|w| self.offsets.begin(&w.at));
-        fx.append(self.partition, records, self.pending(Then::Commit { ticket, written, reply }));
+        let producer_id = request.transaction.as_ref().map(|transaction| transaction.producer_id);
+        written.iter().for_each(|w| self.offsets.begin(&w.at, producer_id));
+        let pending = self.pending(Then::Commit { ticket, written, reply, producer_id });
+        fx.append_in(request.transaction.clone(), self.partition, records, pending);
     }
 
-    /// The records of a commit are durable, or not.
-    pub(crate) fn on_committed(&mut self, written: Vec<Written>, result: Result<(), ErrorCode>) {
+    /// The records of a commit are durable, or not; in the transaction of a producer, or in none.
+    pub(crate) fn on_committed(
+        &mut self,
+        written: Vec<Written>,
+        producer_id: Option<i64>,
+        result: Result<(), ErrorCode>,
+    ) {
         for Written { at, committed } in written {
-            match result {
-                Ok(()) => self.offsets.settle(&at, committed),
-                Err(_) => self.offsets.abandon(&at),
-            }
+            self.offsets.settle(at, producer_id, result.ok().map(|()| committed));
         }
     }
 }
@@ -228,8 +238,8 @@ impl ClassicGroup {
         }
         match self.state {
             // The member knows the new generation but not yet what it may read.
-            State::CompletingRebalance { .. } => Err(ErrorCode::RebalanceInProgress),
-            State::Empty | State::PreparingRebalance { .. } | State::Stable(_) => Ok(()),
+            State::CompletingRebalance { .. } if request.transaction.is_none() => Err(ErrorCode::RebalanceInProgress),
+            _ => Ok(()),
         }
     }
 }

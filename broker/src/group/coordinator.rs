@@ -7,6 +7,7 @@ use super::hash;
 use super::hold::Holds;
 use super::ids::{AppendToken, GroupId, Incarnation};
 use super::load::Load;
+use super::offsets::TopicPartition;
 use super::settings::GroupSettings;
 use super::state::{Group, GroupKind};
 use super::timers::Timer;
@@ -38,6 +39,8 @@ pub(crate) struct Coordinator {
     pub(super) partition_count: i32,
     /// Topics that were deleted while a partition here was being read, by partition.
     pub(super) deleted_meanwhile: BTreeMap<i32, BTreeSet<Arc<str>>>,
+    /// The offsets that wait for a marker, by partition of `__consumer_offsets` and producer id.
+    pub(super) staged: BTreeMap<(i32, i64), HashMap<GroupId, BTreeSet<TopicPartition>>>,
     /// What it wants done.
     pub(super) fx: Effects,
     /// Heartbeats that wait for news.
@@ -57,6 +60,7 @@ impl Coordinator {
             partitions: BTreeMap::new(),
             partition_count: 0,
             deleted_meanwhile: BTreeMap::new(),
+            staged: BTreeMap::new(),
             fx,
             holds: Holds::default(),
             next_incarnation: 0,
@@ -159,9 +163,18 @@ impl Coordinator {
                 }
                 self.on_removed(ticket, result);
             }
-            Then::Commit { ticket, written, reply } => {
+            Then::Commit { ticket, written, reply, producer_id } => {
+                if let (Some(producer_id), Some(partition), Ok(())) = (producer_id, self.partition_of(&id), result) {
+                    written.iter().for_each(|it| self.note_staged(partition, producer_id, &id, &it.at));
+                }
+                // While it waited for its transaction's coordinator, the tombstones of a deleted topic may have overtaken it.
+                let staged = written.iter().filter(|_| producer_id.is_some() && result.is_ok()).map(|it| &it.at);
+                let orphans: Vec<_> = staged.filter(|at| self.fx.image.topic(&at.topic).is_none()).cloned().collect();
                 if let Some(group) = self.find_incarnation(&id, incarnation) {
-                    group.on_committed(written, result);
+                    group.on_committed(written, producer_id, result);
+                }
+                if let Some(group) = self.groups.get(&id).filter(|_| !orphans.is_empty()) {
+                    group.drop_offsets(&mut self.fx, orphans);
                 }
                 self.fx.reply(ticket, Reply::Commit(commit::committed(reply, result)));
             }

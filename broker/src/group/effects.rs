@@ -15,6 +15,7 @@ use super::offsets::TopicPartition;
 use super::records::GroupRecord;
 use super::settings::GroupSettings;
 use super::timers::{Timer, Timers};
+use super::transactional::InTransaction;
 use crate::Now;
 use crate::metadata::MetadataImage;
 use protocol::ErrorCode;
@@ -41,6 +42,8 @@ pub(crate) enum GroupOutput {
         records: Vec<GroupRecord>,
         /// Comes back.
         token: AppendToken,
+        /// Such a batch may wait for the coordinator of its transaction, while later ones pass.
+        transaction: Option<InTransaction>,
     },
 }
 
@@ -85,6 +88,8 @@ pub(crate) enum Then {
         written: Vec<Written>,
         /// The answer if all goes well.
         reply: CommitReply,
+        /// Whose transaction they are in.
+        producer_id: Option<i64>,
     },
     /// The group, already out of sight, is gone for good.
     Forget {
@@ -180,6 +185,17 @@ impl Effects {
 
     /// Appends records of a group and remembers what follows. Records that no batch can hold fail at once.
     pub(crate) fn append(&mut self, partition: i32, records: Vec<GroupRecord>, pending: Pending) -> AppendToken {
+        self.append_in(None, partition, records, pending)
+    }
+
+    /// The same, in a transaction or in none.
+    pub(crate) fn append_in(
+        &mut self,
+        transaction: Option<InTransaction>,
+        partition: i32,
+        records: Vec<GroupRecord>,
+        pending: Pending,
+    ) -> AppendToken {
         assert!(!records.is_empty(), "an append has records");
         let token = AppendToken(self.next_token);
         self.next_token += 1;
@@ -187,7 +203,7 @@ impl Effects {
         if HEADER_LEN + records.iter().map(GroupRecord::size_bytes_max).sum::<usize>() > self.settings.batch_bytes_max {
             self.oversized.push_back(token);
         } else {
-            self.out.push_back(GroupOutput::Append { partition, records, token });
+            self.out.push_back(GroupOutput::Append { partition, records, token, transaction });
         }
         token
     }

@@ -1,10 +1,11 @@
 //! OffsetFetch: what a group committed, as far as it is durable. Names, ids and versions of the request are the API's
-//! business; `require_stable` (KIP-447) has nothing to wait for while no transaction can commit offsets.
+//! business.
 
 use super::coordinator::Coordinator;
 use super::ids::GroupId;
-use super::offsets::Committed;
+use super::offsets::{Committed, TopicPartition};
 use protocol::ErrorCode;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl Coordinator {
@@ -25,6 +26,12 @@ impl Coordinator {
             .iter()
             .map(|(topic, partition, committed)| (topic.clone(), partition, committed.clone()))
             .collect()
+    }
+
+    /// The offsets of a group that a transaction may be about to replace.
+    pub(crate) fn unstable_offsets(&self, group: &GroupId) -> BTreeSet<TopicPartition> {
+        let group = self.groups.get(group).filter(|_| !marks::planted!("coordinator: call staged offsets stable"));
+        group.into_iter().flat_map(|group| group.offsets.unstable()).collect()
     }
 
     /// Whether requests for the group can be served here and now.

@@ -74,7 +74,7 @@ impl Coordinator {
         Ok(())
     }
 
-    fn replayed_group(&mut self, id: &GroupId, partition: i32) -> &mut Group {
+    pub(super) fn replayed_group(&mut self, id: &GroupId, partition: i32) -> &mut Group {
         let incarnation = self.next_incarnation();
         let new = || Group::new(id.clone(), incarnation, partition);
         self.groups.entry(id.clone()).or_insert_with(new)
@@ -107,6 +107,7 @@ impl Coordinator {
         self.fx.now = now;
         self.partitions.remove(&partition);
         self.deleted_meanwhile.remove(&partition);
+        self.staged.retain(|(of, _), _| *of != partition);
         let gone = self.groups.extract_if(|_, group| group.partition == partition);
         for (id, group) in gone.collect::<Vec<_>>() {
             self.holds.stir(&id);

@@ -19,11 +19,12 @@ mod load;
 mod memory;
 pub(crate) mod offsets;
 pub(crate) mod records;
-pub(crate) mod replay;
+mod replay;
 pub(crate) mod settings;
 mod state;
 mod subscription;
 mod timers;
+pub(crate) mod transactional;
 
 #[cfg(feature = "testing")]
 pub(crate) use {coordinator::Coordinator, records::Fact, settings::GroupSettings, subscription::topics_of};

@@ -13,6 +13,7 @@ use super::consumer::records::{self as consumer, ConsumerFact};
 use super::ids::{GroupId, MemberId};
 use super::limits::{RECORD_OVERHEAD_BYTES_MAX, RECORD_TEXT_BYTES_MAX};
 use super::offsets::{Committed, TopicPartition};
+use super::transactional::InTransaction;
 use crate::metadata::MetadataImage;
 use protocol::batch::{BatchBuilder, HEADER_LEN, Header};
 use protocol::messages::group_metadata_record::{GroupMetadataKey, GroupMetadataValue, MemberMetadata};
@@ -80,8 +81,15 @@ pub(crate) enum Fact<'a> {
 }
 
 /// The records as one batch, its offsets to be patched by the log. Timestamps are the wall clock's.
-pub(crate) fn batch(records: &[GroupRecord], wall_ms: i64, image: &MetadataImage) -> Vec<u8> {
-    let mut builder = BatchBuilder::new();
+pub(crate) fn batch(
+    records: &[GroupRecord],
+    transaction: Option<&InTransaction>,
+    wall_ms: i64,
+    image: &MetadataImage,
+) -> Vec<u8> {
+    // As in Kafka its sequence is 0, and nobody looks at it.
+    let mut builder = transaction
+        .map_or_else(BatchBuilder::new, |it| BatchBuilder::new().producer(it.producer_id, it.epoch, 0).transactional());
     for record in records {
         let topic = match (!image.is_alone() && record.value.is_some()).then(|| decode(&record.key, None)) {
             Some(Ok(Fact::Offset { at, .. })) => image.topic(&at.topic),
@@ -384,7 +392,7 @@ mod tests {
     #[test]
     fn a_batch_holds_the_records_in_order() {
         let records = [offset(&"g".into(), &place(), &committed(None)), group_tombstone(&"g".into())];
-        let bytes = batch(&records, 1_700_000_000_000, &Default::default());
+        let bytes = batch(&records, None, 1_700_000_000_000, &Default::default());
         let batches: Vec<_> = iter_batches(&bytes).collect::<Result<_, _>>().unwrap();
         let plain = batches[0].records(&protocol::batch::Limits::default()).unwrap();
         let keys: Vec<_> = plain.iter().map(|r| r.map(|r| (r.timestamp, r.key.unwrap().to_vec())).unwrap()).collect();
@@ -396,7 +404,8 @@ mod tests {
         let records: Vec<_> = (0..50).map(|_| offset(&"g".into(), &place(), &committed(None))).collect();
         let estimate: usize = records.iter().map(GroupRecord::size_bytes_max).sum();
         assert!(
-            batch(&records, 1_700_000_000_000, &Default::default()).len() <= protocol::batch::HEADER_LEN + estimate
+            batch(&records, None, 1_700_000_000_000, &Default::default()).len()
+                <= protocol::batch::HEADER_LEN + estimate
         );
     }
 }

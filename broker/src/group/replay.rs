@@ -1,74 +1,39 @@
-//! The records of `__consumer_offsets`, batch by batch, into the coordinator. Kafka may have written the log: offsets that were
-//! committed in a transaction (KIP-98) count from its commit marker on, and not at all without one. Of several commits the one whose
-//! record is the newest counts, however late the marker of another came.
+//! The records of `__consumer_offsets`, batch by batch, into the coordinator.
 
 use super::coordinator::Coordinator;
-use protocol::batch::{BatchView, ControlRecord, Limits};
-use std::collections::BTreeMap;
+use super::records::{self, Fact};
+use protocol::batch::{BatchView, Limits, Marker};
 
 /// What a batch of a log that we wrote, or Kafka did, may unpack to.
 const BATCH_LIMITS: Limits = Limits { decompressed_bytes_max: 64 << 20 };
 
-/// The newest record of each key in a transaction: its offset and value.
-type Staged = BTreeMap<Vec<u8>, (i64, Option<Vec<u8>>)>;
-
-/// Records of transactions whose marker has not come, by partition and producer id.
-#[derive(Debug, Default)]
-pub(crate) struct OpenTransactions(BTreeMap<(i32, i64), Staged>);
-
-impl OpenTransactions {
-    /// What the record at `offset` says of its key counts: nothing older does any more, whatever becomes of its transaction.
-    fn supersede(&mut self, partition: i32, key: &[u8], offset: i64) {
-        for (_, staged) in self.0.range_mut((partition, i64::MIN)..=(partition, i64::MAX)) {
-            if staged.get(key).is_some_and(|(of, _)| *of < offset) {
-                staged.remove(key);
-            }
-        }
-    }
-
-    /// The replay of a partition is over; transactions without a marker never happened.
-    pub(crate) fn forget(&mut self, partition: i32) {
-        self.0.retain(|(of, _), _| *of != partition);
-    }
-}
-
-/// Takes in one batch of a partition of `__consumer_offsets`. Fails with the last of its records that cannot be read, after
-/// all others were taken in.
-pub(crate) fn replay_batch(
-    coordinator: &mut Coordinator,
-    open: &mut OpenTransactions,
-    partition: i32,
-    batch: &BatchView<'_>,
-) -> Result<(), String> {
-    let records = batch.records(&BATCH_LIMITS).map_err(|error| error.to_string())?;
-    let transaction = (partition, batch.producer_id());
-    let mut outcome = Ok(());
-    for record in records.iter() {
-        let record = record.map_err(|error| error.to_string())?;
-        let key = record.key.unwrap_or_default();
+impl Coordinator {
+    /// Takes in one batch of a partition that is being read. Fails with the last of its records that cannot be read, after all others
+    /// were taken in.
+    pub(crate) fn replay_batch(&mut self, partition: i32, batch: &BatchView<'_>) -> Result<(), String> {
         if batch.is_control() {
-            let finished = open.0.remove(&transaction).unwrap_or_default();
-            if ControlRecord::decode_key(key) == Ok(ControlRecord::Commit) {
-                for (key, (offset, value)) in finished {
-                    outcome = replay(coordinator, partition, &key, value.as_deref()).and(outcome);
-                    open.supersede(partition, &key, offset);
-                }
-            }
-        } else if batch.is_transactional() {
-            let staged = (record.offset, record.value.map(<[u8]>::to_vec));
-            open.0.entry(transaction).or_default().insert(key.to_vec(), staged);
-        } else {
-            let is_gone =
-                record.headers().any(|header| super::records::is_of_deleted_topic(header, &coordinator.fx.image));
-            outcome = replay(coordinator, partition, key, record.value.filter(|_| !is_gone)).and(outcome);
-            open.supersede(partition, key, record.offset);
+            Marker::of(batch)
+                .into_iter()
+                .for_each(|marker| self.end_transaction(partition, batch.producer_id(), marker.is_commit));
+            return Ok(());
         }
+        let mut outcome = Ok(());
+        for record in batch.records(&BATCH_LIMITS).map_err(|error| error.to_string())?.iter() {
+            let record = record.map_err(|error| error.to_string())?;
+            let is_gone = record.headers().any(|header| records::is_of_deleted_topic(header, &self.fx.image));
+            let (key, value) = (record.key.unwrap_or_default(), record.value.filter(|_| !is_gone));
+            let taken = match batch.is_transactional().then(|| records::decode(key, value)) {
+                Some(Ok(Fact::Offset { group, at, committed: Some(committed) })) => {
+                    self.note_staged(partition, batch.producer_id(), &group, &at);
+                    self.replayed_group(&group, partition).offsets.stage(at, batch.producer_id(), committed);
+                    Ok(())
+                }
+                _ => self.replay(partition, key, value),
+            };
+            outcome = taken.map_err(|error| error.to_string()).and(outcome);
+        }
+        outcome
     }
-    outcome
-}
-
-fn replay(coordinator: &mut Coordinator, partition: i32, key: &[u8], value: Option<&[u8]>) -> Result<(), String> {
-    coordinator.replay(partition, key, value).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -76,7 +41,7 @@ mod tests {
     use super::*;
     use crate::Now;
     use crate::group::settings::GroupSettings;
-    use protocol::batch::BatchBuilder;
+    use protocol::batch::{BatchBuilder, ControlRecord};
 
     const KEY: &[u8] = b"\0\x01\0\x01g\0\x01t\0\0\0\0";
 
@@ -98,7 +63,6 @@ mod tests {
         let mut coordinator = Coordinator::new(GroupSettings::default(), 1, Now::default());
         coordinator.set_partition_count(1);
         coordinator.begin_load(0);
-        let mut open = OpenTransactions::default();
         for (offset, step) in (0..).zip(steps) {
             let builder = match step {
                 Step::Plain(_) => BatchBuilder::new(),
@@ -114,7 +78,7 @@ mod tests {
             }
             let bytes = builder.build();
             let (batch, _) = BatchView::parse(&bytes).unwrap();
-            replay_batch(&mut coordinator, &mut open, 0, &batch).unwrap();
+            coordinator.replay_batch(0, &batch).unwrap();
         }
         coordinator.finish_load(Now::default(), 0);
         coordinator.committed_offset(&"g".into(), "t", 0).map(|c| c.offset)

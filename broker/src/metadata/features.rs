@@ -4,6 +4,8 @@ use super::record::{METADATA_VERSION, METADATA_VERSIONS};
 
 /// Eligible leader replicas (KIP-966).
 pub const ELR_VERSION: &str = "eligible.leader.replicas.version";
+/// Level 1 has tagged fields in `__transaction_state`, level 2 an epoch for each transaction (KIP-890).
+pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// Voters in the log (KIP-853).
 pub const KRAFT_VERSION: &str = "kraft.version";
 /// Ours, and never in force: a node that registers with it sends quick heartbeats and understands our tagged fields in Fetch.
@@ -22,7 +24,7 @@ pub const CORDONS_SINCE: i16 = 30;
 pub const SUPPORTED: [(&str, i16, i16); 7] = [
     (METADATA_VERSION, *METADATA_VERSIONS.start(), *METADATA_VERSIONS.end()),
     (KRAFT_VERSION, 0, 1),
-    ("transaction.version", 0, 0),
+    (TRANSACTION_VERSION, 0, 2),
     ("group.version", 0, 1),
     (ELR_VERSION, 0, 1),
     ("share.version", 0, 0),

@@ -36,8 +36,11 @@ pub type TopicId = Uuid;
 /// The topic that holds groups and their offsets.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
+/// The topic that holds transactional ids.
+pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+
 /// Topics that the broker writes for itself.
-pub const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, "__transaction_state", "__share_group_state"];
+pub const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state"];
 
 /// Where one partition lives: its record, with every change since.
 pub type PartitionImage = protocol::messages::PartitionRecord;

@@ -6,6 +6,7 @@
 //! follows images `serve`'s.
 
 pub mod batches;
+mod coordinated;
 pub mod features;
 pub mod first_segment;
 pub mod image;
@@ -15,7 +16,8 @@ pub mod released;
 pub mod replay;
 pub mod snapshot;
 
+pub use coordinated::Coordinated;
 pub use image::{
-    ApplyError, Change, INTERNAL_TOPICS, MetadataImage, OFFSETS_TOPIC, PartitionChange, PartitionImage, TopicId,
-    TopicImage, cluster_id, diff, random_uuid, shard_of,
+    ApplyError, Change, INTERNAL_TOPICS, MetadataImage, OFFSETS_TOPIC, PartitionChange, PartitionImage,
+    TRANSACTIONS_TOPIC, TopicId, TopicImage, cluster_id, diff, random_uuid, shard_of,
 };

@@ -17,7 +17,8 @@ pub const METADATA_VERSION: &str = "metadata.version";
 /// Its levels that are read and written: Kafka 3.3 to 4.3.
 pub const METADATA_VERSIONS: RangeInclusive<i16> = 7..=30;
 /// The levels of a cluster that begins here.
-pub const FEATURES: [(&str, i16); 2] = [(METADATA_VERSION, *METADATA_VERSIONS.end()), ("group.version", 1)];
+pub const FEATURES: [(&str, i16); 3] =
+    [(METADATA_VERSION, *METADATA_VERSIONS.end()), ("group.version", 1), (super::features::TRANSACTION_VERSION, 2)];
 
 /// Makes a topic without partitions.
 pub fn topic(name: &str, topic_id: Uuid) -> Record {

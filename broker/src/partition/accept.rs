@@ -88,6 +88,8 @@ pub struct Accepted<'a> {
     pub append_time_ms: i64,
     /// The idempotent producer's fields.
     pub sequenced: Option<Sequenced>,
+    /// It belongs to a transaction.
+    pub is_transactional: bool,
 }
 
 /// What becomes of a record set.
@@ -120,9 +122,6 @@ pub fn accept<'a>(
         let message = format!("a batch of {} bytes exceeds a segment of {}", batch.size_bytes(), rules.segment_bytes);
         return Err(failure(ErrorCode::RecordListTooLarge, message));
     }
-    if batch.is_transactional() {
-        return Err(failure(ErrorCode::InvalidTxnState, "transactions are not supported".to_owned()));
-    }
     let sequenced = sequenced(&batch);
     if let Some(sequenced) = &sequenced
         && let Some(earlier) = producers.check(sequenced).map_err(|error| misplaced(&error))?
@@ -137,6 +136,7 @@ pub fn accept<'a>(
         max_timestamp: if rules.log_append_time { now_ms } else { valid.max_timestamp },
         append_time_ms,
         sequenced,
+        is_transactional: batch.is_transactional(),
     }))
 }
 
@@ -176,7 +176,7 @@ fn rebuilt<'a>(
     Ok(bytes)
 }
 
-fn failure(code: ErrorCode, message: String) -> Failure {
+pub(super) fn failure(code: ErrorCode, message: String) -> Failure {
     Failure { code, message: Some(message), records: Vec::new() }
 }
 
@@ -202,7 +202,7 @@ fn located(records: &[u8], error: &BatchError, checks: &ProduceRules) -> Failure
     failure
 }
 
-fn misplaced(error: &SequenceError) -> Failure {
+pub(super) fn misplaced(error: &SequenceError) -> Failure {
     let code = match error {
         SequenceError::StaleEpoch { .. } => ErrorCode::InvalidProducerEpoch,
         SequenceError::OutOfOrder { .. } => ErrorCode::OutOfOrderSequenceNumber,
@@ -323,7 +323,6 @@ mod tests {
                 AppendRules { before_max_ms: 10, ..rules },
                 ErrorCode::InvalidTimestamp,
             ),
-            (&transactional, rules, ErrorCode::InvalidTxnState),
             (&transactional, AppendRules { keys_required: true, ..rules }, ErrorCode::InvalidRecord),
             (&[], rules, ErrorCode::InvalidRecord),
             (&[good.as_slice(), &good].concat(), rules, ErrorCode::InvalidRecord),

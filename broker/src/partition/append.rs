@@ -1,63 +1,71 @@
 //! Appending: from a record set to storage, and from what became durable to who waited for it.
 
-use super::accept::{Accepted, Verdict, accept};
+use super::accept::{Accepted, Verdict, accept, failure, misplaced};
 use super::append_then::CallBack;
-use super::ask::{Acks, Failure, PartTicket, ProduceAsk, Produced, Tell};
+use super::ask::{Acks, Enlisting, Failure, PartTicket, ProduceAsk, Produced, Tell};
 use super::convert::{UpConverted, up_convert};
-use super::producers::Sequenced;
+use super::producers::{SequenceError, Sequenced};
 use super::state::{Health, Parked, Partition, Role, Waiter, wait};
 use super::{PartitionKey, Partitions, snapshot};
 use crate::io::Now;
-use crate::limits::{PENDING_APPENDS_MAX, SNAPSHOT_INTERVAL_BYTES, SPARSE_BYTES_MAX};
+use crate::limits::{
+    PENDING_APPENDS_MAX, SNAPSHOT_BYTES_MAX, SNAPSHOT_INTERVAL_BYTES, SNAPSHOT_SHARE, SPARSE_BYTES_MAX,
+};
 use crate::store::{Append, AppendRefused, BatchFacts, Chunk, Store};
 use protocol::ErrorCode;
-use protocol::batch::BatchView;
+use protocol::batch::{BatchHeader, BatchView, ProducerBatch};
 use std::borrow::Cow;
 
 /// What an attempt to append came to.
-enum Outcome {
+pub(super) enum Outcome {
     /// The waiter is told later, or was told.
     Settled,
     /// Storage has no memory now.
     Busy,
 }
 
-/// A small record set that has to wait gets memory of its own: it may lie in a buffer that is many times as large.
-fn keep<C: Chunk>(ask: &mut ProduceAsk<C>) {
-    if ask.records.len() <= SPARSE_BYTES_MAX {
-        ask.records = C::from_vec(ask.records.to_vec());
+impl<C: Chunk> Parked<C> {
+    /// For waiting. A small record set gets memory of its own: it may lie in a buffer that is many times as large.
+    pub(super) fn kept(mut self) -> Self {
+        if let Parked::Produce(_, ask) = &mut self
+            && ask.records.len() <= SPARSE_BYTES_MAX
+        {
+            ask.records = C::from_vec(ask.records.to_vec());
+        }
+        self
     }
 }
 
 impl<S: Store> Partitions<S> {
-    /// Appends a record set; the ticket is told how it ended.
-    pub(super) fn produce(&mut self, now: Now, ticket: PartTicket, key: PartitionKey, mut ask: ProduceAsk<S::Chunk>) {
-        let Some(partition) = self.by_key.get_mut(&key) else {
-            return self.tell_produced(ticket, Err(self.absent().into()));
-        };
-        if !partition.parked.is_empty() {
-            keep(&mut ask);
-            partition.parked.push_back(Parked::Produce(ticket, ask));
-            return;
+    /// Makes an append now, or behind those that wait for memory. Its asker is told how it ended.
+    pub(super) fn submit(&mut self, now: Now, key: PartitionKey, append: Parked<S::Chunk>) {
+        if let Parked::Produce(_, ask) = &append
+            && (self.settings.cluster.is_some() || ask.enlisting.is_some())
+            && let Some(batch) =
+                ask.records.first_chunk().and_then(|header| Sequenced::of(&BatchHeader::decode(header)))
+            && let Some(partition) = self.by_key.get_mut(&key)
+        {
+            partition.producers.note_arrival(&batch);
         }
-        if let Outcome::Busy = self.try_produce(now, ticket, key, &mut ask) {
-            keep(&mut ask);
-            self.park(key, Parked::Produce(ticket, ask));
-        }
-    }
-
-    /// Appends a batch of our own.
-    pub(super) fn append_own(&mut self, key: PartitionKey, batch: Vec<u8>, then: CallBack) {
-        if let Outcome::Busy = self.try_own(key, &batch, then) {
-            self.park(key, Parked::Own(batch, then));
-        }
-    }
-
-    fn park(&mut self, key: PartitionKey, parked: Parked<S::Chunk>) {
-        if let Some(partition) = self.by_key.get_mut(&key) {
-            partition.parked.push_back(parked);
+        let is_behind = self.by_key.get(&key).is_some_and(|partition| !partition.parked.is_empty());
+        let left = if is_behind { Some(append) } else { self.attempt(now, key, append) };
+        if let Some(append) = left
+            && let Some(partition) = self.by_key.get_mut(&key)
+        {
+            partition.parked.push_back(append.kept());
             self.parked.insert(key);
         }
+    }
+
+    /// Gives the append back if storage has no memory for it.
+    fn attempt(&mut self, now: Now, key: PartitionKey, append: Parked<S::Chunk>) -> Option<Parked<S::Chunk>> {
+        let mut append = self.unless_unverified(key, append)?;
+        let outcome = match &mut append {
+            Parked::Produce(ticket, ask) => self.try_produce(now, *ticket, key, ask),
+            Parked::Own(batch, _, then) => self.try_own(key, batch, *then),
+            Parked::Marker(ticket, ask) => self.try_mark(now, *ticket, key, ask),
+        };
+        matches!(outcome, Outcome::Busy).then_some(append)
     }
 
     /// Tries again what storage had no memory for, in the order it came.
@@ -67,13 +75,9 @@ impl<S: Store> Partitions<S> {
         }
     }
 
-    fn retry_parked_of(&mut self, now: Now, key: PartitionKey) {
-        while let Some(mut parked) = self.by_key.get_mut(&key).and_then(|partition| partition.parked.pop_front()) {
-            let outcome = match &mut parked {
-                Parked::Produce(ticket, ask) => self.try_produce(now, *ticket, key, ask),
-                Parked::Own(batch, then) => self.try_own(key, batch, *then),
-            };
-            if let Outcome::Busy = outcome {
+    pub(super) fn retry_parked_of(&mut self, now: Now, key: PartitionKey) {
+        while let Some(parked) = self.by_key.get_mut(&key).and_then(|partition| partition.parked.pop_front()) {
+            if let Some(parked) = self.attempt(now, key, parked) {
                 if let Some(partition) = self.by_key.get_mut(&key) {
                     partition.parked.push_front(parked);
                     self.parked.insert(key);
@@ -126,7 +130,11 @@ impl<S: Store> Partitions<S> {
             }
             Ok(Verdict::Append(accepted)) => {
                 let taken = Taken::from(accepted);
-                if self.settings.cluster.is_some()
+                if let Err(failure) = partition.check_transaction(&taken, ask.enlisting.as_ref()) {
+                    self.tell_produced(ticket, Err(failure));
+                    return Outcome::Settled;
+                }
+                if (self.settings.cluster.is_some() || taken.is_transactional)
                     && taken.sequenced.is_some_and(|batch| partition.producers.doubts(&batch))
                 {
                     let message =
@@ -163,18 +171,28 @@ impl<S: Store> Partitions<S> {
     }
 
     fn try_own(&mut self, key: PartitionKey, batch: &[u8], then: CallBack) -> Outcome {
-        let Some(partition) = self.by_key.get_mut(&key) else {
-            self.appended.push_back((then, Err(ErrorCode::NotLeaderOrFollower)));
-            return Outcome::Settled;
-        };
-        if let Err(failure) = partition.check_appends(Acks::All) {
-            self.appended.push_back((then, Err(failure.code)));
-            return Outcome::Settled;
+        let checked = self.by_key.get(&key).ok_or(ErrorCode::NotLeaderOrFollower).and_then(|partition| {
+            partition.check_appends(Acks::All).map_err(|failure| failure.code)?;
+            let (view, _) = BatchView::parse(batch).map_err(|_| ErrorCode::UnknownServerError)?;
+            let is_fenced = partition.producers.is_fenced(view.producer_id(), view.producer_epoch());
+            if is_fenced { Err(ErrorCode::InvalidProducerEpoch) } else { Ok(()) }
+        });
+        match checked.and_then(|()| self.store_own(key, batch)) {
+            Ok(Outcome::Busy) => return Outcome::Busy,
+            Ok(Outcome::Settled) => {
+                if let Some(partition) = self.by_key.get_mut(&key) {
+                    wait(&mut partition.pending, partition.offsets.end, Waiter::CallBack(then));
+                }
+            }
+            Err(code) => self.appended.push_back((then, Err(code))),
         }
-        let Ok((view, _)) = BatchView::parse(batch) else {
-            self.appended.push_back((then, Err(ErrorCode::UnknownServerError)));
-            return Outcome::Settled;
-        };
+        Outcome::Settled
+    }
+
+    /// Puts a batch that this broker has made at the end of a log that takes appends.
+    pub(super) fn store_own(&mut self, key: PartitionKey, batch: &[u8]) -> Result<Outcome, ErrorCode> {
+        let partition = self.by_key.get_mut(&key).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let (view, _) = BatchView::parse(batch).map_err(|_| ErrorCode::UnknownServerError)?;
         let base_offset = partition.offsets.end;
         let append = Append {
             bytes: batch,
@@ -184,27 +202,30 @@ impl<S: Store> Partitions<S> {
             max_timestamp: view.max_timestamp(),
         };
         match self.store.append(partition.log, append) {
-            Ok(()) => {
-                partition.offsets.end = append.last_offset + 1;
-                wait(&mut partition.pending, partition.offsets.end, Waiter::CallBack(then));
-                if partition.is_replicated {
-                    self.unsent.insert(key);
-                }
-                Outcome::Settled
-            }
-            Err(AppendRefused::Busy) => Outcome::Busy,
+            Ok(()) => {}
+            Err(AppendRefused::Busy) => return Ok(Outcome::Busy),
             Err(AppendRefused::Fenced | AppendRefused::Full | AppendRefused::NoFiles | AppendRefused::NoMemory) => {
-                self.appended.push_back((then, Err(ErrorCode::KafkaStorageError)));
-                Outcome::Settled
+                return Err(ErrorCode::KafkaStorageError);
             }
         }
+        partition.offsets.end = append.last_offset + 1;
+        if let Some(mut noted) = ProducerBatch::of(&view) {
+            noted.header.base_offset = base_offset;
+            partition.producers.learn(&noted, view.max_timestamp());
+            partition.count_for_snapshot(batch.len());
+        }
+        if partition.is_replicated {
+            self.unsent.insert(key);
+        }
+        Ok(Outcome::Settled)
     }
 
     /// Ends a parked append that will not be tried again.
     pub(super) fn fail_parked(&mut self, parked: Parked<S::Chunk>, code: ErrorCode) {
         match parked {
             Parked::Produce(ticket, _) => self.tell_produced(ticket, Err(code.into())),
-            Parked::Own(_, then) => self.appended.push_back((then, Err(code))),
+            Parked::Own(_, _, then) => self.appended.push_back((then, Err(code))),
+            Parked::Marker(ticket, _) => self.tell(ticket, Tell::Marked(Err(code))),
         }
     }
 
@@ -274,17 +295,19 @@ struct Taken {
     max_timestamp: i64,
     append_time_ms: i64,
     sequenced: Option<Sequenced>,
+    is_transactional: bool,
 }
 
 impl From<Accepted<'_>> for Taken {
     fn from(accepted: Accepted<'_>) -> Taken {
-        let Accepted { bytes, last_offset_delta, max_timestamp, append_time_ms, sequenced } = accepted;
+        let Accepted { bytes, last_offset_delta, max_timestamp, append_time_ms, sequenced, is_transactional } =
+            accepted;
         let len = bytes.len();
         let rebuilt = match bytes {
             Cow::Borrowed(_) => None,
             Cow::Owned(rebuilt) => Some(rebuilt),
         };
-        Taken { rebuilt, bytes: len, last_offset_delta, max_timestamp, append_time_ms, sequenced }
+        Taken { rebuilt, bytes: len, last_offset_delta, max_timestamp, append_time_ms, sequenced, is_transactional }
     }
 }
 
@@ -306,6 +329,9 @@ fn store_taken<S: Store>(
     partition.offsets.end = last_offset + 1;
     if let Some(sequenced) = &taken.sequenced {
         partition.producers.record(sequenced, base_offset, max_timestamp, now_ms);
+        if taken.is_transactional {
+            partition.producers.transactions.add(sequenced.producer_id, sequenced.epoch, base_offset);
+        }
         partition.count_for_snapshot(taken.bytes);
     }
     Ok(Produced { base_offset, append_time_ms: taken.append_time_ms, log_start: partition.offsets.start })
@@ -317,8 +343,9 @@ fn storage_failure(refused: AppendRefused) -> Failure {
 
 impl<C> Partition<C> {
     /// Whether it takes appends that wait for `acks`.
-    fn check_appends(&self, acks: Acks) -> Result<(), Failure> {
+    pub(super) fn check_appends(&self, acks: Acks) -> Result<(), Failure> {
         let leader = self.leader()?;
+        self.check_online()?;
         if acks == Acks::All && !leader.has_min_isr() {
             return Err(Failure { message: Some(leader.shortfall()), ..ErrorCode::NotEnoughReplicas.into() });
         }
@@ -329,6 +356,33 @@ impl<C> Partition<C> {
             });
         }
         Ok(())
+    }
+
+    /// Whether a batch fits the transaction that its producer has open, or may begin one.
+    fn check_transaction(&self, taken: &Taken, enlisting: Option<&Enlisting>) -> Result<(), Failure> {
+        let Some(Sequenced { producer_id, epoch, first, .. }) = taken.sequenced else { return Ok(()) };
+        let refuse = |code, why: &str| Err(failure(code, format!("producer {producer_id}: {why}")));
+        match enlisting {
+            _ if !taken.is_transactional => match self.producers.transactions.open_of(producer_id) {
+                Some(_) => {
+                    refuse(ErrorCode::InvalidTxnState, "its open transaction has to end before it writes outside one")
+                }
+                None => Ok(()),
+            },
+            None => refuse(
+                ErrorCode::TransactionalIdAuthorizationFailed,
+                "a transactional batch needs a request with a transactional id",
+            ),
+            Some(_) if self.producers.is_in_transaction(producer_id, epoch) => Ok(()),
+            Some(Enlisting { is_verified: false, .. }) => {
+                refuse(ErrorCode::InvalidTxnState, "this partition is not in its transaction")
+            }
+            // Each of these transactions has an epoch of its own, and so begins with sequence 0.
+            Some(Enlisting { adds: true, .. }) if first != 0 && !self.producers.has_batches(producer_id) => {
+                Err(misplaced(&SequenceError::OutOfOrder { producer_id, expected: 0, got: first }))
+            }
+            Some(_) => Ok(()),
+        }
     }
 
     /// The log ends at `end` now: forgets what was known of the batches behind it.
@@ -342,7 +396,7 @@ impl<C> Partition<C> {
     /// An idempotent producer's batch of so many bytes was appended.
     pub(super) fn count_for_snapshot(&mut self, bytes: usize) {
         self.snapshots.bytes_since += bytes as u64;
-        if self.snapshots.bytes_since >= SNAPSHOT_INTERVAL_BYTES {
+        if self.snapshots.bytes_since >= SNAPSHOT_INTERVAL_BYTES.max(self.snapshots.size_bytes * SNAPSHOT_SHARE) {
             self.take_snapshot();
         }
     }
@@ -350,7 +404,8 @@ impl<C> Partition<C> {
     /// Takes the producers' state as of the log's end; it is kept once all of that is durable. A crash in between must not
     /// find state of records that are gone.
     pub(super) fn take_snapshot(&mut self) {
-        self.snapshots.taken = Some((self.offsets.end, snapshot::encode(&self.producers)));
-        self.snapshots.bytes_since = 0;
+        let state = snapshot::encode(&self.producers);
+        (self.snapshots.bytes_since, self.snapshots.size_bytes) = (0, state.len() as u64);
+        self.snapshots.taken = (state.len() <= SNAPSHOT_BYTES_MAX).then_some((self.offsets.end, state));
     }
 }

@@ -1,8 +1,9 @@
-//! Appends of the broker's own: group offsets and metadata records, followed by a call back once they are durable.
+//! Appends of the broker's own: records of coordinators and of the metadata, followed by a call back once they are durable.
 
-use super::ask::Tell;
+use super::ask::{Enlisting, Tell};
 use super::state::{Parked, Waiter};
 use super::{PartitionKey, Partitions};
+use crate::io::Now;
 use crate::store::Store;
 use protocol::ErrorCode;
 
@@ -11,28 +12,39 @@ use protocol::ErrorCode;
 pub enum CallBack {
     /// This shard's group coordinator.
     Group(u64),
+    /// The same, of a marker in one of its partitions.
+    Marker {
+        /// Of `__consumer_offsets`.
+        partition: i32,
+        /// Whose transaction has ended.
+        producer_id: i64,
+        /// Its offsets count.
+        is_commit: bool,
+    },
+    /// This shard's transaction coordinator.
+    Transaction(u64),
     /// The controller, on shard 0.
     Controller(u64),
 }
 
 impl<S: Store> Partitions<S> {
     /// Appends one batch of our own. Offsets are assigned here; `then` comes out of [`Partitions::poll_appended`] exactly once.
-    pub(crate) fn append_then(&mut self, target: PartitionKey, batch: Vec<u8>, then: CallBack) {
-        let Some(partition) = self.by_key.get_mut(&target) else {
-            self.appended.push_back((then, Err(ErrorCode::NotLeaderOrFollower)));
-            return;
-        };
-        if !partition.parked.is_empty() {
-            partition.parked.push_back(Parked::Own(batch, then));
-            return;
-        }
-        self.append_own(target, batch, then);
+    pub(crate) fn append_then(
+        &mut self,
+        now: Now,
+        target: PartitionKey,
+        batch: Vec<u8>,
+        enlisting: Option<Enlisting>,
+        then: CallBack,
+    ) {
+        self.submit(now, target, Parked::Own(batch, enlisting, then));
     }
 
     /// Tells a waiter that its records are as safe as it wanted them.
     pub(super) fn release(&mut self, key: PartitionKey, waiter: Waiter) {
         match waiter {
             Waiter::Produce(ticket, produced) => self.tell_produced(ticket, Ok(produced)),
+            Waiter::Marker(ticket) => self.tell(ticket, Tell::Marked(Ok(()))),
             Waiter::CallBack(then) => self.appended.push_back((then, Ok(()))),
             Waiter::Replay(of) => self.start_replay(key, of, 0),
             Waiter::Lookup(ticket, ask, offset) => self.look_from(ticket, key, &ask, offset),
@@ -42,6 +54,7 @@ impl<S: Store> Partitions<S> {
     pub(super) fn fail_waiter(&mut self, waiter: Waiter, code: ErrorCode) {
         match waiter {
             Waiter::Produce(ticket, _) => self.tell_produced(ticket, Err(code.into())),
+            Waiter::Marker(ticket) => self.tell(ticket, Tell::Marked(Err(code))),
             Waiter::CallBack(then) => self.appended.push_back((then, Err(code))),
             // The next leader reads the log.
             Waiter::Replay(_) => {}

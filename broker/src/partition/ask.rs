@@ -5,8 +5,10 @@ use super::PartitionKey;
 use super::producers::Active;
 use crate::io::ShardId;
 use crate::log_dirs::DirId;
-use crate::store::{AbortedTransaction, Chunk};
+use crate::store::Chunk;
 use protocol::ErrorCode;
+use protocol::batch::{AbortedTransaction, Marker};
+use std::sync::Arc;
 
 pub use crate::replication::leader::ReplicaFetch;
 
@@ -32,6 +34,8 @@ pub type TellPart<C> = (PartTicket, Tell<C>);
 pub enum Ask<C> {
     /// Append a record set.
     Produce(ProduceAsk<C>),
+    /// End a transaction.
+    Mark(MarkAsk),
     /// Read batches, and watch for more if there are too few.
     Fetch(FetchAsk),
     /// Find an offset by time or by name.
@@ -66,6 +70,8 @@ pub enum Ask<C> {
 pub enum Tell<C> {
     /// To [`Ask::Produce`].
     Produced(Result<Produced, Failure>),
+    /// To [`Ask::Mark`]: the marker is committed.
+    Marked(Result<(), ErrorCode>),
     /// To [`Ask::Fetch`]; comes again while the partition is watched.
     Fetched(Fetched<C>),
     /// To [`Ask::ListOffset`].
@@ -93,6 +99,45 @@ pub struct ProduceAsk<C> {
     pub zstd_allowed: bool,
     /// Whether the records may be a message set: up to Produce 2. They are made a batch before anything else.
     pub message_set: bool,
+    /// Where the request has a transactional id.
+    pub enlisting: Option<Enlisting>,
+}
+
+/// How a partition comes to be in the transaction of a batch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Enlisting {
+    /// The transactional id.
+    pub id: Arc<str>,
+    /// The broker adds it (KIP-890); otherwise the client has, which is verified.
+    pub adds: bool,
+    /// The coordinator has said so, or need not be asked.
+    pub is_verified: bool,
+}
+
+/// What a partition asks the coordinator of a transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Question {
+    pub(crate) key: PartitionKey,
+    /// A number of the partitions'.
+    pub(crate) token: u64,
+    pub(crate) producer_id: i64,
+    pub(crate) epoch: i16,
+    pub(crate) enlisting: Enlisting,
+}
+
+/// One marker to append.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MarkAsk {
+    /// Whose transaction it ends.
+    pub producer_id: i64,
+    /// The producer's epoch from here on.
+    pub epoch: i16,
+    /// How, and by whose word.
+    pub marker: Marker,
+    /// That epoch is above the transaction's (KIP-890), so that a marker which comes again cannot end the next one.
+    pub bumps_epoch: bool,
+    /// There may be a newer coordinator. Not so for that of a node that is alone, whatever epochs another broker has left.
+    pub may_be_stale: bool,
 }
 
 /// What a producer waits for.
@@ -180,6 +225,8 @@ pub struct Fetched<C> {
     pub code: ErrorCode,
     /// Exclusive end of what may be read, -1 with an error.
     pub high_watermark: i64,
+    /// The same for readers of committed records.
+    pub last_stable_offset: i64,
     /// First offset of the log, -1 with an error.
     pub log_start: i64,
     /// The client's last epoch ended here: it has records that this log has not.
@@ -202,6 +249,7 @@ impl<C: Chunk> Fetched<C> {
         Fetched {
             code,
             high_watermark: -1,
+            last_stable_offset: -1,
             log_start: -1,
             diverging: None,
             aborted: Vec::new(),
@@ -227,6 +275,8 @@ pub struct ListAsk {
     pub current_epoch: i32,
     /// -1 for a consumer, -2 for a tool that may ask any replica, or the follower that asks.
     pub replica_id: i32,
+    /// The log ends at its last stable offset.
+    pub read_committed: bool,
 }
 
 /// An offset that was found; all -1 when there is none.

@@ -41,6 +41,13 @@ impl<C> Disk<C> {
         self.waits.retain(|_, wait| !matches!(wait, DiskWait::Replay(of) if *of == log));
     }
 
+    /// Whether a fetch of committed records waits for a read of that partition.
+    pub(super) fn is_fetching(&self, partition: PartitionKey) -> bool {
+        self.waits
+            .values()
+            .any(|wait| matches!(wait, DiskWait::Fetch { key, ask, .. } if *key == partition && ask.read_committed))
+    }
+
     fn close(&mut self, ticket: u64) -> Option<DiskWait<C>> {
         self.waits.remove(&ticket)
     }

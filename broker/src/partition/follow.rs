@@ -1,15 +1,15 @@
 //! Following: what a replica asks its leader for, and what it does with the answer. It cuts its log by epochs alone, and takes a high
 //! watermark only from an answer that found no difference between the logs.
 
-use super::producers::{Producers, Sequenced};
-use super::state::{Health, Partition, Role};
+use super::producers::Producers;
+use super::state::{Partition, Role};
 use super::{PartitionKey, Partitions};
 use crate::io::{Now, Timer};
 use crate::limits::FETCH_PAUSE_MS;
 use crate::replication::session::{is_setback, place};
 use crate::store::{AppendRefused, Store, VerbatimRefused};
 use protocol::ErrorCode;
-use protocol::batch::iter_batches;
+use protocol::batch::{ProducerBatch, iter_batches};
 use protocol::messages::fetch::{FetchPartition, PartitionData};
 
 /// A follower's state in one leader epoch.
@@ -35,8 +35,6 @@ enum Setback {
     Leader(ErrorCode),
     #[error(transparent)]
     Store(#[from] VerbatimRefused),
-    #[error("it has transactions, which are not supported")]
-    Transactions,
 }
 
 impl From<AppendRefused> for Setback {
@@ -143,13 +141,6 @@ impl<S: Store> Partitions<S> {
             Err(Setback::Store(VerbatimRefused::Log(AppendRefused::Busy))) => {
                 follower.paused_until_ms = self.now_ms + FETCH_PAUSE_MS
             }
-            Err(setback @ Setback::Transactions) => {
-                tracing::error!(
-                    "{name}-{} is not replicated here: {setback}. Move the replica to another broker",
-                    key.index
-                );
-                self.worsen(key, Health::OutOfService);
-            }
             Err(setback) => {
                 if follower.pause_ms == longest_ms && !std::mem::replace(&mut follower.has_warned, true) {
                     tracing::warn!("{name}-{} does not catch up: {setback}", key.index);
@@ -219,17 +210,15 @@ fn take<S: Store>(
         let offsets = partition.offsets;
         if batch.leader_epoch() > partition.leader_epoch {
             return Err(Setback::Leader(ErrorCode::FencedLeaderEpoch));
-        } else if batch.is_transactional() {
-            return Err(Setback::Transactions);
         } else if offsets.start == offsets.end && (0..offsets.end).contains(&batch.base_offset()) {
             return begin_again(store, partition, batch.base_offset(), offsets.end);
         }
         store.append_verbatim(partition.log, &batch)?;
         partition.offsets.end = batch.next_offset();
-        if let Some(sequenced) = Sequenced::of(batch.header())
+        if let Some(noted) = ProducerBatch::of(&batch)
             && !marks::planted!("follower: learn no producers")
         {
-            partition.producers.record(&sequenced, batch.base_offset(), batch.max_timestamp(), now.wall_ms);
+            partition.producers.learn(&noted, now.wall_ms);
             partition.count_for_snapshot(batch.size_bytes());
         }
     }

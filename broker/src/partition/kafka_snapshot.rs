@@ -3,38 +3,32 @@
 //!
 //! ```text
 //! version i16 = 1 · crc-32c u32 of what follows · count i32 · count × { producer id i64 · epoch i16 · last sequence i32 ·
-//!     last offset i64 · records of its last batch less one i32 · timestamp i64 · coordinator epoch i32 = -1 · open transaction i64 = -1 }
+//!     last offset i64 · records of its last batch less one i32 · timestamp i64 · coordinator epoch i32 · first offset of its open transaction i64 }
 //! ```
 //! Big-endian (`ProducerSnapshot.json`). Kafka keeps one batch of each producer there.
 
-use super::lifecycle::{RecoveredLog, recover_producers};
 use super::producers::Producers;
 use protocol::crc::crc32c;
 
 const VERSION: i16 = 1;
-/// Stands for no coordinator and for no transaction.
-const NONE: i64 = -1;
 
-/// The bytes of Kafka's snapshot of the producers in `log` at its end. `now_ms` is the wall clock.
-pub fn kafka_snapshot(log: &RecoveredLog, now_ms: i64) -> Vec<u8> {
-    encode(&recover_producers(log, now_ms))
-}
-
-fn encode(producers: &Producers) -> Vec<u8> {
+/// The bytes of Kafka's snapshot of `producers`. What one of them does not have is -1.
+pub fn encode(producers: &Producers) -> Vec<u8> {
     let mut body = Vec::new();
     let mut count = 0_i32;
-    for (id, producer) in producers.iter() {
-        let Some(last) = producer.batches.back() else { continue };
+    for active in producers.active() {
         count += 1;
-        let records_less_one = i32::try_from(last.last_offset - last.base_offset).unwrap_or(i32::MAX);
-        body.extend_from_slice(&id.to_be_bytes());
-        body.extend_from_slice(&producer.epoch.to_be_bytes());
-        body.extend_from_slice(&last.last.to_be_bytes());
-        body.extend_from_slice(&last.last_offset.to_be_bytes());
+        let (base_offset, last_offset) =
+            producers.last_batch(active.producer_id).map_or((-1, -1), |it| (it.base_offset, it.last_offset));
+        let records_less_one = i32::try_from(last_offset - base_offset).unwrap_or(i32::MAX);
+        body.extend_from_slice(&active.producer_id.to_be_bytes());
+        body.extend_from_slice(&active.epoch.to_be_bytes());
+        body.extend_from_slice(&active.last_sequence.to_be_bytes());
+        body.extend_from_slice(&last_offset.to_be_bytes());
         body.extend_from_slice(&records_less_one.to_be_bytes());
-        body.extend_from_slice(&last.timestamp.to_be_bytes());
-        body.extend_from_slice(&(NONE as i32).to_be_bytes());
-        body.extend_from_slice(&NONE.to_be_bytes());
+        body.extend_from_slice(&active.last_timestamp.to_be_bytes());
+        body.extend_from_slice(&active.coordinator_epoch.to_be_bytes());
+        body.extend_from_slice(&active.transaction_start.to_be_bytes());
     }
     let body = [&count.to_be_bytes()[..], &body].concat();
     [&VERSION.to_be_bytes()[..], &crc32c(&body).to_be_bytes(), &body].concat()

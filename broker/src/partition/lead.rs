@@ -26,6 +26,7 @@ impl<S: Store> Partitions<S> {
         };
         let Some(upto) = committed.filter(|upto| *upto > partition.high_watermark) else { return };
         partition.high_watermark = upto;
+        partition.producers.transactions.settle(upto);
         if self.settings.cluster.is_some() {
             self.store.retain_from(partition.log, upto);
         }

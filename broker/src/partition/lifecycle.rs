@@ -3,14 +3,14 @@
 use super::accept::AppendRules;
 
 use super::follow::Follower;
-use super::producers::{Producers, Sequenced};
+use super::producers::Producers;
 use super::state::{Health, Partition, Role};
 use super::{METADATA_LOG, PartitionKey, Partitions, snapshot};
 use crate::io::Now;
 use crate::limits::PRODUCER_CHECK_INTERVAL_MS;
-use crate::store::{Home, LogId, LogSettings, LogSpec, Store, StoreEvent};
+use crate::store::{CompactionTerms, Home, LogId, LogSettings, LogSpec, Store, StoreEvent};
 use protocol::Uuid;
-use protocol::batch::{BatchHeader, HEADER_LEN};
+use protocol::batch::ProducerBatch;
 use std::sync::Arc;
 
 /// A log that recovery found, for [`Broker::adopt`](crate::Broker::adopt).
@@ -26,8 +26,8 @@ pub struct RecoveredLog {
     pub partition: i32,
     /// The newest usable state that [`Store::put_snapshot`] kept, with the offset that it covers up to.
     pub snapshot: Option<(i64, Vec<u8>)>,
-    /// The headers of all batches from the snapshot's offset on, or of all batches.
-    pub headers: Vec<[u8; HEADER_LEN]>,
+    /// All batches with a producer id from the snapshot's offset on, or from the log's start.
+    pub batches: Vec<ProducerBatch>,
 }
 
 /// A recovered log that the metadata image has not named yet.
@@ -55,7 +55,17 @@ impl<S: Store> Partitions<S> {
         let mut adopted = Adopted::of(found.log, &found.topic);
         // What the metadata log has is the controller's to recover.
         if key != METADATA_LOG {
-            adopted.producers = recover_producers(found, now.wall_ms);
+            match recover_producers(found, self.store.first_dirty(found.log), now.wall_ms) {
+                Ok(producers) => adopted.producers = producers,
+                // Without it aborted records would be served as committed.
+                Err(error) => {
+                    let RecoveredLog { topic, partition, .. } = found;
+                    tracing::error!(
+                        "{topic}-{partition} is out of service: {error}. Remove its .rsnap files and start again"
+                    );
+                    adopted.is_offline = true;
+                }
+            }
             adopted.snapshot = found.snapshot.as_ref().map(|(upto, _)| *upto);
         }
         self.adopted.insert(key, adopted);
@@ -125,6 +135,8 @@ impl<S: Store> Partitions<S> {
                 partition.health = Health::Fenced;
             }
         }
+        partition.producers.transactions.settle(partition.high_watermark);
+        partition.producers.transactions.trim(partition.offsets.start, self.store.first_dirty(log));
         self.by_log.insert(log, key);
         self.by_key.insert(key, partition);
     }
@@ -188,6 +200,7 @@ impl<S: Store> Partitions<S> {
     fn start_moved(&mut self, key: PartitionKey, start: i64) {
         let Some(partition) = self.by_key.get_mut(&key) else { return };
         partition.offsets.start = partition.offsets.start.max(start);
+        partition.producers.transactions.trim(partition.offsets.start, self.store.first_dirty(partition.log));
         // A fetch that waits below the new start has to learn that its offset is gone.
         self.wake(key);
     }
@@ -199,7 +212,7 @@ impl<S: Store> Partitions<S> {
         }
         let Some(partition) = self.by_key.get_mut(&key) else { return };
         let end = partition.offsets.end;
-        if partition.snapshots.kept == Some(end) || partition.is_truncating {
+        if partition.snapshots.kept == Some(end) || partition.is_truncating || partition.is_offline {
             return;
         }
         partition.take_snapshot();
@@ -208,11 +221,19 @@ impl<S: Store> Partitions<S> {
         }
     }
 
-    /// What is below the high watermark may be compacted; a producer's last batch stays, for its sequence numbers.
+    /// What is below the last stable offset may be compacted; a producer's last batch stays, for its sequence numbers.
     fn compact(&mut self, key: PartitionKey) {
-        let Some(partition) = self.by_key.get_mut(&key) else { return };
+        // Of one that is offline it is unknown what was aborted.
+        let Some(partition) = self.by_key.get_mut(&key).filter(|partition| !partition.is_offline) else { return };
+        // A read that is out may bring records that the last pass has removed.
+        if !self.disk.is_fetching(key) {
+            partition.producers.transactions.trim(partition.offsets.start, self.store.first_dirty(partition.log));
+        }
         let last_batches = partition.producers.last_offsets().collect();
-        self.store.compact(partition.log, partition.high_watermark, last_batches);
+        let aborted = partition.producers.transactions.aborted();
+        let aborted = aborted.filter(|_| !marks::planted!("partition: let compaction count aborted records")).collect();
+        self.store
+            .compact(partition.log, CompactionTerms { upto: partition.last_stable_offset(), last_batches, aborted });
     }
 
     fn keep_snapshot(&mut self, key: PartitionKey) {
@@ -256,24 +277,27 @@ impl<S: Store> Partitions<S> {
     }
 }
 
-/// The producers as of the log's end: the snapshot, and the batches behind it.
-pub(super) fn recover_producers(found: &RecoveredLog, now_ms: i64) -> Producers {
-    let mut producers = Producers::default();
-    let mut from = 0;
-    if let Some((upto, state)) = &found.snapshot {
-        match snapshot::decode(state) {
-            Ok(decoded) => (producers, from) = (decoded, *upto),
-            Err(error) => tracing::warn!(log = found.log.0, upto, %error, "producer snapshot not usable"),
-        }
+/// The producers as of the log's end: the snapshot, and the batches behind it. `first_dirty` is [`Store::first_dirty`].
+pub fn recover_producers(
+    found: &RecoveredLog,
+    first_dirty: i64,
+    now_ms: i64,
+) -> Result<Producers, snapshot::SnapshotError> {
+    let (mut producers, from) = match &found.snapshot {
+        Some((upto, state)) => (snapshot::decode(state)?, *upto),
+        None => (Producers::default(), 0),
+    };
+    // What the batches show is there, whatever was compacted.
+    producers.transactions.trim(0, first_dirty);
+    if marks::planted!("partition: forget the aborted transactions at a start") {
+        producers.transactions.aborted.clear();
     }
-    for bytes in &found.headers {
-        let header = BatchHeader::decode(bytes);
-        if marks::planted!("broker: forget the batches behind a snapshot") && from > 0 {
-            continue;
-        }
-        if let Some(batch) = Sequenced::of(&header).filter(|_| header.base_offset >= from) {
-            producers.record(&batch, header.base_offset, header.max_timestamp, now_ms);
-        }
+    if !(marks::planted!("broker: forget the batches behind a snapshot") && from > 0) {
+        found
+            .batches
+            .iter()
+            .filter(|it| it.header.base_offset >= from)
+            .for_each(|batch| producers.learn(batch, now_ms));
     }
-    if marks::planted!("broker: forget the producers at a start") { Producers::default() } else { producers }
+    Ok(if marks::planted!("broker: forget the producers at a start") { Producers::default() } else { producers })
 }

@@ -68,7 +68,7 @@ impl<S: Store> Partitions<S> {
             let Some(partition) = self.by_key.get(&key) else {
                 return self.tell(ticket, Tell::Listed(Err(self.absent())));
             };
-            let upto = partition.high_watermark;
+            let upto = partition.readable_end(ask.read_committed);
             let range = ReadRange { from: offset, upto, max_bytes: LOOKUP_BYTES, at_least_one: true };
             let look = match self.store.read(partition.log, range) {
                 StoreRead::Bytes(pieces) => look_into(partition, ask, &pieces),
@@ -197,7 +197,11 @@ fn named<S: Store>(store: &S, partition: &Partition<S::Chunk>, ask: &ListAsk) ->
         LATEST if ask.replica_id >= 0 => {
             Some(Listed { timestamp: -1, offset: offsets.end, epoch: partition.leader_epoch })
         }
-        LATEST => Some(Listed { timestamp: -1, offset: partition.high_watermark, epoch: partition.leader_epoch }),
+        LATEST => Some(Listed {
+            timestamp: -1,
+            offset: partition.readable_end(ask.read_committed),
+            epoch: partition.leader_epoch,
+        }),
         EARLIEST | EARLIEST_LOCAL => {
             let epoch = epoch_at(store, partition, offsets.start);
             Some(Listed { timestamp: -1, offset: offsets.start, epoch })
@@ -257,10 +261,10 @@ fn look_into<C: Chunk>(partition: &Partition<C>, ask: &ListAsk, pieces: &[C]) ->
     };
     let damaged = |_| ErrorCode::CorruptMessage;
     let (batch, _) = BatchView::parse(bytes).map_err(damaged)?;
-    let mut best: Option<Listed> = None;
+    let (mut best, end) = (None::<Listed>, partition.readable_end(ask.read_committed));
     batch
         .each_timestamp(&Limits::default(), |offset, timestamp| {
-            if offset < partition.offsets.start || offset >= partition.high_watermark {
+            if offset < partition.offsets.start || offset >= end {
                 return;
             }
             let is_better = match ask.timestamp {
@@ -275,7 +279,7 @@ fn look_into<C: Chunk>(partition: &Partition<C>, ask: &ListAsk, pieces: &[C]) ->
     let next = batch.next_offset();
     match best {
         Some(best) => Ok(Look::Found(best)),
-        None if ask.timestamp >= 0 && next < partition.high_watermark => Ok(Look::Onward(next)),
+        None if ask.timestamp >= 0 && next < end => Ok(Look::Onward(next)),
         None => Ok(Look::Found(Listed::NONE)),
     }
 }

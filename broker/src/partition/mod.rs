@@ -5,6 +5,7 @@
 //! appended, [`append`] does it, [`read`] serves fetches, [`lookup`] finds offsets, [`replay`] reads an internal log for its
 //! owner. [`lifecycle`] opens and removes partitions and hears of storage. [`convert`] and [`restore`] rebuild batches for
 //! clients that cannot have them as they are. In a cluster [`role`] says what a replica is, [`lead`] commits and [`follow`] copies.
+//! [`transactions`] are known of the log; [`verify`] lets one begin, and [`mark`] ends it.
 
 pub mod ask;
 
@@ -16,8 +17,9 @@ mod disk;
 pub(crate) mod follow;
 pub mod kafka_snapshot;
 mod lead;
-pub(crate) mod lifecycle;
+pub mod lifecycle;
 pub(crate) mod lookup;
+mod mark;
 pub mod producers;
 mod read;
 pub mod replay;
@@ -26,6 +28,8 @@ pub(crate) mod restore;
 mod role;
 pub mod snapshot;
 mod state;
+pub mod transactions;
+mod verify;
 
 pub use role::ReplicaState;
 
@@ -36,12 +40,12 @@ use crate::replication::throttle::Throttle;
 use crate::settings::BrokerSettings;
 use crate::store::{LogId, ReadRange, Store};
 use append_then::CallBack;
-use ask::{Ask, AskPart, PartTicket, Tell};
+use ask::{Ask, AskPart, PartTicket, Question, Tell};
 use disk::Disk;
 use lifecycle::Adopted;
 use protocol::{ErrorCode, Uuid};
 use replay::{Replay, ReplayOf};
-use state::Partition;
+use state::{Parked, Partition};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -69,6 +73,8 @@ pub(crate) enum PartitionOutput<C> {
     ReadDisk { ticket: u64, log: LogId, range: ReadRange, may_be_empty: bool },
     /// Find a batch by time, then call [`Partitions::time_found`]. See [`Effect::FindTime`](crate::Effect::FindTime).
     FindTime { ticket: u64, log: LogId, timestamp: i64 },
+    /// Ask a transaction's coordinator, then call [`Partitions::verified`].
+    Verify(Question),
     /// Whole batches of an internal log, for its owner.
     Replay(ReplayOf, C),
     /// The owner has all batches of its log, or the log cannot be read.
@@ -102,6 +108,8 @@ pub(crate) struct Partitions<S: Store> {
     /// Appends of our own that ended and whose asker was not called yet.
     appended: VecDeque<(CallBack, Result<(), ErrorCode>)>,
     producers_checked_ms: u64,
+    /// How often a coordinator was asked.
+    questions: u64,
     /// The time of this turn, in monotonic milliseconds.
     pub(crate) now_ms: u64,
     /// What the last run wrote down, of partitions that are not open yet.
@@ -134,6 +142,7 @@ impl<S: Store> Partitions<S> {
             replays: BTreeMap::new(),
             appended: VecDeque::new(),
             producers_checked_ms: 0,
+            questions: 0,
             now_ms: 0,
             checkpointed: HighWatermarks::default(),
             unsent: BTreeSet::new(),
@@ -158,6 +167,11 @@ impl<S: Store> Partitions<S> {
     /// The open partition that has this log.
     pub(crate) fn key_of(&self, log: LogId) -> Option<PartitionKey> {
         self.by_log.get(&log).copied()
+    }
+
+    /// The epoch in which an open partition is led or followed.
+    pub(crate) fn leader_epoch(&self, key: &PartitionKey) -> Option<i32> {
+        self.by_key.get(key).map(|partition| partition.leader_epoch)
     }
 
     /// The log of a partition that would take a batch of so many bytes as it comes, now. A promise of nothing.
@@ -190,7 +204,8 @@ impl<S: Store> Partitions<S> {
         for (slot, key, ask) in parts {
             let ticket = PartTicket { shard, gather, slot };
             match ask {
-                Ask::Produce(ask) => self.produce(now, ticket, key, ask),
+                Ask::Produce(ask) => self.submit(now, key, Parked::Produce(ticket, ask)),
+                Ask::Mark(ask) => self.submit(now, key, Parked::Marker(ticket, ask)),
                 Ask::Fetch(ask) => fetches.push((ticket, key, ask)),
                 Ask::ListOffset(ask) => self.list_offset(ticket, key, ask),
                 Ask::ListSegments { timestamp, count_max } => self.list_segments(ticket, key, timestamp, count_max),

@@ -1,10 +1,11 @@
 //! What a partition remembers of its idempotent producers: the epoch, and the last five batches with their offsets.
 //!
 //! Here: telling a new batch from a repeated, an old and a misplaced one. Sequences count records and wrap from 2^31 - 1 to 0.
-//! The bytes of a snapshot are in `snapshot`; transactions are not here.
+//! The bytes of a snapshot are in `snapshot`.
 
+use super::transactions::Transactions;
 use crate::limits::{PRODUCER_BATCHES_MAX, PRODUCERS_PER_PARTITION_MAX};
-use protocol::batch::{BatchHeader, NO_PRODUCER_ID};
+use protocol::batch::{BatchHeader, NO_PRODUCER_ID, ProducerBatch};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The producer fields of one batch.
@@ -58,6 +59,10 @@ pub struct Active {
     pub last_sequence: i32,
     /// Largest timestamp of its last batch, milliseconds.
     pub last_timestamp: i64,
+    /// Of its last marker, -1 before the first.
+    pub coordinator_epoch: i32,
+    /// First offset of its open transaction, -1 without one.
+    pub transaction_start: i64,
 }
 
 /// Why a sequenced batch is not appended.
@@ -99,8 +104,17 @@ pub(super) struct Producer {
     pub(super) epoch: i16,
     /// Wall clock of the last append, milliseconds.
     pub(super) seen_ms: i64,
-    /// Oldest first, never empty.
+    /// Of that epoch, oldest first. Empty only beside a marker.
     pub(super) batches: VecDeque<Remembered>,
+    pub(super) marker: Option<LastMarker>,
+}
+
+/// The newest marker of a producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct LastMarker {
+    pub(super) offset: i64,
+    pub(super) timestamp: i64,
+    pub(super) coordinator_epoch: i32,
 }
 
 /// All producers of one partition.
@@ -112,8 +126,10 @@ pub struct Producers {
     /// Producers of which storage dropped everything that was remembered: when they were seen, their epoch, and the sequence
     /// of the first batch dropped. What comes behind it must not be taken before it.
     dropped: BTreeMap<i64, (i64, i16, i32)>,
-    /// Unknown producers that were told to send again, with the epoch and sequence that they began at.
-    doubted: BTreeMap<i64, (i16, i32)>,
+    /// Unknown producers that have sent something: the epoch, the lowest sequence, and whether that has come more than once.
+    doubted: BTreeMap<i64, (i16, i32, bool)>,
+    /// What they have begun and ended.
+    pub transactions: Transactions,
 }
 
 /// The sequence after `last`.
@@ -153,6 +169,9 @@ impl Producers {
                 got => Err(SequenceError::OutOfOrder { producer_id, expected: 0, got }),
             };
         }
+        if known.batches.is_empty() {
+            return self.check_dropped(batch).map(|()| None);
+        }
         if marks::planted!("broker: store a repeated batch again") {
             return Ok(None);
         }
@@ -166,20 +185,46 @@ impl Producers {
     ///
     /// In a cluster a producer's first batches may have gone to an earlier leader, or been refused, while later ones arrive. Clients send
     /// again in order: so an unknown producer may start above 0 only with the lowest batch that it has sent, the second time.
-    pub fn doubts(&mut self, batch: &Sequenced) -> bool {
-        let start = (batch.epoch, batch.first);
-        if batch.first == 0
-            || self.by_id.contains_key(&batch.producer_id)
-            || self.doubted.get(&batch.producer_id) == Some(&start)
-        {
-            return false;
+    pub fn doubts(&self, batch: &Sequenced) -> bool {
+        batch.first != 0
+            && !self.has_batches(batch.producer_id)
+            && self.doubted.get(&batch.producer_id) != Some(&(batch.epoch, batch.first, true))
+    }
+
+    /// `batch` has come, whatever becomes of it: if it is refused, none behind it may pass for its producer's first.
+    pub fn note_arrival(&mut self, batch: &Sequenced) {
+        if self.has_batches(batch.producer_id) {
+            return;
         }
         if self.doubted.len() >= PRODUCERS_PER_PARTITION_MAX {
             self.doubted.clear();
         }
-        let lowest = self.doubted.entry(batch.producer_id).or_insert(start);
-        *lowest = if lowest.0 == batch.epoch { start.min(*lowest) } else { start };
-        true
+        match self.doubted.get_mut(&batch.producer_id) {
+            Some((epoch, lowest, is_again)) if *epoch == batch.epoch && *lowest <= batch.first => {
+                *is_again |= *lowest == batch.first
+            }
+            _ => _ = self.doubted.insert(batch.producer_id, (batch.epoch, batch.first, false)),
+        }
+    }
+
+    /// Whether it is known which sequence a producer has to go on with.
+    pub(super) fn has_batches(&self, producer_id: i64) -> bool {
+        self.by_id.get(&producer_id).is_some_and(|known| !known.batches.is_empty())
+    }
+
+    /// Whether a newer epoch of the producer is known.
+    pub(super) fn is_fenced(&self, producer_id: i64, epoch: i16) -> bool {
+        self.by_id.get(&producer_id).is_some_and(|known| epoch < known.epoch)
+    }
+
+    /// Whether the producer has a transaction open in that epoch.
+    pub(super) fn is_in_transaction(&self, producer_id: i64, epoch: i16) -> bool {
+        self.transactions.open_of(producer_id).is_some_and(|open| open.epoch == epoch)
+    }
+
+    /// That of a producer's last marker, -1 before the first.
+    pub(super) fn coordinator_epoch(&self, producer_id: i64) -> i32 {
+        self.by_id.get(&producer_id).and_then(|known| known.marker).map_or(-1, |marker| marker.coordinator_epoch)
     }
 
     fn check_dropped(&self, batch: &Sequenced) -> Result<(), SequenceError> {
@@ -201,37 +246,57 @@ impl Producers {
             last_offset: base_offset + i64::from(distance(batch.first, batch.last)),
             timestamp,
         };
-        let mut batches = VecDeque::new();
-        if let Some(old) = self.take(batch.producer_id)
-            && old.epoch == batch.epoch
-        {
-            batches = old.batches;
+        let mut producer = self.take_in_epoch(batch.producer_id, batch.epoch, now_ms);
+        if producer.batches.len() == PRODUCER_BATCHES_MAX {
+            producer.batches.pop_front();
         }
-        if batches.len() == PRODUCER_BATCHES_MAX {
-            batches.pop_front();
+        producer.batches.push_back(remembered);
+        self.put(batch.producer_id, producer);
+    }
+
+    /// Takes in the log's next batch, of whatever kind.
+    pub fn learn(&mut self, batch: &ProducerBatch, now_ms: i64) {
+        let BatchHeader { producer_id, producer_epoch: epoch, base_offset: offset, max_timestamp: timestamp, .. } =
+            batch.header;
+        if let Some(marker) = batch.marker {
+            let mut producer = self.take_in_epoch(producer_id, epoch, now_ms);
+            producer.marker = Some(LastMarker { offset, timestamp, coordinator_epoch: marker.coordinator_epoch });
+            self.put(producer_id, producer);
+            return self.transactions.end(producer_id, offset, marker.is_commit);
         }
-        batches.push_back(remembered);
-        self.put(batch.producer_id, Producer { epoch: batch.epoch, seen_ms: now_ms, batches });
+        Sequenced::of(&batch.header).into_iter().for_each(|batch| self.record(&batch, offset, timestamp, now_ms));
+        if batch.has_transactional_records() {
+            self.transactions.add(producer_id, epoch, offset);
+        }
+    }
+
+    /// Takes out a producer that has just written in `epoch`, or a new one.
+    fn take_in_epoch(&mut self, id: i64, epoch: i16, seen_ms: i64) -> Producer {
+        let (batches, marker) = match self.take(id) {
+            Some(old) if old.epoch == epoch => (old.batches, old.marker),
+            old => (VecDeque::new(), old.and_then(|old| old.marker)),
+        };
+        Producer { epoch, seen_ms, batches, marker }
     }
 
     /// Forgets the batches from offset `from` on: storage dropped them before they were acknowledged.
     pub fn forget_from(&mut self, from: i64) {
+        self.transactions.cut(from);
         for (id, producer) in &mut self.by_id {
-            let oldest = producer.batches.front().map_or(0, |batch| batch.first);
+            let Some(oldest) = producer.batches.front().map(|batch| batch.first) else { continue };
             producer.batches.retain(|batch| batch.base_offset < from);
             if producer.batches.is_empty() && self.dropped.len() < PRODUCERS_PER_PARTITION_MAX {
                 self.dropped.insert(*id, (producer.seen_ms, producer.epoch, oldest));
             }
         }
-        self.by_age.retain(|(_, id)| self.by_id.get(id).is_some_and(|producer| !producer.batches.is_empty()));
-        self.by_id.retain(|_, producer| !producer.batches.is_empty());
+        self.by_id.retain(|_, producer| !producer.batches.is_empty() || producer.marker.is_some());
+        self.by_age.retain(|(_, id)| self.by_id.contains_key(id));
     }
 
-    /// Forgets producers whose last append was `expiration_ms` ago or earlier.
+    /// Forgets producers whose last append was `expiration_ms` ago or earlier, unless they have a transaction open.
     pub fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
-        while let Some(&(seen_ms, id)) = self.by_age.first()
-            && now_ms.saturating_sub(seen_ms) >= expiration_ms
-        {
+        let silent = self.by_age.iter().take_while(|(seen_ms, _)| now_ms.saturating_sub(*seen_ms) >= expiration_ms);
+        for id in silent.map(|(_, id)| *id).filter(|id| self.transactions.open_of(*id).is_none()).collect::<Vec<_>>() {
             self.take(id);
         }
         self.doubted.clear();
@@ -240,20 +305,33 @@ impl Producers {
 
     /// Every producer, by id.
     pub fn active(&self) -> impl Iterator<Item = Active> + '_ {
-        self.iter().map(|(producer_id, producer)| {
-            let last = producer.batches.back();
-            Active {
-                producer_id,
-                epoch: producer.epoch,
-                last_sequence: last.map_or(-1, |batch| batch.last),
-                last_timestamp: last.map_or(-1, |batch| batch.timestamp),
-            }
-        })
+        let known = self.iter().map(|(producer_id, producer)| Active {
+            producer_id,
+            epoch: producer.epoch,
+            last_sequence: producer.batches.back().map_or(-1, |batch| batch.last),
+            last_timestamp: producer.last().map_or(-1, |(_, timestamp)| timestamp),
+            coordinator_epoch: self.coordinator_epoch(producer_id),
+            transaction_start: self.transactions.open_of(producer_id).map_or(-1, |open| open.first),
+        });
+        let forgotten = self.transactions.open().filter(|(producer_id, _)| !self.by_id.contains_key(producer_id));
+        known.chain(forgotten.map(|(producer_id, open)| Active {
+            producer_id,
+            epoch: open.epoch.max(0),
+            last_sequence: -1,
+            last_timestamp: -1,
+            coordinator_epoch: -1,
+            transaction_start: open.first,
+        }))
     }
 
-    /// Last offset of each producer's last batch.
-    pub(super) fn last_offsets(&self) -> impl Iterator<Item = i64> + '_ {
-        self.by_id.values().filter_map(|producer| Some(producer.batches.back()?.last_offset))
+    /// Last offset of each producer's last batch, or of its last marker where it has none.
+    pub fn last_offsets(&self) -> impl Iterator<Item = i64> + '_ {
+        let of_marker = |producer: &Producer| producer.marker.map(|marker| marker.offset);
+        self.by_id.values().filter_map(move |it| it.batches.back().map(|batch| batch.last_offset).or(of_marker(it)))
+    }
+
+    pub(super) fn last_batch(&self, producer_id: i64) -> Option<Remembered> {
+        self.by_id.get(&producer_id)?.batches.back().copied()
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (i64, &Producer)> {
@@ -263,7 +341,8 @@ impl Producers {
     pub(super) fn put(&mut self, id: i64, producer: Producer) {
         self.take(id);
         while self.by_id.len() >= PRODUCERS_PER_PARTITION_MAX
-            && let Some(&(_, oldest)) = self.by_age.first()
+            && let Some(&(_, oldest)) =
+                self.by_age.iter().find(|(_, id)| self.transactions.open_of(*id).is_none()).or(self.by_age.first())
         {
             self.take(oldest);
         }
@@ -281,6 +360,12 @@ impl Producers {
 }
 
 impl Producer {
+    /// Offset and timestamp of its last batch or marker.
+    fn last(&self) -> Option<(i64, i64)> {
+        let batch = self.batches.back().map(|batch| (batch.last_offset, batch.timestamp));
+        batch.max(self.marker.map(|marker| (marker.offset, marker.timestamp)))
+    }
+
     /// Whether `batch`, of this epoch and none of the remembered ones, comes next.
     fn check_next(&self, batch: &Sequenced) -> Result<(), SequenceError> {
         let producer_id = batch.producer_id;
@@ -330,6 +415,17 @@ mod tests {
         assert_eq!(offset_of(seq(1, 0, 3)), Ok(None));
         assert_eq!(offset_of(seq(1, 70, 71)), Err(SequenceError::OutOfOrder { producer_id: 7, expected: 0, got: 70 }));
         assert_eq!(offset_of(Sequenced { producer_id: 8, ..seq(3, 500, 501) }), Ok(None));
+    }
+
+    #[test]
+    fn an_unknown_producer_begins_with_the_lowest_batch_that_has_come() {
+        let mut producers = Producers::default();
+        let mut is_doubted = |first| {
+            producers.note_arrival(&seq(0, first, first + 9));
+            producers.doubts(&seq(0, first, first + 9))
+        };
+        // The batch at 10 is refused for other reasons, twice.
+        assert_eq!([20, 10, 20, 10, 20, 10].map(&mut is_doubted), [true, true, true, false, true, false]);
     }
 
     #[test]

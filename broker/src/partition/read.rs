@@ -5,7 +5,7 @@ use super::disk::DiskWait;
 use super::state::{Health, Partition, Role};
 use super::{PartitionKey, Partitions};
 use crate::io::{ReadFault, ShardId};
-use crate::store::{LogId, ReadRange, Store, StoreRead};
+use crate::store::{Chunk, LogId, ReadRange, Store, StoreRead};
 use protocol::ErrorCode;
 use protocol::batch::iter_batches;
 
@@ -102,6 +102,10 @@ impl<S: Store> Partitions<S> {
             return self.tell(ticket, Tell::Fetched(Fetched::failed(ErrorCode::NotLeaderOrFollower)));
         }
         match result {
+            // What was aborted below the start is forgotten.
+            Ok(_) if ask.read_committed && self.by_key.get(&key).is_none_or(|it| ask.offset < it.offsets.start) => {
+                fetched = Fetched::failed(if self.has(&key) { ErrorCode::OffsetOutOfRange } else { self.absent() });
+            }
             Ok(pieces) => {
                 fetched.pieces = pieces;
                 // A read ends with its segment, so it may bring far less than was asked for.
@@ -109,7 +113,7 @@ impl<S: Store> Partitions<S> {
                     self.leader_throttle.charge(fetched.size_bytes(), self.now_ms);
                 }
                 if let Some(partition) = self.by_key.get(&key) {
-                    tell_aborted(&self.store, partition.log, ask, &mut fetched);
+                    tell_aborted(partition, ask, &mut fetched);
                 }
             }
             // Its topic was deleted meanwhile; to be told of an offset, a consumer would look for another one.
@@ -174,6 +178,7 @@ fn find<S: Store>(
         } else {
             partition.high_watermark
         },
+        last_stable_offset: partition.last_stable_offset(),
         log_start: offsets.start,
         diverging: diverging(store, partition, ask),
         aborted: Vec::new(),
@@ -198,7 +203,7 @@ fn find<S: Store>(
         upto: if is_replica || marks::planted!("leader: serve what is not committed") {
             offsets.end
         } else {
-            partition.high_watermark
+            partition.readable_end(ask.read_committed)
         },
         max_bytes: ask.bytes_max.min(budget.left),
         // A follower that wants no bytes only acknowledges.
@@ -210,7 +215,7 @@ fn find<S: Store>(
     match store.read(partition.log, range) {
         StoreRead::Bytes(pieces) => {
             fetched.pieces = pieces;
-            tell_aborted(store, partition.log, ask, &mut fetched);
+            tell_aborted(partition, ask, &mut fetched);
         }
         StoreRead::End => {}
         StoreRead::Disk => return Ok(Found::Disk(partition.log, range, fetched)),
@@ -219,16 +224,15 @@ fn find<S: Store>(
     Ok(Found::Now(fetched))
 }
 
-/// Adds for a reader of committed records whose records were aborted. The last stable offset is the high watermark: transactions that
-/// another broker left open were ended when its log was taken over, and there are no others.
-fn tell_aborted<S: Store>(store: &S, log: LogId, ask: &FetchAsk, fetched: &mut Fetched<S::Chunk>) {
-    let may_have_some = ask.read_committed && store.last_abort(log).is_some_and(|last| last >= ask.offset);
-    if !may_have_some {
+/// Adds for a reader of committed records whose records were aborted.
+fn tell_aborted<C: Chunk>(partition: &Partition<C>, ask: &FetchAsk, fetched: &mut Fetched<C>) {
+    let transactions = &partition.producers.transactions;
+    if !ask.read_committed || !transactions.has_aborted_from(ask.offset) {
         return;
     }
     let last = fetched.pieces.last().and_then(|piece| iter_batches(piece).filter_map(Result::ok).last());
     if let Some(last) = last {
-        fetched.aborted = store.aborted_transactions(log, ask.offset..last.next_offset());
+        fetched.aborted = transactions.touching(ask.offset, last.next_offset());
     }
 }
 

@@ -6,6 +6,7 @@ use super::state::{Health, Role, Waiter, wait};
 use super::{PartitionKey, PartitionOutput, Partitions};
 use crate::io::ReadFault;
 use crate::limits::REPLAY_STEP_BYTES;
+use crate::metadata::Coordinated;
 use crate::store::{Chunk, LogId, ReadRange, Store, StoreRead};
 use protocol::batch::iter_batches;
 
@@ -14,8 +15,8 @@ use protocol::batch::iter_batches;
 pub enum ReplayOf {
     /// The controller's, from the metadata log.
     Controller,
-    /// The group coordinator's, from this partition of `__consumer_offsets`.
-    Offsets(i32),
+    /// A coordinator's, from this partition of its topic.
+    Coordinator(Coordinated, i32),
 }
 
 /// One replay under way.

@@ -108,7 +108,8 @@ impl<S: Store> Partitions<S> {
         if self.replays.remove(&partition.log).is_some() {
             self.disk.forget_replay(partition.log);
         }
-        let (waiters, parked) = (partition.take_waiters(-1), std::mem::take(&mut partition.parked));
+        let (waiters, mut parked) = (partition.take_waiters(-1), std::mem::take(&mut partition.parked));
+        parked.extend(std::mem::take(&mut partition.verifying).into_values().flat_map(|verifying| verifying.waiting));
         let (watches, deleting) = (std::mem::take(&mut partition.watches), std::mem::take(&mut partition.deleting));
         waiters.into_iter().for_each(|waiter| self.fail_waiter(waiter, code));
         parked.into_iter().for_each(|parked| self.fail_parked(parked, code));

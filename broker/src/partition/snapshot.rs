@@ -1,17 +1,24 @@
 //! Producer state as bytes, so that recovery reads the log from the last snapshot on instead of from its start.
 //!
 //! ```text
-//! version u8 = 1 · count u32 · count × { producer id i64 · epoch i16 · last append ms i64 · n u8 ·
-//!     n × { first sequence i32 · last sequence i32 · base offset i64 · timestamp i64 } }
+//! version u8 · count u32 · count × { producer id i64 · epoch i16 · last append ms i64 · n u8 ·
+//!     n × { first sequence i32 · last sequence i32 · base offset i64 · timestamp i64 } ·
+//!     from version 2: m u8 = 0 or 1 · m × { offset i64 · timestamp i64 · coordinator epoch i32 of its last marker } }
+//! from version 2: first offset that was never compacted i64 ·
+//!     open:    count u32 · count × { producer id i64 · epoch i16 · first offset i64 } ·
+//!     ended:   count u32 · count × { producer id i64 · epoch i16 · first offset i64 · offset of the marker i64 } ·
+//!     aborted: count u32 · count × { producer id i64 · first offset i64 · offset of the marker i64 · lowest first offset from here on i64 }
 //! ```
-//! All integers are big-endian. Checksum and file belong to storage; bytes that do not fit this layout are refused, and the
-//! state is then rebuilt from the whole log.
+//! All integers are big-endian. Version 1 is written while a log knows of no transaction. Checksum and file belong to storage.
 
-use super::producers::{Producer, Producers, Remembered};
+use super::producers::{LastMarker, Producer, Producers, Remembered};
+use super::transactions::{Ended, Open, Transactions};
 use crate::limits::{PRODUCER_BATCHES_MAX, PRODUCERS_PER_PARTITION_MAX};
+use protocol::batch::AbortedTransaction;
 use std::collections::VecDeque;
 
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
+const WITHOUT_TRANSACTIONS: u8 = 1;
 const PRODUCER_BYTES: usize = 8 + 2 + 8 + 1;
 const BATCH_BYTES: usize = 4 + 4 + 8 + 8;
 
@@ -19,7 +26,7 @@ const BATCH_BYTES: usize = 4 + 4 + 8 + 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
     /// Written by a version of this program that is not known here.
-    #[error("producer snapshot version {got}, only {VERSION} is known")]
+    #[error("producer snapshot version {got}, only those up to {VERSION} are known")]
     Version {
         /// The first byte.
         got: u8,
@@ -35,7 +42,8 @@ pub enum SnapshotError {
 /// The bytes of `producers`.
 pub fn encode(producers: &Producers) -> Vec<u8> {
     let mut out = Vec::with_capacity(5 + producers.len() * (PRODUCER_BYTES + BATCH_BYTES));
-    out.push(VERSION);
+    let has_transactions = !producers.transactions.is_empty() || producers.iter().any(|(_, it)| it.marker.is_some());
+    out.push(if has_transactions { VERSION } else { WITHOUT_TRANSACTIONS });
     out.extend_from_slice(&(producers.len() as u32).to_be_bytes());
     for (id, producer) in producers.iter() {
         out.extend_from_slice(&id.to_be_bytes());
@@ -48,15 +56,43 @@ pub fn encode(producers: &Producers) -> Vec<u8> {
             out.extend_from_slice(&batch.base_offset.to_be_bytes());
             out.extend_from_slice(&batch.timestamp.to_be_bytes());
         }
+        out.extend(has_transactions.then_some(u8::from(producer.marker.is_some())));
+        if let Some(marker) = producer.marker {
+            out.extend([marker.offset, marker.timestamp].into_iter().flat_map(i64::to_be_bytes));
+            out.extend_from_slice(&marker.coordinator_epoch.to_be_bytes());
+        }
+    }
+    if has_transactions {
+        encode_transactions(&producers.transactions, &mut out);
     }
     out
+}
+
+fn encode_transactions(transactions: &Transactions, out: &mut Vec<u8>) {
+    let put_open = |out: &mut Vec<u8>, producer_id: i64, open: Open| {
+        out.extend_from_slice(&producer_id.to_be_bytes());
+        out.extend_from_slice(&open.epoch.to_be_bytes());
+        out.extend_from_slice(&open.first.to_be_bytes());
+    };
+    out.extend_from_slice(&transactions.first_dirty.to_be_bytes());
+    out.extend_from_slice(&(transactions.open().len() as u32).to_be_bytes());
+    transactions.open().for_each(|(producer_id, open)| put_open(out, producer_id, open));
+    out.extend_from_slice(&(transactions.ended().len() as u32).to_be_bytes());
+    for ended in transactions.ended() {
+        put_open(out, ended.producer_id, ended.was);
+        out.extend_from_slice(&ended.last.to_be_bytes());
+    }
+    out.extend_from_slice(&(transactions.aborted.len() as u32).to_be_bytes());
+    for &(AbortedTransaction { producer_id, first, last }, lowest) in &transactions.aborted {
+        out.extend([producer_id, first, last, lowest].into_iter().flat_map(i64::to_be_bytes));
+    }
 }
 
 /// The producers that `bytes` hold.
 pub fn decode(bytes: &[u8]) -> Result<Producers, SnapshotError> {
     let malformed = SnapshotError::Malformed { len: bytes.len() };
     let (version, mut rest) = bytes.split_first().ok_or(malformed)?;
-    if *version != VERSION {
+    if !(WITHOUT_TRANSACTIONS..=VERSION).contains(version) {
         return Err(SnapshotError::Version { got: *version });
     }
     let mut producers = Producers::default();
@@ -65,22 +101,55 @@ pub fn decode(bytes: &[u8]) -> Result<Producers, SnapshotError> {
         return Err(malformed);
     }
     for _ in 0..count {
-        let (id, producer) = decode_producer(&mut rest).ok_or(malformed)?;
+        let (id, producer) = decode_producer(&mut rest, *version).ok_or(malformed)?;
         producers.put(id, producer);
+    }
+    if *version > WITHOUT_TRANSACTIONS {
+        producers.transactions = decode_transactions(&mut rest).ok_or(malformed)?;
     }
     if rest.is_empty() && producers.len() == count { Ok(producers) } else { Err(malformed) }
 }
 
-fn decode_producer(rest: &mut &[u8]) -> Option<(i64, Producer)> {
+fn decode_transactions(rest: &mut &[u8]) -> Option<Transactions> {
+    let number = |rest: &mut &[u8]| take(rest).map(i64::from_be_bytes);
+    let open =
+        |rest: &mut &[u8]| Some((number(rest)?, Open { epoch: i16::from_be_bytes(take(rest)?), first: number(rest)? }));
+    let mut transactions = Transactions::default();
+    transactions.first_dirty = number(rest)?;
+    for _ in 0..u32::from_be_bytes(take(rest)?) {
+        let (producer_id, open) = open(rest)?;
+        transactions.add(producer_id, open.epoch, open.first);
+    }
+    for _ in 0..u32::from_be_bytes(take(rest)?) {
+        let (producer_id, was) = open(rest)?;
+        transactions.put_ended(Ended { producer_id, was, last: number(rest)? });
+    }
+    for _ in 0..u32::from_be_bytes(take(rest)?) {
+        let aborted = AbortedTransaction { producer_id: number(rest)?, first: number(rest)?, last: number(rest)? };
+        transactions.aborted.push_back((aborted, number(rest)?));
+    }
+    Some(transactions)
+}
+
+fn decode_producer(rest: &mut &[u8], version: u8) -> Option<(i64, Producer)> {
     let id = i64::from_be_bytes(take(rest)?);
     let epoch = i16::from_be_bytes(take(rest)?);
     let seen_ms = i64::from_be_bytes(take(rest)?);
     let [count] = take(rest)?;
-    if count == 0 || usize::from(count) > PRODUCER_BATCHES_MAX {
+    if usize::from(count) > PRODUCER_BATCHES_MAX {
         return None;
     }
     let batches = (0..count).map(|_| decode_batch(rest)).collect::<Option<VecDeque<_>>>()?;
-    Some((id, Producer { epoch, seen_ms, batches }))
+    let marker = match if version > WITHOUT_TRANSACTIONS { take(rest)? } else { [0] } {
+        [0] if count > 0 => None,
+        [1] => Some(LastMarker {
+            offset: i64::from_be_bytes(take(rest)?),
+            timestamp: i64::from_be_bytes(take(rest)?),
+            coordinator_epoch: i32::from_be_bytes(take(rest)?),
+        }),
+        _ => return None,
+    };
+    Some((id, Producer { epoch, seen_ms, batches, marker }))
 }
 
 fn decode_batch(rest: &mut &[u8]) -> Option<Remembered> {
@@ -137,7 +206,7 @@ mod tests {
 
     #[test]
     fn unknown_versions_and_huge_counts_are_refused() {
-        assert_eq!(decode(&[2, 0, 0, 0, 0]), Err(SnapshotError::Version { got: 2 }));
+        assert_eq!(decode(&[3, 0, 0, 0, 0]), Err(SnapshotError::Version { got: 3 }));
         assert_eq!(decode(&[1, 0xff, 0xff, 0xff, 0xff]), Err(SnapshotError::Malformed { len: 5 }));
     }
 }

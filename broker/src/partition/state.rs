@@ -2,10 +2,11 @@
 
 use super::accept::AppendRules;
 use super::append_then::CallBack;
-use super::ask::{FetchAsk, ListAsk, PartTicket, ProduceAsk, Produced};
+use super::ask::{Enlisting, FetchAsk, ListAsk, MarkAsk, PartTicket, ProduceAsk, Produced};
 use super::follow::Follower;
 use super::producers::Producers;
 use super::replay::ReplayOf;
+use super::verify::Verifying;
 use crate::replication::leader::Leader;
 use crate::store::{LogId, LogOffsets};
 use protocol::ErrorCode;
@@ -26,6 +27,8 @@ pub(crate) struct PendingAppend {
 pub(crate) enum Waiter {
     /// A part of a Produce request.
     Produce(PartTicket, Produced),
+    /// A coordinator, for its marker.
+    Marker(PartTicket),
     /// This shard's coordinator or controller.
     CallBack(CallBack),
     /// The owner of an internal log, which reads it once all of it is committed.
@@ -34,13 +37,15 @@ pub(crate) enum Waiter {
     Lookup(PartTicket, ListAsk, i64),
 }
 
-/// An append that storage had no memory for; it is tried again in this order.
+/// An append that has not been made yet.
 #[derive(Clone, Debug)]
 pub(crate) enum Parked<C> {
     /// A part of a Produce request.
     Produce(PartTicket, ProduceAsk<C>),
     /// A batch of this shard's coordinator or controller.
-    Own(Vec<u8>, CallBack),
+    Own(Vec<u8>, Option<Enlisting>, CallBack),
+    /// The end of a transaction.
+    Marker(PartTicket, MarkAsk),
 }
 
 /// What this broker is to a partition.
@@ -97,8 +102,10 @@ pub(crate) struct Partition<C> {
     pub(crate) flushing: VecDeque<PendingAppend>,
     /// DeleteRecords that wait for the followers to start at this offset.
     pub(crate) deleting: Vec<(PartTicket, i64)>,
-    /// In order of arrival. While there is one, later appends queue behind it.
+    /// What storage had no memory for, in order of arrival. While there is one, later appends queue behind it.
     pub(crate) parked: VecDeque<Parked<C>>,
+    /// By producer id.
+    pub(crate) verifying: BTreeMap<i64, Verifying<C>>,
     /// Fetches that wait for more, and what they want.
     pub(crate) watches: BTreeMap<PartTicket, FetchAsk>,
     pub(crate) snapshots: SnapshotClock,
@@ -109,6 +116,8 @@ pub(crate) struct Partition<C> {
 pub(crate) struct SnapshotClock {
     /// Bytes appended by idempotent producers since the last one was taken.
     pub(crate) bytes_since: u64,
+    /// Bytes of that one.
+    pub(crate) size_bytes: u64,
     /// The offset that the newest one in storage covers up to.
     pub(crate) kept: Option<i64>,
     /// Taken, but not all of the log that it covers is durable yet.
@@ -138,9 +147,22 @@ impl<C> Partition<C> {
             flushing: VecDeque::new(),
             deleting: Vec::new(),
             parked: VecDeque::new(),
+            verifying: BTreeMap::new(),
             watches: BTreeMap::new(),
             snapshots: SnapshotClock::default(),
         }
+    }
+
+    /// Exclusive end of what a reader of committed records may get.
+    pub(crate) fn last_stable_offset(&self) -> i64 {
+        let unstable = self.producers.transactions.first_unstable();
+        let unstable = unstable.filter(|_| !marks::planted!("partition: take the high watermark for stable"));
+        unstable.map_or(self.high_watermark, |first| first.max(self.offsets.start).min(self.high_watermark))
+    }
+
+    /// Exclusive end of what a consumer may get.
+    pub(crate) fn readable_end(&self, read_committed: bool) -> i64 {
+        if read_committed { self.last_stable_offset() } else { self.high_watermark }
     }
 
     /// Whether anything can be said of the log's contents.

@@ -20,6 +20,7 @@ use crate::serve::groups::Groups;
 use crate::serve::leaving::{Forgetting, Leaving};
 use crate::serve::log_dirs::LogDirs;
 use crate::serve::message::Message;
+use crate::serve::transactions::Transactions;
 use crate::settings::BrokerSettings;
 use crate::store::{LogId, Store};
 use protocol::large_produce::TopicRef;
@@ -52,6 +53,7 @@ pub struct Broker<S: Store> {
     /// What this turn has to tell other shards.
     pub(crate) outbox: BTreeMap<ShardId, Vec<TellPart<S::Chunk>>>,
     pub(crate) groups: Groups,
+    pub(super) transactions: Transactions<S::Chunk>,
     /// What is known and asked of log directories.
     pub(crate) dirs: LogDirs,
     /// Administration.
@@ -79,6 +81,7 @@ impl<S: Store> Broker<S> {
             forgetting: Forgetting::default(),
             outbox: BTreeMap::new(),
             groups: Groups::new(&settings, me, shards),
+            transactions: Transactions::new(&settings),
             dirs: LogDirs::default(),
             controller_host: ControllerHost::new(settings.loggers.clone()),
             cluster: Cluster::new(settings.node_id),
@@ -183,7 +186,10 @@ impl<S: Store> Broker<S> {
         let partitions = Some(self.partitions.next_deadline(self.now));
         let groups = self.groups.coordinator.next_deadline();
         let cluster = self.settings.cluster.as_ref().map(|_| self.cluster.wake_ms);
-        [waits, partitions, groups, cluster, self.controller_host.deadline()].into_iter().flatten().min()
+        [waits, partitions, groups, self.transactions.next_deadline(), cluster, self.controller_host.deadline()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     fn tick(&mut self) {
@@ -193,6 +199,8 @@ impl<S: Store> Broker<S> {
         self.retry_parked();
         self.expire_producers();
         self.groups_on_time();
+        self.transactions.coordinator.on_time(self.now);
+        self.look_for_hanging();
         self.drive_cluster();
     }
 
@@ -200,6 +208,9 @@ impl<S: Store> Broker<S> {
     fn settle(&mut self) {
         self.call_back();
         self.settle_admin();
+        while self.drive_transactions() {
+            self.call_back();
+        }
         self.answer_followers();
         self.flush_outbox();
     }
@@ -282,6 +293,8 @@ impl<S: Store> Broker<S> {
             Message::Unwatch { gather } => self.partitions.unwatch(from, gather),
             Message::GroupAsk { ticket, ask } => self.group_asked(ticket, ask),
             Message::GroupTell { ticket, tell } => self.group_told(ticket, tell),
+            Message::TxnAsk { ticket, ask } => self.transaction_asked(ticket, ask),
+            Message::TxnTell { ticket, tell } => self.transaction_told(ticket, tell),
             Message::DirsAsk { gather, wanted } => {
                 let replicas = self.replicas_here(&wanted);
                 self.effects.push_back(Effect::Send { to: from, msg: Message::DirsTell { gather, replicas } });

@@ -13,7 +13,7 @@ use crate::controller::{CONTROLLER, ChangeTicket, Controller, ControllerOutput};
 use crate::io::ReadFault;
 use crate::loggers::Loggers;
 use crate::metadata::replay::Replay;
-use crate::metadata::{MetadataImage, OFFSETS_TOPIC};
+use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::partition::METADATA_LOG;
 use crate::partition::append_then::CallBack;
 use crate::request::{Disconnect, Header, Request};
@@ -101,6 +101,9 @@ impl<C> ControllerHost<C> {
             ErrorCode::InvalidReplicationFactor if image.is_alone() => " Set default.replication.factor=1",
             ErrorCode::InvalidReplicationFactor if topic == OFFSETS_TOPIC => {
                 " Start more brokers, or lower offsets.topic.replication.factor"
+            }
+            ErrorCode::InvalidReplicationFactor if topic == TRANSACTIONS_TOPIC => {
+                " Start more brokers, or lower transaction.state.log.replication.factor"
             }
             ErrorCode::InvalidReplicationFactor => " Start more brokers, or lower default.replication.factor",
             _ => "",
@@ -313,7 +316,7 @@ impl<S: Store> Broker<S> {
     /// A producer id for this request, now or when a block is there.
     pub(crate) fn give_producer_id(&mut self, origin: Origin, header: Header) {
         match self.controller_host.ids.take() {
-            Some(id) => k22_init_producer_id::give(self, origin, &header, Ok(id)),
+            Some(id) => k22_init_producer_id::give(self, origin, &header, Ok((id, 0))),
             None => {
                 self.controller_host.want_ids.push((origin, header));
                 self.ask_for_ids();
@@ -321,7 +324,7 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    fn ask_for_ids(&mut self) {
+    pub(super) fn ask_for_ids(&mut self) {
         if std::mem::replace(&mut self.controller_host.ids_asked, true) {
             return;
         }
@@ -357,7 +360,9 @@ impl<S: Store> Broker<S> {
     /// A block of producer ids is there, or there is none to be had now.
     pub(crate) fn ids_granted(&mut self, first: Option<i64>) {
         self.controller_host.ids_asked = false;
-        self.controller_host.ids = first.map(Block::starting).unwrap_or_default();
+        if let Some(block) = self.transactions.coordinator.ids_granted(self.now, first.map(Block::starting)) {
+            self.controller_host.ids = block;
+        }
         for (origin, header) in std::mem::take(&mut self.controller_host.want_ids) {
             match first {
                 Some(_) => self.give_producer_id(origin, header),

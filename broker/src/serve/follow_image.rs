@@ -7,7 +7,7 @@ use crate::controller::elect::is_dispensable;
 use crate::controller::limits::SEGMENT_BYTES;
 use crate::io::ShardId;
 use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY};
-use crate::metadata::{Change, MetadataImage, OFFSETS_TOPIC, PartitionChange, TopicImage, diff, shard_of};
+use crate::metadata::{Change, MetadataImage, PartitionChange, TopicImage, diff, shard_of};
 use crate::partition::accept::AppendRules;
 use crate::partition::replay::ReplayOf;
 use crate::partition::{METADATA_LOG, PartitionKey};
@@ -51,7 +51,7 @@ impl<S: Store> Broker<S> {
     pub fn apply_image(&mut self, image: Arc<MetadataImage>) {
         let changes = diff(&self.image, &image);
         let old = std::mem::replace(&mut self.image, image);
-        self.groups_follow_image(&old);
+        self.coordinators_follow_image(&old);
         self.settle_strays();
         if !self.image.has_same_broker_configs(&old) {
             self.partitions.store_mut().set_cleaner(&CleanerSettings::resolve(self.image.layers()));
@@ -71,8 +71,8 @@ impl<S: Store> Broker<S> {
                 (true, true) => self.configure_partition(key, &topic),
                 (false, _) => self.remove_partition(key),
             }
-            if &*topic.name == OFFSETS_TOPIC && led != self.partitions.leads(&key) {
-                self.coordinate(key);
+            if topic.internal && led != self.partitions.leads(&key) {
+                self.coordinate(&topic.name, key);
             }
             self.drain_partitions();
         }
@@ -122,6 +122,7 @@ impl<S: Store> Broker<S> {
         let epoch = topic.partition(key.index).map_or(0, |partition| partition.leader_epoch);
         self.partitions.open(key, Arc::clone(&topic.name), &spec, AppendRules::of(&topic.settings), epoch);
         self.assign_role(key, topic);
+        self.suspect_transactions(key);
     }
 
     /// Whether this broker is to have a replica of the partition.
@@ -136,19 +137,6 @@ impl<S: Store> Broker<S> {
             Some(state) if self.image.is_alone() => self.partitions.lead(&key, state.leader_epoch),
             Some(state) => self.partitions.assign(key, state, topic.min_isr(state)),
             None => {}
-        }
-    }
-
-    /// The groups of a partition of `__consumer_offsets` come and go with its lead.
-    fn coordinate(&mut self, key: PartitionKey) {
-        if self.partitions.leads(&key) {
-            self.group_load_begins(key.index);
-            let from = if marks::planted!("leader: coordinate without reading the commits") { i64::MAX } else { 0 };
-            self.partitions.start_replay(key, ReplayOf::Offsets(key.index), from);
-        } else {
-            self.groups.transactions.forget(key.index);
-            self.groups.coordinator.unload(self.now, key.index);
-            self.drain_groups();
         }
     }
 

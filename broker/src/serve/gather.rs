@@ -29,13 +29,17 @@ pub(crate) struct AskedTopic {
 /// What kind of request waits, and what its answer needs besides the parts.
 #[derive(Debug)]
 pub(crate) enum GatherKind {
-    Produce { acks: i16 },
+    Produce {
+        acks: i16,
+    },
     Fetch(api::k01_fetch::FetchWait),
     ListOffsets,
     DeleteRecords,
     EpochEnd,
     Producers,
     Moves,
+    /// The producer id of each marker, and the number of its topics.
+    Markers(Vec<(i64, usize)>),
 }
 
 /// One request that waits for parts.
@@ -73,10 +77,15 @@ impl<C> Gathers<C> {
         Gathers { by_id: BTreeMap::new(), deadlines: BTreeSet::new(), next: 0, ready: BTreeSet::new() }
     }
 
+    /// A number for tickets that no others have.
+    pub(super) fn next_id(&mut self) -> u64 {
+        self.next += 1;
+        self.next - 1
+    }
+
     /// Keeps a gather until its last part or its deadline.
     fn open(&mut self, gather: Gather<C>) -> u64 {
-        let id = self.next;
-        self.next += 1;
+        let id = self.next_id();
         if let Some(deadline_ms) = gather.deadline_ms {
             self.deadlines.insert((deadline_ms, id));
         }
@@ -190,7 +199,7 @@ impl<S: Store> Broker<S> {
         id
     }
 
-    fn ask_owners(&mut self, gather: u64, asks: Vec<(ShardId, u32, PartitionKey, Ask<S::Chunk>)>) {
+    pub(super) fn ask_owners(&mut self, gather: u64, asks: Vec<(ShardId, u32, PartitionKey, Ask<S::Chunk>)>) {
         // On one shard, and in most requests on several, all parts are ours: nothing to sort.
         if asks.iter().all(|(owner, ..)| *owner == self.me) {
             return self.asked(self.me, gather, asks.into_iter().map(|(_, slot, key, ask)| (slot, key, ask)));
@@ -233,6 +242,11 @@ impl<S: Store> Broker<S> {
 
     /// An answer arrived. It may be late, or come again for a fetch that waits.
     pub(crate) fn told(&mut self, from: ShardId, ticket: PartTicket, tell: Tell<S::Chunk>) {
+        if let Tell::Marked(result) = tell
+            && self.marker_told(ticket, result)
+        {
+            return;
+        }
         let Some(gather) = self.gathers.by_id.get_mut(&ticket.gather) else { return };
         if let (Tell::Fetched(fetched), origin) = (&tell, gather.origin) {
             let bytes = fetched.size_bytes();
@@ -310,6 +324,7 @@ impl<S: Store> Broker<S> {
             GatherKind::DeleteRecords => api::k21_delete_records::finish(self, &gather),
             GatherKind::EpochEnd => api::k23_offset_for_leader_epoch::finish(self, &gather),
             GatherKind::Producers => api::k61_describe_producers::finish(self, &gather),
+            GatherKind::Markers(markers) => api::k27_write_txn_markers::finish(self, &gather, markers),
             GatherKind::Moves => api::k34_alter_replica_log_dirs::finish(self, &gather),
         }
     }

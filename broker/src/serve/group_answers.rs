@@ -2,7 +2,8 @@
 
 use crate::api::{
     k08_offset_commit, k09_offset_fetch, k11_join_group, k12_heartbeat, k14_sync_group, k15_describe_groups,
-    k16_list_groups, k42_delete_groups, k47_offset_delete, k68_consumer_group_heartbeat, k69_consumer_group_describe,
+    k16_list_groups, k28_txn_offset_commit, k42_delete_groups, k47_offset_delete, k68_consumer_group_heartbeat,
+    k69_consumer_group_describe,
 };
 use crate::group::ask::GroupAnswer;
 use crate::group::effects::Reply;
@@ -18,6 +19,9 @@ pub(crate) fn answered<S: Store>(broker: &mut Broker<S>, origin: Origin, header:
         Reply::Heartbeat(error) => k12_heartbeat::answer(broker, origin, header, error),
         Reply::Join(reply) => k11_join_group::answer(broker, origin, header, &reply),
         Reply::Sync(reply) => k14_sync_group::answer(broker, origin, header, &reply),
+        Reply::Commit(reply) if header.key == ApiKey::TxnOffsetCommit => {
+            k28_txn_offset_commit::answer(broker, origin, header, &reply)
+        }
         Reply::Commit(reply) => k08_offset_commit::answer(broker, origin, header, &reply),
         Reply::OffsetsDeleted(reply) => k47_offset_delete::answer(broker, origin, header, &reply),
         Reply::ConsumerHeartbeat(reply) => k68_consumer_group_heartbeat::answer(broker, origin, header, &reply),

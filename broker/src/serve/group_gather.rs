@@ -14,6 +14,7 @@ use crate::serve::effects::Effect;
 use crate::store::Store;
 use crate::{Broker, Message};
 use protocol::ErrorCode;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// One request that waits for answers about groups.
@@ -74,7 +75,7 @@ impl<S: Store> Broker<S> {
     }
 
     fn fetch_offsets(&self, ask: OffsetsQuestion) -> OffsetsAnswer {
-        let OffsetsQuestion { group, reader, topics } = ask;
+        let OffsetsQuestion { group, reader, topics, require_stable } = ask;
         let coordinator = &self.groups.coordinator;
         if let Err(error) = coordinator.check_active(&group).and_then(|()| coordinator.check_reader(&group, reader)) {
             let nothing = |topic: OffsetsTopic| {
@@ -84,9 +85,14 @@ impl<S: Store> Broker<S> {
             return OffsetsAnswer {
                 group,
                 error,
+                unstable: BTreeSet::new(),
                 topics: topics.unwrap_or_default().into_iter().map(nothing).collect(),
             };
         }
+        let mut unstable = if require_stable { coordinator.unstable_offsets(&group) } else { BTreeSet::new() };
+        // Who asks for all is told of those that there are.
+        unstable
+            .retain(|at| topics.is_some() || coordinator.committed_offset(&group, &at.topic, at.partition).is_some());
         let found = match topics {
             Some(topics) => topics
                 .into_iter()
@@ -98,7 +104,7 @@ impl<S: Store> Broker<S> {
                 .collect(),
             None => by_topic(coordinator.committed_offsets(&group)),
         };
-        OffsetsAnswer { group, error: ErrorCode::None, topics: found }
+        OffsetsAnswer { group, error: ErrorCode::None, unstable, topics: found }
     }
 
     /// Hands an answer to the shard that gathers.

@@ -5,13 +5,11 @@ use crate::group::ask::GroupAnswer;
 use crate::group::classic::heartbeat::HeartbeatRequest;
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::{GroupOutput, Reply};
-use crate::group::hash;
 use crate::group::ids::{AppendToken, GroupId, RequestTicket};
 use crate::group::records;
-use crate::group::replay::{OpenTransactions, replay_batch};
 use crate::group::settings::GroupSettings;
-use crate::io::{ConnId, Now, Origin, ReadFault, ShardId};
-use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TopicImage, shard_of};
+use crate::io::{ConnId, Now, Origin, ShardId};
+use crate::metadata::{Coordinated, MetadataImage, OFFSETS_TOPIC};
 use crate::partition::append_then::CallBack;
 use crate::partition::ask::PartTicket;
 use crate::request::{Header, Request};
@@ -19,9 +17,8 @@ use crate::serve::effects::Effect;
 use crate::serve::group_gather::GroupGather;
 use crate::settings::BrokerSettings;
 use crate::store::Store;
-use crate::{Broker, Message, PartitionKey};
+use crate::{Broker, Message};
 use protocol::ErrorCode;
-use protocol::batch::BatchView;
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -40,8 +37,6 @@ pub(crate) enum Waiting {
 pub(crate) struct Groups {
     pub(crate) coordinator: Coordinator,
     pub(crate) gathers: HashMap<u64, GroupGather>,
-    /// Of partitions that are being replayed.
-    pub(crate) transactions: OpenTransactions,
     waiting: HashMap<RequestTicket, Waiting>,
     /// The heartbeat that each connection waits with, as far as it waits for news.
     held: HashMap<(ShardId, ConnId), RequestTicket>,
@@ -56,7 +51,6 @@ impl Groups {
         Self {
             coordinator: Coordinator::new(GroupSettings::of_shard(settings, shards), seed, Now::default()),
             gathers: HashMap::new(),
-            transactions: OpenTransactions::default(),
             waiting: HashMap::new(),
             held: HashMap::new(),
             next_ticket: 0,
@@ -88,36 +82,20 @@ pub(crate) enum Route {
 }
 
 impl<S: Store> Broker<S> {
-    /// The shard whose coordinator has the group; NOT_COORDINATOR as long as there is no `__consumer_offsets`.
-    pub(crate) fn owner_of_group(&self, group: &str) -> Result<ShardId, ErrorCode> {
-        let topic = self.image.topic(OFFSETS_TOPIC).ok_or(ErrorCode::NotCoordinator)?;
-        match partition_count(topic) {
-            0 => Err(ErrorCode::NotCoordinator),
-            count => Ok(shard_of(topic.id, hash::partition_of(group, count), self.shards)),
-        }
-    }
-
-    /// The broker that coordinates the group; -1 while its partition has no leader.
-    pub(crate) fn leader_of_group(&self, group: &str) -> Option<i32> {
-        let topic = self.image.topic(OFFSETS_TOPIC).filter(|topic| !topic.partitions.is_empty())?;
-        Some(topic.partition(hash::partition_of(group, partition_count(topic)))?.leader)
-    }
-
     /// Sends a request to its group's shard unless that is this one. Without an owner it is served here: the coordinator has
     /// the right error.
     pub(crate) fn route_group(&mut self, request: &Request<S::Chunk>, group: &str) -> Route {
-        match self.owner_of_group(group) {
-            Ok(owner) if owner != self.me => {
-                self.forward(owner, request);
-                Route::Forwarded
-            }
-            Ok(_) | Err(_) => Route::Here,
+        let owner = self.ask_about_group(group);
+        if owner == self.me {
+            return Route::Here;
         }
+        self.forward(owner, request);
+        Route::Forwarded
     }
 
     /// The shard to be asked about a group: its owner, or this one for the right error.
     pub(crate) fn ask_about_group(&self, group: &str) -> ShardId {
-        self.owner_of_group(group).unwrap_or(self.me)
+        self.shard_coordinating(Coordinated::Groups, group).unwrap_or(self.me)
     }
 
     /// Remembers who waits for the coordinator's answer to a request.
@@ -182,18 +160,12 @@ impl<S: Store> Broker<S> {
         while let Some(output) = self.groups.coordinator.poll_output() {
             match output {
                 GroupOutput::Reply { to, reply } => self.group_reply(to, reply),
-                GroupOutput::Append { partition, records, token } => {
-                    let batch = records::batch(&records, self.now.wall_ms, &self.image);
-                    self.append_group_records(partition, batch, token);
+                GroupOutput::Append { partition, records, token, transaction } => {
+                    let batch = records::batch(&records, transaction.as_ref(), self.now.wall_ms, &self.image);
+                    let enlisting = transaction.map(|it| it.enlisting);
+                    self.append_for(Coordinated::Groups, partition, batch, enlisting, CallBack::Group(token.0));
                 }
             }
-        }
-    }
-
-    fn append_group_records(&mut self, partition: i32, batch: Vec<u8>, token: AppendToken) {
-        match self.image.topic(OFFSETS_TOPIC).map(|topic| topic.id) {
-            Some(topic) => self.append_then(PartitionKey { topic, index: partition }, batch, CallBack::Group(token.0)),
-            None => self.groups.coordinator.appended(self.now, token, Err(ErrorCode::NotLeaderOrFollower)),
         }
     }
 
@@ -225,40 +197,10 @@ impl<S: Store> Broker<S> {
         self.drain_groups();
     }
 
-    /// A partition of `__consumer_offsets` of this shard is about to be replayed.
-    pub(crate) fn group_load_begins(&mut self, partition: i32) {
-        let count = self.image.topic(OFFSETS_TOPIC).map_or(0, |topic| partition_count(topic));
-        self.groups.coordinator.follow(Arc::clone(&self.image));
-        self.groups.coordinator.set_partition_count(count);
-        self.groups.coordinator.begin_load(partition);
-    }
-
-    /// One batch of a partition of `__consumer_offsets`. Records that cannot be read are reported and passed over.
-    pub(super) fn group_replayed(&mut self, partition: i32, batch: &BatchView<'_>) {
-        let groups = &mut self.groups;
-        if let Err(error) = replay_batch(&mut groups.coordinator, &mut groups.transactions, partition, batch) {
-            let offset = batch.base_offset();
-            tracing::error!(partition, offset, error, "records of {OFFSETS_TOPIC} passed over");
-        }
-    }
-
-    /// The replay of a partition ended. One that could not be read is not served: its offsets are unknown, not absent.
-    pub(crate) fn group_replay_done(&mut self, partition: i32, result: Result<(), ReadFault>) {
-        self.groups.transactions.forget(partition);
-        match result {
-            Ok(()) => self.groups.coordinator.finish_load(self.now, partition),
-            Err(fault) => {
-                tracing::error!(partition, ?fault, "{OFFSETS_TOPIC} cannot be read; its groups are not served");
-                self.groups.coordinator.unload(self.now, partition);
-            }
-        }
-        self.drain_groups();
-    }
-
     /// A newer image was applied: offsets of topics that are gone go too, and so do groups whose partition is.
     pub(crate) fn groups_follow_image(&mut self, old: &MetadataImage) {
         let new = Arc::clone(&self.image);
-        let count = new.topic(OFFSETS_TOPIC).map_or(0, |topic| partition_count(topic));
+        let count = Coordinated::Groups.partition_count(&new);
         self.groups.coordinator.follow(Arc::clone(&new));
         self.groups.coordinator.set_partition_count(count);
         let gone: BTreeSet<Arc<str>> =
@@ -280,10 +222,6 @@ pub(crate) fn java_host(ip: IpAddr) -> String {
         IpAddr::V4(ip) => format!("/{ip}"),
         IpAddr::V6(ip) => format!("/{}", ip.segments().map(|segment| format!("{segment:x}")).join(":")),
     }
-}
-
-fn partition_count(topic: &TopicImage) -> i32 {
-    i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)
 }
 
 #[cfg(test)]

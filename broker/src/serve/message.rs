@@ -9,6 +9,7 @@ use crate::log_dirs::{DirWish, Replica, Wanted};
 use crate::metadata::MetadataImage;
 use crate::partition::ask::{AskPart, PartTicket, TellPart};
 use crate::store::Chunk;
+use crate::txn::ask::{TxnAsk, TxnTell};
 use std::sync::Arc;
 
 /// A message between the brokers of two shards.
@@ -69,6 +70,20 @@ pub enum Message<C: Chunk> {
         ticket: PartTicket,
         /// The answer.
         tell: GroupTell,
+    },
+    /// A question for the coordinator of a transactional id.
+    TxnAsk {
+        /// Where the answer belongs.
+        ticket: PartTicket,
+        /// The question.
+        ask: TxnAsk,
+    },
+    /// Its answer.
+    TxnTell {
+        /// Where it belongs.
+        ticket: PartTicket,
+        /// The answer.
+        tell: TxnTell,
     },
     /// Which replicas the shard has in the log directories.
     DirsAsk {

@@ -2,21 +2,25 @@
 //! answers.
 //!
 //! [`broker`] is the loop's side, [`message`] what shards say to each other, [`gather`] collects the parts of one request.
-//! `partitions` drives the partitions, [`groups`] the coordinator, [`controller_host`] the controller; `follow_image` does
-//! what newer metadata says. [`cluster`] drives all that speaks to other nodes.
+//! `partitions` drives the partitions, [`controller_host`] the controller; `coordinators` hosts what [`groups`] and
+//! `transactions` drive, with `markers` and `hanging`. `follow_image` does what newer metadata says. [`cluster`] drives all that speaks to other nodes.
 
 pub(crate) mod broker;
 pub(crate) mod cluster;
 pub(crate) mod controller_host;
+mod coordinators;
 pub mod effects;
 mod follow_image;
 pub(crate) mod gather;
 pub(crate) mod group_answers;
 pub(crate) mod group_gather;
 pub(crate) mod groups;
+mod hanging;
 pub(crate) mod leaving;
 pub(crate) mod log_dirs;
+mod markers;
 pub mod message;
 pub(crate) mod metadata_snapshots;
 mod partitions;
 mod respond;
+mod transactions;

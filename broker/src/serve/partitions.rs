@@ -44,7 +44,7 @@ impl<S: Store> Broker<S> {
     /// Appends one batch of our own to a partition of this shard. `then` is called back exactly once, never from inside this
     /// call.
     pub fn append_then(&mut self, target: PartitionKey, batch: Vec<u8>, then: CallBack) {
-        self.partitions.append_then(target, batch, then);
+        self.partitions.append_then(self.now, target, batch, None, then);
     }
 
     /// Carries out what the partitions want done.
@@ -58,6 +58,7 @@ impl<S: Store> Broker<S> {
                 PartitionOutput::FindTime { ticket, log, timestamp } => {
                     self.effects.push_back(Effect::FindTime { ticket, log, timestamp });
                 }
+                PartitionOutput::Verify(question) => self.transactions.questions.push(question),
                 PartitionOutput::Replay(of, batches) => {
                     iter_batches(&batches).flatten().for_each(|batch| self.replayed(of, &batch));
                 }
@@ -69,7 +70,7 @@ impl<S: Store> Broker<S> {
     /// A batch of an internal log that is being replayed.
     fn replayed(&mut self, of: ReplayOf, batch: &BatchView<'_>) {
         match of {
-            ReplayOf::Offsets(partition) => self.group_replayed(partition, batch),
+            ReplayOf::Coordinator(kind, partition) => self.coordinator_replayed(kind, partition, batch),
             ReplayOf::Controller => self.metadata_replayed(batch),
         }
     }
@@ -77,7 +78,7 @@ impl<S: Store> Broker<S> {
     /// A replay is over: all batches were handed out, or the log cannot be read.
     fn replay_done(&mut self, of: ReplayOf, result: Result<(), ReadFault>) {
         match of {
-            ReplayOf::Offsets(partition) => self.group_replay_done(partition, result),
+            ReplayOf::Coordinator(kind, partition) => self.coordinator_replay_done(kind, partition, result),
             ReplayOf::Controller => self.metadata_replay_done(result),
         }
     }
@@ -87,6 +88,11 @@ impl<S: Store> Broker<S> {
         while let Some((then, result)) = self.partitions.poll_appended() {
             match then {
                 CallBack::Group(token) => self.group_appended(token, result),
+                CallBack::Marker { partition, producer_id, is_commit } if result.is_ok() => {
+                    self.groups.coordinator.end_transaction(partition, producer_id, is_commit)
+                }
+                CallBack::Marker { .. } => {}
+                CallBack::Transaction(token) => self.transactions.coordinator.appended(self.now, token, result),
                 CallBack::Controller(token) => self.controller_appended(token, result),
             }
         }

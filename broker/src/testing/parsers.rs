@@ -118,7 +118,7 @@ impl Scene {
                     self.answered[to.0 as usize] += 1;
                 }
                 GroupOutput::Append { records, token, .. } => {
-                    assert!(!records::batch(&records, self.now.wall_ms, &Default::default()).is_empty());
+                    assert!(!records::batch(&records, None, self.now.wall_ms, &Default::default()).is_empty());
                     self.coordinator.appended(self.now, token, Ok(()));
                 }
             }

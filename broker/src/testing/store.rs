@@ -4,10 +4,10 @@ use crate::config::CleanerSettings;
 use crate::io::ReadFault;
 use crate::log_dirs::DirId;
 use crate::store::{
-    AbortedTransaction, Append, AppendRefused, Chunk, Future, Home, LogId, LogOffsets, LogPlace, LogSettings, LogSpec,
+    Append, AppendRefused, Chunk, CompactionTerms, Future, Home, LogId, LogOffsets, LogPlace, LogSettings, LogSpec,
     MoveRefused, ReadRange, Store, StoreEvent, StoreRead, VerbatimRefused,
 };
-use protocol::batch::{BatchView, HEADER_LEN, patch};
+use protocol::batch::{BatchView, ProducerBatch, patch};
 use std::collections::BTreeMap;
 use std::ops::{Deref, Range};
 use std::sync::{Arc, Weak};
@@ -98,8 +98,6 @@ pub struct Memory {
     pub rebuilt_elsewhere: usize,
     /// Reads from disk fail.
     pub spoiled: Vec<Spoiled>,
-    /// Aborted transactions of every log, each with the offset of its marker, by their first offsets.
-    pub aborted: Vec<(AbortedTransaction, i64)>,
     events: Vec<StoreEvent>,
 }
 
@@ -225,10 +223,10 @@ impl Memory {
         self.logs.values_mut().for_each(|log| log.deleted = false);
     }
 
-    /// Headers of the batches from `offset` on.
-    pub(super) fn headers_from(&self, log: LogId, offset: i64) -> Vec<[u8; HEADER_LEN]> {
+    /// The batches with a producer id from `offset` on.
+    pub(super) fn batches_from(&self, log: LogId, offset: i64) -> Vec<ProducerBatch> {
         let batches = self.logs[&log].batches.iter().filter(|batch| batch.base >= offset);
-        batches.filter_map(|batch| batch.bytes.first_chunk().copied()).collect()
+        batches.filter_map(|batch| ProducerBatch::of(&BatchView::parse(&batch.bytes).ok()?.0)).collect()
     }
 
     pub(super) fn read_disk(&self, log: LogId, range: ReadRange) -> Result<Vec<MemoryChunk>, ReadFault> {
@@ -421,14 +419,8 @@ impl Store for Memory {
         Some((best.max_timestamp, best.base))
     }
 
-    fn last_abort(&self, _: LogId) -> Option<i64> {
-        self.aborted.iter().map(|(_, marker)| *marker).max()
-    }
-
-    fn aborted_transactions(&self, _: LogId, range: Range<i64>) -> Vec<AbortedTransaction> {
-        let touches =
-            |(aborted, marker): &&(AbortedTransaction, i64)| *marker >= range.start && aborted.first_offset < range.end;
-        self.aborted.iter().filter(touches).map(|(aborted, _)| *aborted).collect()
+    fn first_dirty(&self, _: LogId) -> i64 {
+        0
     }
 
     fn size_bytes(&self, log: LogId) -> u64 {
@@ -462,9 +454,9 @@ impl Store for Memory {
         Ok(())
     }
 
-    fn compact(&mut self, log: LogId, upto: i64, last_batches: Vec<i64>) {
+    fn compact(&mut self, log: LogId, terms: CompactionTerms) {
         if let Some(log) = self.logs.get_mut(&log) {
-            log.compaction = Some((upto, last_batches));
+            log.compaction = Some((terms.upto, terms.last_batches));
         }
     }
 

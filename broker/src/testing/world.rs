@@ -261,8 +261,8 @@ impl World {
             let topic = log.spec.topic.clone();
             broker.store_mut().logs.insert(id, log);
             let upto = snapshot.as_ref().map_or(0, |(upto, _)| *upto);
-            let headers = broker.store().headers_from(id, upto);
-            broker.adopt(&RecoveredLog { log: id, topic, topic_id, partition, snapshot, headers });
+            let batches = broker.store().batches_from(id, upto);
+            broker.adopt(&RecoveredLog { log: id, topic, topic_id, partition, snapshot, batches });
         }
     }
 

@@ -7,9 +7,8 @@ use super::envelope::{self, Kind};
 use super::index::SegmentIndex;
 use super::names::FileKind;
 use super::scan::{Next, Stop, judge};
-use super::transactions::{AbortedTransaction, AbortedTransactions};
 use protocol::batch::message_set::{front_of_stored, messages};
-use protocol::batch::{BatchHeader, BatchView, Limits};
+use protocol::batch::{BatchHeader, BatchView, Limits, ProducerBatch};
 use protocol::compress::Codec;
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
@@ -20,8 +19,7 @@ const WINDOW: usize = 1 << 20;
 
 /// What can be shown, for people who name something else.
 pub const UNDERSTOOD: &str = "understood are segments (.log, .log.deleted, .log.cleaned, .log.swap), sealed indexes (.ridx), \
-                              snapshots (.rsnap), what is remembered of compaction (ringlog.compacted), \
-                              aborted transactions (ringlog.transactions) and \
+                              snapshots (.rsnap), what is remembered of compaction (ringlog.compacted) and \
                               durable-offset checkpoints (.rckp)";
 
 /// How a dump ended.
@@ -63,7 +61,6 @@ pub fn dump(path: &Path, records: bool, out: &mut dyn Write) -> Result<DumpEnd, 
         // A copy under another name, or a segment that waits for its removal.
         FileKind::Swap(_) | FileKind::Cleaned(_) => dump_segment(path, i64::MIN, records, &mut out)?,
         FileKind::Compacted => dump_mark(&std::fs::read(path)?, &mut out)?,
-        FileKind::Transactions => dump_transactions(&std::fs::read(path)?, &mut out)?,
         _ if name.ends_with(".log") || name.ends_with(".log.deleted") => {
             dump_segment(path, i64::MIN, records, &mut out)?
         }
@@ -274,6 +271,9 @@ fn print_records(view: &BatchView<'_>, out: &mut impl Write) -> io::Result<Resul
         };
         let (key, value) = (text(record.key), text(record.value));
         write!(out, "  offset: {} timestamp: {} key: {key} value: {value}", record.offset, record.timestamp)?;
+        if let Some(marker) = ProducerBatch::of(view).and_then(|batch| batch.marker) {
+            write!(out, " marker: {}", if marker.is_commit { "COMMIT" } else { "ABORT" })?;
+        }
         for header in record.headers() {
             write!(out, " header: {}={}", text(Some(header.key)), text(header.value))?;
         }
@@ -336,21 +336,6 @@ fn dump_mark(file: &[u8], out: &mut impl Write) -> io::Result<DumpEnd> {
         }
         Err(error) => Ok(DumpEnd::Bad { position: 0, reason: error.to_string() }),
     }
-}
-
-fn dump_transactions(file: &[u8], out: &mut impl Write) -> io::Result<DumpEnd> {
-    let aborted = match AbortedTransactions::from_file(file) {
-        Ok(aborted) => aborted,
-        Err(error) => return Ok(DumpEnd::Bad { position: 0, reason: error.to_string() }),
-    };
-    let mut count = 0;
-    for transaction in aborted.iter() {
-        let AbortedTransaction { producer_id, first, last } = transaction;
-        writeln!(out, "  producerId: {producer_id} firstOffset: {first} lastOffset: {last}")?;
-        count += 1;
-    }
-    writeln!(out, "{count} aborted transactions")?;
-    Ok(DumpEnd::Good)
 }
 
 fn dump_checkpoint(file: &[u8], out: &mut impl Write) -> io::Result<DumpEnd> {

@@ -34,8 +34,6 @@ pub(super) enum Kind {
     Copy = 6,
     /// What is remembered of a log's compaction.
     Compaction = 7,
-    /// A log's aborted transactions.
-    Transactions = 8,
 }
 
 impl Kind {
@@ -43,7 +41,7 @@ impl Kind {
     pub(super) fn version(self) -> u16 {
         match self {
             Kind::Index | Kind::Checkpoint => 2,
-            Kind::Snapshot | Kind::Topic | Kind::Copy | Kind::Compaction | Kind::Transactions => 1,
+            Kind::Snapshot | Kind::Topic | Kind::Copy | Kind::Compaction => 1,
         }
     }
 }

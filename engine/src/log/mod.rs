@@ -25,7 +25,6 @@ mod peek;
 mod scan;
 
 mod old_messages;
-mod transactions;
 
 mod check;
 
@@ -79,12 +78,11 @@ pub use kafka_files::{base64_url, offsets_text};
 pub use names::{COPY, is_log_folder, log_of_folder, stray_folder};
 pub use reader::{Read, ReadPlan, TimeHit};
 pub use recovery::{
-    Action, DataDir, DataDirError, Ending, FoundLog, Promised, RecoverError, RecoverHints, RecoveredLog, Repair,
-    read_batches, recover, scan_data_dir, settle_moves,
+    Action, DataDir, DataDirError, FoundLog, Promised, RecoverError, RecoverHints, RecoveredLog, Repair, recover,
+    scan_data_dir, settle_moves,
 };
 pub use scan::{Damage, Stop};
 pub use set::{CompactionPace, CompactionTerms, FutureLog, LogSet, RelocateError, ShardDir, Shutdown, ShutdownError};
 pub use shortage::Shortage;
 pub use tasks::{make_folder, read_through, read_whole, replace, unlink};
-pub use transactions::{AbortedTransaction, AbortedTransactions, OpenTransaction};
 pub use verify::{Advice, Finding, Verified, verify};

@@ -58,8 +58,10 @@ pub(super) const FUTURE_FOLDER: &str = "-future";
 pub(super) const COMPACTED: &str = "ringlog.compacted";
 /// A file in a log folder: its segments may begin with a gap, and then have more.
 pub(super) const GAPS: &str = "ringlog.gaps";
-/// A file in the folder of a log that another broker began: its aborted transactions.
-pub(super) const TRANSACTIONS: &str = "ringlog.transactions";
+/// An empty file in the folder of a log that another broker began: all of the log was read once.
+pub(super) const CHECKED: &str = "ringlog.checked";
+/// A list that the owner's snapshots have taken the place of.
+const TRANSACTIONS: &str = "ringlog.transactions";
 /// Kafka's list of the first offsets that were never cleaned, in the data folder.
 pub(super) const KAFKA_CLEANED: &str = "cleaner-offset-checkpoint";
 /// The node's list of all data folders, inside [`PRIVATE`], in the envelope of a copy.
@@ -84,8 +86,8 @@ pub(super) enum FileKind {
     Compacted,
     /// [`GAPS`].
     Gaps,
-    /// [`TRANSACTIONS`].
-    Transactions,
+    /// [`CHECKED`].
+    Checked,
     /// Abandoned half way or waiting for removal.
     Leftover,
     /// Kafka's leader epochs.
@@ -111,7 +113,8 @@ impl FileKind {
             MOVED => return FileKind::Moved,
             COMPACTED => return FileKind::Compacted,
             GAPS => return FileKind::Gaps,
-            TRANSACTIONS => return FileKind::Transactions,
+            CHECKED => return FileKind::Checked,
+            TRANSACTIONS => return FileKind::Leftover,
             KAFKA_EPOCHS => return FileKind::KafkaEpochs,
             _ => {}
         }
@@ -307,7 +310,7 @@ mod tests {
             ("00000000000000000042.timeindex.swap", FileKind::Leftover),
             ("00000000000000000042.index.cleaned", FileKind::Leftover),
             ("ringlog.compacted", FileKind::Compacted),
-            ("ringlog.transactions", FileKind::Transactions),
+            ("ringlog.checked", FileKind::Checked),
             ("00000000000000000042.index", FileKind::Foreign),
             ("00000000000000000042.snapshot", FileKind::Foreign),
             ("42.log", FileKind::Foreign),

@@ -27,7 +27,7 @@ use std::path::{Path, PathBuf};
 
 /// Small files that say whose log it is, and what another broker knew of it.
 const SMALL_FILES: [&str; 5] =
-    [names::ORIGIN, names::ADOPTED, names::PARTITION_METADATA, names::KAFKA_EPOCHS, names::TRANSACTIONS];
+    [names::ORIGIN, names::ADOPTED, names::PARTITION_METADATA, names::KAFKA_EPOCHS, names::CHECKED];
 /// As [`SMALL_FILES`], but it may change until the log stands still.
 const CHANGING: &str = names::COMPACTED;
 

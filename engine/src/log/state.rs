@@ -11,7 +11,6 @@ use super::names;
 use super::scan::Damage;
 use super::set::{LogJournal, Relocation};
 use super::shortage::Shortage;
-use super::transactions::AbortedTransactions;
 use super::writer::{Mark, Writer, WriterFile};
 use crate::time::{Mono, Wall};
 use std::cell::{Cell, RefCell};
@@ -101,8 +100,6 @@ pub(super) struct Log {
     /// It is being moved to another data folder.
     pub(super) relocation: Option<Box<Relocation>>,
     pub(super) compaction: Compaction,
-    /// What of its records counts for nothing; `None` where there is no such thing, as in every log of ours.
-    pub(super) aborted: Option<Rc<AbortedTransactions>>,
 }
 
 /// Segments that are out of service and are to leave the disk, oldest first.
@@ -309,7 +306,6 @@ impl Log {
             promised_before_cut: None,
             relocation: None,
             compaction: Compaction::default(),
-            aborted: None,
         }
     }
 

@@ -1,12 +1,12 @@
 //! Transactions that a Kafka left in a compacted log: aborted records go and take nothing along, a marker goes once nothing of its
-//! transaction is there any more, behind the word that its transaction was aborted. Without it the last committed value of a key could
-//! go, or a reader pass over records that count.
+//! transaction is there any more and the owner has forgotten it. Without it the last committed value of a key could go, or a reader
+//! pass over records that count.
 
 use crate::compaction::{append_key, boot, often, read_all, world};
 use crate::rig::{Rig, UID};
 use engine::io::sim::SimWorld;
 use engine::log::{LogId, LogLimits, ReadError};
-use protocol::batch::{BatchBuilder, ControlRecord, iter_batches};
+use protocol::batch::{AbortedTransaction, BatchBuilder, ControlRecord, iter_batches};
 
 fn in_transaction(offset: i64, producer: i64, value: &str) -> Vec<u8> {
     let mut builder = BatchBuilder::new().producer(producer, 0, 0).transactional().position(offset, 7);
@@ -20,14 +20,15 @@ fn marker(offset: i64, producer: i64, marker: ControlRecord) -> Vec<u8> {
     builder.build()
 }
 
-/// Key `k` has a committed value at 0 and an aborted one at 2; producer 9 left its transaction open.
+/// Key `k` has a committed value at 0 and an aborted one at 2.
 fn kafka_folder(world: &SimWorld) {
     let text = format!("version: 0\ntopic_id: {}\n", engine::log::base64_url(&UID));
     world.write_file("/data/t-0/partition.metadata", text.as_bytes()).unwrap();
     let first =
         [in_transaction(0, 7, "committed"), marker(1, 7, ControlRecord::Commit), in_transaction(2, 8, "aborted")];
     world.write_file("/data/t-0/00000000000000000000.log", &first.concat()).unwrap();
-    let second = [marker(3, 8, ControlRecord::Abort), in_transaction(4, 9, "open")];
+    let second =
+        [marker(3, 8, ControlRecord::Abort), in_transaction(4, 9, "aborted too"), marker(5, 9, ControlRecord::Abort)];
     world.write_file("/data/t-0/00000000000000000003.log", &second.concat()).unwrap();
 }
 
@@ -52,37 +53,48 @@ fn markers(rig: &mut Rig, id: LogId, upto: i64) -> Vec<i64> {
 fn markers_go_when_nothing_is_left_of_their_transactions() {
     let world = world(3);
     kafka_folder(&world);
-    let mut rig = boot(&world, LogLimits { clean_backoff_ms: None, ..often() });
-    let id = rig.logs["t-0"];
-    assert_eq!(markers(&mut rig, id, 6), [1, 3, 5], "what was open got its marker");
-    let aborted = |rig: &mut Rig| -> Vec<(i64, i64)> {
-        let aborted = rig.set().aborted_transactions(id);
-        aborted.iter().flat_map(|all| all.iter()).map(|transaction| (transaction.first, transaction.last)).collect()
-    };
-    assert_eq!(aborted(&mut rig), [(2, 3), (4, 5)]);
-    drop(rig);
-    world.kill();
-
     let mut rig = boot(&world, often());
-    assert_eq!(aborted(&mut rig), [(2, 3), (4, 5)]);
+    let id = rig.logs["t-0"];
+    let churn = |rig: &mut Rig| {
+        (0..20).for_each(|n| _ = append_key(rig, id, &format!("x{n}"), Some(&[b'v'; 400])));
+        rig.pass(20);
+    };
+    rig.aborted =
+        [(8, 2, 3), (9, 4, 5)].map(|(producer_id, first, last)| AbortedTransaction { producer_id, first, last }).into();
+    (0..30).for_each(|_| churn(&mut rig));
+    assert!(rig.set().first_dirty(id) > 5);
+    assert_eq!(markers(&mut rig, id, 6), [1, 3, 5], "readers are still told of them");
+    rig.aborted.clear();
+    // Of the committed transaction a record is there, so its marker stays.
     for round in 0.. {
         assert!(round < 200, "markers at {:?}", markers(&mut rig, id, 6));
-        for n in 0..20 {
-            append_key(&mut rig, id, &format!("x{n}"), Some(&[b'v'; 400]));
-        }
-        rig.pass(20);
-        // Of the committed transaction a record is there, so its marker stays.
+        churn(&mut rig);
         if markers(&mut rig, id, 6) == [1] {
             break;
         }
     }
-    assert_eq!(aborted(&mut rig), []);
-    drop(rig);
-    world.crash();
-
-    let mut rig = boot(&world, often());
-    assert_eq!(aborted(&mut rig), []);
     let seen = read_all(&mut rig, id);
     let values: Vec<_> = seen.records.values().filter(|(key, _)| key == b"k").map(|(_, value)| value.clone()).collect();
     assert_eq!(values, [Some(b"committed".to_vec())]);
+}
+
+#[test]
+fn a_snapshot_from_before_the_log_was_read_whole_is_not_believed() {
+    let world = world(4);
+    kafka_folder(&world);
+    let after_a_snapshot = |is_checked: bool| {
+        let mut rig = boot(&world, LogLimits { clean_backoff_ms: None, checkpoint_ms: 1, ..often() });
+        let id = rig.logs["t-0"];
+        append_key(&mut rig, id, "x", Some(b"v"));
+        rig.set().put_snapshot(id, 6, b"state".to_vec());
+        rig.pass(100);
+        drop(rig);
+        world.kill();
+        if !is_checked {
+            world.remove_file("/data/t-0/ringlog.checked").unwrap();
+        }
+        boot(&world, LogLimits { clean_backoff_ms: None, ..often() }).recovered["t-0"].clone()
+    };
+    assert_eq!(after_a_snapshot(true), (Some((6, b"state".to_vec())), vec![]));
+    assert_eq!(after_a_snapshot(false), (None, vec![0, 1, 2, 3, 4, 5]));
 }

@@ -7,13 +7,13 @@ use engine::io::tokio_uring::TokioUringDriver;
 use engine::io::uring::UringDriver;
 use engine::io::{Done, Driver, Owner};
 use engine::log::{
-    Append, AppendError, AppendInfo, CompactionTerms, Ending, LogConfig, LogEvent, LogId, LogLimits, LogName, LogSet,
-    Read, ReadError, RecoveredLog, ShardDir, recover, scan_data_dir,
+    Append, AppendError, AppendInfo, CompactionTerms, LogConfig, LogEvent, LogId, LogLimits, LogName, LogSet, Read,
+    ReadError, RecoveredLog, ShardDir, recover, scan_data_dir,
 };
 use engine::mem::Slice;
 use engine::shard::Io;
 use protocol::batch::layout::{ATTRIBUTES, HEADER_LEN};
-use protocol::batch::{Attributes, BatchHeader, iter_batches};
+use protocol::batch::{AbortedTransaction, Attributes, BatchHeader, iter_batches};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -43,6 +43,8 @@ pub(crate) struct Rig {
     pub(crate) uids: BTreeMap<String, [u8; 16]>,
     /// Last offsets of batches that compaction leaves even without records.
     pub(crate) last_batches: Vec<i64>,
+    /// And of aborted transactions.
+    pub(crate) aborted: Vec<AbortedTransaction>,
     /// Snapshot and batches behind it that recovery handed back, by folder name.
     pub(crate) recovered: BTreeMap<String, Recovered>,
 }
@@ -82,15 +84,7 @@ impl Rig {
             let found = scan_data_dir(&task_io, &path).await.map_err(|error| error.to_string())?;
             let mut logs = Vec::new();
             for log in found.logs {
-                let mut log = recover(&task_io, log.name, log.hints).await.map_err(|error| error.to_string())?;
-                let aborted = log.open_transactions.iter().map(|open| Ending {
-                    producer_id: open.producer_id,
-                    producer_epoch: open.producer_epoch,
-                    is_committed: false,
-                });
-                let endings: Vec<_> = aborted.collect();
-                log.end_transactions(&task_io, &endings).await;
-                logs.push(log);
+                logs.push(recover(&task_io, log.name, log.hints).await.map_err(|error| error.to_string())?);
             }
             Ok((found.incarnation, logs))
         };
@@ -108,6 +102,7 @@ impl Rig {
             reports: Vec::new(),
             uids: BTreeMap::new(),
             last_batches: Vec::new(),
+            aborted: Vec::new(),
             recovered: BTreeMap::new(),
         };
         // A folder that a crash left before it said whose it is: the node makes such a log anew.
@@ -120,7 +115,7 @@ impl Rig {
         let folder = log.name.dir.file_name().unwrap().to_string_lossy().into_owned();
         self.reports.extend(log.report.iter().map(|repair| format!("{:?} {}", repair.action, repair.reason)));
         self.uids.insert(folder.clone(), log.uid);
-        let behind = log.batches_after_snapshot.iter().map(|(header, _)| header.base_offset).collect();
+        let behind = log.batches_after_snapshot.iter().map(|batch| batch.header.base_offset).collect();
         self.recovered.insert(folder.clone(), (log.snapshot.take(), behind));
         let id = self.set().adopt(log, config.clone());
         self.logs.insert(folder, id);
@@ -153,7 +148,11 @@ impl Rig {
             let is_damage = matches!(event, LogEvent::Damaged { .. });
             assert!(self.tolerates_damage || !is_damage, "nobody spoilt anything: {event:?}");
             if let LogEvent::Uncompacted { id } = event {
-                let terms = CompactionTerms { upto: i64::MAX, last_batches: self.last_batches.clone() };
+                let terms = CompactionTerms {
+                    upto: i64::MAX,
+                    last_batches: self.last_batches.clone(),
+                    aborted: self.aborted.clone(),
+                };
                 self.set().compact(id, terms);
             }
             self.events.push(event);

@@ -22,8 +22,8 @@ use broker::hand_back::{HandBack, Lies, bootstrap};
 use broker::metadata::MetadataImage;
 use broker::metadata::quorum::QuorumState;
 use broker::metadata::replay::Replay;
-use broker::partition::kafka_snapshot::kafka_snapshot;
-use broker::transaction_state::{TRANSACTIONS_TOPIC, Unended};
+use broker::partition::kafka_snapshot;
+use broker::partition::lifecycle::recover_producers;
 use broker::{BrokerSettings, LogId};
 use engine::io::Op;
 use engine::log::{self, DataDir, FoundLog, RecoverHints, RecoveredLog};
@@ -119,8 +119,7 @@ pub async fn open(io: &Io, job: &Job) -> Result<Vec<DataDir>, Trouble> {
             return Err(Trouble::InTheWay(format!("{} is damaged; `ringlog verify` says where", dir.display())));
         }
         if ours.home == *data {
-            let producers = producers(&mut log, io);
-            log.write_for_kafka(io, producers).await.map_err(Trouble::unusable)?;
+            write_for_kafka(io, &mut log).await?;
         }
     } else {
         released::open(io, data, MetadataImage::default()).await.map_err(Trouble::unusable)?;
@@ -328,13 +327,6 @@ async fn prepare_all(io: &Io, job: &Job, found: Vec<FoundLog>) -> Result<Vec<Han
 
 async fn prepare(io: &Io, found: FoundLog, is_fit: bool) -> Result<Handed, Trouble> {
     let mut log = log::recover(io, found.name.clone(), found.hints).await.map_err(Trouble::unusable)?;
-    if let Some(open) = log.open_transactions.first() {
-        return Err(Trouble::InTheWay(format!(
-            "{}: a transaction that Kafka left open at offset {} has not been ended. Start Ringlog once more and stop it, then hand back",
-            found.name.dir.display(),
-            open.first
-        )));
-    }
     if !is_fit && !log.read_only && log.repack_for_kafka(io).await.map_err(Trouble::unusable)? {
         let hints = RecoverHints { clean: false, header_proof: None, ..found.hints };
         log = log::recover(io, found.name.clone(), hints).await.map_err(Trouble::unusable)?;
@@ -351,11 +343,7 @@ async fn prepare(io: &Io, found: FoundLog, is_fit: bool) -> Result<Handed, Troub
             damage.or_else(other).unwrap_or_else(|| found.name.dir.display().to_string())
         )));
     }
-    if found.topic == TRANSACTIONS_TOPIC && !log.read_only {
-        end_transactions(io, &mut log).await.map_err(Trouble::unusable)?;
-    }
-    let producers = producers(&mut log, io);
-    log.write_for_kafka(io, producers).await.map_err(Trouble::unusable)?;
+    write_for_kafka(io, &mut log).await?;
     let leader_epoch = log.epochs.entries().last().map_or(-1, |(epoch, _)| *epoch);
     let end = Some(log.end).filter(|_| !log.read_only);
     Ok(Handed { start: log.start, end, first_dirty: log.first_dirty(), leader_epoch, found })
@@ -366,23 +354,22 @@ async fn was_born_fit(io: &Io, data: &Path) -> bool {
     log::read_whole(io, &data.join(NOT_BY_FIRST), u64::MAX).await.is_ok()
 }
 
-/// Tells Kafka's coordinator what became of transactions that were open when we took the logs over.
-async fn end_transactions(io: &Io, log: &mut RecoveredLog) -> std::io::Result<()> {
-    let mut unended = Unended::default();
-    log::read_batches(io, &log.name.dir, |batch| unended.note(batch)).await?;
-    match unended.abort(log.end, log.last_epoch(), io.wall().0) {
-        Some(batch) => log.put_behind(io, &[batch]).await,
-        None => Ok(()),
-    }
-}
-
-fn producers(log: &mut RecoveredLog, io: &Io) -> Vec<u8> {
-    let headers = log.batches_after_snapshot.iter().map(|(header, _)| header.encode()).collect();
-    let (topic_id, snapshot) = (Uuid(log.uid), log.snapshot.take());
-    let topic = String::new();
-    let recovered =
-        broker::RecoveredLog { log: LogId(0), topic, topic_id, partition: log.partition, snapshot, headers };
-    kafka_snapshot(&recovered, io.wall().0)
+/// Puts Kafka's files beside a log. Its open transactions stay open: Kafka's coordinator goes on where ours has stopped.
+async fn write_for_kafka(io: &Io, log: &mut RecoveredLog) -> Result<(), Trouble> {
+    let (topic_id, snapshot, batches) =
+        (Uuid(log.uid), log.snapshot.take(), std::mem::take(&mut log.batches_after_snapshot));
+    let recovered = broker::RecoveredLog {
+        log: LogId(0),
+        topic: String::new(),
+        topic_id,
+        partition: log.partition,
+        snapshot,
+        batches,
+    };
+    let producers = recover_producers(&recovered, log.first_dirty(), io.wall().0)
+        .map_err(|error| Trouble::InTheWay(format!("{}: {error}", log.name.dir.display())))?;
+    let has_aborted = producers.transactions.has_aborted_from(log.start);
+    log.write_for_kafka(io, kafka_snapshot::encode(&producers), has_aborted).await.map_err(Trouble::unusable)
 }
 
 /// Runs tasks, a bounded number at a time; the results in no order, or the first failure.

@@ -31,6 +31,7 @@ mod rebuild;
 mod records;
 mod scan;
 mod thin;
+mod transaction;
 mod varint;
 mod view;
 
@@ -46,6 +47,7 @@ pub use rebuild::{for_consumers, recompress};
 pub use records::{Header, Headers, Record, Records, RecordsIter};
 pub use scan::{Batches, iter_batches};
 pub use thin::{Opened, RawRecord, Thinned, Thinner, Walk};
+pub use transaction::{AbortedTransaction, Marker, ProducerBatch};
 pub use view::BatchView;
 
 /// The only batch format that is read and written.

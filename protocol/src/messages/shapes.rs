@@ -650,6 +650,45 @@ pub const QUORUM_RECORDS: &[Shape] = &[
     },
 ];
 
+const TRANSACTION_LOG_RECORD_PARTITIONS_SCHEMA: &[Field] =
+    &[Field::new("topic", Type::String, 0, 1), Field::new("partitionIds", Type::List(&Type::I32), 0, 1)];
+
+/// Those of `transaction_log_record.api`.
+pub const TRANSACTION_LOG_RECORD: &[Shape] = &[
+    Shape {
+        name: "TransactionLogKey",
+        record: Some(0),
+        versions: VersionRange::new(0, 0),
+        flexible: None,
+        fields: &[Field::new("transactionalId", Type::String, 0, 0)],
+    },
+    Shape {
+        name: "TransactionLogValue",
+        record: Some(0),
+        versions: VersionRange::new(0, 1),
+        flexible: Some(1),
+        fields: &[
+            Field::new("producerId", Type::I64, 0, 1),
+            Field::new("previousProducerId", Type::I64, 1, 1).tagged(0),
+            Field::new("nextProducerId", Type::I64, 1, 1).tagged(1),
+            Field::new("producerEpoch", Type::I16, 0, 1),
+            Field::new("nextProducerEpoch", Type::I16, 1, 1).tagged(3),
+            Field::new("transactionTimeoutMs", Type::I32, 0, 1),
+            Field::new("transactionStatus", Type::I8, 0, 1),
+            Field::new(
+                "transactionPartitions",
+                Type::List(&Type::Struct(TRANSACTION_LOG_RECORD_PARTITIONS_SCHEMA)),
+                0,
+                1,
+            )
+            .nullable(0, 1),
+            Field::new("transactionLastUpdateTimestampMs", Type::I64, 0, 1),
+            Field::new("transactionStartTimestampMs", Type::I64, 0, 1),
+            Field::new("clientTransactionVersion", Type::I16, 1, 1).tagged(2),
+        ],
+    },
+];
+
 const SHARE_GROUP_RECORDS_TOPIC_PARTITION: &[Field] =
     &[Field::new("topicId", Type::Uuid, 0, 0), Field::new("partitions", Type::List(&Type::I32), 0, 0)];
 
@@ -1022,45 +1061,6 @@ pub const STREAMS_GROUP_RECORDS: &[Shape] = &[
         fields: &[
             Field::new("epoch", Type::I32, 0, 0),
             Field::new("subtopologies", Type::List(&Type::Struct(STREAMS_GROUP_RECORDS_SUBTOPOLOGY)), 0, 0),
-        ],
-    },
-];
-
-const TRANSACTION_LOG_RECORD_PARTITIONS_SCHEMA: &[Field] =
-    &[Field::new("topic", Type::String, 0, 1), Field::new("partitionIds", Type::List(&Type::I32), 0, 1)];
-
-/// Those of `transaction_log_record.api`.
-pub const TRANSACTION_LOG_RECORD: &[Shape] = &[
-    Shape {
-        name: "TransactionLogKey",
-        record: Some(0),
-        versions: VersionRange::new(0, 0),
-        flexible: None,
-        fields: &[Field::new("transactionalId", Type::String, 0, 0)],
-    },
-    Shape {
-        name: "TransactionLogValue",
-        record: Some(0),
-        versions: VersionRange::new(0, 1),
-        flexible: Some(1),
-        fields: &[
-            Field::new("producerId", Type::I64, 0, 1),
-            Field::new("previousProducerId", Type::I64, 1, 1).tagged(0),
-            Field::new("nextProducerId", Type::I64, 1, 1).tagged(1),
-            Field::new("producerEpoch", Type::I16, 0, 1),
-            Field::new("nextProducerEpoch", Type::I16, 1, 1).tagged(3),
-            Field::new("transactionTimeoutMs", Type::I32, 0, 1),
-            Field::new("transactionStatus", Type::I8, 0, 1),
-            Field::new(
-                "transactionPartitions",
-                Type::List(&Type::Struct(TRANSACTION_LOG_RECORD_PARTITIONS_SCHEMA)),
-                0,
-                1,
-            )
-            .nullable(0, 1),
-            Field::new("transactionLastUpdateTimestampMs", Type::I64, 0, 1),
-            Field::new("transactionStartTimestampMs", Type::I64, 0, 1),
-            Field::new("clientTransactionVersion", Type::I16, 1, 1).tagged(2),
         ],
     },
 ];

@@ -242,6 +242,8 @@ macro_rules! each_message {
         $check!(quorum_records, SnapshotFooterRecord);
         $check!(quorum_records, KRaftVersionRecord);
         $check!(quorum_records, VotersRecord);
+        $check!(transaction_log_record, TransactionLogKey);
+        $check!(transaction_log_record, TransactionLogValue);
     };
 }
 pub(crate) use each_message;
@@ -5720,5 +5722,51 @@ impl Sample for quorum_records::KRaftVersionFeature {
             min_supported_version: Sample::sample(rng, version),
             max_supported_version: Sample::sample(rng, version),
         }
+    }
+}
+
+impl Sample for transaction_log_record::TransactionLogKey<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { transactional_id: Sample::sample(rng, version) }
+    }
+}
+
+impl Sample for transaction_log_record::TransactionLogValue<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self {
+            producer_id: Sample::sample(rng, version),
+            previous_producer_id: if version == 1 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().previous_producer_id
+            },
+            next_producer_id: if version == 1 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().next_producer_id
+            },
+            producer_epoch: Sample::sample(rng, version),
+            next_producer_epoch: if version == 1 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().next_producer_epoch
+            },
+            transaction_timeout_ms: Sample::sample(rng, version),
+            transaction_status: Sample::sample(rng, version),
+            transaction_partitions: if rng.one_in(4) { None } else { Some(rng.vec(version)) },
+            transaction_last_update_timestamp_ms: Sample::sample(rng, version),
+            transaction_start_timestamp_ms: Sample::sample(rng, version),
+            client_transaction_version: if version == 1 {
+                Sample::sample(rng, version)
+            } else {
+                Self::default().client_transaction_version
+            },
+        }
+    }
+}
+
+impl Sample for transaction_log_record::PartitionsSchema<'static> {
+    fn sample(rng: &mut Rng, version: i16) -> Self {
+        Self { topic: Sample::sample(rng, version), partition_ids: rng.vec(version) }
     }
 }

@@ -1,4 +1,4 @@
-//! A log that a Kafka left behind: transactions that were committed, aborted and never ended, messages of old formats before, between
+//! A log that a Kafka left behind: transactions that were committed and aborted, messages of old formats before, between
 //! and behind them, over several segments. It is taken over, appended to and compacted, and killed at any moment, also while it is
 //! taken over. Whoever reads committed records, by the rule that clients follow, gets each of them as it was written and no other;
 //! after compaction at least the newest of each key.
@@ -7,10 +7,12 @@ use super::limits::TURNS_MAX;
 use super::run::{Finding, Summary};
 use super::shard::{Found, Shard};
 use super::violation::Violation;
+use broker::partition::lifecycle::recover_producers;
+use broker::partition::producers::Producers;
+use broker::partition::snapshot;
+use broker::partition::transactions::Transactions;
 use engine::io::sim::{Rng, SimWorld};
-use engine::log::{
-    AbortedTransactions, Append, CompactionTerms, LogConfig, LogEvent, LogId, LogLimits, Read, ReadError, base64_url,
-};
+use engine::log::{Append, CompactionTerms, LogConfig, LogEvent, LogId, LogLimits, Read, ReadError, base64_url};
 use engine::mem::Slice;
 use protocol::batch::message_set::{Down, DownRules, First, Magic, down};
 use protocol::batch::{BatchBuilder, BatchView, ControlRecord, Limits, iter_batches, patch};
@@ -55,7 +57,10 @@ impl Kafka {
                 0 if !kafka.segments.last().is_some_and(|(_, bytes)| bytes.is_empty()) => {
                     kafka.segments.push((kafka.next, Vec::new()));
                 }
-                1..=3 => kafka.end(rng),
+                1..=3 => {
+                    let producer = 1 + rng.below(4) as i64;
+                    kafka.end(rng, producer);
+                }
                 4..=6 => kafka.batch(rng, None, None),
                 7..=9 => {
                     let producer = 1 + rng.below(4) as i64;
@@ -68,6 +73,7 @@ impl Kafka {
                 }
             }
         }
+        (1..=4).for_each(|producer| kafka.end(rng, producer));
         kafka
     }
 
@@ -100,8 +106,7 @@ impl Kafka {
     }
 
     /// Ends the transaction of a producer, or of one that has none.
-    fn end(&mut self, rng: &mut Rng) {
-        let producer = 1 + rng.below(4) as i64;
+    fn end(&mut self, rng: &mut Rng, producer: i64) {
         let marker = if rng.coin() { ControlRecord::Commit } else { ControlRecord::Abort };
         let builder = BatchBuilder::new().producer(producer, 0, -1).position(self.next, 3);
         let mut builder = builder.transactional().control();
@@ -141,6 +146,8 @@ struct Run {
     config: LogConfig,
     /// Every record that counts, by offset.
     committed: BTreeMap<i64, Record>,
+    /// What the log's owner knows of them.
+    producers: Producers,
     summary: Summary,
 }
 
@@ -163,11 +170,19 @@ impl Run {
             delete_retention_ms: 3,
             ..LogConfig::default()
         };
-        // Where a checkpoint knows the log, a start believes the file of aborted transactions; where none does, it looks for them again.
+        // Where a checkpoint knows the log, a start believes its snapshots; where none does, it reads all of it again.
         let checkpoint_ms = 1 + rng.below(50);
         let limits =
             LogLimits { clean_backoff_ms: Some(2), scrub_interval_ms: 20, checkpoint_ms, ..LogLimits::default() };
-        Run { world, rng, limits, config, committed: kafka.committed, summary: Summary::default() }
+        Run {
+            world,
+            rng,
+            limits,
+            config,
+            committed: kafka.committed,
+            producers: Producers::default(),
+            summary: Summary::default(),
+        }
     }
 
     /// From a start, before which others may be cut off, to a crash.
@@ -185,12 +200,21 @@ impl Run {
         if recovered.read_only {
             return Err(Violation::OutOfService { log: NAME.to_owned(), reason: recovered.report.join("; ") });
         }
+        let (snapshot, batches) = (recovered.snapshot, log.batches_after_snapshot.clone());
+        let (topic, topic_id) = (String::new(), protocol::Uuid::ZERO);
+        let found = broker::RecoveredLog { log: broker::LogId(0), topic, topic_id, partition: 0, snapshot, batches };
+        self.producers = recover_producers(&found, log.first_dirty(), 0)
+            .map_err(|error| Violation::OutOfService { log: NAME.to_owned(), reason: error.to_string() })?;
         let id = shard.set().adopt(log, self.config.clone());
         self.check(&mut shard, id)?;
         for _ in 0..10 + self.rng.below(40) {
             self.append(&mut shard, id, life as i32 + 4)?;
+            if self.rng.below(30) == 0 {
+                let end = shard.set().offsets(id).end;
+                shard.set().put_snapshot(id, end, snapshot::encode(&self.producers));
+            }
             for _ in 0..self.rng.below(60) {
-                turn(&mut shard)?;
+                turn(&mut shard, &mut self.producers.transactions, false)?;
             }
         }
         self.check(&mut shard, id)?;
@@ -224,7 +248,7 @@ impl Run {
             if shard.set().offsets(id).durable > base_offset {
                 return Ok(());
             }
-            turn(shard)?;
+            turn(shard, &mut self.producers.transactions, false)?;
         }
         Err(Violation::Stuck("an append".to_owned()))
     }
@@ -236,7 +260,7 @@ impl Run {
         let mut read = BTreeMap::new();
         while at < shard.set().offsets(id).end {
             let most = self.rng.below(3000) as usize;
-            let slices = match fetch(shard, id, at, most)? {
+            let slices = match fetch(shard, &mut self.producers.transactions, id, at, most)? {
                 Err(ReadError::Gone) => continue,
                 Err(error) => {
                     return Err(Violation::Read { log: NAME.to_owned(), offset: at, error: error.to_string() });
@@ -249,7 +273,7 @@ impl Run {
                 return Err(Violation::Hole { log: NAME.to_owned(), expected: at, got: None });
             };
             let next = last.next_offset();
-            as_client(shard.set().aborted_transactions(id), &batches, at, &mut read);
+            as_client(&self.producers.transactions, &batches, at, &mut read);
             at = next;
         }
         let changed = |offset: i64| Violation::Changed { log: NAME.to_owned(), offset };
@@ -266,14 +290,9 @@ impl Run {
 }
 
 /// Takes the committed records from `from` on out of an answer, as Kafka's consumer does.
-fn as_client(
-    aborted: Option<&AbortedTransactions>,
-    batches: &[BatchView<'_>],
-    from: i64,
-    read: &mut BTreeMap<i64, Record>,
-) {
+fn as_client(transactions: &Transactions, batches: &[BatchView<'_>], from: i64, read: &mut BTreeMap<i64, Record>) {
     let end = batches.last().map_or(from, BatchView::next_offset);
-    let mut told = aborted.map(|all| all.touching(from, end)).unwrap_or_default().into_iter().peekable();
+    let mut told = transactions.touching(from, end).into_iter().peekable();
     let mut aborting = BTreeSet::new();
     for batch in batches {
         while let Some(transaction) = told.next_if(|transaction| transaction.first <= batch.last_offset()) {
@@ -293,7 +312,13 @@ fn as_client(
     }
 }
 
-fn fetch(shard: &mut Shard, id: LogId, from: i64, most: usize) -> Result<Result<Vec<Slice>, ReadError>, Violation> {
+fn fetch(
+    shard: &mut Shard,
+    transactions: &mut Transactions,
+    id: LogId,
+    from: i64,
+    most: usize,
+) -> Result<Result<Vec<Slice>, ReadError>, Violation> {
     let plan = match shard.set().read(id, from, most, i64::MAX, true) {
         Read::Bytes(slices) => return Ok(Ok(slices)),
         Read::End | Read::OutOfRange => return Ok(Ok(Vec::new())),
@@ -305,18 +330,22 @@ fn fetch(shard: &mut Shard, id: LogId, from: i64, most: usize) -> Result<Result<
         if let Some(read) = slot.take() {
             return Ok(read);
         }
-        turn(shard)?;
+        turn(shard, transactions, true)?;
     }
     Err(Violation::Stuck("a read".to_owned()))
 }
 
 /// One turn; whatever is due for compaction is compacted.
-fn turn(shard: &mut Shard) -> Result<(), Violation> {
+fn turn(shard: &mut Shard, transactions: &mut Transactions, is_reading: bool) -> Result<(), Violation> {
     shard.turn();
     while let Some(event) = shard.set().poll_event() {
         match event {
             LogEvent::Uncompacted { id } => {
-                shard.set().compact(id, CompactionTerms { upto: i64::MAX, last_batches: Vec::new() });
+                if !is_reading {
+                    transactions.trim(0, shard.set().first_dirty(id));
+                }
+                let aborted = transactions.aborted().collect();
+                shard.set().compact(id, CompactionTerms { upto: i64::MAX, last_batches: Vec::new(), aborted });
             }
             LogEvent::Fenced { .. } | LogEvent::Rejected { .. } | LogEvent::Damaged { .. } => {
                 return Err(Violation::OutOfService { log: NAME.to_owned(), reason: format!("{event:?}") });

@@ -4,9 +4,7 @@ use super::limits::{SHUTDOWN_MS, TURNS_MAX};
 use super::model::Recovered;
 use super::violation::Violation;
 use engine::io::sim::SimWorld;
-use engine::log::{
-    Ending, LogLimits, LogSet, RecoveredLog, ShardDir, ShutdownError, recover, scan_data_dir, settle_moves,
-};
+use engine::log::{LogLimits, LogSet, RecoveredLog, ShardDir, ShutdownError, recover, scan_data_dir, settle_moves};
 use engine::shard::Io;
 use std::cell::RefCell;
 use std::future::Future;
@@ -87,7 +85,7 @@ impl Found {
     fn new(mut log: RecoveredLog) -> Found {
         let recovered = Recovered {
             snapshot: log.snapshot.take(),
-            producers: log.batches_after_snapshot.iter().map(|(header, _)| header.base_offset).collect(),
+            producers: log.batches_after_snapshot.iter().map(|batch| batch.header.base_offset).collect(),
             read_only: log.read_only,
             report: log.report.iter().map(|repair| format!("{:?}: {}", repair.action, repair.reason)).collect(),
         };
@@ -106,17 +104,7 @@ async fn open(io: Io, folders: &[&str]) -> Result<(Vec<ShardDir>, Vec<RecoveredL
     for dir in found {
         dirs.push(ShardDir { path: dir.path, incarnation: dir.incarnation });
         for log in dir.logs {
-            // In a log of ours they are a leader's, and only that leader ends them.
-            let ends_transactions = log.hints.origin.is_none();
-            let mut log = recover(&io, log.name, log.hints).await.map_err(|error| error.to_string())?;
-            let aborted = log.open_transactions.iter().map(|open| Ending {
-                producer_id: open.producer_id,
-                producer_epoch: open.producer_epoch,
-                is_committed: false,
-            });
-            let endings: Vec<_> = aborted.filter(|_| ends_transactions).collect();
-            log.end_transactions(&io, &endings).await;
-            logs.push(log);
+            logs.push(recover(&io, log.name, log.hints).await.map_err(|error| error.to_string())?);
         }
     }
     Ok((dirs, logs))

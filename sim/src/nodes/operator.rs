@@ -1,6 +1,7 @@
 //! Changes topics and moves replicas through any node. What has come of a request, the metadata says.
 
 use super::actor::Actor;
+use super::ledger::LEDGER_TOPIC;
 use super::plan::Feature;
 use super::truth::{Checked, key_of};
 use crate::cluster::process::DATA;
@@ -123,8 +124,12 @@ pub(super) async fn create(me: &mut Actor, name: &'static str) -> Checked {
         ("file.delete.delay.ms", me.pick(&["0", "1000", "60000"])),
     ];
     if me.scene.plan.has(Feature::Compaction) && me.rng.coin() {
-        configs.extend([("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.1")]);
-    } else if me.scene.plan.has(Feature::Retention) && me.rng.coin() {
+        configs.extend([
+            ("cleanup.policy", "compact"),
+            ("min.cleanable.dirty.ratio", "0.1"),
+            ("delete.retention.ms", "500"),
+        ]);
+    } else if me.scene.plan.has(Feature::Retention) && name != LEDGER_TOPIC && me.rng.coin() {
         configs.push(("retention.bytes", me.pick(&["1", "20000"])));
     }
     tracing::info!("{name} is to be made with {configs:?}");

@@ -21,6 +21,8 @@ pub enum Feature {
     Tails,
     /// Offsets are committed and read back.
     Commits,
+    /// Transactions of both protocols, with offsets in them.
+    Transactions,
     /// Topics with retention by size.
     Retention,
     /// Topics that keep the newest record of each key.
@@ -124,6 +126,10 @@ impl Plan {
             ("offsets.topic.replication.factor", 3),
             // Clocks jump by days here.
             ("offsets.retention.minutes", 1_000_000),
+            ("transaction.state.log.num.partitions", pick(rng, &[1, 2])),
+            ("transaction.abort.timed.out.transaction.cleanup.interval.ms", 300),
+            ("transaction.remove.expired.transaction.cleanup.interval.ms", 1_000),
+            ("transactional.id.expiration.ms", pick(rng, &[1_000, 600_000_000, 600_000_000])),
             ("min.insync.replicas", pick(rng, &[1, 2, 2])),
             ("replica.lag.time.max.ms", pick(rng, &[1_000, 2_000, 30_000])),
             ("replica.fetch.max.bytes", pick(rng, &[2 << 10, 1 << 20])),
@@ -149,6 +155,7 @@ impl Plan {
             ListenerSettings { name: "PLAINTEXT".to_owned(), bind: SocketAddr::new(ip, PORT), advertised: None };
         let mut broker = BrokerSettings::new(id, vec![listener], statics);
         (broker.cluster_id, broker.cluster) = (Some("a-simulated-cluster-00".to_owned()), Some(cluster));
+        broker.producer_epoch_max = pick(rng, &[5, broker.producer_epoch_max]);
         // Each node has limits of its own, so the segments of replicas end at different offsets.
         let own = &mut self.rng(&format!("limits of {id}"));
         let alone = cluster::Plan::draw(own.next_u64()).setup();

@@ -1,6 +1,7 @@
 //! What all actors of a run share: the nodes, the truth, and how far the story is.
 
 use super::actor::Task;
+use super::ledger::{Attempt, LEDGER_TOPIC};
 use super::node::Node;
 use super::plan::{Plan, pick};
 use super::truth::{Checked, Truth, ensure, key_of};
@@ -18,6 +19,8 @@ pub(super) struct Scene {
     pub(super) world: SimWorld,
     pub(super) nodes: RefCell<Vec<Node>>,
     pub(super) truth: RefCell<Truth>,
+    /// Of transactions, in the order of their beginnings.
+    pub(super) attempts: RefCell<Vec<Attempt>>,
     /// Tasks that the loop has yet to take.
     pub(super) spawned: RefCell<Vec<Task>>,
     /// The names of all that have not ended.
@@ -49,6 +52,7 @@ impl Scene {
             world,
             nodes: RefCell::new(nodes),
             truth: RefCell::default(),
+            attempts: RefCell::default(),
             spawned: RefCell::default(),
             running: RefCell::default(),
             is_held: Cell::default(),
@@ -76,9 +80,14 @@ impl Scene {
         Arc::clone(&self.truth.borrow().newest)
     }
 
-    /// The partitions of clients.
+    /// The partitions of clients without transactions.
     pub(super) fn partitions(&self) -> Vec<PartitionKey> {
-        self.image().topics().filter(|topic| !topic.internal).flat_map(|topic| &topic.partitions).map(key_of).collect()
+        self.image()
+            .topics()
+            .filter(|topic| !topic.internal && &*topic.name != LEDGER_TOPIC)
+            .flat_map(|topic| &topic.partitions)
+            .map(key_of)
+            .collect()
     }
 
     pub(super) fn exists(&self, key: PartitionKey) -> bool {

@@ -9,7 +9,7 @@ use super::operator::{LASTING_TOPIC, PASSING_TOPIC};
 use super::plan::Feature;
 use super::scene::Scene;
 use super::truth::{Checked, ensure, key_of};
-use super::{committer, consumer, nemesis, operator, producer};
+use super::{committer, consumer, ledger, nemesis, operator, producer, transactor};
 use crate::cluster::process::NEVER;
 use engine::log::is_log_folder;
 use protocol::batch::iter_batches;
@@ -24,7 +24,10 @@ const IDLE_TURNS_MAX: u64 = 1_500;
 pub(super) async fn tell(mut me: Actor) -> Checked {
     let scene = Rc::clone(&me.scene);
     let (plan, deadline) = (&scene.plan, me.now().plus_millis(PATIENCE_MS));
-    while let Some(name) = [LASTING_TOPIC, PASSING_TOPIC].into_iter().find(|name| scene.image().topic(name).is_none()) {
+    let topics = [LASTING_TOPIC, PASSING_TOPIC]
+        .into_iter()
+        .chain(plan.has(Feature::Transactions).then_some(ledger::LEDGER_TOPIC));
+    while let Some(name) = topics.clone().find(|name| scene.image().topic(name).is_none()) {
         ensure!(me.now() < deadline, "stuck: no topic can be made; {:?}", scene.check_whole());
         me.sleep(200).await;
         operator::create(&mut me, name).await?;
@@ -38,6 +41,14 @@ pub(super) async fn tell(mut me: Actor) -> Checked {
     }
     if plan.has(Feature::Commits) {
         Actor::spawn(&scene, "the committer", committer::commit);
+    }
+    if plan.has(Feature::Transactions) {
+        for (id, twin) in
+            transactor::IDS.into_iter().flat_map(|id| [(id, "first"), (id, "second")]).take(me.pick(&[1, 3, 4]))
+        {
+            Actor::spawn(&scene, &format!("the {twin} {id} producer"), |me| transactor::count(me, id));
+        }
+        Actor::spawn(&scene, "the reader of committed records", ledger::roam);
     }
     if plan.is_garbled {
         return garble(&mut me).await;
@@ -215,6 +226,10 @@ async fn finish(me: &mut Actor) -> Checked {
     .await?;
     consumer::audit(me).await?;
     me.scene.partitions().into_iter().try_for_each(|key| me.scene.truth.borrow_mut().log(key).check_compacted())?;
+    if me.scene.plan.has(Feature::Transactions) {
+        let offsets = transactor::offsets(me).await?;
+        ledger::audit(me, &offsets).await?;
+    }
     let before: Vec<u64> = me.scene.nodes.borrow().iter().map(|node| node.turns).collect();
     me.sleep(1_000).await;
     for (node, before) in me.scene.nodes.borrow().iter().zip(before) {

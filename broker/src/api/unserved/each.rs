@@ -6,64 +6,6 @@ use protocol::messages::*;
 use protocol::types::Str;
 use protocol::{DecodeError, EncodeError, Reader, Writer};
 
-pub(crate) fn partitions_to_txn(r: &mut Reader<'_>, v: i16, why: &Why) -> Result<RefusalAnswer, DecodeError> {
-    use add_partitions_to_txn::{
-        AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopic, AddPartitionsToTxnTopicResult,
-    };
-    let request = AddPartitionsToTxnRequest::decode(r, v)?;
-    let code = why.code.code();
-    let partition =
-        |&partition_index: &i32| AddPartitionsToTxnPartitionResult { partition_index, partition_error_code: code };
-    let topic = |topic: &AddPartitionsToTxnTopic<'_>| AddPartitionsToTxnTopicResult {
-        name: owned(&topic.name),
-        results_by_partition: topic.partitions.iter().map(partition).collect(),
-    };
-    let answer = AddPartitionsToTxnResponse {
-        error_code: code,
-        results_by_topic_v3_and_below: request.v3_and_below_topics.iter().map(topic).collect(),
-        ..Default::default()
-    };
-    Ok(boxed(move |w, version| answer.encode(w, version)))
-}
-
-pub(crate) fn markers(r: &mut Reader<'_>, v: i16, why: &Why) -> Result<RefusalAnswer, DecodeError> {
-    use write_txn_markers::{
-        WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopic, WritableTxnMarkerTopicResult,
-    };
-    let request = WriteTxnMarkersRequest::decode(r, v)?;
-    let error_code = why.code.code();
-    let topic = |topic: &WritableTxnMarkerTopic<'_>| WritableTxnMarkerTopicResult {
-        name: owned(&topic.name),
-        partitions: topic
-            .partition_indexes
-            .iter()
-            .map(|&partition_index| WritableTxnMarkerPartitionResult { partition_index, error_code })
-            .collect(),
-    };
-    let markers = request.markers.iter().map(|marker| WritableTxnMarkerResult {
-        producer_id: marker.producer_id,
-        topics: marker.topics.iter().map(topic).collect(),
-    });
-    let answer = WriteTxnMarkersResponse { markers: markers.collect() };
-    Ok(boxed(move |w, version| answer.encode(w, version)))
-}
-
-pub(crate) fn txn_offsets(r: &mut Reader<'_>, v: i16, why: &Why) -> Result<RefusalAnswer, DecodeError> {
-    use txn_offset_commit::{TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic};
-    let request = TxnOffsetCommitRequest::decode(r, v)?;
-    let error_code = why.code.code();
-    let topics = request.topics.iter().map(|topic| TxnOffsetCommitResponseTopic {
-        name: owned(&topic.name),
-        partitions: topic
-            .partitions
-            .iter()
-            .map(|p| TxnOffsetCommitResponsePartition { partition_index: p.partition_index, error_code })
-            .collect(),
-    });
-    let answer = TxnOffsetCommitResponse { topics: topics.collect(), ..Default::default() };
-    Ok(boxed(move |w, version| answer.encode(w, version)))
-}
-
 pub(crate) fn create_acls(r: &mut Reader<'_>, v: i16, why: &Why) -> Result<RefusalAnswer, DecodeError> {
     let request = CreateAclsRequest::decode(r, v)?;
     let result = |_: &_| create_acls::AclCreationResult { error_code: why.code.code(), error_message: why.text() };

@@ -6,6 +6,7 @@ pub(super) const COMPACTION: &str =
     "compaction reads and writes in steps of its own size, and fills its memory for keys to three quarters";
 pub(super) const CONTROLLED: &str = "a stopping node always hands over what it can";
 pub(super) const EARLY: &str = "all listeners open together, once the node can answer";
+pub(super) const HELD: &str = "a request waits at the coordinator until the transaction before it is complete";
 pub(super) const METADATA: &str = "the metadata log has its own sizes";
 pub(super) const METRICS: &str = "metrics are built in and need no Java classes";
 pub(super) const NEW_GROUPS: &str = "the classic and the consumer protocol are always there, and clients choose";
@@ -30,7 +31,6 @@ pub(super) const STREAMS: &str = "takes effect with streams groups";
 pub(super) const SYSTEM: &str = "left to the system, which tunes it by itself";
 pub(super) const THREADS: &str = "every core runs one shard, so there are no thread pools to size";
 pub(super) const TIERED: &str = "takes effect with tiered storage";
-pub(super) const TXN: &str = "takes effect with transactions";
 pub(super) const UNSTABLE: &str = "only stable versions are served";
 pub(super) const WITH_ACL: &str = "has no effect without an authorizer";
 pub(super) const WITH_SASL: &str = "has no effect without SASL";

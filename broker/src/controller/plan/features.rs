@@ -34,14 +34,15 @@ impl Plan {
             Err(Rejection::new(ErrorCode::InvalidUpdateVersion, message))
         };
         let members = self.image.members();
-        let broker = members.brokers.values().find(|broker| {
+        // What a Kafka has registered in the log of a node that is alone is history.
+        let broker = members.brokers.values().filter(|_| !self.image.is_alone()).find(|broker| {
             !features::has(
                 broker.features.iter().map(|it| (&*it.name, it.min_supported_version, it.max_supported_version)),
                 name,
                 level,
             )
         });
-        let controller = members.controllers.values().find(|node| {
+        let controller = members.controllers.values().filter(|_| !self.image.is_alone()).find(|node| {
             !features::has(
                 node.features.iter().map(|it| (&*it.name, it.min_supported_version, it.max_supported_version)),
                 name,
@@ -50,7 +51,9 @@ impl Plan {
         });
         if level == self.level(name) {
             return Ok(());
-        } else if !features::has(features::SUPPORTED, name, level) {
+        } else if !features::has(features::SUPPORTED, name, level)
+            || (self.image.is_alone() && name != features::TRANSACTION_VERSION)
+        {
             return refuse("The controller does not support this version.");
         } else if let Some(id) = broker.map(|it| it.broker_id).or(controller.map(|it| it.controller_id)) {
             return refuse(&format!("Node {id} does not support this version."));
@@ -64,7 +67,9 @@ impl Plan {
             return refuse(&format!("It needs metadata.version {ELR_SINCE}."));
         }
         self.push_level(name, level);
-        self.elect_all(Election::AsNeeded, |partition| partition.eligible_leader_replicas.is_some());
+        if !self.image.is_alone() {
+            self.elect_all(Election::AsNeeded, |partition| partition.eligible_leader_replicas.is_some());
+        }
         Ok(())
     }
 

@@ -8,7 +8,7 @@ use super::inherited::{self, Dropped};
 use super::{Plan, internal};
 use crate::config::Values;
 use crate::config::resource::ResourceType;
-use crate::metadata::{INTERNAL_TOPICS, MetadataImage, TopicImage, record};
+use crate::metadata::{INTERNAL_TOPICS, MetadataImage, TRANSACTIONS_TOPIC, TopicImage, record};
 use protocol::Uuid;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,6 +38,9 @@ pub struct TakeOver {
 
 /// What a topic of unknown settings is given: nothing is deleted.
 const KEEP: [(&str, &str); 2] = [("retention.ms", "-1"), ("retention.bytes", "-1")];
+
+/// Producer ids that a Kafka may have given out above the highest in its logs: a hundred a second for a year.
+const UNSEEN_IDS_MAX: i64 = 1 << 32;
 
 /// Names that a line lists before it only counts.
 const NAMES_SHOWN: usize = 20;
@@ -209,6 +212,14 @@ impl Plan {
         let differences = kafka.map(|kafka| differences::all(&self.image, kafka)).unwrap_or_default();
         let of_brokers = kafka.filter(|_| !self.is_first()).map(|kafka| differences::of_brokers(&self.image, kafka));
         let account = self.take_over(found);
+        // Only Kafka's metadata cover the ids of transactional producers that have no record left.
+        let is_taken = |topic: &TopicImage| account.taken.contains(&topic.id);
+        let producer_id = match self.image.topic(TRANSACTIONS_TOPIC) {
+            Some(topic) if found.kafka.is_none() && is_taken(topic) => {
+                Some(producer_id.unwrap_or(0).saturating_add(UNSEEN_IDS_MAX))
+            }
+            _ => producer_id,
+        };
         if let Some(used) = producer_id.filter(|_| !found.topics.is_empty() || !account.taken.is_empty()) {
             producer_ids::pass(self, used);
         }

@@ -18,7 +18,7 @@ pub(crate) mod membership;
 pub(crate) mod migrate;
 pub(crate) mod offsets;
 pub(crate) mod partitions;
-mod pattern;
+pub(crate) mod pattern;
 mod range;
 pub(crate) mod reconcile;
 pub(crate) mod records;

@@ -19,7 +19,7 @@ impl ConsumerGroup {
             let is_current = request.generation == member.epoch;
             return if is_current { Ok(()) } else { Err(ErrorCode::IllegalGeneration) };
         }
-        if request.version < EPOCHS_SINCE {
+        if request.version < EPOCHS_SINCE && request.transaction.is_none() {
             return Err(ErrorCode::UnsupportedVersion);
         }
         let is_allowed = request.generation == member.epoch

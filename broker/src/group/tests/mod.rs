@@ -179,7 +179,7 @@ impl Scene {
                 GroupOutput::Reply { to, reply } => {
                     assert!(self.replies.insert(to, reply).is_none(), "{to:?} answered twice");
                 }
-                GroupOutput::Append { partition, records, token } => {
+                GroupOutput::Append { partition, records, token, .. } => {
                     assert_eq!(partition, 0);
                     self.waiting.push_back((token, records));
                 }
@@ -401,5 +401,6 @@ fn commit_request(member: &str, generation: i32, offsets: &[(&str, i32, i64)]) -
         generation,
         retention_ms: None,
         topics: topics.collect(),
+        transaction: None,
     }
 }

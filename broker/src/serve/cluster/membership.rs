@@ -8,7 +8,6 @@ use crate::io::Timer;
 use crate::limits::{CONTROLLER_WAIT_MS, PROPOSAL_RETRY_MS};
 use crate::metadata::MetadataImage;
 use crate::settings::ClusterSettings;
-use crate::transaction_state::TRANSACTIONS_TOPIC;
 use crate::{Broker, ShardId, Store};
 use protocol::messages::{BrokerHeartbeatResponse, BrokerRegistrationResponse};
 use raft::{Address, VoterSet};
@@ -112,15 +111,6 @@ impl<S: Store> Broker<S> {
         let is_current = seat.replica.quorum.has_caught_up() && committed.metadata_version() > 0;
         if is_current {
             check_levels(committed)?;
-        }
-        if is_current
-            && cluster.is_broker
-            && committed.topic(TRANSACTIONS_TOPIC).is_some()
-            && !committed.is_ringlog(self.settings.node_id)
-        {
-            return Err(format!(
-                "the cluster has {TRANSACTIONS_TOPIC}, and this version cannot keep replicas of partitions with transactions"
-            ));
         }
         seat.member.follow(committed)?;
         if is_first && !(if cluster.is_broker { seat.member.epoch.is_some() } else { is_current }) {

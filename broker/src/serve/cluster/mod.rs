@@ -1,13 +1,14 @@
 //! Driving a node of a cluster. Inputs only note what happened; all that follows from them is done once a turn, in
 //! [`Broker::drive_cluster`], so that one request speaks for many partitions.
 //!
-//! Shard 0 has [`quorum`], [`membership`] and [`forward`]. Every shard has [`fetchers`] and [`review`] for its own partitions.
+//! Shard 0 has [`quorum`], [`membership`] and [`forward`]. Every shard has [`fetchers`], [`review`] and [`transactions`] for its own partitions.
 
 mod fetchers;
 mod forward;
 mod membership;
 mod quorum;
 mod review;
+mod transactions;
 
 use crate::cluster::links::{Call, Lane, Links, Outcome};
 use crate::cluster::{ClusterInput, FoundMetadata};
@@ -44,6 +45,8 @@ enum Purpose {
     /// To that leader.
     Acknowledgement(i32, Positions),
     LeaderStarts(Positions),
+    Questions(super::transactions::Questions),
+    Markers(Vec<super::markers::Sent>),
     /// The answer says nothing that is needed.
     Nothing,
 }
@@ -176,6 +179,8 @@ impl<S: Store> Broker<S> {
             Purpose::Fetch(key) => self.fetch_answered(key, outcome, cluster),
             Purpose::Acknowledgement(leader, asked) => self.acknowledgement_answered(leader, &asked, outcome),
             Purpose::LeaderStarts(asked) => self.starts_answered(&asked, outcome),
+            Purpose::Questions(questions) => self.questions_answered(&questions, outcome),
+            Purpose::Markers(sent) => self.markers_answered(&sent, outcome),
             Purpose::Nothing => {}
         }
     }
@@ -207,6 +212,7 @@ impl<S: Store> Broker<S> {
         self.cluster.fetchers.throttle.configure(&self.image, "follower.replication.throttled.rate", self.shards);
         if !self.image.has_same_topics(old) || !std::ptr::eq(self.image.members(), old.members()) {
             self.cluster.fetchers.is_outdated = true;
+            self.hang_up_on_fenced();
         }
         self.cluster.wake_ms = 0;
     }

@@ -5,11 +5,13 @@ use super::keys::{KeyHash, Keys, Live};
 use super::pass::CleanError;
 use super::throttle::Throttle;
 use crate::log::limits::CLEAN_RECORDS;
-use crate::log::transactions::{ByProducer, is_aborted};
 use crate::shard::Io;
 use crate::time::Wall;
 use protocol::batch::{BatchError, BatchView, Limits, Opened, Thinned, Thinner, Walk};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// First offsets of aborted transactions, by producer and offset of the marker.
+type ByProducer = BTreeMap<(i64, i64), i64>;
 
 /// See the module. It travels with its pass.
 pub(in crate::log) struct Filter {
@@ -169,11 +171,15 @@ impl Filter {
     /// A marker has to be there as long as records of its transaction are, and for readers who have some of these a while longer: so
     /// it gets its horizon in the first pass that meets none, and goes in one after that (Kafka's `CleanedTransactionMetadata`).
     async fn thin_marker(&mut self, io: &Io, throttle: &mut Throttle, batch: &BatchView<'_>) -> Result<Thinned, Stuck> {
-        if self.in_transaction.remove(&batch.producer_id()) {
+        let (producer_id, offset) = (batch.producer_id(), batch.last_offset());
+        if self.in_transaction.remove(&producer_id)
+            || self.aborted.contains_key(&(producer_id, offset))
+            || self.last_batches.contains(&offset)
+        {
             return Ok(Thinned::All);
         }
         if let Some(over) = batch.delete_horizon_ms() {
-            return Ok(if over <= self.wall.0 { Thinned::Nothing } else { Thinned::All });
+            return Ok(if over <= self.wall.0 && !self.keeps_tombstones { Thinned::Nothing } else { Thinned::All });
         }
         let opened = self.open(io, throttle, batch).await?;
         self.thinner.keep(&opened, &mut Walk::default(), usize::MAX, |_| true)?;
@@ -254,6 +260,16 @@ impl Filter {
         }
         Ok(opened)
     }
+}
+
+/// Whether a batch is part of a transaction that was aborted.
+fn is_aborted(aborted: &ByProducer, batch: &BatchView<'_>) -> bool {
+    if aborted.is_empty() || !batch.is_transactional() || batch.is_control() {
+        return false;
+    }
+    let (producer_id, offset) = (batch.producer_id(), batch.base_offset());
+    let ended = aborted.range((producer_id, offset)..=(producer_id, i64::MAX)).next();
+    ended.is_some_and(|(_, first)| *first <= offset)
 }
 
 /// Whether no newer record has this one's key, which was looked for unless the bits know.

@@ -73,8 +73,6 @@ pub(in crate::log) struct Pass {
     pub(in crate::log) mark: Mark,
     /// The first source that is still to do.
     pub(in crate::log) cursor: usize,
-    /// Offsets of markers that are gone from what was written last, ascending.
-    pub(in crate::log) markers: Vec<i64>,
     /// The last batch of the source before the cursor, without records, if none of them stays.
     pub(in crate::log) border: Option<Vec<u8>>,
     pub(in crate::log) began: Mono,
@@ -127,7 +125,6 @@ impl Pass {
     /// Writes what stays of the segments from the cursor on into one; the cursor moves behind them. `None` where that is
     /// everything, as it was.
     pub(in crate::log) async fn clean(&mut self, io: &Io) -> Result<Option<Cleaned>, CleanError> {
-        self.markers.clear();
         let Some(first) = self.sources.get(self.cursor) else { return Ok(None) };
         let path = names::cleaned(&self.dir, first.base);
         match self.write(io, &path).await {
@@ -202,7 +199,6 @@ impl Pass {
                         out.put(batch.bytes());
                         continue;
                     }
-                    Thinned::Nothing if batch.is_control() => self.markers.push(batch.last_offset()),
                     Thinned::Nothing if batch.next_offset() == source.end => {
                         self.filter.empty(&batch);
                         self.border = Some(self.filter.rebuilt().to_vec());

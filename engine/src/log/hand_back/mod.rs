@@ -20,10 +20,10 @@ use std::path::Path;
 
 impl RecoveredLog {
     /// Puts what Kafka expects beside the segments and cuts the last one to its length. `producers` is a snapshot in Kafka's format of
-    /// all producers at the end of the log.
+    /// all producers at the end of the log; `has_aborted` says that some transaction in it was aborted.
     ///
     /// A log that takes no appends is left as it is: nothing was appended to it here.
-    pub async fn write_for_kafka(&self, io: &Io, producers: Vec<u8>) -> io::Result<()> {
+    pub async fn write_for_kafka(&self, io: &Io, producers: Vec<u8>, has_aborted: bool) -> io::Result<()> {
         if self.read_only {
             return Ok(());
         }
@@ -39,7 +39,7 @@ impl RecoveredLog {
             }
             // Without them Kafka goes through the segment and makes all three, that of aborted transactions, too.
             // They cannot hold the offsets of a batch behind a very long gap either.
-            if self.has_aborted() || index.end_offset - 1 - index.base_offset > i64::from(i32::MAX) {
+            if has_aborted || index.end_offset - 1 - index.base_offset > i64::from(i32::MAX) {
                 continue;
             }
             write(io, &names::kafka_index(dir, index.base_offset), indexes::offsets(index)).await?;
@@ -86,7 +86,7 @@ pub async fn remove_our_files(io: &Io, dir: &Path) -> io::Result<()> {
         | FileKind::Snapshot(_)
         | FileKind::Compacted
         | FileKind::Gaps
-        | FileKind::Transactions
+        | FileKind::Checked
         | FileKind::Moved => Some(1),
         FileKind::Leftover if names::is_temporary(name) => Some(1),
         _ => None,

@@ -1,7 +1,6 @@
 //! Opening a log from its files: observe, decide by the table, repair, and hand back what the owner needs to go on.
 
 mod data_dir;
-mod ending;
 mod folder;
 mod moves;
 mod segments;
@@ -10,7 +9,6 @@ mod table;
 pub(super) mod topic_file;
 
 pub use data_dir::{DataDir, DataDirError, FoundLog, Promised, scan_data_dir};
-pub use ending::{Ending, read_batches};
 pub use moves::settle_moves;
 pub use table::Action;
 pub(super) use table::{Observed, decide, reason_of};
@@ -27,13 +25,12 @@ use super::limits::{BLOCK_BYTES, STATE_BYTES_MAX};
 use super::names::{self, FileKind};
 use super::scan::Damage;
 use super::state::{Health, Log, Segment, SegmentIndexState};
-use super::transactions::{AbortedTransactions, OpenTransaction, Seen};
 use super::writer::{Mark as End, Writer};
 use super::{kafka_files, tasks};
 use crate::io::OpenMode;
 use crate::shard::Io;
 use crate::time::Wall;
-use protocol::batch::BatchHeader;
+use protocol::batch::ProducerBatch;
 use segments::Found;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -139,12 +136,10 @@ pub struct RecoveredLog {
     pub end: i64,
     /// The newest usable snapshot: everything below the offset, and the owner's bytes. Not below the first segment.
     pub snapshot: Option<(i64, Vec<u8>)>,
-    /// Header and position in its segment of every batch of an idempotent producer behind the snapshot, in order.
-    pub batches_after_snapshot: Vec<(BatchHeader, u64)>,
+    /// Every batch with a producer id behind the snapshot, in order.
+    pub batches_after_snapshot: Vec<ProducerBatch>,
     /// Which leader epoch began where.
     pub epochs: Epochs,
-    /// Transactions that nobody ended, in a log that another broker began: see [`RecoveredLog::end_transactions`].
-    pub open_transactions: Vec<OpenTransaction>,
     /// What was repaired or has to be reported.
     pub report: Vec<Repair>,
     /// Batches below what was durable that are not what was written. The log takes no appends then.
@@ -160,10 +155,6 @@ pub struct RecoveredLog {
     unreadable: bool,
     is_linked: bool,
     mark: Mark,
-    /// What counts for nothing; of an open transaction nothing does.
-    aborted: AbortedTransactions,
-    /// What `aborted` was told from, if the log was gone through for it.
-    seen: Option<Seen>,
 }
 
 /// Why a log could not be opened.
@@ -187,7 +178,9 @@ pub async fn recover(io: &Io, name: LogName, hints: RecoverHints) -> Result<Reco
     let folder = name.dir.file_name().map(|folder| folder.to_string_lossy().into_owned()).unwrap_or_default();
     let Some((_, partition)) = names::topic_partition(&folder) else { return Err(RecoverError::Name(name.dir)) };
     let failed = |error| RecoverError::Io { file: name.dir.clone(), error };
-    let listing = Listing::read(io, &name, partition, hints.origin).await.map_err(failed)?;
+    let mut listing = Listing::read(io, &name, partition, hints.origin).await.map_err(failed)?;
+    // Those of an older release know nothing of another broker's transactions, and none knows what it has compacted since.
+    let outdated = if listing.wants_check(&hints) { std::mem::take(&mut listing.snapshots) } else { Vec::new() };
     let mut opened = segments::open_all(io, &name, &listing, &hints).await?;
     let end = opened.found.last().map_or(hints.start.unwrap_or(0), |last| last.index.end_offset);
     let first = opened.found.first().map_or(end, |first| first.index.base_offset);
@@ -210,12 +203,15 @@ pub async fn recover(io: &Io, name: LogName, hints: RecoverHints) -> Result<Reco
         true => listing.mark,
         false => folder::settle(io, &name.dir, &hints, listing.mark, last..end).await.map_err(failed)?,
     };
-    let seen = opened.transactions.take();
-    let aborted = seen.as_ref().map_or(listing.aborted, |seen| seen.aborted(end));
+    if listing.wants_check(&hints) && listing.uid.is_some() && !read_only {
+        note_checked(io, &name.dir, &outdated, !opened.has_old_messages).await.map_err(failed)?;
+    }
     for repair in &opened.report {
         tracing::warn!(file = %repair.file.display(), action = ?repair.action, reason = repair.reason, "recovery");
     }
-    let log = RecoveredLog {
+    // Kafka's number is about the log as Kafka left it. Later it could rise with the log's end, as if a pass had been there.
+    let first_dirty = hints.first_dirty.filter(|_| listing.wants_check(&hints)).unwrap_or(0);
+    Ok(RecoveredLog {
         uid: listing.uid.unwrap_or_default(),
         partition,
         start,
@@ -233,19 +229,23 @@ pub async fn recover(io: &Io, name: LogName, hints: RecoverHints) -> Result<Reco
         ours: listing.ours && listing.uid.is_some(),
         unreadable: false,
         is_linked: hints.is_linked,
-        mark: mark.unwrap_or(Mark { gaps_below: 0, first_dirty: hints.first_dirty.unwrap_or(0) }),
+        mark: mark.unwrap_or(Mark { gaps_below: 0, first_dirty }),
         name,
-        open_transactions: seen.as_ref().map(Seen::open).unwrap_or_default(),
-        aborted,
-        seen,
-    };
-    let is_settled = log.open_transactions.is_empty() && !opened.has_old_messages && !log.read_only;
-    // Nobody has to look again where every batch is ours.
-    let is_news = log.seen.is_some() && log.uid != [0; 16] && (!listing.ours || !log.aborted.is_empty());
-    if is_settled && is_news {
-        log.keep_transactions(io).await;
+    })
+}
+
+/// All of a log was read: its `outdated` snapshots go. If it `is_converted`, no later start has to read it again.
+async fn note_checked(io: &Io, dir: &std::path::Path, outdated: &[i64], is_converted: bool) -> io::Result<()> {
+    for upto in outdated {
+        tasks::unlink(io, &names::snapshot(dir, *upto)).await?;
     }
-    Ok(log)
+    if !outdated.is_empty() {
+        tasks::sync_dir(io, dir).await?;
+    }
+    if is_converted && let Err(error) = tasks::replace(io, &dir.join(names::CHECKED), Vec::new()).await {
+        tracing::warn!(log = %dir.display(), %error, "the next start reads all of this log again");
+    }
+    Ok(())
 }
 
 /// What a log's folder holds.
@@ -262,10 +262,8 @@ struct Listing {
     mark: Option<Mark>,
     /// It has `ringlog.gaps`.
     announced_gaps: bool,
-    /// The aborted transactions, as far as they are known.
-    aborted: AbortedTransactions,
-    /// They are: the log was gone through.
-    knows_aborted: bool,
+    /// It has `ringlog.checked`.
+    is_checked: bool,
     /// A compacted file cannot be believed, so nothing may be appended.
     refused: bool,
     /// What was wrong with the files that say whose log it is.
@@ -278,10 +276,10 @@ impl Listing {
         !self.ours || base < self.gaps_below()
     }
 
-    /// True for a log of another broker that was never gone through for transactions; and for one that no checkpoint knows, for it may
+    /// True for a log of another broker that was never read whole; and for one that no checkpoint knows, for it may
     /// have been at another broker again.
-    fn wants_transactions(&self, hints: &RecoverHints) -> bool {
-        hints.recovery_point.is_none() || (!self.ours && !self.knows_aborted)
+    fn wants_check(&self, hints: &RecoverHints) -> bool {
+        !self.ours && (hints.recovery_point.is_none() || !self.is_checked)
     }
 
     /// Compaction may have left gaps below this offset.
@@ -300,8 +298,7 @@ impl Listing {
             ours: false,
             mark: None,
             announced_gaps: false,
-            aborted: AbortedTransactions::default(),
-            knows_aborted: false,
+            is_checked: false,
             refused: false,
             report: Vec::new(),
         };
@@ -327,18 +324,7 @@ impl Listing {
                 FileKind::Gaps => listing.announced_gaps = true,
                 FileKind::Origin => listing.ours = true,
                 FileKind::Index(base) => indexes.push((base, path)),
-                FileKind::Transactions => {
-                    let file = tasks::read_whole(io, &path, STATE_BYTES_MAX).await.map_err(|error| error.to_string());
-                    let aborted =
-                        file.and_then(|file| AbortedTransactions::from_file(&file).map_err(|e| e.to_string()));
-                    match aborted {
-                        Ok(_) if marks::planted!("engine: forget the aborted transactions at a start") => {
-                            listing.knows_aborted = true;
-                        }
-                        Ok(aborted) => (listing.aborted, listing.knows_aborted) = (aborted, true),
-                        Err(error) => listing.report.push(Repair::rebuild(path, format!("{error}: looked for again"))),
-                    }
-                }
+                FileKind::Checked => listing.is_checked = true,
                 // There is no other folder of this log: the copy is the log.
                 FileKind::Moved => {
                     tasks::unlink(io, &path).await?;
@@ -453,9 +439,6 @@ impl RecoveredLog {
             unreadable: true,
             is_linked: false,
             mark: Mark::default(),
-            open_transactions: Vec::new(),
-            aborted: AbortedTransactions::default(),
-            seen: None,
         }
     }
 
@@ -468,11 +451,6 @@ impl RecoveredLog {
     /// File and index of each segment, oldest first.
     pub(super) fn indexes(&self) -> impl DoubleEndedIterator<Item = (&PathBuf, &SegmentIndex)> {
         self.found.iter().map(|found| (&found.path, &found.index))
-    }
-
-    /// Whether records of some transactions count for nothing.
-    pub(super) fn has_aborted(&self) -> bool {
-        !self.aborted.is_empty()
     }
 
     /// What was never compacted begins here.
@@ -491,7 +469,6 @@ impl RecoveredLog {
         log.unreadable = self.unreadable;
         log.is_adopted = !self.ours;
         log.is_linked = self.is_linked;
-        log.aborted = (!self.aborted.is_empty()).then(|| Rc::new(self.aborted));
         log.compaction.mark = Mark { first_dirty: self.mark.first_dirty.min(self.end), ..self.mark };
         if self.read_only {
             log.health = Health::Fenced;

@@ -9,10 +9,9 @@ use crate::log::index::SegmentIndex;
 use crate::log::limits::INDEX_BYTES_MAX;
 use crate::log::old_messages;
 use crate::log::scan::{Damage, ScanLimits, Scanned, Stop, read_begun, scan_segment};
-use crate::log::transactions::Seen;
 use crate::log::{names, tasks};
 use crate::shard::Io;
-use protocol::batch::BatchHeader;
+use protocol::batch::{BatchView, ProducerBatch};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -48,14 +47,12 @@ pub(super) struct Opened {
     pub(super) report: Vec<Repair>,
     pub(super) damage: Vec<(PathBuf, Damage)>,
     pub(super) read_only: bool,
-    /// Transactions so far, where they are looked for.
-    pub(super) transactions: Option<Seen>,
     /// Some messages of an old format could not be converted.
     pub(super) has_old_messages: bool,
     /// For no worse reason than a format that is not written any more.
     pub(super) is_of_old_format: bool,
-    /// Batches of idempotent producers that the walks passed: segment, header, position.
-    batches: Vec<(i64, BatchHeader, u64)>,
+    /// Batches of idempotent producers that the walks passed.
+    batches: Vec<ProducerBatch>,
 }
 
 pub(super) async fn open_all(
@@ -64,8 +61,7 @@ pub(super) async fn open_all(
     listing: &Listing,
     hints: &RecoverHints,
 ) -> Result<Opened, RecoverError> {
-    let mut opened =
-        Opened { transactions: listing.wants_transactions(hints).then(Seen::default), ..Opened::default() };
+    let (mut opened, wants_check) = (Opened::default(), listing.wants_check(hints));
     let obsolete = remove_obsolete(io, name, listing, hints).await?;
     let mut rest = listing.segments.iter().enumerate().skip(obsolete);
     while let Some((at, &(base, len))) = rest.next() {
@@ -77,7 +73,7 @@ pub(super) async fn open_all(
         let gaps_below = listing.gaps_below();
         let Listing { ours, announced_gaps, .. } = *listing;
         let mut walk = Walk { io, name, hints, base, len, next, has_index, ours, gaps, announced_gaps, gaps_below };
-        let action = walk.run(&mut opened).await.map_err(failed)?;
+        let action = walk.run(&mut opened, wants_check).await.map_err(failed)?;
         if action == Action::CutAndDropLater {
             for (_, &(later, _)) in rest.by_ref() {
                 let doomed = names::segment(&name.dir, later);
@@ -134,10 +130,10 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    async fn run(&mut self, opened: &mut Opened) -> std::io::Result<Action> {
+    async fn run(&mut self, opened: &mut Opened, wants_check: bool) -> std::io::Result<Action> {
         let path = names::segment(&self.name.dir, self.base);
         let mut known = self.known_index(opened).await?;
-        if opened.transactions.is_some()
+        if wants_check
             && let Some(index) = &known
             && self.look_behind(&path, index, opened).await?
         {
@@ -203,18 +199,12 @@ impl Walk<'_> {
         Ok(action)
     }
 
-    /// Looks for transactions in what an index covers, which does not tell of them. True when there were messages of an old format,
-    /// for which older versions wrote an index all the same: the segment has another file now, and no index.
+    /// Looks into what an index covers. True when there were messages of an old format, for which older versions wrote an index all
+    /// the same: the segment has another file now, and no index.
     async fn look_behind(&mut self, path: &Path, index: &SegmentIndex, opened: &mut Opened) -> std::io::Result<bool> {
         let file = OpenFile::open(self.io, path, read_mode(self.io)).await?;
         let limits = ScanLimits { recovery_point: i64::MAX, ..ScanLimits::default() };
-        let seen = &mut opened.transactions;
-        let scan = scan_segment(self.io, &file, SegmentIndex::new(self.base), &limits, |batch, position| {
-            if position < index.bytes {
-                seen.iter_mut().for_each(|seen| seen.note(batch));
-            }
-        });
-        let scanned = scan.await?;
+        let scanned = scan_segment(self.io, &file, SegmentIndex::new(self.base), &limits, |_, _| {}).await?;
         let is_old = matches!(scanned.stop, Stop::OldFormat { .. }) && scanned.index.bytes < index.bytes;
         Ok(is_old && self.convert(opened).await?)
     }
@@ -336,15 +326,8 @@ impl Walk<'_> {
             may_jump_recovery_point: self.base < self.gaps_below || self.hints.promises_nothing(),
             ..ScanLimits::default()
         };
-        let base = self.base;
-        let Opened { batches, transactions, .. } = opened;
-        let scanned = scan_segment(self.io, &file, start, &limits, |batch, position| {
-            if batch.has_producer_id() {
-                batches.push((base, *batch.header(), position));
-            }
-            transactions.iter_mut().for_each(|seen| seen.note(batch));
-        })
-        .await?;
+        let note = |batch: &BatchView<'_>, _| opened.batches.extend(ProducerBatch::of(batch));
+        let scanned = scan_segment(self.io, &file, start, &limits, note).await?;
         opened.damage.extend(scanned.damage.iter().map(|damage| (path.to_owned(), damage.clone())));
         Ok(scanned)
     }
@@ -435,7 +418,7 @@ impl Opened {
         }
     }
 
-    /// Header and position of every producer's batch that reaches `upto` or more. Segments that were believed are
+    /// Every producer's batch that reaches `upto` or more. Segments that were believed are
     /// walked now, from their index on.
     pub(super) async fn batches_from(
         &mut self,
@@ -443,7 +426,7 @@ impl Opened {
         upto: i64,
         hints: &RecoverHints,
         listing: &Listing,
-    ) -> Result<Vec<(BatchHeader, u64)>, RecoverError> {
+    ) -> Result<Vec<ProducerBatch>, RecoverError> {
         let mut batches = std::mem::take(&mut self.batches);
         let mut damage = Vec::new();
         for found in self.found.iter().filter(|found| found.walked_from > 0 && found.index.end_offset > upto) {
@@ -457,8 +440,8 @@ impl Opened {
                 ScanLimits { interval_bytes, recovery_point: i64::MAX, gaps, announced_gaps, ..ScanLimits::default() };
             let mut seen = Vec::new();
             let scan = scan_segment(io, &file, SegmentIndex::new(base), &limits, |batch, position| {
-                if batch.has_producer_id() && position < found.walked_from {
-                    seen.push((base, *batch.header(), position));
+                if position < found.walked_from {
+                    seen.extend(ProducerBatch::of(batch));
                 }
             });
             let scanned = scan.await.map_err(failed)?;
@@ -471,8 +454,8 @@ impl Opened {
             }
         }
         damage.into_iter().for_each(|(path, damage)| self.note_damage(&path, damage));
-        batches.retain(|(_, header, _)| header.last_offset() >= upto);
-        batches.sort_by_key(|&(base, header, _)| (base, header.base_offset));
-        Ok(batches.into_iter().map(|(_, header, position)| (header, position)).collect())
+        batches.retain(|batch| batch.header.last_offset() >= upto);
+        batches.sort_by_key(|batch| batch.header.base_offset);
+        Ok(batches)
     }
 }

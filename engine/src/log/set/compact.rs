@@ -24,10 +24,10 @@ use crate::log::limits::{CLEAN_RETRY_MS_MAX, SHORT_RETRY_MS};
 use crate::log::names::FileKind;
 use crate::log::shortage::Shortage;
 use crate::log::state::{Health, Log, Segment, SegmentIndexState};
-use crate::log::transactions::AbortedTransactions;
 use crate::log::{names, tasks};
 use crate::shard::Io;
 use crate::time::{Mono, Wall};
+use protocol::batch::AbortedTransaction;
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -59,10 +59,13 @@ pub struct CompactionPace {
 /// What the owner of a log says to its compaction.
 #[derive(Clone, Debug, Default)]
 pub struct CompactionTerms {
-    /// Nothing from this offset on is touched: the high watermark.
+    /// Nothing from this offset on is touched: the last stable offset.
     pub upto: i64,
     /// Last offset of each producer's last batch: these batches stay even without records, for their sequence numbers.
     pub last_batches: Vec<i64>,
+    /// Their records go, and no other record goes for their sake. Their markers stay, since readers are told of them; the owner
+    /// forgets them once [`LogSet::first_dirty`] has risen past them.
+    pub aborted: Vec<AbortedTransaction>,
 }
 
 /// How far a pass has come.
@@ -99,9 +102,14 @@ impl Compacting {
 }
 
 impl LogSet {
-    /// While on, passes that begin leave tombstones however old they are: a replica that is away has yet to see them.
+    /// While on, passes that begin leave tombstones and markers however old they are: a replica that is away has yet to see them.
     pub fn keep_tombstones(&mut self, id: LogId, on: bool) {
         self.log_mut(id).into_iter().for_each(|log| log.keeps_tombstones = on);
+    }
+
+    /// What was never compacted begins here. It rises when a pass has durably done all below it.
+    pub fn first_dirty(&self, id: LogId) -> i64 {
+        self.log(id).map_or(0, |log| log.compaction.mark.first_dirty)
     }
 
     /// Compacts at this pace from now on.
@@ -155,7 +163,7 @@ impl LogSet {
         let keys = Keys::new(io.random(), (dirty.upto - dirty.from).unsigned_abs(), self.compacting.keys_bytes);
         let bytes_per_s = Rc::clone(&self.compacting.bytes_per_s);
         let last_batches = terms.last_batches.into_iter().collect();
-        let aborted = log.aborted.as_deref().map(AbortedTransactions::by_producer).unwrap_or_default();
+        let aborted = terms.aborted.iter().map(|it| ((it.producer_id, it.last), it.first)).collect();
         let mut filter = Filter::new(keys, dirty.from, wall, log.config.delete_retention_ms, last_batches, aborted);
         filter.keeps_tombstones = log.keeps_tombstones;
         if log.retained_from != i64::MAX {
@@ -170,7 +178,6 @@ impl LogSet {
             upto: dirty.from,
             mark: Mark::default(),
             cursor: 0,
-            markers: Vec::new(),
             border: None,
             began: now,
             filter,
@@ -227,8 +234,6 @@ impl LogSet {
         let (base, end) = (first.base, last.end);
         // A clean stop may have gone on without it.
         let is_current = !self.closing.get() && self.log(id).is_some_and(|log| log.still_has(&cleaned.sources));
-        let aborted = self.log(id).and_then(|log| log.aborted.as_ref()).filter(|_| !pass.markers.is_empty());
-        let aborted = aborted.map(|aborted| aborted.without(&pass.markers));
         if let Some(log) = self.log_mut(id).filter(|_| is_current) {
             log.compaction.swapping = Some(base..end);
         }
@@ -237,14 +242,6 @@ impl LogSet {
                 // A leftover is removed by the next pass or the next start.
                 let _ = tasks::unlink(&io, &names::cleaned(&pass.dir, base)).await;
                 return Outcome::Compaction(Step::Failed(CleanError::Stopped));
-            }
-            // A reader who is told of a transaction must meet its marker: so the marker goes last.
-            let kept = match &aborted {
-                Some(aborted) => aborted.write(&io, &pass.dir).await,
-                None => Ok(()),
-            };
-            if let Err(error) = kept {
-                return Outcome::Compaction(Step::Failed(CleanError::Io { file: pass.dir.clone(), error }));
             }
             Outcome::Compaction(commit(&io, pass, cleaned, base).await)
         });
@@ -264,9 +261,6 @@ impl LogSet {
         }
         let index = Rc::new(index);
         log.replace(&sources, &index, file);
-        if let Some(aborted) = log.aborted.as_ref().filter(|_| !pass.markers.is_empty()) {
-            log.aborted = Some(Rc::new(aborted.without(&pass.markers)));
-        }
         // What a move has copied is not what the log has any more.
         LogSet::restart_relocation(log);
         let freed = log.tail.forget_below(end);

@@ -64,7 +64,7 @@ impl LogSet {
         log.unsealed.1.clear();
         log.snapshots.clear();
         (log.obsolete, log.compaction) = (Obsolete::default(), Compaction::default());
-        (log.epochs, log.aborted) = (Epochs::default(), None);
+        log.epochs = Epochs::default();
         log.lower_end(log.start);
         self.start_step(id, log, Step::Remove);
     }
@@ -139,7 +139,7 @@ async fn remove_contents(io: &Io, dir: &Path) -> io::Result<()> {
         // One by one, so that a crash leaves a prefix.
         tasks::sync_dir(io, dir).await?;
     }
-    for name in [names::COMPACTED, names::GAPS, names::TRANSACTIONS] {
+    for name in [names::COMPACTED, names::GAPS] {
         tasks::unlink(io, &dir.join(name)).await?;
     }
     tasks::sync_dir(io, dir).await

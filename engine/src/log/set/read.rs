@@ -8,7 +8,6 @@ use crate::log::index::{SegmentIndex, Start};
 use crate::log::limits::PLAN_SEGMENTS_MAX;
 use crate::log::reader::{PlanSegment, Read, ReadPlan, Reader, TimeHit};
 use crate::log::state::{Health, Log, Segment, SegmentIndexState};
-use crate::log::transactions::AbortedTransactions;
 use crate::log::writer::Writer;
 use crate::mem::Slice;
 use std::rc::Rc;
@@ -65,11 +64,6 @@ impl LogSet {
             }
             Ok(in_memory)
         }
-    }
-
-    /// The log's aborted transactions; `None` where there are none.
-    pub fn aborted_transactions(&self, id: LogId) -> Option<&AbortedTransactions> {
-        self.log(id)?.aborted.as_deref()
     }
 
     /// Memory of what was read from disk and is still held by somebody, on whatever thread, in bytes.

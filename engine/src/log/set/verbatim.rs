@@ -13,9 +13,6 @@ use protocol::batch::BatchView;
 impl LogSet {
     /// Copies a batch to the log with the base offset and leader epoch that it has: at the log's end or anywhere above. Its checksum
     /// is verified, its records are not. Synchronous; [`LogEvent::Durable`](crate::log::LogEvent::Durable) or `Rejected` follows.
-    ///
-    /// Transactional and control batches add nothing to [`LogSet::aborted_transactions`], which compaction goes by: the owner keeps
-    /// [`CompactionTerms::upto`](super::CompactionTerms::upto) below them.
     pub fn append_verbatim(&mut self, id: LogId, batch: &BatchView<'_>) -> Result<AppendInfo, VerbatimError> {
         let log = self.log(id).ok_or(AppendError::Deleted)?;
         log.accepts()?;

@@ -14,7 +14,6 @@ use crate::log::names::{self, FileKind};
 use crate::log::old_messages::{self, Unconverted};
 use crate::log::recovery::{Action, Observed, decide, reason_of};
 use crate::log::scan::{Damage, ScanLimits, Stop, scan_segment};
-use crate::log::transactions::AbortedTransactions;
 use crate::log::{RecoverHints, first_difference, kafka_files};
 use crate::shard::Io;
 use std::io;
@@ -50,11 +49,7 @@ pub(super) async fn verify(
     for swap in kinds.iter().filter_map(|kind| if let FileKind::Swap(base) = kind { Some(*base) } else { None }) {
         verified.note(&names::swap(dir, swap), "a compaction that was not finished", Advice::NextStart);
     }
-    let is_settled = kinds.contains(&FileKind::Transactions);
-    if is_settled {
-        transactions(io, dir, verified).await;
-    }
-    let may_hide_messages = !ours && !is_settled;
+    let may_hide_messages = !ours && !kinds.contains(&FileKind::Checked);
     let announced_gaps = kinds.contains(&FileKind::Gaps);
     let facts = Facts {
         ours,
@@ -136,14 +131,6 @@ async fn mark(io: &Io, dir: &Path, exists: bool, verified: &mut Verified) -> i64
             verified.note(&path, error.to_string(), Advice::NextStart);
             i64::MAX
         }
-    }
-}
-
-async fn transactions(io: &Io, dir: &Path, verified: &mut Verified) {
-    let path = dir.join(names::TRANSACTIONS);
-    let Some(file) = whole(io, &path, STATE_BYTES_MAX, verified).await else { return };
-    if let Err(error) = AbortedTransactions::from_file(&file) {
-        verified.note(&path, format!("aborted transactions: {error}"), Advice::NextStart);
     }
 }
 

@@ -1,0 +1,41 @@
+//! AddOffsetsToTxn, key 25, versions 0 to 4.
+//!
+//! Behaviour: AddPartitionsToTxn for the group's partition of `__consumer_offsets`.
+//!
+//! KIPs: 98, 588. Deviations: until that topic is made the answer is COORDINATOR_LOAD_IN_PROGRESS, and clients ask again.
+
+use super::k24_add_partitions_to_txn::{FENCED_SINCE, known_to};
+use crate::group::offsets::TopicPartition;
+use crate::metadata::{Coordinated, OFFSETS_TOPIC};
+use crate::request::{Disconnect, Request};
+use crate::txn::ask::{TxnAnswer, TxnQuestion, TxnRequest};
+use crate::{Broker, Store};
+use protocol::ErrorCode;
+use protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+use std::sync::Arc;
+
+/// Asks the coordinator.
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+    let body = request.body(AddOffsetsToTxnRequest::decode)?;
+    let Some(home) = Coordinated::Groups.home(&broker.image, &body.group_id) else {
+        broker.ensure_topic(OFFSETS_TOPIC);
+        return answer(broker, request, &[Err(ErrorCode::CoordinatorLoadInProgress)]);
+    };
+    let partitions = vec![TopicPartition { topic: OFFSETS_TOPIC.into(), partition: home.partition_id }];
+    let add = TxnRequest::Add { producer: (body.producer_id, body.producer_epoch), partitions, version: 0 };
+    broker.ask_transactions(request, [TxnQuestion::Request(Arc::from(&*body.transactional_id), add)]);
+    Ok(())
+}
+
+/// Answers once the coordinator has.
+pub(crate) fn answer<S: Store>(
+    broker: &mut Broker<S>,
+    request: &Request<S::Chunk>,
+    answers: &[TxnAnswer],
+) -> Result<(), Disconnect> {
+    let code =
+        answers[0].as_ref().err().map_or(ErrorCode::None, |code| known_to(request.header.version, FENCED_SINCE, *code));
+    let response = AddOffsetsToTxnResponse { throttle_time_ms: 0, error_code: code.code() };
+    broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
+    Ok(())
+}

@@ -1,0 +1,72 @@
+//! WriteTxnMarkers, key 27, versions 1 and 2; 0 where versions that Kafka 4.0 removed are served.
+//!
+//! Behaviour: another broker's coordinator, or an administrator who aborts a hanging transaction, has markers appended. Each partition
+//! answers when its marker is committed.
+//!
+//! | error | when |
+//! |---|---|
+//! | TRANSACTION_COORDINATOR_FENCED | a coordinator of a later epoch has written a marker of this producer |
+//! | INVALID_PRODUCER_EPOCH | the producer is in a later epoch |
+//! | NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS, KAFKA_STORAGE_ERROR, REQUEST_TIMED_OUT | as for Produce |
+//!
+//! KIPs: 98, 664, 1228. Deviations: none known.
+
+use crate::partition::ask::{Ask, MarkAsk, Tell};
+use crate::request::{Disconnect, Request};
+use crate::serve::gather::{Gather, GatherKind, Parts};
+use crate::txn::limits::WRITE_WAIT_MS;
+use crate::txn::state::BUMPS_SINCE;
+use crate::{Broker, Store};
+use protocol::batch::Marker;
+use protocol::messages::write_txn_markers::{
+    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult, WriteTxnMarkersRequest,
+    WriteTxnMarkersResponse,
+};
+use protocol::{ErrorCode, Uuid};
+use std::sync::Arc;
+
+/// Asks the owners of the partitions.
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+    let body = request.body(WriteTxnMarkersRequest::decode)?;
+    let mut parts = Parts::new();
+    for (marker, asked) in body.markers.iter().flat_map(|marker| marker.topics.iter().map(move |topic| (marker, topic)))
+    {
+        let ask = MarkAsk {
+            producer_id: marker.producer_id,
+            epoch: marker.producer_epoch,
+            marker: Marker { is_commit: marker.transaction_result, coordinator_epoch: marker.coordinator_epoch },
+            bumps_epoch: i16::from(marker.transaction_version) >= BUMPS_SINCE,
+            may_be_stale: true,
+        };
+        parts.topic(Arc::from(&*asked.name), Uuid::ZERO);
+        let topic = broker.topic_by_name(&asked.name);
+        for &index in &asked.partition_indexes {
+            match topic.as_ref().map_err(|code| *code).and_then(|topic| broker.locate(topic, index)) {
+                Err(code) => parts.told(index, Tell::Marked(Err(code))),
+                Ok((owner, key)) => parts.ask(owner, key, Ask::Mark(ask)),
+            }
+        }
+    }
+    let kind =
+        GatherKind::Markers(body.markers.iter().map(|marker| (marker.producer_id, marker.topics.len())).collect());
+    broker.gather(request.origin, &request.header, Some(broker.now.mono_ms + WRITE_WAIT_MS), parts, kind);
+    Ok(())
+}
+
+/// Answers once every part is in. `markers` are the producer id of each, and the number of its topics.
+pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>, markers: &[(i64, usize)]) {
+    let mut codes = gather.slots.iter().map(|slot| match slot {
+        Some(Tell::Marked(result)) => result.err().unwrap_or(ErrorCode::None).code(),
+        _ => ErrorCode::RequestTimedOut.code(),
+    });
+    let mut topics = gather.topics.iter().map(|topic| {
+        let results = topic.partitions.iter().zip(&mut codes);
+        let partitions = results
+            .map(|(&partition_index, error_code)| WritableTxnMarkerPartitionResult { partition_index, error_code });
+        WritableTxnMarkerTopicResult { name: (&*topic.name).into(), partitions: partitions.collect() }
+    });
+    let marker =
+        |&(producer_id, count)| WritableTxnMarkerResult { producer_id, topics: topics.by_ref().take(count).collect() };
+    let response = WriteTxnMarkersResponse { markers: markers.iter().map(marker).collect() };
+    broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
+}

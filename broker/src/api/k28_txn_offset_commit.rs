@@ -1,0 +1,87 @@
+//! TxnOffsetCommit, key 28, versions 0 to 5.
+//!
+//! Behaviour: as OffsetCommit, but the offsets count only when their transaction commits; until it ends, OffsetFetch with
+//! `require_stable` says that they are unstable. The group's partition of `__consumer_offsets` must be in the transaction, and from
+//! version 5 on is added to it. A member that names itself must be of the group's generation; who does not, may always commit.
+//!
+//! KIPs: 98, 320, 447, 890. Deviations: none known.
+
+use crate::group::commit::{CommitPartition, CommitReply, CommitRequest, CommitTopic};
+use crate::group::transactional::InTransaction;
+use crate::io::Origin;
+use crate::request::{Disconnect, Header, Request};
+use crate::serve::groups::Route;
+use crate::{Broker, Store};
+use protocol::ErrorCode;
+use protocol::messages::txn_offset_commit::{
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
+use std::sync::Arc;
+
+/// Clients before this version end at COORDINATOR_LOAD_IN_PROGRESS (KAFKA-9656).
+const LOADING_SINCE: i16 = 2;
+const ABORTABLE_SINCE: i16 = 4;
+/// First version of the second protocol.
+const ADDS_SINCE: i16 = 5;
+
+/// Stages the offsets of one request.
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+    let body = request.body(TxnOffsetCommitRequest::decode)?;
+    if broker.route_group(request, &body.group_id) == Route::Forwarded {
+        return Ok(());
+    }
+    let refusal = if body.group_id.is_empty() {
+        Some(ErrorCode::InvalidGroupId)
+    } else {
+        (body.producer_id < 0 || body.producer_epoch < 0).then_some(ErrorCode::InvalidProducerIdMapping)
+    };
+    let topics = body.topics.iter().map(|asked| {
+        let topic = broker.image.topic(&asked.name);
+        let partitions = asked.partitions.iter().map(|it| CommitPartition {
+            index: it.partition_index,
+            offset: it.committed_offset,
+            leader_epoch: it.committed_leader_epoch,
+            metadata: it.committed_metadata.as_deref().unwrap_or_default().into(),
+            refused: topic
+                .and_then(|topic| topic.partition(it.partition_index))
+                .map_or(Some(ErrorCode::UnknownTopicOrPartition), |_| refusal),
+        });
+        CommitTopic { name: Arc::from(&*asked.name), id: [0; 16], partitions: partitions.collect() }
+    });
+    let enlisting = broker.enlisting(&body.transactional_id, request.header.version >= ADDS_SINCE);
+    let commit = CommitRequest {
+        version: request.header.version,
+        group: (&*body.group_id).into(),
+        member: (&*body.member_id).into(),
+        instance: body.group_instance_id.as_deref().map(Into::into),
+        generation: body.generation_id,
+        retention_ms: None,
+        topics: topics.collect(),
+        transaction: Some(InTransaction { producer_id: body.producer_id, epoch: body.producer_epoch, enlisting }),
+    };
+    let ticket = broker.wait_for_group(request);
+    broker.groups.coordinator.commit(broker.now, ticket, &commit);
+    broker.drain_groups();
+    Ok(())
+}
+
+/// Answers once the records are durable, or it is known that they will not be.
+pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &Header, reply: &CommitReply) {
+    let partition = |&(partition_index, error): &(i32, ErrorCode)| {
+        let code = match error {
+            ErrorCode::CoordinatorLoadInProgress if header.version < LOADING_SINCE => {
+                ErrorCode::CoordinatorNotAvailable
+            }
+            ErrorCode::TransactionAbortable if header.version < ABORTABLE_SINCE => ErrorCode::InvalidTxnState,
+            ErrorCode::StaleMemberEpoch | ErrorCode::GroupIdNotFound => ErrorCode::IllegalGeneration,
+            other => other,
+        };
+        TxnOffsetCommitResponsePartition { partition_index, error_code: code.code() }
+    };
+    let topics = reply.topics.iter().map(|topic| TxnOffsetCommitResponseTopic {
+        name: (&*topic.name).into(),
+        partitions: topic.partitions.iter().map(partition).collect(),
+    });
+    let response = TxnOffsetCommitResponse { throttle_time_ms: 0, topics: topics.collect() };
+    broker.respond(origin, header, |writer, version| response.encode(writer, version));
+}

@@ -1,0 +1,37 @@
+//! What lives in an internal topic: each name belongs to one partition, and whoever leads that coordinates it.
+
+use super::{MetadataImage, OFFSETS_TOPIC, PartitionImage, TRANSACTIONS_TOPIC};
+use crate::group::hash;
+
+/// The kinds of coordinators.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Coordinated {
+    /// By group id.
+    Groups,
+    /// By transactional id.
+    Transactions,
+}
+
+impl Coordinated {
+    /// Every kind.
+    pub const ALL: [Coordinated; 2] = [Coordinated::Groups, Coordinated::Transactions];
+
+    /// Where its records are.
+    pub fn topic(self) -> &'static str {
+        match self {
+            Coordinated::Groups => OFFSETS_TOPIC,
+            Coordinated::Transactions => TRANSACTIONS_TOPIC,
+        }
+    }
+
+    /// Partitions of that topic; 0 as long as it does not exist.
+    pub fn partition_count(self, image: &MetadataImage) -> i32 {
+        image.topic(self.topic()).map_or(0, |topic| i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX))
+    }
+
+    /// The partition of a name.
+    pub fn home<'a>(self, image: &'a MetadataImage, name: &str) -> Option<&'a PartitionImage> {
+        let count = Some(self.partition_count(image)).filter(|count| *count > 0)?;
+        image.topic(self.topic())?.partition(hash::partition_of(name, count))
+    }
+}

@@ -1,0 +1,74 @@
+//! Markers: whether a partition takes one, and appending it. A coordinator sends each until it hears that it is committed.
+
+use super::append::Outcome;
+use super::append_then::CallBack;
+use super::ask::{Acks, MarkAsk, PartTicket, Tell};
+use super::state::{Partition, Waiter, wait};
+use super::transactions::Open;
+use super::{PartitionKey, Partitions};
+use crate::io::Now;
+use crate::metadata::OFFSETS_TOPIC;
+use crate::store::Store;
+use protocol::ErrorCode;
+
+impl<S: Store> Partitions<S> {
+    pub(super) fn try_mark(&mut self, now: Now, ticket: PartTicket, key: PartitionKey, ask: &MarkAsk) -> Outcome {
+        let MarkAsk { producer_id, epoch, marker, .. } = *ask;
+        let checked = self.by_key.get(&key).ok_or(self.absent()).and_then(|partition| {
+            partition.check_appends(Acks::All).map_err(|failure| failure.code)?;
+            // The groups of a partition that is being read would not hear of it.
+            let is_unread = || partition.pending.iter().any(|it| matches!(it.waiter, Waiter::Replay(_)));
+            if &*partition.name == OFFSETS_TOPIC && (self.replays.contains_key(&partition.log) || is_unread()) {
+                return Err(ErrorCode::NotLeaderOrFollower);
+            }
+            partition.check_marker(ask)
+        });
+        match checked.and_then(|()| self.store_own(key, &marker.to_batch(producer_id, epoch, now.wall_ms))) {
+            Ok(Outcome::Busy) => return Outcome::Busy,
+            Ok(Outcome::Settled) => {}
+            Err(code) => {
+                self.tell(ticket, Tell::Marked(Err(code)));
+                return Outcome::Settled;
+            }
+        }
+        let Some(partition) = self.by_key.get_mut(&key) else { return Outcome::Settled };
+        if let Some(verifying) = partition.verifying.get_mut(&producer_id) {
+            // The epoch of such a marker is that of the next transaction.
+            verifying.is_overtaken |= !(ask.bumps_epoch && verifying.epoch == epoch);
+        }
+        let end = partition.offsets.end;
+        if &*partition.name == OFFSETS_TOPIC {
+            let then = CallBack::Marker { partition: key.index, producer_id, is_commit: marker.is_commit };
+            wait(&mut partition.pending, end, Waiter::CallBack(then));
+        }
+        wait(&mut partition.pending, end, Waiter::Marker(ticket));
+        Outcome::Settled
+    }
+
+    /// The transactions that are open in a partition, by producer id.
+    pub(crate) fn open_transactions(&self, key: &PartitionKey) -> impl Iterator<Item = (i64, Open)> + '_ {
+        self.by_key.get(key).into_iter().flat_map(|partition| partition.producers.transactions.open())
+    }
+
+    /// The transaction that a producer has open in a partition.
+    pub(crate) fn open_transaction(&self, key: &PartitionKey, producer_id: i64) -> Option<Open> {
+        self.by_key.get(key)?.producers.transactions.open_of(producer_id)
+    }
+}
+
+impl<C> Partition<C> {
+    fn check_marker(&self, ask: &MarkAsk) -> Result<(), ErrorCode> {
+        if ask.producer_id < 0 || ask.epoch < 0 {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        if ask.may_be_stale && ask.marker.coordinator_epoch < self.producers.coordinator_epoch(ask.producer_id) {
+            return Err(ErrorCode::TransactionCoordinatorFenced);
+        }
+        let is_late = match self.producers.transactions.open_of(ask.producer_id) {
+            Some(open) if ask.bumps_epoch && ask.epoch != i16::MAX => ask.epoch <= open.epoch,
+            Some(open) => ask.epoch < open.epoch,
+            None => self.producers.is_fenced(ask.producer_id, ask.epoch),
+        };
+        if is_late { Err(ErrorCode::InvalidProducerEpoch) } else { Ok(()) }
+    }
+}

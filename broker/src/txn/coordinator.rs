@@ -1,0 +1,427 @@
+//! The ids of one shard: loading them, writing down what is decided of them, and answering once that is durable.
+//!
+//! Kafka refuses every request while a record of its id is being written. Here it is decided against the newest record, durable or not,
+//! and answered when that one is. Each record has the whole state, so one that fails takes nothing from those behind it.
+
+use super::ask::{Filter, Told, TxnAnswer, TxnQuestion, TxnRequest};
+use super::decide::{Decision, Means, decide};
+use super::ending::Marking;
+use super::limits::{HELD_MAX, HOLD_MS, ID_BYTES_MAX, IDS_MAX, WRITE_WAIT_MS};
+use super::record;
+use super::settings::TxnSettings;
+use super::state::{State, Transaction, TxnId};
+use crate::Now;
+use crate::controller::producer_ids::Block;
+use crate::group::effects::append_error;
+use crate::group::hash;
+use crate::group::offsets::TopicPartition;
+use crate::partition::ask::PartTicket;
+use protocol::ErrorCode;
+use protocol::batch::{BatchView, Limits};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// One thing to do.
+#[derive(Debug)]
+pub(crate) enum TxnOutput {
+    Answer(PartTicket, TxnAnswer),
+    /// Append to a partition of `__transaction_state`, then call [`TxnCoordinator::appended`].
+    Append {
+        partition: i32,
+        batch: Vec<u8>,
+        token: u64,
+    },
+    /// Have markers written, and call [`TxnCoordinator::marked`] for each.
+    Mark(Markers),
+    /// Get a block of producer ids, then call [`TxnCoordinator::ids_granted`].
+    WantIds,
+}
+
+/// Markers of one transaction.
+#[derive(Clone, Debug)]
+pub(crate) struct Markers {
+    pub(crate) id: TxnId,
+    /// Tells these from those of the id's other transactions, and from those of an earlier time as its coordinator.
+    pub(crate) round: u64,
+    /// The id's partition of `__transaction_state`, whose leader epoch is the coordinator's.
+    pub(crate) home: i32,
+    pub(crate) producer_id: i64,
+    pub(crate) epoch: i16,
+    pub(crate) is_commit: bool,
+    pub(crate) version: i16,
+    pub(crate) partitions: Vec<TopicPartition>,
+}
+
+/// How far a partition of `__transaction_state` on this shard is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Load {
+    Reading,
+    Done,
+    /// What it says is unknown, not absent.
+    Unreadable,
+}
+
+/// A record on its way.
+#[derive(Debug)]
+struct Write {
+    /// `None` until it is handed to the log; up to then a newer state takes its place.
+    token: Option<u64>,
+    /// `None` forgets the id.
+    state: Option<Transaction>,
+    answers: Vec<(PartTicket, TxnAnswer)>,
+}
+
+/// One id.
+#[derive(Debug, Default)]
+pub(super) struct Entry {
+    pub(super) partition: i32,
+    pub(super) durable: Option<Transaction>,
+    /// Oldest first.
+    writes: VecDeque<Write>,
+    /// When an open transaction is aborted, in monotonic milliseconds.
+    pub(super) abort_ms: u64,
+    /// While the durable state is a prepared one.
+    pub(super) marking: Option<Box<Marking>>,
+}
+
+impl Entry {
+    pub(super) fn newest(&self) -> Option<&Transaction> {
+        self.writes.back().map_or(&self.durable, |write| &write.state).as_ref()
+    }
+
+    pub(super) fn is_writing(&self) -> bool {
+        !self.writes.is_empty()
+    }
+}
+
+/// A request that waits for the end of a transaction, or for producer ids.
+#[derive(Debug)]
+pub(super) struct Held {
+    pub(super) ticket: PartTicket,
+    request: TxnRequest,
+    pub(super) until_ms: u64,
+}
+
+/// See the module.
+///
+/// Tell it which partitions are its own ([`TxnCoordinator::begin_load`], `replay`, `finish_load`), then for every turn: hand in
+/// questions, call [`TxnCoordinator::on_time`] when [`TxnCoordinator::next_deadline`] has passed, and drain [`TxnCoordinator::poll`].
+/// Every question is answered exactly once.
+#[derive(Debug)]
+pub(crate) struct TxnCoordinator {
+    pub(crate) settings: TxnSettings,
+    /// Of `__transaction_state`; 0 without that topic.
+    pub(crate) partition_count: i32,
+    /// As of the current call.
+    pub(super) now: Now,
+    pub(super) partitions: BTreeMap<i32, Load>,
+    pub(super) entries: BTreeMap<TxnId, Entry>,
+    pub(super) held: BTreeMap<TxnId, VecDeque<Held>>,
+    /// When an id may have something to do, in monotonic milliseconds.
+    pub(super) timers: BTreeSet<(u64, TxnId)>,
+    /// When all ids are looked at for their timeouts, and for their age.
+    pub(super) sweeps_ms: (u64, u64),
+    pub(super) ids: Block,
+    pub(super) wants_ids: bool,
+    /// Ids with a record that the log has not got.
+    unwritten: VecDeque<TxnId>,
+    /// Whose each append is.
+    appends: BTreeMap<u64, TxnId>,
+    /// Until when each is waited for, in monotonic milliseconds; one that is late is not here.
+    pub(super) awaited: BTreeMap<u64, u64>,
+    /// The last number given to an append or to a round of markers.
+    pub(super) serial: u64,
+    has_warned: bool,
+    pub(super) outputs: VecDeque<TxnOutput>,
+}
+
+impl TxnCoordinator {
+    /// A coordinator of nothing.
+    pub(crate) fn new(settings: TxnSettings) -> TxnCoordinator {
+        TxnCoordinator {
+            settings,
+            partition_count: 0,
+            now: Now::default(),
+            partitions: BTreeMap::new(),
+            entries: BTreeMap::new(),
+            held: BTreeMap::new(),
+            timers: BTreeSet::new(),
+            sweeps_ms: (0, 0),
+            ids: Block::default(),
+            wants_ids: false,
+            unwritten: VecDeque::new(),
+            appends: BTreeMap::new(),
+            awaited: BTreeMap::new(),
+            serial: 0,
+            has_warned: false,
+            outputs: VecDeque::new(),
+        }
+    }
+
+    /// A partition is ours: [`TxnCoordinator::replay`] all of it, then [`TxnCoordinator::finish_load`].
+    pub(crate) fn begin_load(&mut self, partition: i32) {
+        self.partitions.insert(partition, Load::Reading);
+    }
+
+    /// Takes in the next batch of a partition that is being read. Without one of its records an id could be given an old epoch again,
+    /// or a commit be aborted: so the error ends the partition's service.
+    pub(crate) fn replay(&mut self, partition: i32, batch: &BatchView<'_>) -> Result<(), String> {
+        if batch.is_control() || self.partitions.get(&partition) != Some(&Load::Reading) {
+            return Ok(());
+        }
+        let mut read = || -> Result<(), Box<dyn std::error::Error>> {
+            for found in batch.records(&Limits::default())?.iter() {
+                let found = found?;
+                match record::decode(found.key.unwrap_or_default(), found.value)? {
+                    Some((id, None)) => drop(self.entries.remove(&id)),
+                    Some((id, durable)) => {
+                        drop(self.entries.insert(id, Entry { partition, durable, ..Entry::default() }))
+                    }
+                    None => {}
+                }
+            }
+            Ok(())
+        };
+        read().map_err(|error| error.to_string()).inspect_err(|_| self.fail_load(partition))
+    }
+
+    /// All of a partition was read: what was decided is carried out, and what is open has the rest of its time.
+    pub(crate) fn finish_load(&mut self, now: Now, partition: i32) {
+        self.now = now;
+        let Some(load @ Load::Reading) = self.partitions.get_mut(&partition) else { return };
+        *load = Load::Done;
+        let mut prepared = Vec::new();
+        for (id, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.partition == partition) {
+            let Some(known) = &entry.durable else { continue };
+            let spent_ms = now.wall_ms.saturating_sub(known.started_ms).max(0);
+            entry.abort_ms = now.mono_ms + i64::from(known.timeout_ms).saturating_sub(spent_ms).max(0).unsigned_abs();
+            prepared.extend(known.state.is_prepared().then(|| id.clone()));
+        }
+        for id in &prepared {
+            marks::reached!("coordinator: a decided transaction was found at a start");
+            self.begin_marking(id, !marks::planted!("coordinator: send no markers after a start"));
+        }
+    }
+
+    /// A partition cannot be read, and is not served.
+    pub(crate) fn fail_load(&mut self, partition: i32) {
+        self.unload(partition);
+        self.partitions.insert(partition, Load::Unreadable);
+    }
+
+    /// A partition is not ours any more: who waits is told to look elsewhere.
+    pub(crate) fn unload(&mut self, partition: i32) {
+        self.partitions.remove(&partition);
+        let gone = self.entries.extract_if(.., |_, entry| entry.partition == partition);
+        for (ticket, _) in gone.flat_map(|(_, entry)| entry.writes).flat_map(|write| write.answers) {
+            self.outputs.push_back(TxnOutput::Answer(ticket, Err(ErrorCode::NotCoordinator)));
+        }
+        let orphans: Vec<TxnId> = self.held.keys().filter(|id| self.home_of(id).is_err()).cloned().collect();
+        orphans.iter().for_each(|id| self.refuse_held(id, ErrorCode::NotCoordinator));
+    }
+
+    /// The partition of an id that is served here and now.
+    fn home_of(&self, id: &str) -> Result<i32, ErrorCode> {
+        let partition = (self.partition_count > 0).then(|| hash::partition_of(id, self.partition_count));
+        match partition.and_then(|partition| Some((partition, self.partitions.get(&partition)?))) {
+            Some((partition, Load::Done)) => Ok(partition),
+            Some((_, Load::Reading)) => Err(ErrorCode::CoordinatorLoadInProgress),
+            Some((_, Load::Unreadable)) => Err(ErrorCode::CoordinatorNotAvailable),
+            None => Err(ErrorCode::NotCoordinator),
+        }
+    }
+
+    /// Takes a question; its answer comes as [`TxnOutput::Answer`].
+    pub(crate) fn ask(&mut self, now: Now, ticket: PartTicket, question: TxnQuestion) {
+        self.now = now;
+        let answer = match question {
+            TxnQuestion::Request(id, _) | TxnQuestion::Describe(id) if id.is_empty() || id.len() > ID_BYTES_MAX => {
+                Err(ErrorCode::InvalidRequest)
+            }
+            TxnQuestion::Request(id, request) => {
+                return self.serve(&id, Held { ticket, request, until_ms: now.mono_ms + HOLD_MS });
+            }
+            TxnQuestion::Describe(id) => self.home_of(&id).and_then(|_| {
+                let known = self.entries.get(&id).and_then(|entry| match (&entry.durable, &entry.marking) {
+                    (Some(prepared), Some(marking)) => {
+                        Some(Transaction { partitions: marking.left.clone(), ..*prepared })
+                    }
+                    (durable, _) => durable.clone(),
+                });
+                known.map(|known| Told::Transactions(vec![(id, known)])).ok_or(ErrorCode::TransactionalIdNotFound)
+            }),
+            TxnQuestion::List(filter) => self.list(&filter),
+        };
+        self.outputs.push_back(TxnOutput::Answer(ticket, answer));
+    }
+
+    fn list(&self, filter: &Filter) -> TxnAnswer {
+        match self.partitions.values().find(|load| **load != Load::Done) {
+            Some(Load::Reading) => return Err(ErrorCode::CoordinatorLoadInProgress),
+            Some(_) => return Err(ErrorCode::CoordinatorNotAvailable),
+            None => {}
+        }
+        let producer_ids: BTreeSet<i64> = filter.producer_ids.iter().copied().collect();
+        let known = self.entries.iter().filter_map(|(id, entry)| Some((id, entry.durable.as_ref()?)));
+        let wanted = known.filter(|(id, it)| {
+            filter.states.as_ref().is_none_or(|states| states.contains(&it.state))
+                && (producer_ids.is_empty() || producer_ids.contains(&it.producer_id))
+                && filter.duration_ms.is_none_or(|ms| self.now.wall_ms.saturating_sub(it.started_ms) > ms)
+                && filter.pattern.as_ref().is_none_or(|pattern| pattern.matches(id))
+        });
+        Ok(Told::Transactions(wanted.map(|(id, it)| (id.clone(), it.clone())).collect()))
+    }
+
+    fn serve(&mut self, id: &TxnId, asked: Held) {
+        let is_one_too_many = self.entries.len() >= IDS_MAX && !self.entries.contains_key(id);
+        if is_one_too_many && !std::mem::replace(&mut self.has_warned, true) {
+            tracing::warn!(
+                "this core has {IDS_MAX} transactional ids and takes no more; lower transactional.id.expiration.ms, or use ids again"
+            );
+        }
+        let oldest = self.entries.get(id).and_then(|entry| entry.writes.front()?.token);
+        let is_late = oldest.is_some_and(|token| !self.awaited.contains_key(&token));
+        if let Some(code) =
+            self.home_of(id).err().or((is_one_too_many || is_late).then_some(ErrorCode::CoordinatorNotAvailable))
+        {
+            return self.outputs.push_back(TxnOutput::Answer(asked.ticket, Err(code)));
+        }
+        let known = self.entries.get(id).and_then(Entry::newest);
+        if known.is_some_and(|known| known.state.is_prepared()) {
+            marks::reached!("coordinator: a request waited for the end of a transaction");
+            return self.hold(id, asked);
+        }
+        let means = &mut Means { settings: &self.settings, ids: &mut self.ids, now_ms: self.now.wall_ms };
+        let answer = match decide(known, &asked.request, means) {
+            Decision::Answer(answer) => answer,
+            Decision::Write(next, told) => {
+                self.write(id, Some(next));
+                Ok(told)
+            }
+            Decision::AbortFirst(next) => {
+                self.write(id, Some(next));
+                return self.hold(id, asked);
+            }
+            Decision::NeedsId => {
+                self.want_ids();
+                return self.hold(id, asked);
+            }
+        };
+        match self.entries.get_mut(id).and_then(|entry| entry.writes.back_mut()) {
+            Some(write) if !marks::planted!("coordinator: answer before the record is durable") => {
+                write.answers.push((asked.ticket, answer))
+            }
+            _ => self.outputs.push_back(TxnOutput::Answer(asked.ticket, answer)),
+        }
+    }
+
+    fn hold(&mut self, id: &TxnId, asked: Held) {
+        let held = self.held.entry(id.clone()).or_default();
+        if held.len() >= HELD_MAX {
+            return self.outputs.push_back(TxnOutput::Answer(asked.ticket, Err(ErrorCode::ConcurrentTransactions)));
+        }
+        self.timers.insert((asked.until_ms, id.clone()));
+        held.push_back(asked);
+    }
+
+    /// Looks again at the requests that wait for an id.
+    pub(super) fn serve_held(&mut self, id: &TxnId) {
+        for asked in self.held.remove(id).unwrap_or_default() {
+            self.serve(id, asked);
+        }
+    }
+
+    fn refuse_held(&mut self, id: &TxnId, code: ErrorCode) {
+        let held = self.held.remove(id).unwrap_or_default();
+        self.outputs.extend(held.into_iter().map(|asked| TxnOutput::Answer(asked.ticket, Err(code))));
+    }
+
+    pub(super) fn want_ids(&mut self) {
+        if !std::mem::replace(&mut self.wants_ids, true) {
+            self.outputs.push_back(TxnOutput::WantIds);
+        }
+    }
+
+    /// Takes a block of producer ids if it has asked for one, and gives it back otherwise. Without one, who waits is told to come again
+    /// when its time is over.
+    pub(crate) fn ids_granted(&mut self, now: Now, block: Option<Block>) -> Option<Block> {
+        if !std::mem::take(&mut self.wants_ids) {
+            return block;
+        }
+        (self.now, self.ids) = (now, block?);
+        self.held.keys().cloned().collect::<Vec<_>>().iter().for_each(|id| self.serve_held(id));
+        None
+    }
+
+    /// Makes `state` the newest of an id that is served here.
+    pub(super) fn write(&mut self, id: &TxnId, state: Option<Transaction>) {
+        let Ok(partition) = self.home_of(id) else { return };
+        let entry = self.entries.entry(id.clone()).or_insert_with(|| Entry { partition, ..Entry::default() });
+        let is_open = |state: &&Transaction| state.state == State::Ongoing;
+        if let Some(begun) = state.as_ref().filter(is_open).filter(|_| entry.newest().filter(is_open).is_none()) {
+            entry.abort_ms = self.now.mono_ms + u64::from(begun.timeout_ms.unsigned_abs());
+        }
+        match entry.writes.back_mut() {
+            Some(write @ Write { token: None, .. }) => write.state = state,
+            _ => {
+                entry.writes.push_back(Write { token: None, state, answers: Vec::new() });
+                self.unwritten.push_back(id.clone());
+            }
+        }
+    }
+
+    /// The next thing to do.
+    pub(crate) fn poll(&mut self) -> Option<TxnOutput> {
+        while self.outputs.is_empty() {
+            let id = self.unwritten.pop_front()?;
+            let Some(entry) = self.entries.get_mut(&id) else { continue };
+            let Some(write @ Write { token: None, .. }) = entry.writes.back_mut() else { continue };
+            self.serial += 1;
+            write.token = Some(self.serial);
+            let batch = record::batch(&id, write.state.as_ref(), self.settings.level, self.now.wall_ms);
+            self.appends.insert(self.serial, id);
+            self.awaited.insert(self.serial, self.now.mono_ms + WRITE_WAIT_MS);
+            return Some(TxnOutput::Append { partition: entry.partition, batch, token: self.serial });
+        }
+        self.outputs.pop_front()
+    }
+
+    /// Refuses who waits for a record that is late, which may still come to count: other ids' answers wait behind theirs.
+    pub(super) fn give_up_late(&mut self) {
+        while let Some(late) = self.awaited.first_entry().filter(|first| *first.get() <= self.now.mono_ms) {
+            let entry = self.appends.get(&late.remove_entry().0).and_then(|id| self.entries.get_mut(id));
+            for (ticket, _) in
+                entry.into_iter().flat_map(|entry| &mut entry.writes).flat_map(|write| write.answers.drain(..))
+            {
+                self.outputs.push_back(TxnOutput::Answer(ticket, Err(ErrorCode::CoordinatorNotAvailable)));
+            }
+        }
+    }
+
+    /// The record of [`TxnOutput::Append`] is durable, or will never count while this shard coordinates its id.
+    pub(crate) fn appended(&mut self, now: Now, token: u64, result: Result<(), ErrorCode>) {
+        self.now = now;
+        self.awaited.remove(&token);
+        let Some(id) = self.appends.remove(&token) else { return };
+        let Some(entry) = self.entries.get_mut(&id) else { return };
+        let at = entry.writes.iter().position(|write| write.token == Some(token));
+        let Some(Write { state, answers, .. }) = at.and_then(|at| entry.writes.remove(at)) else { return };
+        let result = result.map_err(|code| append_error(code, ErrorCode::CoordinatorNotAvailable));
+        self.outputs.extend(answers.into_iter().map(|(ticket, answer)| TxnOutput::Answer(ticket, result.and(answer))));
+        if result.is_ok() {
+            (entry.durable, entry.marking) = (state, None);
+        }
+        if entry.writes.is_empty() {
+            entry.writes.shrink_to_fit();
+            if entry.durable.is_none() {
+                self.entries.remove(&id);
+            }
+        }
+        match result {
+            Ok(()) => self.begin_marking(&id, true),
+            Err(code) => {
+                self.refuse_held(&id, code);
+                self.retry_later(&id);
+            }
+        }
+    }
+}

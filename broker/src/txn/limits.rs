@@ -1,0 +1,24 @@
+//! The coordinator's bounds and times, each beside its reason.
+
+/// Transactional ids of one shard, about 150 MB; further ones are told that there is no coordinator.
+pub(crate) const IDS_MAX: usize = 500_000;
+
+/// A record's key has a length of 16 bits for the id.
+pub(crate) const ID_BYTES_MAX: usize = i16::MAX as usize;
+
+/// Milliseconds that a request waits for the end of the transaction before it. A connection's later answers wait behind it.
+pub(crate) const HOLD_MS: u64 = 500;
+
+/// Requests that wait for one id: one for each shard or broker with partitions of its next transaction, and their repetitions.
+pub(crate) const HELD_MAX: usize = 1_024;
+
+/// Milliseconds before a marker is sent again: mostly its leader is just that far behind in the metadata. It doubles each time.
+pub(crate) const RETRY_MS_MIN: u64 = 5;
+/// Up to this.
+pub(crate) const RETRY_MS_MAX: u64 = 320;
+
+/// Milliseconds that an answer waits for a marker or a coordinator's record; who has asked tries again.
+pub(crate) const WRITE_WAIT_MS: u64 = 2_500;
+
+/// Milliseconds that another broker has for an answer about a transaction, before its connection is given up.
+pub(crate) const CALL_MS: u64 = 2 * WRITE_WAIT_MS;

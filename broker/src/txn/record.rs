@@ -1,0 +1,84 @@
+//! Records of `__transaction_state`, byte for byte Kafka's: each has all that is known of its id, and the newest counts.
+//!
+//! ```text
+//! key    0 i16 │ TransactionLogKey
+//! value  version i16 │ TransactionLogValue, or no value at all: the id is forgotten
+//! ```
+
+use super::state::{BUMPS_SINCE, NO_PRODUCER, State, Transaction, TxnId};
+use crate::group::offsets::{TopicPartition, by_topic};
+use crate::group::records::prefixed;
+use protocol::batch::BatchBuilder;
+use protocol::messages::transaction_log_record::{PartitionsSchema, TransactionLogKey, TransactionLogValue};
+use protocol::{DecodeError, Reader};
+use std::sync::Arc;
+
+/// The batch that says `transaction` of `id`. Its value has tagged fields only where the cluster's `level` allows them.
+pub(super) fn batch(id: &str, transaction: Option<&Transaction>, level: i16, now_ms: i64) -> Vec<u8> {
+    let key =
+        prefixed(TransactionLogKey::RECORD_TYPE, |w| TransactionLogKey { transactional_id: id.into() }.encode(w, 0));
+    let value = transaction.map(|it| {
+        let topic =
+            |(topic, partition_ids): (Arc<str>, _)| PartitionsSchema { topic: topic.to_string().into(), partition_ids };
+        let mut value = TransactionLogValue {
+            producer_id: it.producer_id,
+            producer_epoch: it.epoch,
+            transaction_timeout_ms: it.timeout_ms,
+            transaction_status: it.state as i8,
+            transaction_partitions: (it.state != State::Empty)
+                .then(|| by_topic(&it.partitions).into_iter().map(topic).collect()),
+            transaction_last_update_timestamp_ms: it.updated_ms,
+            transaction_start_timestamp_ms: it.started_ms,
+            ..TransactionLogValue::default()
+        };
+        let version = i16::from(level.max(it.version) > 0);
+        if version > 0 {
+            (value.previous_producer_id, value.next_producer_id) = (it.previous_producer_id, it.next_producer_id);
+            value.client_transaction_version = it.version;
+        }
+        prefixed(version, |w| value.encode(w, version))
+    });
+    let mut builder = BatchBuilder::new();
+    builder.append(now_ms, Some(&key), value.as_deref(), &[]);
+    builder.build()
+}
+
+/// What a record says; `None` for a kind that later versions may write.
+pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<(TxnId, Option<Transaction>)>, DecodeError> {
+    let mut reader = Reader::new(key);
+    if reader.i16()? != TransactionLogKey::RECORD_TYPE {
+        return Ok(None);
+    }
+    let id = Arc::from(&*TransactionLogKey::decode(&mut reader, 0)?.transactional_id);
+    let Some(mut reader) = value.map(Reader::new) else { return Ok(Some((id, None))) };
+    let version = reader.i16()?;
+    let value = TransactionLogValue::decode(&mut reader, version)?;
+    let unknown = DecodeError::Length { at: 0, got: value.transaction_status.into() };
+    let state = match State::ALL.into_iter().find(|state| *state as i8 == value.transaction_status).ok_or(unknown)? {
+        State::Dead => return Ok(Some((id, None))),
+        State::PrepareEpochFence => State::Ongoing,
+        state => state,
+    };
+    let mut partitions = std::collections::BTreeSet::new();
+    for PartitionsSchema { topic, partition_ids } in value.transaction_partitions.unwrap_or_default() {
+        crate::group::records::check_text(&topic)?;
+        let topic: Arc<str> = Arc::from(&*topic);
+        partitions
+            .extend(partition_ids.into_iter().map(|partition| TopicPartition { topic: Arc::clone(&topic), partition }));
+    }
+    let was_bumped = value.client_transaction_version >= BUMPS_SINCE && !matches!(state, State::Empty | State::Ongoing);
+    let transaction = Transaction {
+        producer_id: value.producer_id,
+        epoch: value.producer_epoch,
+        previous_producer_id: value.previous_producer_id,
+        next_producer_id: if state.is_prepared() { value.next_producer_id } else { NO_PRODUCER },
+        last_epoch: if was_bumped { value.producer_epoch.saturating_sub(1) } else { -1 },
+        timeout_ms: value.transaction_timeout_ms,
+        state,
+        partitions,
+        updated_ms: value.transaction_last_update_timestamp_ms,
+        started_ms: value.transaction_start_timestamp_ms,
+        version: value.client_transaction_version,
+    };
+    Ok(Some((id, Some(transaction))))
+}

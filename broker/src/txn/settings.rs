@@ -1,0 +1,34 @@
+//! What the coordinator knows of the configuration.
+
+use crate::settings::BrokerSettings;
+
+/// All times are milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TxnSettings {
+    /// `transaction.max.timeout.ms`.
+    pub(crate) timeout_ms_max: i32,
+    /// `transactional.id.expiration.ms`.
+    pub(crate) expiration_ms: i64,
+    /// Between two looks for transactions whose time is over.
+    pub(crate) abort_interval_ms: u64,
+    /// Between two looks for ids to forget.
+    pub(crate) expiration_interval_ms: u64,
+    /// The highest epoch that a producer gets.
+    pub(crate) epoch_max: i16,
+    /// The level of `transaction.version`.
+    pub(crate) level: i16,
+}
+
+impl TxnSettings {
+    /// At level 0, until the metadata says more.
+    pub(crate) fn of(settings: &BrokerSettings) -> TxnSettings {
+        TxnSettings {
+            timeout_ms_max: settings.transaction_max_timeout_ms,
+            expiration_ms: settings.transactional_id_expiration_ms,
+            abort_interval_ms: settings.transaction_abort_timed_out_transaction_cleanup_interval_ms.max(1),
+            expiration_interval_ms: settings.transaction_remove_expired_transaction_cleanup_interval_ms.max(1),
+            epoch_max: settings.producer_epoch_max,
+            level: 0,
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! What is known of one transactional id.
+
+use crate::group::offsets::TopicPartition;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// A transactional id.
+pub(crate) type TxnId = Arc<str>;
+
+/// The level of `transaction.version` from which every end of a transaction raises the epoch (KIP-890).
+pub(crate) const BUMPS_SINCE: i16 = 2;
+
+/// Stands for no producer id.
+pub(crate) const NO_PRODUCER: i64 = -1;
+
+/// Kafka's states, by their numbers. The last two are never stored, and never taken here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    Empty,
+    Ongoing,
+    /// Decided: from this record on the transaction is committed, wherever its markers are.
+    PrepareCommit,
+    PrepareAbort,
+    CompleteCommit,
+    CompleteAbort,
+    Dead,
+    PrepareEpochFence,
+}
+
+impl State {
+    /// In the order of their numbers.
+    pub(crate) const ALL: [State; 8] = {
+        use State::*;
+        [Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort, Dead, PrepareEpochFence]
+    };
+
+    /// As Kafka's tools show it.
+    pub(crate) fn name(self) -> String {
+        format!("{self:?}")
+    }
+
+    /// Whether its markers may be missing somewhere.
+    pub(crate) fn is_prepared(self) -> bool {
+        matches!(self, State::PrepareCommit | State::PrepareAbort)
+    }
+}
+
+/// An id's producer and its latest transaction: one record of `__transaction_state`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Transaction {
+    pub(crate) producer_id: i64,
+    pub(crate) epoch: i16,
+    /// The id that ran out of epochs, for a producer that has not heard of the new one.
+    pub(crate) previous_producer_id: i64,
+    /// The one that it gets when this transaction is complete.
+    pub(crate) next_producer_id: i64,
+    /// The epoch before, while its owner may not have heard of this one; -1 otherwise. No record has it.
+    pub(crate) last_epoch: i16,
+    pub(crate) timeout_ms: i32,
+    pub(crate) state: State,
+    pub(crate) partitions: BTreeSet<TopicPartition>,
+    /// Wall clock, milliseconds.
+    pub(crate) updated_ms: i64,
+    /// The same; -1 before the first transaction.
+    pub(crate) started_ms: i64,
+    /// The level of the protocol that it runs in.
+    pub(crate) version: i16,
+}
+
+impl Transaction {
+    /// Producer id and epoch once this transaction is complete.
+    pub(crate) fn next_producer(&self) -> (i64, i16) {
+        if self.next_producer_id == NO_PRODUCER { (self.producer_id, self.epoch) } else { (self.next_producer_id, 0) }
+    }
+
+    /// A prepared one, when every partition has its marker.
+    pub(super) fn completed(&self, now_ms: i64) -> Transaction {
+        let (producer_id, epoch) = self.next_producer();
+        let is_new = producer_id != self.producer_id;
+        Transaction {
+            producer_id,
+            epoch,
+            previous_producer_id: if is_new { self.producer_id } else { NO_PRODUCER },
+            next_producer_id: NO_PRODUCER,
+            last_epoch: if is_new { -1 } else { self.last_epoch },
+            state: if self.state == State::PrepareCommit { State::CompleteCommit } else { State::CompleteAbort },
+            partitions: BTreeSet::new(),
+            updated_ms: now_ms,
+            ..*self
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! Offsets that are committed in transactions.
+
+use crate::rig::{ID, OVERDUE_MS, Producer, Rig, Told, each_rig, each_rig_with, end_request, told};
+use broker::testing::Call;
+use protocol::ErrorCode;
+use protocol::messages::*;
+
+fn stage_request((producer_id, producer_epoch): Producer, committed_offset: i64) -> TxnOffsetCommitRequest<'static> {
+    let partitions =
+        vec![txn_offset_commit::TxnOffsetCommitRequestPartition { committed_offset, ..Default::default() }];
+    let topics = vec![txn_offset_commit::TxnOffsetCommitRequestTopic { name: "t".into(), partitions }];
+    TxnOffsetCommitRequest {
+        transactional_id: ID.into(),
+        group_id: "g".into(),
+        producer_id,
+        producer_epoch,
+        topics,
+        ..Default::default()
+    }
+}
+
+impl Rig {
+    fn stage(&mut self, version: i16, producer: Producer, offset: i64) -> Told {
+        told(self.ask(version, &stage_request(producer, offset)).topics[0].partitions[0].error_code)
+    }
+
+    fn commit(&mut self, committed_offset: i64) {
+        let partitions = vec![offset_commit::OffsetCommitRequestPartition { committed_offset, ..Default::default() }];
+        let topics =
+            vec![offset_commit::OffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() }];
+        assert_eq!(
+            self.ask(8, &OffsetCommitRequest { group_id: "g".into(), topics, ..Default::default() }).topics[0]
+                .partitions[0]
+                .error_code,
+            0
+        );
+    }
+
+    fn offset(&mut self, require_stable: bool) -> Told<i64> {
+        let topics = Some(vec![offset_fetch::OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0] }]);
+        let answer =
+            self.ask(7, &OffsetFetchRequest { group_id: "g".into(), topics, require_stable, ..Default::default() });
+        let part = &answer.topics[0].partitions[0];
+        told(part.error_code).map(|()| part.committed_offset)
+    }
+}
+
+/// Every order of up to four of: a staged offset, a plain one, COMMIT, ABORT.
+#[test]
+fn the_newest_record_that_counts_wins_before_and_after_a_restart() {
+    each_rig(|rig| {
+        let (mut producer, mut counting, mut next) = (rig.init(), -1, 0);
+        for order in 0..256 {
+            let mut staged = None;
+            for step in (0..4).map(|place| order >> (2 * place) & 3) {
+                next += 1;
+                match step {
+                    0 => (staged, _) = (Some(next), rig.stage(5, producer, next).unwrap()),
+                    1 => (staged, counting, _) = (None, next, rig.commit(next)),
+                    _ => {
+                        rig.add(3, producer, &[0]);
+                        producer = rig.end(5, producer, step == 2).unwrap();
+                        counting = staged.take().filter(|_| step == 2).unwrap_or(counting);
+                    }
+                }
+            }
+            let expected = (Ok(counting), staged.map_or(Ok(counting), |_| Err(ErrorCode::UnstableOffsetCommit)));
+            assert_eq!((rig.offset(false), rig.offset(true)), expected, "order {order}");
+            if order % 17 == 3 {
+                rig.restart();
+                assert_eq!((rig.offset(false), rig.offset(true)), expected, "order {order}, read again");
+            }
+            producer = rig.end(5, producer, false).unwrap();
+        }
+    });
+}
+
+#[test]
+fn an_offset_is_never_the_old_one_once_its_commit_is_answered() {
+    each_rig(|rig| {
+        let producer = rig.init();
+        rig.commit(1);
+        assert_eq!(
+            [3, 4].map(|version| rig.stage(version, producer, 2)),
+            [Err(ErrorCode::InvalidTxnState), Err(ErrorCode::TransactionAbortable)]
+        );
+        let add = AddOffsetsToTxnRequest {
+            transactional_id: ID.into(),
+            producer_id: producer.0,
+            producer_epoch: producer.1,
+            group_id: "g".into(),
+        };
+        assert_eq!((rig.offset(true), rig.ask(4, &add).error_code, rig.stage(4, producer, 2)), (Ok(1), 0, Ok(())));
+        rig.world.flushes = false;
+        rig.send(4, &end_request(producer, true));
+        let seen = [0; 2].map(|_| {
+            rig.flush();
+            rig.offset(true)
+        });
+        assert_eq!(seen, [Err(ErrorCode::UnstableOffsetCommit), Ok(2)]);
+    });
+}
+
+#[test]
+fn staged_offsets_do_not_expire_and_go_with_their_timeout() {
+    each_rig_with(&[("offsets.retention.minutes", "1"), ("offsets.retention.check.interval.ms", "1000")], |rig| {
+        rig.commit(1);
+        rig.world.advance(50_000);
+        let producer = rig.init();
+        rig.stage(5, producer, 2).unwrap();
+        rig.world.advance(20_000);
+        let producer = rig.end(5, producer, true).unwrap();
+        rig.restart();
+        assert_eq!(rig.offset(true), Ok(2));
+        rig.stage(5, producer, 3).unwrap();
+        rig.world.advance(OVERDUE_MS);
+        rig.world.advance(1_000);
+        assert_eq!((rig.offset(true), rig.stage(5, producer, 4)), (Ok(-1), Err(ErrorCode::InvalidProducerEpoch)));
+    });
+}
+
+#[test]
+fn who_names_a_generation_must_be_a_member() {
+    each_rig(|rig| {
+        let producer = rig.init();
+        let zombie =
+            TxnOffsetCommitRequest { generation_id: 3, member_id: "gone".into(), ..stage_request(producer, 2) };
+        for code in [ErrorCode::IllegalGeneration, ErrorCode::UnknownMemberId] {
+            assert_eq!(told(rig.ask(5, &zombie).topics[0].partitions[0].error_code), Err(code));
+            rig.commit(1);
+        }
+        assert_eq!(rig.offset(true), Ok(1));
+    });
+}
+
+#[test]
+fn an_offset_that_waits_for_its_coordinator_goes_with_its_topic() {
+    each_rig(|rig| {
+        let producer = rig.init();
+        let other = rig.world.connect(0);
+        rig.world.flushes = false;
+        let delete = DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 1_000, ..Default::default() };
+        rig.world.send(
+            other,
+            Call::new(protocol::ApiKey::DeleteTopics, 5).frame(|writer, version| delete.encode(writer, version)),
+        );
+        rig.send(5, &stage_request(producer, 7));
+        rig.flush();
+        rig.world.flushes = true;
+        rig.flush();
+        let _ = rig.end(5, producer, true);
+        rig.create("t");
+        assert_eq!(rig.offset(true), Ok(-1));
+        rig.restart();
+        assert_eq!(rig.offset(true), Ok(-1));
+    });
+}

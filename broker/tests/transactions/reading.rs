@@ -1,0 +1,93 @@
+//! Readers: where the stable part of a log ends, and what they are told of aborted records.
+
+use crate::rig::{Read, each_rig, fetch_request, read_of};
+use protocol::messages::*;
+
+#[test]
+fn a_reader_from_any_offset_gets_what_was_committed() {
+    each_rig(|rig| {
+        let mut producer = rig.init();
+        for (value, is_commit) in [("a", true), ("b", false), ("c", true), ("d", false)] {
+            producer = rig.transact(producer, value, is_commit);
+        }
+        // Without records, so that no reader hears of it.
+        rig.add(3, producer, &[0]);
+        producer = rig.end(5, producer, false).unwrap();
+        rig.write(12, producer, 0, 0, "open").unwrap();
+        for turn in 0..3 {
+            let table: [(i64, &[&str], &[i64]); 6] = [
+                (0, &["a", "c"], &[2, 6]),
+                (2, &["c"], &[2, 6]),
+                (3, &["c"], &[2, 6]),
+                (4, &["c"], &[6]),
+                (8, &[], &[]),
+                (9, &[], &[]),
+            ];
+            for (offset, values, aborted) in table {
+                let values = values.iter().map(|value| (*value).to_owned()).collect();
+                assert_eq!(
+                    rig.read(0, offset, true),
+                    Read { values, last_stable_offset: 9, aborted: Some(aborted.into()) },
+                    "{turn}: {offset}"
+                );
+            }
+            let all = rig.read(0, 0, false);
+            assert_eq!((all.values.len(), all.last_stable_offset, all.aborted), (5, 9, None));
+            // First from the log's batches, then from a snapshot.
+            if turn == 1 {
+                rig.world.brokers.iter_mut().for_each(broker::Broker::keep_snapshots);
+            }
+            rig.restart();
+        }
+    });
+}
+
+#[test]
+fn offsets_are_listed_up_to_the_last_stable_one() {
+    each_rig(|rig| {
+        let producer = rig.init();
+        rig.write(12, producer, 0, 0, "open").unwrap();
+        let mut listed = |isolation_level, timestamp| {
+            let partitions = vec![list_offsets::ListOffsetsPartition { timestamp, ..Default::default() }];
+            let topics = vec![list_offsets::ListOffsetsTopic { name: "t".into(), partitions }];
+            rig.ask(7, &ListOffsetsRequest { replica_id: -1, isolation_level, topics, ..Default::default() }).topics[0]
+                .partitions[0]
+                .offset
+        };
+        assert_eq!(
+            [-1, 5, -3].map(|timestamp| [0, 1].map(|level| listed(level, timestamp))),
+            [[1, 0], [0, -1], [0, -1]]
+        );
+    });
+}
+
+#[test]
+fn a_fetch_that_waits_is_answered_by_the_marker() {
+    each_rig(|rig| {
+        let producer = rig.init();
+        let fetch = rig.send(12, &FetchRequest { max_wait_ms: 60_000, min_bytes: 1, ..fetch_request(0, 0, true) });
+        rig.write(12, producer, 0, 0, "a").unwrap();
+        assert!(rig.answer::<FetchRequest<'_>>(12, fetch).is_none());
+        rig.end(5, producer, false).unwrap();
+        let read = read_of(&rig.answer::<FetchRequest<'_>>(12, fetch).unwrap());
+        assert_eq!(read, Read { values: vec![], last_stable_offset: 2, aborted: Some(vec![0]) });
+    });
+}
+
+#[test]
+fn a_transaction_whose_beginning_was_deleted_can_end() {
+    each_rig(|rig| {
+        let producer = rig.init();
+        (0..3).for_each(|sequence| _ = rig.write(12, producer, 0, sequence, "a").unwrap());
+        let partitions = vec![delete_records::DeleteRecordsPartition { partition_index: 0, offset: 2 }];
+        let topics = vec![delete_records::DeleteRecordsTopic { name: "t".into(), partitions }];
+        rig.ask(2, &DeleteRecordsRequest { topics, timeout_ms: 1_000 });
+        for _ in 0..2 {
+            assert_eq!(rig.read(0, 2, true), Read { values: vec![], last_stable_offset: 2, aborted: Some(vec![]) });
+            rig.restart();
+        }
+        rig.end(5, producer, false).unwrap();
+        let read = rig.read(0, 2, true);
+        assert_eq!((read.values.len(), read.last_stable_offset), (0, 4));
+    });
+}

@@ -1,0 +1,269 @@
+//! A started broker with the topic `t` of two partitions, and a transactional producer's requests.
+
+use broker::ConnId;
+use broker::config::Values;
+use broker::settings::BrokerSettings;
+use broker::testing::{Call, Memory, World, body_of};
+use protocol::batch::{BatchBuilder, Limits, Marker, iter_batches};
+use protocol::client::Api;
+use protocol::messages::*;
+use protocol::{ErrorCode, Reader, Records};
+use std::collections::BTreeSet;
+
+pub(crate) const ID: &str = "id";
+pub(crate) const TIMEOUT_MS: u64 = 60_000;
+/// So long a transaction is open at most.
+pub(crate) const OVERDUE_MS: u64 = TIMEOUT_MS + 10_001;
+
+/// Producer id and epoch.
+pub(crate) type Producer = (i64, i16);
+pub(crate) type Told<T = ()> = Result<T, ErrorCode>;
+
+pub(crate) fn told(code: i16) -> Told {
+    if code == 0 { Ok(()) } else { Err(code.try_into().unwrap()) }
+}
+
+/// Runs a test on brokers of one and of three shards, in several orders of what is not ordered.
+pub(crate) fn each_rig(test: impl Fn(&mut Rig)) {
+    each_rig_with(&[], test);
+}
+
+pub(crate) fn each_rig_with(statics: &[(&str, &str)], test: impl Fn(&mut Rig)) {
+    let few = [("transaction.state.log.num.partitions", "3"), ("offsets.topic.num.partitions", "2")];
+    let statics: Values =
+        few.iter().chain(statics).map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    let mut settings = BrokerSettings::new(1, BrokerSettings::default().listeners, statics);
+    settings.producer_epoch_max = Rig::EPOCH_MAX;
+    for (shards, seed) in [(1, 1), (3, 2), (3, 3), (3, 4)] {
+        let mut world = World::with(shards, seed, settings.clone());
+        let now = world.now;
+        world.brokers.iter_mut().for_each(|broker| broker.start(now));
+        world.run();
+        let rig = &mut Rig { conn: world.connect(0), world };
+        rig.create("t");
+        (0..2).for_each(|key_type| {
+            _ = rig.ask(3, &FindCoordinatorRequest { key: ID.into(), key_type, ..Default::default() })
+        });
+        test(rig);
+    }
+}
+
+pub(crate) struct Rig {
+    pub(crate) world: World,
+    conn: ConnId,
+}
+
+/// What a fetch has brought.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Read {
+    /// As a consumer of its isolation level hands them out.
+    pub(crate) values: Vec<String>,
+    pub(crate) last_stable_offset: i64,
+    /// First offsets.
+    pub(crate) aborted: Option<Vec<i64>>,
+}
+
+impl Rig {
+    pub(crate) const EPOCH_MAX: i16 = 20;
+
+    pub(crate) fn send<Q: Api>(&mut self, version: i16, request: &Q) -> u64 {
+        self.world.send(self.conn, Call::new(Q::KEY, version).frame(|writer, version| request.encode(writer, version)))
+    }
+
+    /// `None` while the request waits.
+    pub(crate) fn answer<Q: Api>(&mut self, version: i16, seq: u64) -> Option<Q::Response<'static>> {
+        self.world.run();
+        let body = body_of(self.world.outcome(self.conn, seq)?, Q::KEY, version).to_vec().leak();
+        Some(Q::decode_response(&mut Reader::new(body), version).unwrap())
+    }
+
+    pub(crate) fn ask<Q: Api>(&mut self, version: i16, request: &Q) -> Q::Response<'static> {
+        let seq = self.send(version, request);
+        self.answer::<Q>(version, seq).unwrap()
+    }
+
+    pub(crate) fn create(&mut self, name: &str) {
+        let topic = create_topics::CreatableTopic {
+            name: name.into(),
+            num_partitions: 2,
+            replication_factor: 1,
+            ..Default::default()
+        };
+        assert_eq!(
+            self.ask(7, &CreateTopicsRequest { topics: vec![topic], ..Default::default() }).topics[0].error_code,
+            0
+        );
+    }
+
+    /// Loses the power, and starts with another number of shards.
+    pub(crate) fn restart(&mut self) {
+        self.world.flushes = true;
+        self.world.restart_from_metadata(self.world.brokers.len() as u16 % 3 + 1);
+        self.conn = self.world.connect(0);
+        self.world.advance(1);
+    }
+
+    /// Flushes once, and lets all follow that does without another flush.
+    pub(crate) fn flush(&mut self) {
+        self.world.run();
+        self.world.flush();
+        self.world.run();
+    }
+
+    pub(crate) fn stores(&mut self, change: impl Fn(&mut Memory)) {
+        self.world.brokers.iter_mut().for_each(|broker| change(broker.store_mut()));
+    }
+
+    pub(crate) fn init_with(&mut self, version: i16, (producer_id, producer_epoch): Producer) -> Told<Producer> {
+        let answer = self.ask(version, &InitProducerIdRequest { producer_id, producer_epoch, ..init_request(ID) });
+        told(answer.error_code).map(|()| (answer.producer_id, answer.producer_epoch))
+    }
+
+    pub(crate) fn init(&mut self) -> Producer {
+        self.init_with(5, (-1, -1)).unwrap()
+    }
+
+    pub(crate) fn add(&mut self, version: i16, producer: Producer, partitions: &[i32]) -> Vec<Told> {
+        let answer = self.ask(version, &add_request(producer, partitions));
+        answer.results_by_topic_v3_and_below[0]
+            .results_by_partition
+            .iter()
+            .map(|it| told(it.partition_error_code))
+            .collect()
+    }
+
+    pub(crate) fn send_batch(&mut self, version: i16, id: Option<&str>, index: i32, batch: &[u8]) -> u64 {
+        let partition_data = vec![produce::PartitionProduceData { index, records: Records::Bytes(batch) }];
+        let topic_data = vec![produce::TopicProduceData { name: "t".into(), partition_data, ..Default::default() }];
+        self.send(
+            version,
+            &ProduceRequest { transactional_id: id.map(Into::into), acks: -1, timeout_ms: 30_000, topic_data },
+        )
+    }
+
+    /// The offset; `None` while the request waits.
+    pub(crate) fn produced(&mut self, version: i16, seq: u64) -> Option<Told<i64>> {
+        let answer = self.answer::<ProduceRequest<'_>>(version, seq)?;
+        let part = &answer.responses[0].partition_responses[0];
+        Some(told(part.error_code).map(|()| part.base_offset))
+    }
+
+    pub(crate) fn write(
+        &mut self,
+        version: i16,
+        producer: Producer,
+        index: i32,
+        sequence: i32,
+        value: &str,
+    ) -> Told<i64> {
+        let seq = self.send_batch(version, Some(ID), index, &batch(producer, sequence, value));
+        self.produced(version, seq).unwrap()
+    }
+
+    pub(crate) fn end(&mut self, version: i16, producer: Producer, committed: bool) -> Told<Producer> {
+        let answer = self.ask(version, &end_request(producer, committed));
+        told(answer.error_code)
+            .map(|()| if version >= 5 { (answer.producer_id, answer.producer_epoch) } else { producer })
+    }
+
+    /// One whole transaction of the second protocol, in partition 0.
+    pub(crate) fn transact(&mut self, producer: Producer, value: &str, committed: bool) -> Producer {
+        self.write(12, producer, 0, 0, value).unwrap();
+        self.end(5, producer, committed).unwrap()
+    }
+
+    pub(crate) fn mark(
+        &mut self,
+        (producer_id, producer_epoch): Producer,
+        transaction_version: i8,
+        marker: Marker,
+    ) -> Told {
+        let markers = vec![write_txn_markers::WritableTxnMarker {
+            producer_id,
+            producer_epoch,
+            transaction_result: marker.is_commit,
+            topics: vec![write_txn_markers::WritableTxnMarkerTopic { name: "t".into(), partition_indexes: vec![0] }],
+            coordinator_epoch: marker.coordinator_epoch,
+            transaction_version,
+        }];
+        told(self.ask(2, &WriteTxnMarkersRequest { markers }).markers[0].topics[0].partitions[0].error_code)
+    }
+
+    pub(crate) fn state(&mut self) -> Told<(String, i16)> {
+        let answer = self.ask(0, &DescribeTransactionsRequest { transactional_ids: vec![ID.into()] });
+        let it = &answer.transaction_states[0];
+        told(it.error_code).map(|()| (it.transaction_state.to_string(), it.producer_epoch))
+    }
+
+    pub(crate) fn read(&mut self, index: i32, offset: i64, read_committed: bool) -> Read {
+        read_of(&self.ask(12, &fetch_request(index, offset, read_committed)))
+    }
+
+    /// What counts in a partition, all of which must be stable.
+    pub(crate) fn committed(&mut self, index: i32) -> Vec<String> {
+        let answer = self.ask(12, &fetch_request(index, 0, true));
+        let part = &answer.responses[0].partitions[0];
+        assert_eq!(part.last_stable_offset, part.high_watermark, "a transaction hangs");
+        read_of(&answer).values
+    }
+}
+
+pub(crate) fn init_request(id: &str) -> InitProducerIdRequest<'_> {
+    InitProducerIdRequest {
+        transactional_id: Some(id.into()),
+        transaction_timeout_ms: TIMEOUT_MS as i32,
+        ..Default::default()
+    }
+}
+
+pub(crate) fn add_request((id, epoch): Producer, partitions: &[i32]) -> AddPartitionsToTxnRequest<'static> {
+    AddPartitionsToTxnRequest {
+        v3_and_below_transactional_id: ID.into(),
+        v3_and_below_producer_id: id,
+        v3_and_below_producer_epoch: epoch,
+        v3_and_below_topics: vec![add_partitions_to_txn::AddPartitionsToTxnTopic {
+            name: "t".into(),
+            partitions: partitions.into(),
+        }],
+        ..Default::default()
+    }
+}
+
+pub(crate) fn end_request((producer_id, producer_epoch): Producer, committed: bool) -> EndTxnRequest<'static> {
+    EndTxnRequest { transactional_id: ID.into(), producer_id, producer_epoch, committed }
+}
+
+pub(crate) fn fetch_request(partition: i32, fetch_offset: i64, read_committed: bool) -> FetchRequest<'static> {
+    let partitions =
+        vec![fetch::FetchPartition { partition, fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() }];
+    let topics = vec![fetch::FetchTopic { topic: "t".into(), partitions, ..Default::default() }];
+    FetchRequest { isolation_level: read_committed.into(), topics, ..Default::default() }
+}
+
+pub(crate) fn batch((id, epoch): Producer, sequence: i32, value: &str) -> Vec<u8> {
+    let mut builder = BatchBuilder::new().producer(id, epoch, sequence).transactional();
+    builder.append(1_700_000_000_000, Some(b"key"), Some(value.as_bytes()), &[]);
+    builder.build()
+}
+
+pub(crate) fn read_of(answer: &FetchResponse<'_>) -> Read {
+    let part = &answer.responses[0].partitions[0];
+    assert_eq!(part.error_code, 0);
+    let (mut told, mut aborting, mut values) =
+        (part.aborted_transactions.iter().flatten().peekable(), BTreeSet::new(), Vec::new());
+    for batch in iter_batches(part.records.bytes().unwrap_or_default()).map(Result::unwrap) {
+        while let Some(aborted) = told.next_if(|aborted| aborted.first_offset <= batch.last_offset()) {
+            aborting.insert(aborted.producer_id);
+        }
+        if Marker::of(&batch).is_some_and(|marker| !marker.is_commit) {
+            aborting.remove(&batch.producer_id());
+        } else if !batch.is_control() && !aborting.contains(&batch.producer_id()) {
+            let records = batch.records(&Limits::default()).unwrap();
+            values.extend(
+                records.iter().map(|record| String::from_utf8_lossy(record.unwrap().value.unwrap()).into_owned()),
+            );
+        }
+    }
+    let aborted = part.aborted_transactions.as_ref().map(|all| all.iter().map(|it| it.first_offset).collect());
+    Read { values, last_stable_offset: part.last_stable_offset, aborted }
+}

@@ -1,0 +1,122 @@
+//! A partition: which batches and markers it takes.
+
+use crate::rig::{ID, OVERDUE_MS, batch, each_rig, each_rig_with, told};
+use protocol::ErrorCode::*;
+use protocol::batch::{BatchBuilder, Marker};
+use protocol::messages::*;
+
+#[test]
+fn a_batch_needs_its_partition_in_its_transaction() {
+    each_rig(|rig| {
+        let producer = rig.init();
+        assert_eq!(
+            [10, 11].map(|version| rig.write(version, producer, 0, 0, "a")),
+            [Err(InvalidTxnState), Err(TransactionAbortable)]
+        );
+        assert_eq!(rig.write(12, (producer.0 + 1, 0), 0, 0, "a"), Err(InvalidProducerIdMapping));
+        let nameless = rig.send_batch(12, Option::None, 0, &batch(producer, 0, "a"));
+        assert_eq!(rig.produced(12, nameless), Some(Err(TransactionalIdAuthorizationFailed)));
+        assert_eq!(rig.write(12, producer, 0, 3, "a"), Err(OutOfOrderSequenceNumber));
+
+        rig.add(3, producer, &[0]);
+        assert_eq!(rig.write(11, producer, 0, 0, "a"), Ok(0));
+        let mut plain = BatchBuilder::new().producer(producer.0, producer.1, 1);
+        plain.append(1_700_000_000_000, Option::None, Option::None, &[]);
+        let plain = rig.send_batch(11, Option::None, 0, &plain.build());
+        assert_eq!(rig.produced(11, plain), Some(Err(InvalidTxnState)));
+        rig.end(4, producer, true).unwrap();
+        // The first comes again; the second would hang.
+        assert_eq!(
+            [0, 1].map(|sequence| rig.write(11, producer, 0, sequence, "a")),
+            [Ok(0), Err(TransactionAbortable)]
+        );
+        assert_eq!(rig.committed(0), ["a"]);
+    });
+}
+
+#[test]
+fn batches_keep_their_order_while_the_coordinator_is_asked() {
+    each_rig(|rig| {
+        let producer = rig.init();
+        let sent = [0, 1, 2].map(|sequence| rig.send_batch(12, Some(ID), 0, &batch(producer, sequence, "a")));
+        assert_eq!(sent.map(|seq| rig.produced(12, seq)), [0, 1, 2].map(|offset| Some(Ok(offset))));
+    });
+}
+
+#[test]
+fn a_second_batch_does_not_pass_a_first_that_was_refused() {
+    each_rig(|rig| {
+        let producer = rig.init();
+        assert!(rig.write(11, producer, 0, 0, "first").is_err());
+        rig.add(3, producer, &[0]);
+        (0..2).for_each(|_| assert_eq!(rig.write(11, producer, 0, 1, "second"), Err(NotLeaderOrFollower)));
+        assert_eq!([0, 1].map(|sequence| rig.write(11, producer, 0, sequence, "again")), [Ok(0), Ok(1)]);
+    });
+}
+
+#[test]
+fn a_late_marker_does_not_end_the_next_transaction() {
+    each_rig(|rig| {
+        let first = rig.init();
+        let second = rig.transact(first, "a", true);
+        let commit = |coordinator_epoch| Marker { is_commit: true, coordinator_epoch };
+        assert_eq!(rig.mark(second, 2, commit(7)), Ok(()), "a repetition");
+        rig.write(12, second, 0, 0, "b").unwrap();
+        assert_eq!([rig.mark(second, 2, commit(7)), rig.mark(first, 0, commit(7))], [Err(InvalidProducerEpoch); 2]);
+        assert_eq!(rig.mark(second, 0, commit(6)), Err(TransactionCoordinatorFenced));
+        rig.restart();
+        let asked = describe_producers::TopicRequest { name: "t".into(), partition_indexes: vec![0] };
+        let answer = rig.ask(0, &DescribeProducersRequest { topics: vec![asked] });
+        let it = &answer.topics[0].partitions[0].active_producers[0];
+        assert_eq!(
+            (it.producer_epoch, it.last_sequence, it.coordinator_epoch, it.current_txn_start_offset),
+            (1, 0, 7, 3)
+        );
+        rig.end(5, second, false).unwrap();
+        assert_eq!(rig.committed(0), ["a"]);
+    });
+}
+
+#[test]
+fn a_start_aborts_what_no_coordinator_knows_and_nothing_else() {
+    each_rig_with(&[("transaction.partition.verification.enable", "false")], |rig| {
+        let producer = rig.init();
+        rig.add(3, producer, &[1]);
+        (0..2).for_each(|index| _ = rig.write(11, producer, index, 0, "a").unwrap());
+        rig.restart();
+        (0..3).for_each(|_| rig.world.advance(100));
+        assert_eq!((rig.committed(0), rig.read(1, 0, true).last_stable_offset), (vec![], 0));
+        rig.end(4, producer, true).unwrap();
+        rig.world.advance(OVERDUE_MS);
+        assert_eq!(rig.committed(1), ["a"]);
+    });
+}
+
+#[test]
+fn the_level_of_the_protocol_is_in_the_metadata() {
+    each_rig(|rig| {
+        for (feature, level, upgrade_type, outcome) in [
+            ("transaction.version", 2, 1, Ok(())),
+            ("transaction.version", 1, 2, Ok(())),
+            ("eligible.leader.replicas.version", 1, 1, Err(InvalidUpdateVersion)),
+        ] {
+            let update = update_features::FeatureUpdateKey {
+                feature: feature.into(),
+                max_version_level: level,
+                upgrade_type,
+                ..Default::default()
+            };
+            assert_eq!(
+                told(
+                    rig.ask(1, &UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() })
+                        .error_code
+                ),
+                outcome
+            );
+        }
+        rig.restart();
+        let request = ApiVersionsRequest { client_software_name: "a".into(), client_software_version: "1".into() };
+        let levels = rig.ask(4, &request).finalized_features;
+        assert_eq!(levels.iter().find(|it| it.name == "transaction.version").unwrap().max_version_level, 1);
+    });
+}

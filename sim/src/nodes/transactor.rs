@@ -1,0 +1,300 @@
+//! Transactional producers of both protocols that count as `ledger` says. Two of them have each id, and fence each other.
+
+use super::actor::Actor;
+use super::ledger::{self, Attempt, BATCHES, LEDGER_TOPIC};
+use super::plan::Feature;
+use super::truth::{Checked, ensure};
+use broker::PartitionKey;
+use protocol::batch::BatchBuilder;
+use protocol::client::Api;
+use protocol::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
+use protocol::messages::offset_fetch::OffsetFetchRequestTopic;
+use protocol::messages::produce::{PartitionProduceData, TopicProduceData};
+use protocol::messages::txn_offset_commit::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
+use protocol::messages::*;
+use protocol::{ErrorCode, Records};
+use std::collections::BTreeMap;
+
+/// Each is the name of its group, too.
+pub(super) const IDS: [&str; 2] = ["left", "right"];
+const WHO: &str = "a transactional producer";
+const TIMEOUT_MS: i32 = 1_500;
+/// Tries of one request before the producer begins anew.
+const TRIES: usize = 8;
+
+/// Whom a request is for.
+#[derive(Clone, Copy)]
+enum To {
+    Coordinator,
+    Group,
+    Leader(PartitionKey),
+}
+
+struct Producer {
+    me: Actor,
+    id: &'static str,
+    /// It speaks the second protocol.
+    bumps: bool,
+    producer_id: i64,
+    epoch: i16,
+    sequences: BTreeMap<PartitionKey, i32>,
+}
+
+/// Runs until the end of the story, and leaves no transaction open.
+pub(super) async fn count(me: Actor, id: &'static str) -> Checked {
+    let mut it = Producer { me, id, bumps: true, producer_id: -1, epoch: -1, sequences: BTreeMap::new() };
+    // In the first protocol a marker that comes late ends the next transaction of its epoch, in Kafka too.
+    let may_be_late = [Feature::Pause, Feature::Partitions, Feature::OneWay, Feature::Resets]
+        .into_iter()
+        .any(|fault| it.me.scene.plan.has(fault));
+    loop {
+        let pause_ms = it.me.pick(&[50, 1_500]);
+        it.me.sleep_about(pause_ms).await;
+        it.bumps = it.me.rng.below(3) > 0;
+        let is_ending = it.me.scene.is_ending.get();
+        if !it.init().await? {
+            continue;
+        } else if is_ending {
+            return Ok(());
+        }
+        while !it.me.scene.is_ending.get() && it.transact().await? && (it.bumps || !may_be_late) {
+            let gap_ms = it.me.pick(&[1, 200]);
+            it.me.sleep_about(gap_ms).await;
+        }
+    }
+}
+
+/// The offsets of all ids, when no transaction is open.
+pub(super) async fn offsets(me: &mut Actor) -> Checked<BTreeMap<&'static str, i64>> {
+    let mut offsets = BTreeMap::new();
+    for id in IDS {
+        for _ in 0..100 {
+            if let Some(offset) = read_offset(me, id).await? {
+                offsets.insert(id, offset);
+                break;
+            }
+            me.sleep(100).await;
+        }
+        ensure!(offsets.contains_key(id), "hanging: the offset of {id} is not stable");
+    }
+    Ok(offsets)
+}
+
+/// `None` where it cannot be said now.
+async fn read_offset(me: &mut Actor, id: &'static str) -> Checked<Option<i64>> {
+    let Some(from) = find(me, id, To::Group).await? else { return Ok(None) };
+    // As in Kafka, a coordinator that has not heard of its successor answers with what it has.
+    let is_current = me.scene.node(from).version() >= me.scene.image().version();
+    let topics = Some(vec![OffsetFetchRequestTopic { name: LEDGER_TOPIC.into(), partition_indexes: vec![0] }]);
+    let request = OffsetFetchRequest { group_id: id.into(), topics, require_stable: true, ..Default::default() };
+    let Some(answer) = me.ask(from, 7, &request).await? else { return Ok(None) };
+    let answer = answer.read::<OffsetFetchRequest<'_>>(WHO)?;
+    let part = answer.topics.first().and_then(|topic| topic.partitions.first());
+    Ok(part
+        .filter(|part| is_current && answer.error_code == 0 && part.error_code == 0)
+        .map(|part| part.committed_offset.max(0)))
+}
+
+async fn find(me: &mut Actor, id: &'static str, to: To) -> Checked<Option<i32>> {
+    let key_type = match to {
+        To::Leader(key) => return Ok(me.look_up(key).map(|state| state.leader).filter(|id| *id >= 0)),
+        To::Group => 0,
+        To::Coordinator => 1,
+    };
+    let (any, request) = (me.any_node(), FindCoordinatorRequest { key: id.into(), key_type, ..Default::default() });
+    let Some(answer) = me.ask(any, 3, &request).await? else { return Ok(None) };
+    let answer = answer.read::<FindCoordinatorRequest<'_>>(WHO)?;
+    Ok((answer.error_code == 0).then_some(answer.node_id))
+}
+
+impl Producer {
+    /// Sends a request until it succeeds; false if the producer has to begin anew. `read` takes the code out of an answer.
+    async fn call<Q: Api>(
+        &mut self,
+        to: To,
+        version: i16,
+        request: &Q,
+        mut read: impl FnMut(Q::Response<'_>) -> i16,
+    ) -> Checked<bool> {
+        use ErrorCode as Code;
+        for _ in 0..TRIES {
+            if let Some(node) = find(&mut self.me, self.id, to).await? {
+                let answer = self.me.ask(node, version, request).await?;
+                let code = answer.map(|answer| answer.read::<Q>(WHO).map(&mut read)).transpose()?;
+                let code = code.map(|code| Code::try_from(code).unwrap_or(Code::UnknownServerError));
+                tracing::info!(
+                    "{} with {}/{}: {:?} at node {node}: {code:?}",
+                    self.id,
+                    self.producer_id,
+                    self.epoch,
+                    Q::KEY
+                );
+                match code {
+                    Some(Code::None) => return Ok(true),
+                    Some(Code::ProducerFenced | Code::InvalidProducerEpoch | Code::InvalidProducerIdMapping) => {
+                        return Ok(false);
+                    }
+                    // In the first protocol what is still under way could fall into the next transaction.
+                    None if !self.bumps => return Ok(false),
+                    Some(
+                        code @ (Code::UnknownServerError
+                        | Code::InvalidRequest
+                        | Code::InvalidTxnState
+                        | Code::TransactionAbortable),
+                    ) => {
+                        return Err(
+                            format!("refused: node {node} answers {code} to {:?} of {}", Q::KEY, self.id).into()
+                        );
+                    }
+                    _ => {}
+                }
+            }
+            self.me.sleep_about(50).await;
+        }
+        Ok(false)
+    }
+
+    async fn init(&mut self) -> Checked<bool> {
+        let (producer_id, producer_epoch) =
+            if self.me.rng.below(3) == 0 { (self.producer_id, self.epoch) } else { (-1, -1) };
+        let transactional_id = Some(self.id.into());
+        let request = InitProducerIdRequest {
+            transactional_id,
+            transaction_timeout_ms: TIMEOUT_MS,
+            producer_id,
+            producer_epoch,
+            ..Default::default()
+        };
+        let mut given = (-1, -1);
+        let read = |answer: InitProducerIdResponse| {
+            given = (answer.producer_id, answer.producer_epoch);
+            answer.error_code
+        };
+        let is_given = self.call(To::Coordinator, 5, &request, read).await?;
+        (self.producer_id, self.epoch) = given;
+        self.sequences.clear();
+        Ok(is_given)
+    }
+
+    /// One transaction; false if the producer has to begin anew.
+    async fn transact(&mut self) -> Checked<bool> {
+        let Some(number) = read_offset(&mut self.me, self.id).await? else {
+            self.me.sleep_about(20).await;
+            return Ok(self.me.rng.below(20) > 0);
+        };
+        let attempt = self.me.scene.attempts.borrow().len();
+        self.me.scene.attempts.borrow_mut().push(Attempt { id: self.id, number, may_count: false, counts: false });
+        tracing::info!("{} tries number {number} as attempt {attempt}", self.id);
+        for key in ledger::partitions(&self.me) {
+            if self.me.rng.below(30) == 0 {
+                self.me.sleep_about(TIMEOUT_MS as u64).await;
+            }
+            if !self.bumps && !self.add(key).await? {
+                return Ok(false);
+            }
+            for batch in 0..BATCHES {
+                let is_impatient = self.me.rng.below(30) == 0;
+                if !self.write(key, attempt, batch, is_impatient).await? {
+                    return Ok(false);
+                } else if is_impatient {
+                    return Ok(self.end(false).await? && self.bumps);
+                }
+            }
+        }
+        if !self.commit_offset(number + 1).await? {
+            return Ok(false);
+        }
+        let is_commit = self.me.rng.below(3) > 0;
+        self.me.scene.attempts.borrow_mut()[attempt].may_count = is_commit;
+        let has_ended = self.end(is_commit).await?;
+        self.me.scene.attempts.borrow_mut()[attempt].counts |= has_ended && is_commit;
+        Ok(has_ended)
+    }
+
+    async fn add(&mut self, key: PartitionKey) -> Checked<bool> {
+        let request = AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id: self.id.into(),
+            v3_and_below_producer_id: self.producer_id,
+            v3_and_below_producer_epoch: self.epoch,
+            v3_and_below_topics: vec![AddPartitionsToTxnTopic {
+                name: LEDGER_TOPIC.into(),
+                partitions: vec![key.index],
+            }],
+            ..Default::default()
+        };
+        self.call(To::Coordinator, 3, &request, |it| {
+            it.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
+        })
+        .await
+    }
+
+    /// Who `is_impatient` hangs up without waiting for the answer.
+    async fn write(&mut self, key: PartitionKey, attempt: usize, batch: i64, is_impatient: bool) -> Checked<bool> {
+        let sequence = self.sequences.entry(key).or_default();
+        let mut builder = BatchBuilder::new().producer(self.producer_id, self.epoch, *sequence).transactional();
+        *sequence += 2;
+        let value = [&(attempt as i64).to_be_bytes()[..], &batch.to_be_bytes(), &vec![7; self.me.pick(&[0, 100, 900])]]
+            .concat();
+        for name in [&format!("{attempt}/{batch}"), self.id] {
+            builder.append(self.me.scene.world.wall_ms(), Some(name.as_bytes()), Some(&value), &[]);
+        }
+        let bytes = builder.build();
+        let partition_data = vec![PartitionProduceData { index: key.index, records: Records::Bytes(&bytes) }];
+        let topic_data = vec![TopicProduceData { name: LEDGER_TOPIC.into(), partition_data, ..Default::default() }];
+        let request =
+            ProduceRequest { transactional_id: Some(self.id.into()), acks: -1, timeout_ms: 5_000, topic_data };
+        let version = if self.bumps { 12 } else { 11 };
+        if !is_impatient {
+            return self
+                .call(To::Leader(key), version, &request, |it| it.responses[0].partition_responses[0].error_code)
+                .await;
+        }
+        if let Some(to) = find(&mut self.me, self.id, To::Leader(key)).await? {
+            self.me.send(to, version, &request);
+            self.me.sleep_about(2).await;
+            self.me.hang_up();
+        }
+        Ok(true)
+    }
+
+    async fn commit_offset(&mut self, committed_offset: i64) -> Checked<bool> {
+        let (transactional_id, group_id, producer_id, producer_epoch) =
+            (self.id.into(), self.id.into(), self.producer_id, self.epoch);
+        let add = AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id };
+        if !self.bumps && !self.call(To::Coordinator, 4, &add, |it| it.error_code).await? {
+            return Ok(false);
+        }
+        let partitions = vec![TxnOffsetCommitRequestPartition { committed_offset, ..Default::default() }];
+        let topics = vec![TxnOffsetCommitRequestTopic { name: LEDGER_TOPIC.into(), partitions }];
+        let AddOffsetsToTxnRequest { transactional_id, group_id, .. } = add;
+        let request = TxnOffsetCommitRequest {
+            transactional_id,
+            group_id,
+            producer_id,
+            producer_epoch,
+            topics,
+            ..Default::default()
+        };
+        self.call(To::Group, if self.bumps { 5 } else { 4 }, &request, |it| it.topics[0].partitions[0].error_code).await
+    }
+
+    async fn end(&mut self, committed: bool) -> Checked<bool> {
+        let request = EndTxnRequest {
+            transactional_id: self.id.into(),
+            producer_id: self.producer_id,
+            producer_epoch: self.epoch,
+            committed,
+        };
+        let mut next = (-1, -1);
+        let read = |answer: EndTxnResponse| {
+            next = (answer.producer_id, answer.producer_epoch);
+            answer.error_code
+        };
+        let has_ended = self.call(To::Coordinator, if self.bumps { 5 } else { 4 }, &request, read).await?;
+        if has_ended && self.bumps {
+            (self.producer_id, self.epoch) = next;
+            self.sequences.clear();
+        }
+        Ok(has_ended)
+    }
+}

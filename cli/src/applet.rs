@@ -5,7 +5,7 @@
 
 use crate::failure::Outcome;
 use crate::io::{self, Io};
-use crate::{brokers, cluster, configs, console, groups, log_dirs, offsets, records, topics};
+use crate::{brokers, cluster, configs, console, groups, log_dirs, offsets, records, topics, transactions};
 use clap::{CommandFactory, Parser, Subcommand};
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
@@ -41,6 +41,9 @@ pub enum Applet {
     /// Print brokers' folders and what is in them, as Kafka's tool does.
     #[command(name = "kafka-log-dirs", arg_required_else_help = true)]
     LogDirs(log_dirs::kafka::LogDirsArgs),
+    /// List and describe transactions, find and abort hanging ones, as Kafka's tool does.
+    #[command(name = "kafka-transactions", arg_required_else_help = true)]
+    Transactions(transactions::kafka::TransactionsArgs),
     /// Print the requests that each broker serves, as Kafka's tool does.
     #[command(name = "kafka-broker-api-versions")]
     BrokerApiVersions(brokers::ApiVersionsArgs),
@@ -73,6 +76,7 @@ impl Applet {
             Applet::GetOffsets(args) => offsets::kafka::run(&args, io),
             Applet::DeleteRecords(args) => records::kafka::run(&args, io),
             Applet::LogDirs(args) => log_dirs::kafka::run(&args, io),
+            Applet::Transactions(args) => transactions::kafka::run(&args, io),
             Applet::BrokerApiVersions(args) => brokers::api_versions(&args, io),
             Applet::Cluster(args) => cluster::nodes::run(&args, io),
             Applet::MetadataQuorum(args) => cluster::metadata_quorum::run(&args, io),

@@ -3,7 +3,9 @@
 use crate::applet::Applet;
 use crate::failure::Outcome;
 use crate::io::{self, Io};
-use crate::{complete, completions, configs, console, groups, links, log_dirs, manuals, offsets, records, topics};
+use crate::{
+    complete, completions, configs, console, groups, links, log_dirs, manuals, offsets, records, topics, transactions,
+};
 use clap::Subcommand;
 use std::process::ExitCode;
 
@@ -26,6 +28,8 @@ pub enum Command {
     DeleteRecords(records::DeleteRecordsArgs),
     /// Print what each folder of each broker holds.
     LogDirs(log_dirs::LogDirsArgs),
+    /// List, describe and abort transactions, and find those that hang.
+    Transactions(transactions::TransactionsArgs),
     /// Link the tools with Kafka's names into a folder.
     InstallLinks(links::InstallLinksArgs),
     /// Print a script that completes commands and options in a shell.
@@ -52,6 +56,7 @@ impl Command {
             Command::Offsets(args) => offsets::run(&args, io),
             Command::DeleteRecords(args) => records::run(&args, io),
             Command::LogDirs(args) => log_dirs::run(&args, io),
+            Command::Transactions(args) => transactions::run(&args, io),
             Command::InstallLinks(args) => links::run(&args, &program, io),
             Command::Completions(args) => completions::run(&args, &program, io),
             Command::Manuals(args) => manuals::run(&args, program, io),

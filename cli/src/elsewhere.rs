@@ -41,7 +41,6 @@ const TOOLS: &[(&str, Theirs)] = &[
     ("kafka-share-groups", Needs("share groups")),
     ("kafka-streams-application-reset", Works("resets an application of Kafka Streams")),
     ("kafka-streams-groups", Needs("groups of the streams protocol")),
-    ("kafka-transactions", Works("`list` and `describe` do")),
     ("kafka-verifiable-consumer", Works("is for tests")),
     ("kafka-verifiable-producer", Works("is for tests")),
     ("kafka-verifiable-share-consumer", Needs("share groups")),

@@ -40,6 +40,7 @@ pub mod suggest;
 pub mod table;
 pub mod topic_filter;
 pub mod topics;
+pub mod transactions;
 mod units;
 pub mod usage;
 mod watch;

@@ -3,7 +3,7 @@
 use super::Address;
 use protocol::messages::api_versions::ApiVersion;
 use protocol::messages::metadata::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
-use protocol::messages::{ApiVersionsResponse, InitProducerIdResponse, MetadataResponse};
+use protocol::messages::{ApiVersionsResponse, InitProducerIdRequest, InitProducerIdResponse, MetadataResponse};
 use protocol::{ApiKey, Reader, RequestHeader, ResponseHeader, Writer};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -91,6 +91,10 @@ fn basics(peer: &mut Peer, asked: &Asked, topic: &str, partitions: i32, port: i3
             peer.answer(asked, |w, version| metadata(topic, partitions, port).encode(w, version).expect("metadata"));
         }
         ApiKey::InitProducerId => {
+            let request = InitProducerIdRequest::decode(&mut asked.body(), asked.version).expect("a request of ours");
+            if request.transactional_id.is_some() {
+                return false;
+            }
             let producer_id = ids.fetch_add(1, Ordering::Relaxed);
             let response =
                 InitProducerIdResponse { producer_id, producer_epoch: 0, ..InitProducerIdResponse::default() };
@@ -111,6 +115,11 @@ fn versions() -> ApiVersionsResponse<'static> {
         row(ApiKey::InitProducerId, 5),
         row(ApiKey::ApiVersions, 3),
         row(ApiKey::DeleteTopics, 6),
+        row(ApiKey::FindCoordinator, 3),
+        row(ApiKey::WriteTxnMarkers, 2),
+        row(ApiKey::DescribeProducers, 0),
+        row(ApiKey::DescribeTransactions, 0),
+        row(ApiKey::ListTransactions, 2),
     ];
     ApiVersionsResponse { api_keys, ..ApiVersionsResponse::default() }
 }

@@ -9,10 +9,10 @@ mod own;
 mod plan;
 mod print;
 mod read;
-mod reset;
+pub(crate) mod reset;
 mod status;
 mod table;
-mod time;
+pub(crate) mod time;
 mod verdict;
 
 pub use own::{GroupsArgs, run};
@@ -26,7 +26,7 @@ use std::collections::BTreeMap;
 
 /// What a group has committed, for a consumer that goes on there.
 pub(crate) fn committed_offsets(client: &mut Client, group: &str) -> Result<BTreeMap<Place, i64>, Error> {
-    let all = read::committed(client, group)?;
+    let all = read::committed_once(client, group, true)?;
     Ok(all.into_iter().map(|(place, committed)| (place, committed.offset)).collect())
 }
 

@@ -243,19 +243,25 @@ pub(crate) fn assigned(bytes: &[u8]) -> Vec<Place> {
 
 /// Every committed offset of a group.
 pub(crate) fn committed(client: &mut Client, id: &str) -> Result<BTreeMap<Place, Committed>, Error> {
+    committed_once(client, id, false)
+}
+
+/// The same; if they are to be `stable`, once no open transaction has offsets of the group.
+pub(super) fn committed_once(client: &mut Client, id: &str, stable: bool) -> Result<BTreeMap<Place, Committed>, Error> {
     client.retrying(|client| {
         let broker = client.coordinator(CoordinatorKind::Group, id)?;
-        committed_at(client, broker, id)
+        committed_at(client, broker, id, stable)
     })
 }
 
-fn committed_at(client: &mut Client, broker: i32, id: &str) -> Result<BTreeMap<Place, Committed>, Error> {
-    let several = client.home()?.version_for::<OffsetFetchRequest<'_>>()? >= 8;
+fn committed_at(client: &mut Client, broker: i32, id: &str, stable: bool) -> Result<BTreeMap<Place, Committed>, Error> {
+    let version = client.home()?.version_for::<OffsetFetchRequest<'_>>()?;
+    let (several, require_stable) = (version >= 8, stable && version >= 7);
     let group = OffsetFetchRequestGroup { group_id: id.into(), topics: None, ..OffsetFetchRequestGroup::default() };
     let request = if several {
-        OffsetFetchRequest { groups: vec![group], ..OffsetFetchRequest::default() }
+        OffsetFetchRequest { groups: vec![group], require_stable, ..OffsetFetchRequest::default() }
     } else {
-        OffsetFetchRequest { group_id: id.into(), topics: None, ..OffsetFetchRequest::default() }
+        OffsetFetchRequest { group_id: id.into(), topics: None, require_stable, ..OffsetFetchRequest::default() }
     };
     let answer = client.broker(broker, &request)?;
     let response = answer.read();

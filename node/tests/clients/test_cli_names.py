@@ -155,7 +155,7 @@ def test_every_other_tool_has_a_sentence(bin_folder):
         kafka-client-metrics kafka-console-share-consumer kafka-consumer-perf-test kafka-delegation-tokens kafka-e2e-latency
         kafka-groups kafka-jmx kafka-metadata-shell kafka-producer-perf-test
         kafka-replica-verification kafka-run-class kafka-share-consumer-perf-test kafka-share-groups
-        kafka-streams-application-reset kafka-streams-groups kafka-transactions kafka-verifiable-consumer kafka-verifiable-producer
+        kafka-streams-application-reset kafka-streams-groups kafka-verifiable-consumer kafka-verifiable-producer
         kafka-verifiable-share-consumer trogdor""".split()
     for name in elsewhere:
         said = ours(name, "--list", code=2).err

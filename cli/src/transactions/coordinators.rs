@@ -1,0 +1,111 @@
+//! What coordinators know and do: ListTransactions, DescribeTransactions, and InitProducerId to fence a producer.
+
+use super::partitions::Place;
+use super::unanswered;
+use crate::client::{Client, CoordinatorKind, Error, Topics};
+use protocol::messages::{DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest};
+
+/// The states in which a transaction has begun and its markers are not all written.
+pub(super) const OPEN_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
+
+/// A transactional id in a coordinator's list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Listed {
+    pub id: String,
+    pub coordinator: i32,
+    pub producer_id: i64,
+    pub state: String,
+}
+
+/// A transactional id with its latest transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Transaction {
+    pub id: String,
+    pub coordinator: i32,
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    pub state: String,
+    pub timeout_ms: i32,
+    /// When it began, since 1970. A coordinator keeps this after the end.
+    pub start_ms: Option<i64>,
+    /// The partitions that will get a marker, in the order of the answer.
+    pub places: Vec<Place>,
+}
+
+impl Transaction {
+    pub(super) fn is_open(&self) -> bool {
+        OPEN_STATES.contains(&self.state.as_str())
+    }
+}
+
+/// What all brokers that run list. One that does not answer fails the whole.
+pub(super) fn list(client: &mut Client, filters: &ListTransactionsRequest<'_>) -> Result<Vec<Listed>, Error> {
+    client.retrying(|client| {
+        let brokers: Vec<i32> = client.metadata(Topics::None)?.brokers.iter().map(|broker| broker.id).collect();
+        list_on(client, &brokers, filters)
+    })
+}
+
+/// What these brokers list, in their order. Asks each once.
+pub(super) fn list_on(
+    client: &mut Client,
+    brokers: &[i32],
+    filters: &ListTransactionsRequest<'_>,
+) -> Result<Vec<Listed>, Error> {
+    let mut listed = Vec::new();
+    for &coordinator in brokers {
+        let answer = client.broker(coordinator, filters)?;
+        let response = answer.read();
+        Error::check(response.error_code, None, || format!("the transactions of broker {coordinator}"))?;
+        listed.extend(response.transaction_states.iter().map(|row| Listed {
+            id: row.transactional_id.to_string(),
+            coordinator,
+            producer_id: row.producer_id,
+            state: row.transaction_state.to_string(),
+        }));
+    }
+    Ok(listed)
+}
+
+/// Asks the coordinator of `id`. An id that it does not know is TRANSACTIONAL_ID_NOT_FOUND.
+pub(super) fn describe(client: &mut Client, id: &str) -> Result<Transaction, Error> {
+    client.retrying(|client| {
+        let coordinator = client.coordinator(CoordinatorKind::Transaction, id)?;
+        let answer = client.broker(coordinator, &DescribeTransactionsRequest { transactional_ids: vec![id.into()] })?;
+        let response = answer.read();
+        let row = response.transaction_states.iter().find(|row| row.transactional_id == id);
+        let row = row.ok_or_else(|| unanswered(named(id)))?;
+        Error::check(row.error_code, None, || named(id))?;
+        let places = row.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|&partition| Place { topic: topic.topic.to_string(), partition })
+        });
+        Ok(Transaction {
+            id: id.to_owned(),
+            coordinator,
+            producer_id: row.producer_id,
+            producer_epoch: row.producer_epoch,
+            state: row.transaction_state.to_string(),
+            timeout_ms: row.transaction_timeout_ms,
+            start_ms: Some(row.transaction_start_time_ms).filter(|ms| *ms >= 0),
+            places: places.collect(),
+        })
+    })
+}
+
+/// Takes `id` over as a new producer would: the coordinator aborts what is ongoing and refuses the old producer from now on. It
+/// answers CONCURRENT_TRANSACTIONS until the markers are written, which is waited for. An id that was unknown exists afterwards.
+pub(super) fn fence(client: &mut Client, id: &str, transaction_timeout_ms: i32) -> Result<(), Error> {
+    let request = InitProducerIdRequest {
+        transactional_id: Some(id.into()),
+        transaction_timeout_ms,
+        ..InitProducerIdRequest::default()
+    };
+    client.retrying(|client| {
+        let coordinator = client.coordinator(CoordinatorKind::Transaction, id)?;
+        Error::check(client.broker(coordinator, &request)?.read().error_code, None, || named(id))
+    })
+}
+
+fn named(id: &str) -> String {
+    format!("transactional id `{id}`")
+}

@@ -1,0 +1,184 @@
+//! What partitions know and do: DescribeProducers, and WriteTxnMarkers to abort without a coordinator.
+
+use super::unanswered;
+use crate::client::{Client, Cluster, Error, Topics};
+use crate::failure::Failure;
+use protocol::messages::describe_producers::{ProducerState, TopicRequest};
+use protocol::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
+use protocol::messages::{DescribeProducersRequest, WriteTxnMarkersRequest};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// So many partitions are asked for in one request, so that a search of a large cluster does not hold a broker up.
+const PARTITIONS_MAX: usize = 500;
+
+/// A partition of a topic.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Place {
+    pub topic: String,
+    pub partition: i32,
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.topic, self.partition)
+    }
+}
+
+/// Which replica of a partition is asked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Replica {
+    Leader,
+    /// The one on this broker.
+    On(i32),
+}
+
+/// A partition with the producers that it remembers, or why it did not say.
+#[derive(Debug)]
+pub(super) struct Producers {
+    pub place: Place,
+    pub result: Result<Vec<ProducerState>, Error>,
+}
+
+/// A transaction that is open in a partition.
+#[derive(Clone, Debug)]
+pub(super) struct Open {
+    pub place: Place,
+    pub producer: ProducerState,
+}
+
+/// Whose transaction a marker ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Marker {
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    /// −1 if the partition has had no marker of this producer.
+    pub coordinator_epoch: i32,
+}
+
+impl Open {
+    /// The open transactions among the producers of a partition.
+    pub(super) fn among(place: &Place, producers: Vec<ProducerState>) -> impl Iterator<Item = Open> {
+        let open = producers.into_iter().filter(|producer| producer.current_txn_start_offset >= 0);
+        open.map(|producer| Open { place: place.clone(), producer })
+    }
+
+    /// The offset of its first record.
+    pub(super) fn start_offset(&self) -> i64 {
+        self.producer.current_txn_start_offset
+    }
+
+    /// The time since the timestamp of its last record, which the producer chose.
+    pub(super) fn idle_ms(&self, now_ms: i64) -> i64 {
+        now_ms.saturating_sub(self.producer.last_timestamp)
+    }
+
+    /// What ends it.
+    pub(super) fn marker(&self) -> Result<Marker, Failure> {
+        let ProducerState { producer_id, producer_epoch, coordinator_epoch, .. } = self.producer;
+        let wrong = |_| {
+            Failure::failed(format!(
+                "{}: the broker gives producer {producer_id} the epoch {producer_epoch}; expected at most {}",
+                self.place,
+                i16::MAX
+            ))
+        };
+        Ok(Marker { producer_id, producer_epoch: producer_epoch.try_into().map_err(wrong)?, coordinator_epoch })
+    }
+}
+
+/// The producers of partitions, a row for each. A partition that its broker refuses, or that has no leader, fails alone.
+pub(super) fn producers(client: &mut Client, places: &[Place], replica: Replica) -> Result<Vec<Producers>, Error> {
+    if let Replica::On(broker) = replica {
+        return client.retrying(|client| ask(client, broker, &places.iter().collect::<Vec<_>>()));
+    }
+    let mut names: Vec<&str> = places.iter().map(|place| place.topic.as_str()).collect();
+    names.sort_unstable();
+    names.dedup();
+    let cluster = client.metadata(Topics::Named(&names))?;
+    client.following_leaders(
+        &cluster,
+        |client, cluster| ask_leaders(client, cluster, places),
+        |row| Some((&row.place.topic, row.place.partition, row.result.as_ref().err()?)),
+    )
+}
+
+/// The producers of one partition.
+pub(super) fn producers_of(client: &mut Client, place: &Place, replica: Replica) -> Result<Vec<ProducerState>, Error> {
+    let row = producers(client, std::slice::from_ref(place), replica)?.pop();
+    row.ok_or_else(|| unanswered(place.to_string()))?.result
+}
+
+/// The transaction whose first record is at `start_offset`.
+pub(super) fn open_at(client: &mut Client, place: &Place, start_offset: i64) -> Result<Open, Failure> {
+    let open: Vec<Open> = Open::among(place, producers_of(client, place, Replica::Leader)?).collect();
+    if let Some(found) = open.iter().find(|open| open.start_offset() == start_offset) {
+        return Ok(found.clone());
+    }
+    let starts: Vec<String> = open.iter().map(|open| open.start_offset().to_string()).collect();
+    let others = match starts.is_empty() {
+        true => "the partition has none".to_owned(),
+        false => format!("those that are open begin at {}", starts.join(", ")),
+    };
+    Err(Failure::not_found(format!("{place}: no open transaction begins at offset {start_offset}; {others}")))
+}
+
+/// Has the leader write an abort marker. No coordinator learns of it.
+pub(super) fn abort(client: &mut Client, place: &Place, marker: Marker) -> Result<(), Error> {
+    let topic = WritableTxnMarkerTopic { name: place.topic.as_str().into(), partition_indexes: vec![place.partition] };
+    let request = WriteTxnMarkersRequest {
+        markers: vec![WritableTxnMarker {
+            producer_id: marker.producer_id,
+            producer_epoch: marker.producer_epoch,
+            transaction_result: false,
+            topics: vec![topic],
+            // No coordinator's epoch is below 0, so this marker fences none of them.
+            coordinator_epoch: marker.coordinator_epoch.max(0),
+            // From version 2 on a marker needs a higher epoch than the records have.
+            transaction_version: 0,
+        }],
+    };
+    client.retrying(|client| {
+        let leader = client.metadata(Topics::Named(&[&place.topic]))?.leader(&place.topic, place.partition)?;
+        let answer = client.broker(leader, &request)?;
+        let response = answer.read();
+        let row = response.markers.iter().flat_map(|marker| &marker.topics).flat_map(|topic| &topic.partitions).next();
+        Error::check(row.ok_or_else(|| unanswered(place.to_string()))?.error_code, None, || place.to_string())
+    })
+}
+
+fn ask_leaders(client: &mut Client, cluster: &Cluster, places: &[Place]) -> Result<Vec<Producers>, Error> {
+    let mut rows = Vec::new();
+    let mut by_leader: BTreeMap<i32, Vec<&Place>> = BTreeMap::new();
+    for place in places {
+        match cluster.leader(&place.topic, place.partition) {
+            Ok(leader) => by_leader.entry(leader).or_default().push(place),
+            Err(error) => rows.push(Producers { place: place.clone(), result: Err(error) }),
+        }
+    }
+    for (leader, places) in by_leader {
+        rows.extend(ask(client, leader, &places)?);
+    }
+    Ok(rows)
+}
+
+fn ask(client: &mut Client, broker: i32, places: &[&Place]) -> Result<Vec<Producers>, Error> {
+    let mut rows = Vec::new();
+    for places in places.chunks(PARTITIONS_MAX) {
+        let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+        places.iter().for_each(|place| topics.entry(&place.topic).or_default().push(place.partition));
+        let topics =
+            topics.into_iter().map(|(name, partition_indexes)| TopicRequest { name: name.into(), partition_indexes });
+        let answer = client.broker(broker, &DescribeProducersRequest { topics: topics.collect() })?;
+        let response = answer.read();
+        let said = |place: &Place| {
+            let topics = response.topics.iter().filter(|topic| topic.name == place.topic);
+            let row = topics.flat_map(|topic| &topic.partitions).find(|row| row.partition_index == place.partition);
+            let row = row.ok_or_else(|| unanswered(place.to_string()))?;
+            Error::check(row.error_code, row.error_message.as_deref(), || place.to_string())?;
+            Ok(row.active_producers.clone())
+        };
+        rows.extend(places.iter().map(|&place| Producers { place: place.clone(), result: said(place) }));
+    }
+    Ok(rows)
+}

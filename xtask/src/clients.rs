@@ -48,7 +48,11 @@ pub(crate) fn clients(root: &Path, args: &[&str]) -> Result<(), String> {
 
 /// The whole suite against the broker that was built. `conftest.py` says what may run beside what.
 pub(crate) fn all(root: &Path) -> Result<(), String> {
-    side_by_side(root, "tcp", &["-n", AT_ONCE, "--dist", "loadgroup", "--no-loadscope-reorder", "--durations", "25"])
+    side_by_side(
+        root,
+        "tcp",
+        &["-n", AT_ONCE, "--dist", "loadgroup", "--no-loadscope-reorder", "--durations", "25", "--transactions", "90"],
+    )
 }
 
 /// Every client once, groups and a few kills, through a gateway. The whole suite a second time would take too long.

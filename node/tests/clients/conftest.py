@@ -29,6 +29,8 @@ def pytest_addoption(parser):
                      help="quic starts every Ringlog without TCP, behind a gateway")
     parser.addoption("--list-failed", metavar="FILE", help="where the tests that failed are written, one a line")
     parser.addoption("--kills", type=int, default=25, help="how often the crash test kills the broker")
+    parser.addoption("--transactions", type=int, default=500, help="how many transactions each client makes")
+    parser.addoption("--their-suites", action="store_true", help="also run the smoke test of Streams, and a test of franz-go, which needs Go 1.26")
     parser.addoption("--fire-seconds", type=int, default=8, help="how long groups are under fire")
     parser.addoption("--fire-seed", type=int, default=0, help="what happens to them and when; 0 draws one")
 
@@ -47,7 +49,7 @@ def pytest_terminal_summary(terminalreporter, exitstatus, config):
 
 
 #: Files whose tests take longest, which begin first: else everybody waits for them in the end.
-LONGEST = ["test_fire", "test_cluster_kafka", "test_cluster",
+LONGEST = ["test_fire", "test_their_suites", "test_exactly_once", "test_cluster_kafka", "test_cluster",
            "test_offsets", "test_heartbeats", "test_connect", "test_streams", "test_cli_golden", "test_consumer_protocol"]
 
 

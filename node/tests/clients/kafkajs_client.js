@@ -1,5 +1,6 @@
 // kafkajs for the client suite: `produce ADDRESS TOPIC CODEC` (records as JSON on stdin), `consume ADDRESS TOPIC COUNT
-// SECONDS`, `group ADDRESS TOPIC GROUP SECONDS`, `fire ADDRESS TOPIC GROUP SESSION_MS`, `configure ADDRESS TOPIC JSON`.
+// SECONDS`, `group ADDRESS TOPIC GROUP SECONDS`, `fire ADDRESS TOPIC GROUP SESSION_MS`, `configure ADDRESS TOPIC JSON`,
+// `transact ADDRESS TOPIC COUNT ID…`.
 // The codecs that kafkajs does not bring come from packages.
 const { Kafka, CompressionTypes, CompressionCodecs, logLevel } = require('kafkajs')
 const snappy = require('snappyjs')
@@ -131,7 +132,22 @@ async function configure(entries) {
   console.log(JSON.stringify(Object.fromEntries(own.map((entry) => [entry.configName, entry.configValue]))))
 }
 
+// The transactions that transactors.py describes.
+async function transact(count, ids) {
+  for (const id of ids) {
+    const producer = kafka.producer({ transactionalId: id, maxInFlightRequests: 1, idempotent: true })
+    await producer.connect()
+    for (let n = 0; n < count; n++) {
+      const transaction = await producer.transaction()
+      await transaction.send({ topic, messages: [0, 1, 2].map((partition) => ({ partition, value: `${id} ${n}` })) })
+      await transaction.sendOffsets({ consumerGroupId: id, topics: [{ topic, partitions: [{ partition: 0, offset: `${n}` }] }] })
+      await (n % 3 === 2 ? transaction.abort() : transaction.commit())
+    }
+    await producer.disconnect()
+  }
+}
+
 const jobs = { produce: () => produce(rest[0]), consume: () => consume(+rest[0], +rest[1]), group: () => group(rest[0], +rest[1]),
-  fire: () => fire(rest[0], +rest[1]),
+  fire: () => fire(rest[0], +rest[1]), transact: () => transact(+rest[0], rest.slice(1)),
   configure: () => configure(JSON.parse(rest[0])) }
 jobs[command]().then(() => process.exit(0), (e) => { console.error(e); process.exit(1) })

@@ -1,17 +1,23 @@
 """Kafka 4.3.1 as the judge: its broker under our controllers, and our brokers under its controller."""
 import pytest
 import servers
+import transactors
 from clusters import Cluster, KafkaNode, Load, Node
 from ours import wait_for
 
 pytestmark = pytest.mark.ours
 QUICK = {"broker.heartbeat.interval.ms": 1000, "broker.session.timeout.ms": 4000, "num.network.threads": 1, "num.io.threads": 2,
-         "log.cleaner.dedupe.buffer.size": 4 << 20}
+         "log.cleaner.dedupe.buffer.size": 4 << 20, "transaction.state.log.num.partitions": 3}
+#: Each has its coordinator on another node.
+IDS = {"java": ["a", "b", "c"], "confluent": ["d", "e", "f"]}
 
 
 def kill_in_turn(cluster, nodes):
     cluster.create("t", 3)
     assert {partition.leader for partition in cluster.partitions("t")} == {node.id for node in cluster.nodes if "broker" in node.roles}
+    cluster.create("ledger", 3)
+    for client, ids in IDS.items():
+        getattr(transactors, f"by_{client}")(cluster.client["bootstrap.servers"], "ledger", 5, ids)
     with Load(cluster, "t") as load:
         for node in nodes:
             node.kill()
@@ -20,6 +26,8 @@ def kill_in_turn(cluster, nodes):
             node.start().ready()
             load.goes_on()
             wait_for(lambda: all(len(partition.isrs) == 3 for partition in cluster.partitions("t")), seconds=60)
+    transactors.check(cluster.client["bootstrap.servers"], "ledger", 5, IDS["java"] + IDS["confluent"])
+    cluster.settled("ledger")
 
 
 def test_our_brokers_under_kafkas_controller(tmp_path):

@@ -14,7 +14,7 @@ import raw
 import servers
 from conftest import commit_offsets
 from adapters import STAMP
-from ours import ours
+from ours import ours, wait_for
 from servers import java
 from test_kafka_folder import produce, read, watermarks
 from test_odd_batches import records
@@ -261,7 +261,6 @@ def transactional(address, name):
 def test_transactions_and_repeated_batches_stay_what_they_are():
     """Kafka left indexes and snapshots that speak of the logs as they were: believed again, they would hide committed records behind an
     aborted transaction, and let a batch in twice."""
-    from confluent_kafka import KafkaException
     kafka, ringlog = servers.Kafka(["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=2"]), None
     try:
         at = kafka.address
@@ -295,10 +294,10 @@ def test_transactions_and_repeated_batches_stay_what_they_are():
         at = kafka.address
         assert committed_of(at, "latest", b"right", b"wrong") == before
         assert send_counted(at, "rolled", 4000, 0) == (0, offset), "the same batch, not a second one"
-        with pytest.raises(KafkaException):
-            slow.produce("rolled", key=b"half", value=b"after")
-            slow.commit_transaction(30)
-        assert committed_of(at, "rolled", b"half") == []
+        # It was open all the while.
+        slow.produce("rolled", key=b"half", value=b"after")
+        slow.commit_transaction(60)
+        wait_for(lambda: [value for _, _, value in committed_of(at, "rolled", b"half")] == [b"before", b"after"])
         assert kafka.terminate() in (0, 143)
     finally:
         if ringlog:

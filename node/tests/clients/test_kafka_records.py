@@ -2,7 +2,6 @@
 those who ask for everything, compaction keeps what was committed, and messages of the formats before 0.11 are there. Without this a
 consumer of committed records would get others, and the last good value of a key could go for the sake of one that never counted.
 """
-import re
 import shutil
 import struct
 import subprocess
@@ -10,7 +9,9 @@ import time
 
 import pytest
 
+import raw
 import servers
+import transactors
 from conftest import make_topic
 from servers import java
 
@@ -22,7 +23,7 @@ OLD = {"old-0": 0, "old-1": 1, "both": 1}
 
 def transactional(address, name):
     from confluent_kafka import Producer
-    producer = Producer({"bootstrap.servers": address, "transactional.id": name, "linger.ms": 5})
+    producer = Producer({"bootstrap.servers": address, "transactional.id": name, "linger.ms": 5, "transaction.timeout.ms": 300_000})
     producer.init_transactions(30)
     return producer
 
@@ -173,6 +174,31 @@ def compact(broker):
     producer.close()
 
 
+def at_every_offset(address, topic):
+    """What Fetch 4 says from each offset on, for both isolation levels: where the log and its stable part end, which transactions were
+    aborted, and the first batch."""
+    found, offset, end = [], 0, 0
+    while offset <= end:
+        for isolation in [0, 1]:
+            asked = raw.array([raw.string(topic) + raw.array([struct.pack(">iqi", 0, offset, 1)])])
+            answer = raw.ask(address, 1, 4, struct.pack(">iiiib", -1, 0, 0, 1, isolation) + asked).data
+            at = 12 + len(raw.string(topic)) + 8
+            error, end, stable, count = struct.unpack_from(">hqqi", answer, at)
+            aborted = [struct.unpack_from(">qq", answer, at + 22 + 16 * n) for n in range(count)]
+            batch = answer[at + 26 + 16 * len(aborted):]
+            # Kafka may name more than touch what it returns.
+            last = struct.unpack_from(">q", batch)[0] + struct.unpack_from(">i", batch, 23)[0] if batch else -1
+            found.append((offset, isolation, error, end, stable, count < 0, sorted(it for it in aborted if it[1] <= last), batch[:61]))
+        offset += 1
+    return found
+
+
+def producers_of(address, topic):
+    said = servers.hosted("org.apache.kafka.tools.TransactionsCommand", "--bootstrap-server", address, "describe-producers", "--topic", topic, "--partition", 0)
+    assert said.code == 0, said
+    return sorted(map(str.split, said.out.splitlines()))
+
+
 def test_only_what_was_committed_counts():
     kafka = servers.Kafka(["offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3"])
     broker = None
@@ -193,12 +219,17 @@ def test_only_what_was_committed_counts():
             plain.produce(topic, value=b"today", partition=0)
         assert plain.flush(30) == 0
         assert by_librdkafka(kafka.address, LEDGER, "read_committed") == sorted_as(everything, committed)
+        as_kafka = at_every_offset(kafka.address, LEDGER), producers_of(kafka.address, LEDGER)
         kafka.kill()
         data = kafka.folder / "data"
         assert len(list((data / f"{LEDGER}-0").glob("*.log"))) > 1, "transactions lie over several segments"
         old = put_old_messages(data)
 
         broker = servers.Ringlog(["--override", "log.cleaner.backoff.ms=100"], data=data)
+        assert (at_every_offset(broker.address, LEDGER), producers_of(broker.address, LEDGER)) == as_kafka
+        # Its next producer finds the transaction that was open, and aborts it.
+        transactional(broker.address, "abandoned")
+
         def check(*readers):
             for reader in readers:
                 found = reader(broker.address, LEDGER, "read_committed")
@@ -214,8 +245,6 @@ def test_only_what_was_committed_counts():
         broker.kill()
         broker.start()
         check(by_librdkafka)
-        said = broker.log_path.read_text()
-        assert len(re.findall("transactions that were open when the other broker stopped are ended", said)) == 1, said
         compact(broker)
         assert b"good" in by_librdkafka(broker.address, KEPT, "read_committed")
         assert not {b"bad", b"older"} & set(by_librdkafka(broker.address, KEPT, "read_uncommitted"))
@@ -271,10 +300,9 @@ def test_what_kafka_had_decided_counts_though_its_marker_is_missing(tmp_path):
     broker = servers.Ringlog(data=data)
     try:
         for _ in range(2):
-            assert by_librdkafka(broker.address, "t", "read_committed") == [b"decided", b"plain"]
+            assert transactors.read(broker.address, "t", partitions=1) == {0: ["decided", "plain"]}
             assert by_librdkafka(broker.address, "t", "read_uncommitted") == [b"decided", b"undecided", b"plain"]
             broker.kill()
             broker.start()
-        assert "aborted=1 committed=1" in re.sub("\x1b\\[[0-9;]*m", "", broker.log_path.read_text())
     finally:
         broker.stop()

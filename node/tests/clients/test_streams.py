@@ -20,11 +20,11 @@ WORDS = [f"word{n}" for n in range(40)]
 class Application:
     """One instance of the application with a folder for its state."""
 
-    def __init__(self, classes, folder, broker, name, into, out_of):
+    def __init__(self, classes, folder, broker, name, into, out_of, *guarantee):
         folder.mkdir(exist_ok=True)
         self.path = folder / f"log-{len(list(folder.iterdir()))}"
         self.log = open(self.path, "wb")
-        command = servers.java_command("WordCount", broker.address, name, folder / "state", into, out_of, classes=[classes, *JARS])
+        command = servers.java_command("WordCount", broker.address, name, folder / "state", into, out_of, *guarantee, classes=[classes, *JARS])
         self.process = subprocess.Popen(command, stdout=self.log, stderr=self.log)
 
     def said(self):

@@ -2,9 +2,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
-import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.common.serialization.StringDeserializer;
-import org.apache.kafka.common.serialization.StringSerializer;
 
 /** Asks for what is not there, and prints how long it took to be told so, and how: ADDRESS TOPIC. */
 public class Unserved {
@@ -24,12 +22,6 @@ public class Unserved {
     }
 
     public static void main(String[] args) {
-        attempt("transactions", () -> {
-            Map<String, Object> config = Map.of("bootstrap.servers", args[0], "transactional.id", "tx", "max.block.ms", 30000);
-            try (var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
-                producer.initTransactions();
-            }
-        });
         attempt("share", () -> {
             Map<String, Object> config = Map.of("bootstrap.servers", args[0], "group.id", "share");
             try (var consumer = new KafkaShareConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {

@@ -14,7 +14,7 @@ import org.apache.kafka.streams.kstream.Produced;
 import org.apache.kafka.streams.processor.StateRestoreListener;
 
 /**
- * Counts words, at least once: lines of one topic are cut into words, these go through a repartition topic, the counts live in a
+ * Counts words, at least once unless a sixth argument names another guarantee: lines of one topic are cut into words, these go through a repartition topic, the counts live in a
  * store with a changelog and are told to another topic. Says what it does on standard output, a line each: its state, and
  * how many records it restored of which partition. Ends by SIGTERM, closing its streams.
  */
@@ -26,6 +26,7 @@ public final class WordCount {
         settings.put(StreamsConfig.BOOTSTRAP_SERVERS_CONFIG, args[0]);
         settings.put(StreamsConfig.APPLICATION_ID_CONFIG, args[1]);
         settings.put(StreamsConfig.STATE_DIR_CONFIG, args[2]);
+        settings.put(StreamsConfig.PROCESSING_GUARANTEE_CONFIG, args.length > 5 ? args[5] : StreamsConfig.AT_LEAST_ONCE);
         settings.put(StreamsConfig.DEFAULT_KEY_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
         settings.put(StreamsConfig.DEFAULT_VALUE_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
         settings.put(StreamsConfig.COMMIT_INTERVAL_MS_CONFIG, 200);

@@ -1,0 +1,107 @@
+"""What stands on transactions copies and counts each record once, while it is killed and brokers are: Kafka's own copier, Streams with
+`exactly_once_v2`, and Connect's exactly-once sources."""
+import contextlib
+import signal
+import subprocess
+
+import pytest
+import servers
+import test_connect
+import test_streams
+import transactors
+from clusters import Cluster, Node
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from conftest import make_topic
+from ours import wait_for
+
+pytestmark = pytest.mark.ours
+
+
+def end_of(address, topic):
+    """Asks anew after a while: librdkafka goes on asking a leader that was killed."""
+    def ask():
+        consumer = Consumer({"bootstrap.servers": address, "group.id": "unused", "log_level": 0})
+        with contextlib.closing(consumer), contextlib.suppress(KafkaException):
+            return consumer.get_watermark_offsets(TopicPartition(topic, 0), 2)
+    return wait_for(ask, seconds=60)[1]
+
+
+def test_the_copier_in_a_cluster_whose_nodes_are_killed_in_turn(tmp_path):
+    with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], {"transaction.state.log.num.partitions": 3}) as cluster, contextlib.ExitStack() as stack:
+        cluster.start().create("in", 1)
+        cluster.create("out", 3)
+        address, values = cluster.client["bootstrap.servers"], [str(n) for n in range(6000)]
+        producer = Producer(cluster.client)
+        for value in values:
+            producer.produce("in", value, key=value)
+        assert producer.flush(60) == 0
+        log = stack.enter_context(open(tmp_path / "copier.log", "wb"))
+
+        def start():
+            options = ["--broker-list", address, "--input-topic", "in", "--input-partition", 0, "--output-topic", "out", "--transactional-id", "copier",
+                       "--consumer-group", "copier", "--transaction-size", 10, "--enable-random-aborts", "--use-group-metadata"]
+            process = subprocess.Popen(servers.java_command("org.apache.kafka.tools.TransactionalMessageCopier", *options), stdout=log, stderr=log)
+            stack.callback(lambda: (process.kill(), process.wait()))
+            return process
+
+        def goes_on():
+            goal = end_of(address, "out") + 40
+            wait_for(lambda: copier.poll() is not None or end_of(address, "out") > goal, seconds=90)
+
+        copier = start()
+        for node in cluster.nodes:
+            goes_on()
+            node.kill()
+            goes_on()
+            node.start().ready()
+            cluster.settled("in")
+            if node.id == 2:
+                copier.kill()
+                copier = start()
+        assert copier.wait(180) == 0, (tmp_path / "copier.log").read_text()[-2000:]
+        copied = [value for found in transactors.read(address, "out").values() for value in found]
+        assert sorted(copied, key=int) == values
+
+
+def test_streams_counts_each_word_once(broker, topic_name, tmp_path):
+    into, out_of = f"{topic_name}-lines", f"{topic_name}-counts"
+    make_topic(broker, into, 3)
+    make_topic(broker, out_of, 3)
+    (tmp_path / "classes").mkdir()
+    classes = servers.compiled(tmp_path / "classes", "WordCount", jars=test_streams.JARS)
+    arguments, told = (classes, tmp_path / "state", broker, topic_name, into, out_of, "exactly_once_v2"), test_streams.Told(broker, into, out_of)
+
+    def write_until_it_counts():
+        before = sum(told.counts.values())
+        wait_for(lambda: (told.write(100), told.is_right(), sum(told.counts.values()) > before)[-1], seconds=90)
+        told.write(100)
+
+    with test_streams.running(*arguments) as first:
+        write_until_it_counts()
+        broker.kill()
+        broker.start()
+        write_until_it_counts()
+        first.end(signal.SIGKILL)
+    with test_streams.running(*arguments):
+        wait_for(told.is_right, seconds=120)
+    told.close()
+
+
+def test_connect_reads_each_line_once(broker, topic_name, tmp_path):
+    make_topic(broker, topic_name, 1)
+    lines = test_connect.Lines(tmp_path)
+    settings = {"group.id": topic_name, "exactly.once.source.support": "enabled", "session.timeout.ms": "6000", "heartbeat.interval.ms": "1000",
+                "scheduled.rebalance.max.delay.ms": "0", "offset.storage.partitions": "1", "status.storage.partitions": "1"}
+    for kind in ["config", "offset", "status"]:
+        settings |= {f"{kind}.storage.topic": f"{topic_name}-{kind}", f"{kind}.storage.replication.factor": "1"}
+    connector = {**test_connect.source("in", lines.into, topic_name), "exactly.once.support": "required"}
+    lines.write(100)
+    with test_connect.running(test_connect.Worker("ConnectDistributed", tmp_path / "first", broker.address, settings)) as worker:
+        worker.until(lambda: worker.ask("/connectors/in/config", connector, "PUT")[0] in (200, 201), "the connector being taken")
+        worker.until(lambda: lines.write(100) or end_of(broker.address, topic_name) > 0, "the first commit")
+        lines.write(100)
+        worker.end(signal.SIGKILL)
+    lines.write(100)
+    with test_connect.running(test_connect.Worker("ConnectDistributed", tmp_path / "second", broker.address, settings)) as worker:
+        worker.until(lambda: worker.runs("in") and len(transactors.read(broker.address, topic_name, partitions=1)[0]) >= lines.count, "every line", 120)
+        assert transactors.read(broker.address, topic_name, partitions=1)[0] == [f"line {n}" for n in range(lines.count)]

@@ -1,0 +1,67 @@
+"""Tests of transactions that others have published with their clients, run from the packages as they are."""
+import contextlib
+import json
+import os
+import subprocess
+
+import pytest
+import servers
+import test_streams
+from conftest import make_topic
+from ours import wait_for
+from test_exactly_once import end_of
+
+SMOKE_JARS = [*test_streams.JARS, *servers.ECOSYSTEM_LIBS.glob("*-test.jar")]
+SMOKE_TOPICS = "data echo max min min-suppressed min-raw dif sum sws-raw sws-suppressed cnt avg tagg fk".split()
+FRANZ_GO = "github.com/twmb/franz-go@v1.22.0"
+
+
+@pytest.fixture(autouse=True)
+def only_when_asked_for(request):
+    if not request.config.getoption("--their-suites"):
+        pytest.skip("takes minutes and has no short form: --their-suites")
+
+
+@pytest.mark.ours
+def test_the_smoke_test_of_streams_while_processes_and_the_broker_are_killed(tmp_path):
+    """Its driver writes for 30 s, and knows every right result."""
+    with contextlib.ExitStack() as stack:
+        broker = servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"])
+        stack.callback(broker.stop)
+        for topic in SMOKE_TOPICS:
+            make_topic(broker, topic, 1)
+
+        def start(command, name):
+            settings = {"bootstrap.servers": broker.address, "processing.guarantee": "exactly_once_v2", "state.dir": tmp_path / name,
+                        "session.timeout.ms": 6000, "heartbeat.interval.ms": 1000, "replication.factor": 1, "commit.interval.ms": 500}
+            file = tmp_path / f"{name}.properties"
+            file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+            log = stack.enter_context(open(tmp_path / f"{name}.log", "wb"))
+            java, *words = servers.java_command("org.apache.kafka.streams.tests.StreamsSmokeTest", file, command, classes=SMOKE_JARS)
+            options = [f"-Djava.io.tmpdir={tmp_path}", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
+            process = subprocess.Popen([java, *options, *words], stdout=log, stderr=log)
+            stack.callback(lambda: (process.kill(), process.wait()))
+            return process
+
+        def goes_on():
+            before = end_of(broker.address, "echo")
+            wait_for(lambda: end_of(broker.address, "echo") > before + 200 or before > 4500, seconds=120, every=0.5)
+
+        first, driver = start("process", "first"), start("run", "driver")
+        goes_on()
+        broker.kill()
+        broker.start()
+        goes_on()
+        first.kill()
+        start("process", "second")
+        status, said = driver.wait(300), (tmp_path / "driver.log").read_text()
+        assert status == 0 and "ALL-RECORDS-DELIVERED" in said and "\nSUCCESS\n" in said, said[-3000:]
+        assert "EOS is disabled" not in said
+
+
+def test_the_chain_of_transactions_of_franz_go(broker):
+    fetched = subprocess.run(["go", "mod", "download", "-json", FRANZ_GO], capture_output=True, timeout=300, check=True)
+    env = dict(os.environ, KGO_SEEDS=broker.address, KGO_TEST_RF="1", KGO_TEST_RECORDS="20000")
+    done = subprocess.run(["go", "test", "-v", "-count=1", "-run", "^TestTxnEtl$", "./pkg/kgo"], cwd=json.loads(fetched.stdout)["Dir"], env=env,
+                          capture_output=True, text=True, timeout=900, check=False)
+    assert done.returncode == 0 and "--- PASS: TestTxnEtl" in done.stdout, (done.stdout + done.stderr)[-3000:]

@@ -18,6 +18,10 @@ pub struct Metric {
 pub const MB_PER_S: Metric = Metric { key: "mb_per_s", title: "throughput", unit: "MB/s" };
 /// Answered requests.
 pub const REQUESTS_PER_S: Metric = Metric { key: "requests_per_s", title: "requests", unit: "/s" };
+/// Committed transactions.
+pub const TRANSACTIONS_PER_S: Metric = Metric { key: "transactions_per_s", title: "transactions", unit: "/s" };
+/// Records that an application has processed.
+pub const RECORDS_PER_S: Metric = Metric { key: "records_per_s", title: "records", unit: "/s" };
 /// The broker's CPU time for the payload.
 pub const CPU_PER_GB: Metric = Metric { key: "cpu_s_per_gb", title: "broker CPU", unit: "s/GB" };
 /// The gateway's.

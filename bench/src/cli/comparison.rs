@@ -183,8 +183,8 @@ impl Compare {
     fn check_programs(&self, plan: &Plan) -> Result<(), String> {
         let tools = &plan.context.tools;
         measure::present(&tools.ringlog, "`cargo build --release -p node` first")?;
-        let needs_jars =
-            plan.peers.contains(&Peer::Kafka) || plan.scenarios.iter().any(|s| s.work == Work::Java || s.is_cluster());
+        let needs_jars = plan.peers.contains(&Peer::Kafka)
+            || plan.scenarios.iter().any(|s| s.work == Work::Java || s.is_cluster() || s.has_transactions());
         if needs_jars {
             measure::present(&tools.kafka_libs, "`cargo xtask install` fetches Kafka 4.3.1")?;
         }

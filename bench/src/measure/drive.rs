@@ -5,6 +5,7 @@ use crate::disk;
 use crate::machine::Ticks;
 use crate::peers::{Broker, Peer, Usage};
 use serde_json::{Value, json};
+use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -36,13 +37,21 @@ impl Job<'_> {
 
     /// The same with what several brokers used together.
     pub(super) fn drive_all(&self, brokers: &[Broker], words: &[String]) -> Result<Value, MeasureError> {
-        let failed = |reason: String| MeasureError::Load { program: "the load generator".into(), reason };
-        let me = std::env::current_exe().map_err(|e| failed(e.to_string()))?;
-        let mut child = Command::new("setpriv")
-            .args(["--pdeathsig", "KILL", "taskset", "-c", &self.context.load_cpu.to_string()])
-            .arg(me)
-            .args(words)
-            .args(["--bootstrap", &brokers[0].address.to_string(), "--json"])
+        let mut generator = self.on_load_cpu(std::env::current_exe().map_err(|e| failed(e.to_string()))?);
+        generator.args(words).args(["--bootstrap", &brokers[0].address.to_string(), "--json"]);
+        self.watch(brokers, generator)
+    }
+
+    /// A command for `program` that stays on the load's core, and ends with this process.
+    pub(super) fn on_load_cpu(&self, program: impl AsRef<OsStr>) -> Command {
+        let mut command = Command::new("setpriv");
+        command.args(["--pdeathsig", "KILL", "taskset", "-c", &self.context.load_cpu.to_string()]).arg(program);
+        command
+    }
+
+    /// Runs a generator that prints [`BEGIN`], and at its end a line of JSON.
+    pub(super) fn watch(&self, brokers: &[Broker], mut generator: Command) -> Result<Value, MeasureError> {
+        let mut child = generator
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -108,6 +117,10 @@ impl Job<'_> {
         let name = if self.contender.peer == Peer::Nats { "nats" } else { "kafka" };
         ["--protocol".to_owned(), name.to_owned()]
     }
+}
+
+fn failed(reason: String) -> MeasureError {
+    MeasureError::Load { program: "the load generator".into(), reason }
 }
 
 /// Flags and values as words.

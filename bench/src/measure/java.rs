@@ -7,7 +7,7 @@ use super::{Job, MeasureError};
 use crate::peers::{Broker, Usage};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdout, Stdio};
 
 const TOPIC: &str = "java";
 const FOLLOWED: &str = "followed";
@@ -68,19 +68,8 @@ fn under_java(job: &Job<'_>, broker: &Broker) -> Result<Vec<(&'static str, f64)>
 }
 
 fn start(job: &Job<'_>, broker: &Broker, payload: &std::path::Path) -> std::io::Result<Child> {
-    Command::new("setpriv")
-        .args([
-            "--pdeathsig",
-            "KILL",
-            "taskset",
-            "-c",
-            &job.context.load_cpu.to_string(),
-            "java",
-            "-Xms512m",
-            "-Xmx512m",
-            "-XX:+UseG1GC",
-            "-cp",
-        ])
+    job.on_load_cpu("java")
+        .args(["-Xms512m", "-Xmx512m", "-XX:+UseG1GC", "-cp"])
         .arg(format!("{}/*", job.context.tools.kafka_libs.display()))
         .args(["org.apache.kafka.tools.ProducerPerformance", "--topic", TOPIC, "--reporting-interval", "1000"])
         .args(["--bootstrap-server", &broker.address.to_string()])

@@ -11,6 +11,7 @@ mod idle;
 mod java;
 mod produce;
 mod restart;
+mod transactions;
 
 pub use drive::BEGIN;
 
@@ -125,6 +126,7 @@ pub fn run(context: &Context, scenario: &Scenario, contender: Contender) -> Resu
                 .map_err(|error| MeasureError::Load { program: "streams".into(), reason: error.to_string() })
         }
         Work::Cluster(work) => cluster::run(&job, work),
+        Work::Transactions(work) => transactions::run(&job, *work),
         Work::Cold => cold::run(&job),
         Work::Java => java::run(&job),
         Work::RestartLogs => restart::logs(&job),

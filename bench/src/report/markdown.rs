@@ -1,14 +1,16 @@
-//! The tables in `docs/performance.md` and `docs/performance-cluster.md`. Each stands between two marks, and what is around them stays.
+//! The tables in `docs/performance*.md`. Each stands between two marks, and what is around them stays.
 
 use super::number;
 use super::summary::{Judged, Row, columns};
 use super::table::interval;
 use crate::goal::Bound;
 use crate::peers::Contender;
+use crate::scenario::{Scenario, Work};
 use std::fmt::Write;
 
 const BEGIN: &str = "<!-- figures: bench -->\n";
 const BEGIN_CLUSTER: &str = "<!-- figures: bench cluster -->\n";
+const BEGIN_TRANSACTIONS: &str = "<!-- figures: bench transactions -->\n";
 const END: &str = "<!-- end of figures -->";
 
 /// Below so many MB a second, requests say more than bytes.
@@ -16,11 +18,19 @@ const SMALL_MB_PER_S: f64 = 100.0;
 /// Figures of a contender, beside which the others stand in the HTML page only.
 const SHOWN: usize = 3;
 
-/// `text` with the results between its marks: those of clusters or those of one node, as the first mark says.
+/// The mark behind which a scenario's figures stand.
+fn mark_of(scenario: &Scenario) -> &'static str {
+    match scenario.work {
+        Work::Cluster(_) => BEGIN_CLUSTER,
+        Work::Transactions(_) => BEGIN_TRANSACTIONS,
+        _ => BEGIN,
+    }
+}
+
+/// `text` with the results between its marks: those that belong behind its first mark.
 pub fn into_page(text: &str, rows: &[Row<'_>]) -> Result<String, String> {
-    let is_cluster = text.contains(BEGIN_CLUSTER);
-    let begin = if is_cluster { BEGIN_CLUSTER } else { BEGIN };
-    let rows: Vec<Row<'_>> = rows.iter().filter(|row| row.scenario.is_cluster() == is_cluster).cloned().collect();
+    let begin = [BEGIN_CLUSTER, BEGIN_TRANSACTIONS].into_iter().find(|mark| text.contains(mark)).unwrap_or(BEGIN);
+    let rows: Vec<Row<'_>> = rows.iter().filter(|row| mark_of(row.scenario) == begin).cloned().collect();
     let parts = text.split_once(begin).and_then(|(before, rest)| Some((before, rest.split_once(END)?.1)));
     let (before, after) = parts.ok_or_else(|| format!("it has no lines {:?} and {END:?}", begin.trim_end()))?;
     Ok(format!("{before}{begin}{}{END}{after}", table(&rows)))
@@ -68,7 +78,7 @@ fn table(rows: &[Row<'_>]) -> String {
             let apart = if ratio.is_empty() { "" } else { "; " };
             let _ = write!(ratio, "{apart}{} of fio", number(part.median));
         }
-        let notes = row.warnings.iter().filter(|_| row.scenario.is_cluster()).map(|note| format!("*{note}*"));
+        let notes = row.warnings.iter().filter(|_| mark_of(row.scenario) != BEGIN).map(|note| format!("*{note}*"));
         let goals: Vec<String> = row.goals.iter().map(verdict).chain(notes).collect();
         let (title, name) = (&row.scenario.title, &row.scenario.name);
         let _ =

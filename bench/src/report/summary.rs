@@ -6,7 +6,7 @@ use crate::goal::{Bound, DOUBLED, ERRORS, FENCED, Goal, LOST, Metric, REORDERED,
 use crate::load::Pace;
 use crate::peers::Contender;
 use crate::results::{Pair, Results, estimate, measured, usable};
-use crate::scenario::{ClusterWork, Produce, Scenario, Work};
+use crate::scenario::{ClusterWork, Produce, Scenario, TransactionWork, Work};
 
 /// How far from its rate an open loop may end, as a part of it: a backlog of the warm-up that is worked off counts, too.
 const RATE_TOLERANCE: f64 = 0.02;
@@ -75,6 +75,16 @@ pub(super) fn columns(work: &Work) -> Vec<(&'static str, &'static str)> {
             ("rounds", "rounds"),
             ("cpu_share", "CPU, of a core"),
         ],
+        Work::Transactions(work) => {
+            let (rate, p99) = (("transactions_per_s", "transactions/s"), ("p99_us", "p99 µs"));
+            let mut all = match work {
+                TransactionWork::Producers(_) => vec![rate, p99],
+                TransactionWork::Seen => vec![p99, rate],
+                TransactionWork::Streams => vec![("records_per_s", "records/s")],
+            };
+            all.extend([("cpu_share", "CPU, of a core"), ("generator_busy", "generator busy")]);
+            all
+        }
         Work::Groups(_) => vec![
             ("cpu_share", "CPU, of a core"),
             ("requests_per_s", "requests/s"),

@@ -33,6 +33,11 @@ pub struct Scenario {
 }
 
 impl Scenario {
+    /// Whether it is about transactions.
+    pub fn has_transactions(&self) -> bool {
+        matches!(self.work, Work::Transactions(_))
+    }
+
     /// Whether it takes three nodes.
     pub fn is_cluster(&self) -> bool {
         matches!(self.work, Work::Cluster(_))
@@ -101,6 +106,19 @@ pub enum Work {
     },
     /// Three nodes.
     Cluster(ClusterWork),
+    /// Transactions, by Kafka's Java clients.
+    Transactions(TransactionWork),
+}
+
+/// What is done in transactions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TransactionWork {
+    /// So many producers commit 10 records over 3 partitions, one transaction right after the other.
+    Producers(usize),
+    /// One of them, and a consumer of committed records.
+    Seen,
+    /// Kafka Streams counts words with `exactly_once_v2`.
+    Streams,
 }
 
 /// What is done with three nodes. Every partition has three replicas, of which two must be in sync.
@@ -251,6 +269,7 @@ impl Timing {
                         ClusterWork::Idle => 6,
                     }
             }
+            Work::Transactions(_) => start + 8 + self.warm_jvm_s + self.seconds,
             Work::Cold => start + fill(self.cold_bytes) + warm + 3 * self.seconds,
             Work::Java => start + 2 * (warm + self.seconds) + 4,
             Work::RestartLogs => start + fill(self.restart_bytes) * 3 / 2 + if jvm { 12 } else { 2 },

@@ -1,10 +1,10 @@
 //! Every scenario, in the order of the table of goals. Thresholds stand here and nowhere else.
 
-use super::{ClusterWork, Fault, Produce, Scenario, Work};
+use super::{ClusterWork, Fault, Produce, Scenario, TransactionWork, Work};
 use crate::goal::{
     Bound, CPU_PER_GB, CPU_PER_REQUEST, CPU_SHARE, CREATED, DISK_PER_BYTE, DOUBLED, ERRORS, FENCED, FIRST_RECORDS, GAP,
     GATEWAY_CPU_PER_GB, Goal, LOST, MB_PER_CPU_S, MB_PER_S, Metric, NEW_LEADER, P50, P99, P999, PER_CONNECTION,
-    PER_PARTITION, READY, REORDERED, REQUESTS_PER_S, RESIDENT, SERVING, SETTLES,
+    PER_PARTITION, READY, RECORDS_PER_S, REORDERED, REQUESTS_PER_S, RESIDENT, SERVING, SETTLES, TRANSACTIONS_PER_S,
 };
 use crate::load::Pace;
 use crate::members::Protocol;
@@ -64,6 +64,7 @@ pub fn all() -> Vec<Scenario> {
     all.extend(groups());
     all.extend(quic());
     all.extend(cluster());
+    all.extend(transactions());
     all
 }
 
@@ -370,6 +371,44 @@ fn cluster() -> Vec<Scenario> {
     ]
 }
 
+/// Row 19.
+fn transactions() -> Vec<Scenario> {
+    use TransactionWork::{Producers, Seen, Streams};
+    let one = |name, title, work, metric, bound| {
+        scenario(19, name, title, Work::Transactions(work), vec![goal(metric, bound)])
+    };
+    vec![
+        one(
+            "txn-1",
+            "transactions of 10 records over 3 partitions, one Java producer",
+            Producers(1),
+            TRANSACTIONS_PER_S,
+            Bound::RatioMin(3.0),
+        ),
+        one(
+            "txn-64",
+            "transactions of 10 records over 3 partitions, 64 Java producers",
+            Producers(64),
+            TRANSACTIONS_PER_S,
+            Bound::RatioMin(5.0),
+        ),
+        one(
+            "txn-seen",
+            "from the beginning of a transaction until a `read_committed` consumer has all of it",
+            Seen,
+            P99,
+            Bound::RatioMax(0.3),
+        ),
+        one(
+            "txn-streams",
+            "Kafka Streams counts words with `exactly_once_v2`",
+            Streams,
+            RECORDS_PER_S,
+            Bound::RatioMin(1.5),
+        ),
+    ]
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -379,7 +418,7 @@ mod tests {
     fn every_row_has_a_goal_and_every_name_is_one() {
         let all = all();
         let rows: BTreeSet<u8> = all.iter().filter(|s| !s.goals.is_empty()).map(|s| s.row).collect();
-        assert_eq!(rows, (1..=18).collect());
+        assert_eq!(rows, (1..=19).collect());
         let names: BTreeSet<&str> = all.iter().map(|s| s.name.as_str()).collect();
         assert_eq!(names.len(), all.len());
         assert!(names.iter().all(|n| n.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')));

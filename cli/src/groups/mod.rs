@@ -25,8 +25,12 @@ use plan::Place;
 use std::collections::BTreeMap;
 
 /// What a group has committed, for a consumer that goes on there.
-pub(crate) fn committed_offsets(client: &mut Client, group: &str) -> Result<BTreeMap<Place, i64>, Error> {
-    let all = read::committed_once(client, group, true)?;
+pub(crate) fn committed_offsets(
+    client: &mut Client,
+    group: &str,
+    places: &[Place],
+) -> Result<BTreeMap<Place, i64>, Error> {
+    let all = read::committed_once(client, group, Some(places))?;
     Ok(all.into_iter().map(|(place, committed)| (place, committed.offset)).collect())
 }
 

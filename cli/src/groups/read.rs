@@ -2,7 +2,7 @@
 
 use super::plan::Place;
 use crate::client::{Broker, Client, CoordinatorKind, Error, Topics};
-use protocol::messages::offset_fetch::OffsetFetchRequestGroup;
+use protocol::messages::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
 use protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DescribeGroupsRequest, ListGroupsRequest,
     OffsetFetchRequest, consumer_group_describe, describe_groups,
@@ -243,25 +243,44 @@ pub(crate) fn assigned(bytes: &[u8]) -> Vec<Place> {
 
 /// Every committed offset of a group.
 pub(crate) fn committed(client: &mut Client, id: &str) -> Result<BTreeMap<Place, Committed>, Error> {
-    committed_once(client, id, false)
+    committed_once(client, id, None)
 }
 
-/// The same; if they are to be `stable`, once no open transaction has offsets of the group.
-pub(super) fn committed_once(client: &mut Client, id: &str, stable: bool) -> Result<BTreeMap<Place, Committed>, Error> {
+/// The same; with `stable` only for these partitions, and once no open transaction has the group's offset for one of them.
+pub(super) fn committed_once(
+    client: &mut Client,
+    id: &str,
+    stable: Option<&[Place]>,
+) -> Result<BTreeMap<Place, Committed>, Error> {
     client.retrying(|client| {
         let broker = client.coordinator(CoordinatorKind::Group, id)?;
         committed_at(client, broker, id, stable)
     })
 }
 
-fn committed_at(client: &mut Client, broker: i32, id: &str, stable: bool) -> Result<BTreeMap<Place, Committed>, Error> {
+fn committed_at(
+    client: &mut Client,
+    broker: i32,
+    id: &str,
+    stable: Option<&[Place]>,
+) -> Result<BTreeMap<Place, Committed>, Error> {
     let version = client.home()?.version_for::<OffsetFetchRequest<'_>>()?;
-    let (several, require_stable) = (version >= 8, stable && version >= 7);
-    let group = OffsetFetchRequestGroup { group_id: id.into(), topics: None, ..OffsetFetchRequestGroup::default() };
-    let request = if several {
+    let require_stable = stable.is_some() && version >= 7;
+    let named = stable.map(|places| {
+        let topics = places.chunk_by(|a, b| a.0 == b.0);
+        topics.map(|of_topic| (of_topic[0].0.as_str().into(), of_topic.iter().map(|place| place.1).collect()))
+    });
+    let request = if version >= 8 {
+        let topic =
+            |(name, partition_indexes)| OffsetFetchRequestTopics { name, partition_indexes, ..Default::default() };
+        let topics = named.map(|named| named.map(topic).collect());
+        let group = OffsetFetchRequestGroup { group_id: id.into(), topics, ..OffsetFetchRequestGroup::default() };
         OffsetFetchRequest { groups: vec![group], require_stable, ..OffsetFetchRequest::default() }
     } else {
-        OffsetFetchRequest { group_id: id.into(), topics: None, require_stable, ..OffsetFetchRequest::default() }
+        let topics = named.map(|named| {
+            named.map(|(name, partition_indexes)| OffsetFetchRequestTopic { name, partition_indexes }).collect()
+        });
+        OffsetFetchRequest { group_id: id.into(), topics, require_stable, ..OffsetFetchRequest::default() }
     };
     let answer = client.broker(broker, &request)?;
     let response = answer.read();

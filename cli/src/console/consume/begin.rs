@@ -67,8 +67,7 @@ impl Consumer<'_> {
     pub(super) fn committed_of(&mut self, places: &[Place]) -> Result<BTreeMap<Place, i64>, Failure> {
         let Some(settings) = &self.plan.group else { return Ok(BTreeMap::new()) };
         let group = settings.group.clone();
-        let all = crate::groups::committed_offsets(&mut self.client, &group)?;
-        Ok(all.into_iter().filter(|(place, _)| places.contains(place)).collect())
+        Ok(crate::groups::committed_offsets(&mut self.client, &group, places)?)
     }
 
     /// The offset of each partition that a bound stands for; a time that no record has reached is the end.

@@ -21,7 +21,6 @@ DELIBERATE = [
     (r"alter configs broker, (one listener's bound|SASL)", "nobody here acts on it, and somebody would count on that"),
     (r"unregister the broker itself", "Kafka takes a running broker out of the metadata, and no partition has a leader until it is started again"),
     (r"describe features", "only what is served: no share or streams groups, eligible leader replicas"),
-    (r"update a feature that is none|versions of UPDATE_FEATURES", "there is one version of the metadata"),
     (r"versions of (ADD_RAFT_VOTER|REMOVE_RAFT_VOTER)", "the quorum is one node"),
     (r"versions of (ALTER_USER_SCRAM_CREDENTIALS|SASL_.*)", "there are no users"),
     (r"versions of ALTER_CLIENT_QUOTAS", "there are no quotas"),

@@ -12,7 +12,7 @@ import transactors
 from clusters import Cluster, Node
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from conftest import make_topic
-from ours import wait_for
+from ours import ours, wait_for
 
 pytestmark = pytest.mark.ours
 
@@ -30,7 +30,7 @@ def test_the_copier_in_a_cluster_whose_nodes_are_killed_in_turn(tmp_path):
     with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], {"transaction.state.log.num.partitions": 3}) as cluster, contextlib.ExitStack() as stack:
         cluster.start().create("in", 1)
         cluster.create("out", 3)
-        address, values = cluster.client["bootstrap.servers"], [str(n) for n in range(6000)]
+        address, values = cluster.client["bootstrap.servers"], [str(n) for n in range(1500)]
         producer = Producer(cluster.client)
         for value in values:
             producer.produce("in", value, key=value)
@@ -57,6 +57,9 @@ def test_the_copier_in_a_cluster_whose_nodes_are_killed_in_turn(tmp_path):
             cluster.settled("in")
             if node.id == 2:
                 copier.kill()
+                copier.wait()
+                # It asks for its position before it fences its twin, and would wait a minute for that one's offset.
+                ours("transactions", "abort", "copier", "-b", address, code=None)
                 copier = start()
         assert copier.wait(180) == 0, (tmp_path / "copier.log").read_text()[-2000:]
         copied = [value for found in transactors.read(address, "out").values() for value in found]

@@ -96,6 +96,8 @@ pub struct Memory {
     rebuilt: Vec<Weak<Vec<u8>>>,
     /// Bytes that count as rebuilt and held besides.
     pub rebuilt_elsewhere: usize,
+    /// Below this offset every log says that it was compacted.
+    pub first_dirty: i64,
     /// Reads from disk fail.
     pub spoiled: Vec<Spoiled>,
     events: Vec<StoreEvent>,
@@ -154,6 +156,11 @@ impl Memory {
     /// Seals the segment of a log.
     pub fn seal(&mut self, log: LogId) {
         self.events.push(StoreEvent::Sealed { log });
+    }
+
+    /// Has a log ask to be compacted.
+    pub fn ask_for_compaction(&mut self, log: LogId) {
+        self.events.push(StoreEvent::Uncompacted { log });
     }
 
     /// Moves what was stored so far out of memory.
@@ -420,7 +427,7 @@ impl Store for Memory {
     }
 
     fn first_dirty(&self, _: LogId) -> i64 {
-        0
+        self.first_dirty
     }
 
     fn size_bytes(&self, log: LogId) -> u64 {

@@ -266,10 +266,16 @@ fn a_record_that_is_late_holds_no_answer_for_long() {
 }
 
 #[test]
-fn an_id_is_described_once() {
+fn an_id_is_described_once_and_with_the_partitions_that_lack_their_marker() {
     each_rig(|rig| {
-        rig.init();
-        let answer = rig.ask(0, &DescribeTransactionsRequest { transactional_ids: vec![ID.into(); 3] });
-        assert_eq!(answer.transaction_states.len(), 1);
+        let producer = rig.init();
+        (0..2).for_each(|index| _ = rig.write(12, producer, index, 0, "a").unwrap());
+        let (store, log) = rig.log(1);
+        store.fence(log);
+        rig.end(5, producer, true).unwrap();
+        let states =
+            rig.ask(0, &DescribeTransactionsRequest { transactional_ids: vec![ID.into(); 3] }).transaction_states;
+        let shown: Vec<_> = states.iter().map(|it| (&*it.transaction_state, &it.topics[0].partitions[..])).collect();
+        assert_eq!(shown, [("PrepareCommit", &[1][..])]);
     });
 }

@@ -1,6 +1,8 @@
 //! Readers: where the stable part of a log ends, and what they are told of aborted records.
 
 use crate::rig::{Read, each_rig, fetch_request, read_of};
+use broker::Store;
+use protocol::ErrorCode;
 use protocol::messages::*;
 
 #[test]
@@ -89,5 +91,43 @@ fn a_transaction_whose_beginning_was_deleted_can_end() {
         rig.end(5, producer, false).unwrap();
         let read = rig.read(0, 2, true);
         assert_eq!((read.values.len(), read.last_stable_offset), (0, 4));
+    });
+}
+
+#[test]
+fn compaction_ends_at_what_is_open_and_readers_hear_of_aborted_records_until_it_has_been_there() {
+    each_rig(|rig| {
+        let mut producer = rig.init();
+        producer = rig.transact(producer, "a", false);
+        producer = rig.transact(producer, "b", false);
+        rig.write(12, producer, 0, 0, "open").unwrap();
+        for (first_dirty, aborted) in [(0, vec![0, 2]), (3, vec![2])] {
+            let (store, log) = rig.log(0);
+            store.first_dirty = first_dirty;
+            store.ask_for_compaction(log);
+            rig.flush();
+            let (store, log) = rig.log(0);
+            assert_eq!(store.compaction_of(log), Some(&(4, vec![4])));
+            assert_eq!(rig.read(0, 0, true).aborted, Some(aborted));
+        }
+    });
+}
+
+#[test]
+fn a_partition_whose_snapshot_is_not_understood_is_neither_read_nor_written_nor_compacted() {
+    each_rig(|rig| {
+        let producer = rig.init();
+        let producer = rig.transact(producer, "a", false);
+        let (store, log) = rig.log(0);
+        store.put_snapshot(log, 2, vec![99]);
+        rig.restart();
+        let fetched = rig.ask(12, &fetch_request(0, 0, true)).responses[0].partitions[0].error_code;
+        assert_eq!(fetched, ErrorCode::KafkaStorageError.code());
+        assert_eq!(rig.write(12, producer, 0, 0, "b"), Err(ErrorCode::KafkaStorageError));
+        let (store, log) = rig.log(0);
+        store.ask_for_compaction(log);
+        rig.flush();
+        let (store, log) = rig.log(0);
+        assert_eq!(store.compaction_of(log), None);
     });
 }

@@ -103,6 +103,12 @@ impl Rig {
         self.world.advance(1);
     }
 
+    /// The storage that has `t-<index>`, and that log.
+    pub(crate) fn log(&mut self, index: i32) -> (&mut Memory, broker::LogId) {
+        let (shard, log) = self.world.log_of(self.world.brokers[0].image().topic("t").unwrap().id, index);
+        (self.world.brokers[shard].store_mut(), log)
+    }
+
     /// Flushes once, and lets all follow that does without another flush.
     pub(crate) fn flush(&mut self) {
         self.world.run();

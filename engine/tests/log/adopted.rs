@@ -98,3 +98,22 @@ fn a_snapshot_from_before_the_log_was_read_whole_is_not_believed() {
     assert_eq!(after_a_snapshot(true), (Some((6, b"state".to_vec())), vec![]));
     assert_eq!(after_a_snapshot(false), (None, vec![0, 1, 2, 3, 4, 5]));
 }
+
+/// An owner takes a number that has risen for a pass, and forgets what was aborted below it.
+#[test]
+fn kafkas_word_of_what_is_clean_does_not_rise_with_the_log() {
+    let world = world(5);
+    kafka_folder(&world);
+    world.write_file("/data/cleaner-offset-checkpoint", b"0\n1\nt 0 1000\n").unwrap();
+    let first_dirty = [0, 1].map(|_| {
+        let mut rig = boot(&world, LogLimits { clean_backoff_ms: None, checkpoint_ms: 1, ..often() });
+        let id = rig.logs["t-0"];
+        append_key(&mut rig, id, "x", Some(b"v"));
+        rig.pass(100);
+        let first_dirty = rig.set().first_dirty(id);
+        drop(rig);
+        world.kill();
+        first_dirty
+    });
+    assert_eq!(first_dirty, [6, 0]);
+}

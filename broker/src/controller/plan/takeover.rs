@@ -393,6 +393,18 @@ mod tests {
     }
 
     #[test]
+    fn producer_ids_that_only_a_coordinator_may_know_are_passed() {
+        for (name, next) in [("t", 5_000), (TRANSACTIONS_TOPIC, 4_294_972_000)] {
+            let mut plan = empty();
+            plan.take_over_all(
+                &TakeOver { topics: vec![found(name, ID, &[Some(0)])], ..TakeOver::default() },
+                Some(4_200),
+            );
+            assert_eq!(plan.image().next_producer_id(), next);
+        }
+    }
+
+    #[test]
     fn what_was_deleted_here_does_not_come_back_from_kafkas_metadata() {
         let take_over = || TakeOver { kafka: kafka(&[("t", ID, &[])]), ..TakeOver::default() };
         let mut plan = empty();

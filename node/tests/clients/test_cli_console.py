@@ -129,6 +129,8 @@ def test_a_broker_that_restarts_loses_and_doubles_nothing(topic_name):
                 producer.stdin.write(b"%d\n" % i)
                 producer.stdin.flush()
                 if i in (80, 160):
+                    # A command that finds no broker at its start ends.
+                    wait_for(lambda: consumer.lines)
                     broker.kill()
                     broker.start()
                 time.sleep(0.004)

@@ -126,7 +126,8 @@ fn end(
     let go_on = Decision::Answer(Ok(Told::Producer(known.producer_id, known.epoch)));
     let is_repeated =
         producer == (known.producer_id, known.epoch.wrapping_sub(1)) || known.has_replaced(producer, means.settings);
-    if bumps && is_repeated {
+    // If the last end has not raised the epoch, it was a twin's, and the epoch is that one's too.
+    if bumps && is_repeated && known.version >= BUMPS_SINCE {
         return match known.state {
             state if state == done && known.epoch <= means.settings.epoch_max => Ok(go_on),
             State::CompleteCommit => Err(ErrorCode::InvalidTxnState),

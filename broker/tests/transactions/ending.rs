@@ -279,3 +279,15 @@ fn an_id_is_described_once_and_with_the_partitions_that_lack_their_marker() {
         assert_eq!(shown, [("PrepareCommit", &[1][..])]);
     });
 }
+
+#[test]
+fn the_end_of_a_twins_transaction_is_not_taken_for_ones_own() {
+    each_rig(|rig| {
+        for (theirs, ours) in [(false, false), (false, true), (true, false), (true, true)] {
+            let (first, twin) = (rig.init(), rig.init());
+            rig.add(3, twin, &[0]);
+            rig.end(4, twin, theirs).unwrap();
+            assert_eq!(rig.end(5, first, ours), Err(ProducerFenced));
+        }
+    });
+}

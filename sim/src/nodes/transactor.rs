@@ -193,7 +193,9 @@ impl Producer {
                 return Ok(false);
             }
             for batch in 0..BATCHES {
-                let is_impatient = self.me.rng.below(30) == 0;
+                // Only in the first protocol and on a slow line can a marker of the same epoch overtake the coordinator's word.
+                let may_be_overtaken = !self.bumps && batch == 0 && self.me.scene.plan.has(Feature::OneWay);
+                let is_impatient = self.me.rng.below(if may_be_overtaken { 2 } else { 30 }) == 0;
                 if !self.write(key, attempt, batch, is_impatient).await? {
                     return Ok(false);
                 } else if is_impatient {

@@ -127,7 +127,8 @@ fn end(
     let is_repeated =
         producer == (known.producer_id, known.epoch.wrapping_sub(1)) || known.has_replaced(producer, means.settings);
     // If the last end has not raised the epoch, it was a twin's, and the epoch is that one's too.
-    if bumps && is_repeated && known.version >= BUMPS_SINCE {
+    let was_raised = known.version >= BUMPS_SINCE || (known.last_epoch >= 0 && known.last_epoch == producer.1);
+    if bumps && is_repeated && was_raised {
         return match known.state {
             state if state == done && known.epoch <= means.settings.epoch_max => Ok(go_on),
             State::CompleteCommit => Err(ErrorCode::InvalidTxnState),

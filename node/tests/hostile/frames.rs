@@ -244,7 +244,18 @@ fn tagged_fields_by_the_thousand() {
     let tags = [unknown_tags(COUNT, true), unknown_tags(COUNT, false)];
     // Tags that claim 2 GiB: of them, and of one's value.
     let lies = [vec![0xff, 0xff, 0xff, 0xff, 0x07], vec![1, 90, 0xff, 0xff, 0xff, 0xff, 0x07]];
-    send_all(&broker, &vec![frame(&tags[0]); 2 * AT_ONCE], "warm-up");
+    // The peak rises 2 MiB at a time with the first frames of these lengths, whatever is in them.
+    let nonsense = |at: usize| frame(&vec![0x7f; tags[at % 2].len() + at % 200]);
+    send_all(&broker, &(0..2_000).map(nonsense).collect::<Vec<_>>(), "warm-up");
+    // What the requests cost without tags is not judged here.
+    for served in served() {
+        let plain = |version: &i16| frame(&[header(served.key, *version), sample_body(&served, *version)].concat());
+        send_all(
+            &broker,
+            &served.versions.last().map(plain).map_or_else(Vec::new, |it| vec![it; 2 * AT_ONCE]),
+            "warm-up",
+        );
+    }
     let (before, mut nested) = (broker.peak_kib(), 0);
     for served in served() {
         let Some(version) = served.versions.iter().copied().rfind(|version| served.key.is_flexible(*version)) else {

@@ -39,9 +39,6 @@ pub const REFUSED_RECORDS_MAX: usize = 1_000;
 /// nothing else meanwhile.
 pub const RESTORED_BYTES_MAX: usize = 1 << 20;
 
-/// Milliseconds between two looks for expired producers (Kafka's `producer.id.expiration.check.interval.ms`).
-pub const PRODUCER_CHECK_INTERVAL_MS: u64 = 600_000;
-
 /// A fetch session that was not used, or that has lived, for this long may be evicted (Kafka's `FetchSession` eviction).
 pub const SESSION_EVICTION_MS: u64 = 120_000;
 

@@ -83,6 +83,7 @@ pub struct BrokerSettings {
     /// `max.incremental.fetch.session.cache.slots`, for all shards together.
     pub fetch_session_slots: usize,
     pub max_request_partition_size_limit: i32,
+    pub producer_id_expiration_check_interval_ms: u64,
     pub transaction_max_timeout_ms: i32,
     pub transaction_state_log_num_partitions: i32,
     pub transaction_state_log_replication_factor: i16,
@@ -134,6 +135,7 @@ impl BrokerSettings {
             fetch_max_bytes: at.number("fetch.max.bytes"),
             fetch_session_slots: at.number("max.incremental.fetch.session.cache.slots"),
             max_request_partition_size_limit: at.number("max.request.partition.size.limit"),
+            producer_id_expiration_check_interval_ms: at.number("producer.id.expiration.check.interval.ms"),
             transaction_max_timeout_ms: at.number("transaction.max.timeout.ms"),
             transaction_state_log_num_partitions: at.number("transaction.state.log.num.partitions"),
             transaction_state_log_replication_factor: at.number("transaction.state.log.replication.factor"),

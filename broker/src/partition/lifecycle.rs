@@ -7,7 +7,6 @@ use super::producers::Producers;
 use super::state::{Health, Partition, Role};
 use super::{METADATA_LOG, PartitionKey, Partitions, snapshot};
 use crate::io::Now;
-use crate::limits::PRODUCER_CHECK_INTERVAL_MS;
 use crate::store::{CompactionTerms, Home, LogId, LogSettings, LogSpec, Store, StoreEvent};
 use protocol::Uuid;
 use protocol::batch::ProducerBatch;
@@ -266,10 +265,11 @@ impl<S: Store> Partitions<S> {
 
     /// Forgets producers that were silent too long, now and then. `expiration_ms` is asked only when it is time to look.
     pub(crate) fn expire_producers(&mut self, now: Now, expiration_ms: impl FnOnce() -> Option<i64>) {
-        if now.mono_ms < self.producers_checked_ms + PRODUCER_CHECK_INTERVAL_MS {
+        if now.mono_ms < self.producers_checked_ms + self.settings.producer_id_expiration_check_interval_ms {
             return;
         }
         self.producers_checked_ms = now.mono_ms;
+        self.warn_of_late_transactions(now);
         let Some(expiration_ms) = expiration_ms() else { return };
         for partition in self.by_key.values_mut() {
             partition.producers.expire(now.wall_ms, expiration_ms);

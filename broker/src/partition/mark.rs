@@ -3,7 +3,7 @@
 use super::append::Outcome;
 use super::append_then::CallBack;
 use super::ask::{Acks, MarkAsk, PartTicket, Tell};
-use super::state::{Partition, Waiter, wait};
+use super::state::{Partition, Role, Waiter, wait};
 use super::transactions::Open;
 use super::{PartitionKey, Partitions};
 use crate::io::Now;
@@ -43,6 +43,29 @@ impl<S: Store> Partitions<S> {
         }
         wait(&mut partition.pending, end, Waiter::Marker(ticket));
         Outcome::Settled
+    }
+
+    /// Tells the operator of transactions that their coordinators should have ended long ago. One line speaks for all.
+    pub(super) fn warn_of_late_transactions(&self, now: Now) {
+        let settings = &self.settings;
+        let longest_ms = i64::from(settings.transaction_max_timeout_ms)
+            .saturating_add_unsigned(settings.producer_id_expiration_check_interval_ms);
+        let led = self.by_key.iter().filter(|(_, partition)| matches!(partition.role, Role::Leader(_)));
+        let mut late = led.flat_map(|(key, partition)| {
+            let producers = &partition.producers;
+            let is_late =
+                move |id| producers.seen_ms(id).is_none_or(|seen_ms| now.wall_ms.saturating_sub(seen_ms) > longest_ms);
+            producers.transactions.open().filter(move |(id, _)| is_late(*id)).map(move |it| (key, &partition.name, it))
+        });
+        if let Some((key, name, (producer_id, open))) = late.next() {
+            tracing::warn!(
+                others = late.count(),
+                "{name}-{}: the transaction of producer {producer_id} has outlived transaction.max.timeout.ms, and holds readers at \
+                 offset {}; run `ringlog transactions find-hanging`",
+                key.index,
+                open.first
+            );
+        }
     }
 
     /// The transactions that are open in a partition, by producer id.

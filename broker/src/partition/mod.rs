@@ -34,7 +34,7 @@ mod verify;
 pub use role::ReplicaState;
 
 use crate::io::{Now, ReadFault, ShardId};
-use crate::limits::{PARKED_RETRY_MS, PRODUCER_CHECK_INTERVAL_MS};
+use crate::limits::PARKED_RETRY_MS;
 use crate::replication::checkpoint::HighWatermarks;
 use crate::replication::throttle::Throttle;
 use crate::settings::BrokerSettings;
@@ -187,7 +187,7 @@ impl<S: Store> Partitions<S> {
         if !self.unsent.is_empty() || !self.progressed.is_empty() || self.wants_review {
             return now.mono_ms;
         }
-        let producers = self.producers_checked_ms + PRODUCER_CHECK_INTERVAL_MS;
+        let producers = self.producers_checked_ms + self.settings.producer_id_expiration_check_interval_ms;
         if self.parked.is_empty() { producers } else { producers.min(now.mono_ms + PARKED_RETRY_MS) }
     }
 

@@ -303,6 +303,11 @@ impl Producers {
         self.dropped.retain(|_, (seen_ms, ..)| now_ms.saturating_sub(*seen_ms) < expiration_ms);
     }
 
+    /// Wall clock of a producer's last append, in milliseconds.
+    pub(super) fn seen_ms(&self, producer_id: i64) -> Option<i64> {
+        self.by_id.get(&producer_id).map(|producer| producer.seen_ms)
+    }
+
     /// Every producer, by id.
     pub fn active(&self) -> impl Iterator<Item = Active> + '_ {
         let known = self.iter().map(|(producer_id, producer)| Active {

@@ -2,7 +2,7 @@
 
 use super::{BrokerKey, boolean, int, short};
 use crate::config::broker::Scope::{Cluster, Fixed};
-use crate::config::broker::why::{BUFFERS, HELD, RECOVERY, UNSTABLE};
+use crate::config::broker::why::{BUFFERS, HELD, UNSTABLE};
 use crate::config::value::Rule::{Any, Min};
 
 pub(super) const KEYS: &[BrokerKey] = &[
@@ -11,7 +11,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("add.partitions.to.txn.retry.backoff.ms", Some("20"), Min(1), Fixed)
         .unused(HELD, "First pause before a partition is added to a transaction again."),
     int("producer.id.expiration.check.interval.ms", Some("600000"), Min(1), Fixed)
-        .unused(RECOVERY, "How often is looked for idempotent producers to be forgotten."),
+        .used("How often is looked for idempotent producers to be forgotten, and for transactions that hang."),
     int("producer.id.expiration.ms", Some("86400000"), Min(1), Cluster)
         .used("Silence after which an idempotent producer is forgotten."),
     int("transaction.abort.timed.out.transaction.cleanup.interval.ms", Some("10000"), Min(1), Fixed)

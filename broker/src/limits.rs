@@ -22,6 +22,9 @@ pub const OPEN_TRANSACTIONS_MAX: usize = PRODUCERS_PER_PARTITION_MAX / 2;
 /// Batches of one producer that wait in a partition for its coordinator: five in flight, and those of connections that it gave up.
 pub const UNVERIFIED_BATCHES_MAX: usize = 4 * PRODUCER_BATCHES_MAX;
 
+/// Milliseconds by which a record's timestamp may be ahead of a cleaner's clock: Kafka's default `message.timestamp.after.max.ms`.
+pub const TIMESTAMP_LEAD_MS: i64 = 3_600_000;
+
 /// Bytes of one step of replaying an internal log.
 pub const REPLAY_STEP_BYTES: usize = 1 << 20;
 

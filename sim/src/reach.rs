@@ -36,6 +36,7 @@ pub const MARKS: &[&str] = &[
     "follower: a log was cut to its leader's",
     "leader: a fetch continued the one before it",
     "follower: a log began again at its leader's start",
+    "follower: a log was too old to go on from",
     "follower: a damaged replica was copied anew",
     "quorum: a node took its leader's snapshot",
     "partition: a marker overtook a coordinator's answer",

@@ -32,6 +32,8 @@ pub struct AppendRules {
     pub log_append_time: bool,
     /// Every record needs a key: the topic is compacted.
     pub keys_required: bool,
+    /// `delete.retention.ms`: so long, at least, a leader keeps what a follower must not miss.
+    pub delete_retention_ms: i64,
     /// Recompress to this codec and level; `None` keeps the producer's.
     pub codec: Option<(Codec, Option<i32>)>,
 }
@@ -56,6 +58,7 @@ impl AppendRules {
             after_max_ms: settings.message_timestamp_after_max_ms,
             log_append_time: settings.message_timestamp_type == TimestampType::LogAppendTime,
             keys_required: settings.cleanup_policy.compact,
+            delete_retention_ms: settings.delete_retention_ms,
             codec,
         }
     }
@@ -70,6 +73,7 @@ impl Default for AppendRules {
             after_max_ms: 3_600_000,
             log_append_time: false,
             keys_required: false,
+            delete_retention_ms: 86_400_000,
             codec: None,
         }
     }

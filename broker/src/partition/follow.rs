@@ -5,11 +5,11 @@ use super::producers::Producers;
 use super::state::{Partition, Role};
 use super::{PartitionKey, Partitions};
 use crate::io::{Now, Timer};
-use crate::limits::FETCH_PAUSE_MS;
+use crate::limits::{FETCH_PAUSE_MS, TIMESTAMP_LEAD_MS};
 use crate::replication::session::{is_setback, place};
-use crate::store::{AppendRefused, Store, VerbatimRefused};
+use crate::store::{AppendRefused, LogOffsets, Store, VerbatimRefused};
 use protocol::ErrorCode;
-use protocol::batch::{ProducerBatch, iter_batches};
+use protocol::batch::{BatchView, ProducerBatch, iter_batches};
 use protocol::messages::fetch::{FetchPartition, PartitionData};
 
 /// A follower's state in one leader epoch.
@@ -21,6 +21,8 @@ pub(crate) struct Follower {
     told: i64,
     /// The leader's start, where that lies within the batch that this empty log is to begin with.
     first_offset: i64,
+    /// All of its log is from this leader, and it has not caught up since it was empty.
+    is_copying: bool,
     /// The last pause; 0 while all goes well.
     pause_ms: u64,
     paused_until_ms: u64,
@@ -213,7 +215,22 @@ fn take<S: Store>(
         } else if offsets.start == offsets.end && (0..offsets.end).contains(&batch.base_offset()) {
             return begin_again(store, partition, batch.base_offset(), offsets.end);
         }
+        if offsets.end < answer.high_watermark && may_miss_removals(store, partition, &batch, now) {
+            marks::reached!("follower: a log was too old to go on from");
+            let (name, index, start) = (partition.name.clone(), answer.partition_index, answer.log_start_offset.max(0));
+            begin_again(store, partition, start, start)?;
+            tracing::warn!(
+                "{name}-{index} is copied anew: it ends at offset {}, and behind that its leader may have compacted tombstones \
+                 or markers away (delete.retention.ms)",
+                offsets.end
+            );
+            return Ok(());
+        }
         store.append_verbatim(partition.log, &batch)?;
+        if let Role::Follower(follower) = &mut partition.role {
+            let is_behind = batch.next_offset() < answer.high_watermark;
+            follower.is_copying = is_behind && (follower.is_copying || offsets.start == offsets.end);
+        }
         partition.offsets.end = batch.next_offset();
         if let Some(noted) = ProducerBatch::of(&batch)
             && !marks::planted!("follower: learn no producers")
@@ -223,6 +240,22 @@ fn take<S: Store>(
         }
     }
     Ok(())
+}
+
+/// Whether compaction may have taken a tombstone or a marker out of `next`, or from before it, that this log needs: without it a deleted
+/// key would come back, or an aborted transaction count as part of its producer's next.
+///
+/// Our replicas keep both while another is out of sync. That does not help a disk that went back in time, a copy that was begun from
+/// another leader, or a follower of Kafka. What is missing was written after all that this log has, and stayed `delete.retention.ms`.
+fn may_miss_removals<S: Store>(store: &S, partition: &Partition<S::Chunk>, next: &BatchView<'_>, now: Now) -> bool {
+    let LogOffsets { start, end, .. } = partition.offsets;
+    let is_thinned = i64::from(next.record_count()) < next.next_offset() - end;
+    if !is_thinned || start == end || matches!(partition.role, Role::Follower(Follower { is_copying: true, .. })) {
+        return false;
+    }
+    let age_ms = store.max_timestamp(partition.log).map(|(newest_ms, _)| now.wall_ms.saturating_sub(newest_ms));
+    let safe_ages_ms = -TIMESTAMP_LEAD_MS..partition.rules.delete_retention_ms.saturating_sub(TIMESTAMP_LEAD_MS);
+    !age_ms.is_some_and(|ms| safe_ages_ms.contains(&ms)) && !marks::planted!("follower: go on from a log of any age")
 }
 
 /// Empties the log, which then starts at `start`; the leader is asked for `first_offset`.

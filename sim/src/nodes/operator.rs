@@ -127,7 +127,7 @@ pub(super) async fn create(me: &mut Actor, name: &'static str) -> Checked {
         configs.extend([
             ("cleanup.policy", "compact"),
             ("min.cleanable.dirty.ratio", "0.1"),
-            ("delete.retention.ms", "500"),
+            ("delete.retention.ms", me.pick(&["500", "31536000000"])),
         ]);
     } else if me.scene.plan.has(Feature::Retention) && name != LEDGER_TOPIC && me.rng.coin() {
         configs.push(("retention.bytes", me.pick(&["1", "20000"])));

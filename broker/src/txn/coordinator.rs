@@ -292,7 +292,15 @@ impl TxnCoordinator {
         }
         let means = &mut Means { settings: &self.settings, ids: &mut self.ids, now_ms: self.now.wall_ms };
         let answer = match decide(known, &asked.request, means) {
-            Decision::Answer(answer) => answer,
+            Decision::Answer(answer) => {
+                // A producer dies of a refusal and believes a commit, so neither may come from a coordinator of yesterday, which can
+                // commit no record. That a partition is in the open transaction is asked too often for that.
+                let is_routine = matches!(&answer, Ok(Told::Missing(missing)) if missing.is_empty());
+                if self.settings.may_be_deposed && !is_routine && !marks::planted!("coordinator: refuse from memory") {
+                    self.write(id, known.cloned());
+                }
+                answer
+            }
             Decision::Write(next, told) => {
                 self.write(id, Some(next));
                 Ok(told)

@@ -15,6 +15,8 @@ pub(crate) struct TxnSettings {
     pub(crate) expiration_interval_ms: u64,
     /// The highest epoch that a producer gets.
     pub(crate) epoch_max: i16,
+    /// Another node may have become the coordinator without this one's knowledge.
+    pub(crate) may_be_deposed: bool,
     /// The level of `transaction.version`.
     pub(crate) level: i16,
 }
@@ -28,6 +30,7 @@ impl TxnSettings {
             abort_interval_ms: settings.transaction_abort_timed_out_transaction_cleanup_interval_ms.max(1),
             expiration_interval_ms: settings.transaction_remove_expired_transaction_cleanup_interval_ms.max(1),
             epoch_max: settings.producer_epoch_max,
+            may_be_deposed: settings.cluster.is_some(),
             level: 0,
         }
     }

@@ -124,6 +124,7 @@ pub const PLANTED: &[&str] = &[
     "coordinator: send each marker once",
     "coordinator: call staged offsets stable",
     "coordinator: count the offsets of an aborted transaction",
+    "coordinator: let a staged offset win by its marker",
 ];
 
 /// The features that bring a bug of several nodes about. Few seeds have all of them, and other faults then get in the way.
@@ -138,9 +139,9 @@ const SETTINGS: &[(&str, &[Feature])] = {
         ("follower: take an answer for another offset", &[Tails, Elections, FullDisk]),
         ("follower: remember batches that were cut", &[Elections, Relay, Partitions]),
         ("follower: stay below its leader's start", &[Retention, Reassignments, DeleteRecords]),
+        ("follower: go on from a log of any age", &[Transactions, Compaction, Yesterday]),
         ("follower: take its whole log for committed at a start", &[Tails, Relay]),
         ("leader: keep a log that its coordinator cannot read", &[Commits, Elections, Restart, DiskErrors]),
-        ("follower: go on from a log of any age", &[Transactions, Compaction, Yesterday]),
         ("leader: commit without a follower that is joining", &[Reassignments, OneWay, SlowDisk]),
         ("leader: commit with too few in sync", &[Tails, MinIsr, Kill, Partitions]),
         ("leader: propose a follower that is behind", &[Reassignments, Throttles]),
@@ -162,11 +163,12 @@ const SETTINGS: &[(&str, &[Feature])] = {
         ("partition: forget the aborted transactions at a start", &[Transactions, Restart]),
         ("coordinator: abort without raising the epoch", &[Transactions]),
         ("coordinator: answer before the record is durable", &[Transactions, Relay, Blackout]),
-        ("coordinator: send no markers after a start", &[Transactions, Elections, Relay]),
         ("coordinator: refuse from memory", &[Transactions, Partitions, Pause, OneWay]),
+        ("coordinator: send no markers after a start", &[Transactions, Elections, Relay]),
         ("coordinator: send each marker once", &[Transactions, Elections, Relay]),
         ("coordinator: call staged offsets stable", &[Transactions, SlowDisk]),
         ("coordinator: count the offsets of an aborted transaction", &[Transactions]),
+        ("coordinator: let a staged offset win by its marker", &[Transactions]),
     ]
 };
 

@@ -136,7 +136,9 @@ impl Offsets {
     pub(crate) fn restore(&mut self, at: TopicPartition, committed: Committed) {
         let slot = self.slot_or_new(at);
         slot.durable = Some(committed);
-        slot.staged.clear();
+        if !marks::planted!("coordinator: let a staged offset win by its marker") {
+            slot.staged.clear();
+        }
     }
 
     /// The same, of one in a transaction.

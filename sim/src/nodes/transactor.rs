@@ -2,12 +2,14 @@
 
 use super::actor::Actor;
 use super::ledger::{self, Attempt, BATCHES, LEDGER_TOPIC};
+use super::operator::LASTING_TOPIC;
 use super::plan::Feature;
 use super::truth::{Checked, ensure};
 use broker::PartitionKey;
 use protocol::batch::BatchBuilder;
 use protocol::client::Api;
 use protocol::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
+use protocol::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::offset_fetch::OffsetFetchRequestTopic;
 use protocol::messages::produce::{PartitionProduceData, TopicProduceData};
 use protocol::messages::txn_offset_commit::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
@@ -38,15 +40,19 @@ struct Producer {
     producer_id: i64,
     epoch: i16,
     sequences: BTreeMap<PartitionKey, i32>,
+    /// Requests may arrive long after their senders have given up.
+    may_be_late: bool,
+    /// An offset of its last transaction that a plain commit has replaced.
+    replaced: Option<i64>,
 }
 
 /// Runs until the end of the story, and leaves no transaction open.
 pub(super) async fn count(me: Actor, id: &'static str) -> Checked {
-    let mut it = Producer { me, id, bumps: true, producer_id: -1, epoch: -1, sequences: BTreeMap::new() };
-    // In the first protocol a marker that comes late ends the next transaction of its epoch, in Kafka too.
     let may_be_late = [Feature::Pause, Feature::Partitions, Feature::OneWay, Feature::Resets]
         .into_iter()
-        .any(|fault| it.me.scene.plan.has(fault));
+        .any(|fault| me.scene.plan.has(fault));
+    let sequences = BTreeMap::new();
+    let mut it = Producer { me, id, bumps: true, producer_id: -1, epoch: -1, sequences, may_be_late, replaced: None };
     loop {
         let pause_ms = it.me.pick(&[50, 1_500]);
         it.me.sleep_about(pause_ms).await;
@@ -57,6 +63,7 @@ pub(super) async fn count(me: Actor, id: &'static str) -> Checked {
         } else if is_ending {
             return Ok(());
         }
+        // In the first protocol a marker that comes late ends the next transaction of its epoch, in Kafka too.
         while !it.me.scene.is_ending.get() && it.transact().await? && (it.bumps || !may_be_late) {
             let gap_ms = it.me.pick(&[1, 200]);
             it.me.sleep_about(gap_ms).await;
@@ -69,7 +76,7 @@ pub(super) async fn offsets(me: &mut Actor) -> Checked<BTreeMap<&'static str, i6
     let mut offsets = BTreeMap::new();
     for id in IDS {
         for _ in 0..100 {
-            if let Some(offset) = read_offset(me, id).await? {
+            if let Some(offset) = read_offset(me, id, LEDGER_TOPIC).await? {
                 offsets.insert(id, offset);
                 break;
             }
@@ -81,11 +88,11 @@ pub(super) async fn offsets(me: &mut Actor) -> Checked<BTreeMap<&'static str, i6
 }
 
 /// `None` where it cannot be said now.
-async fn read_offset(me: &mut Actor, id: &'static str) -> Checked<Option<i64>> {
+async fn read_offset(me: &mut Actor, id: &'static str, topic: &'static str) -> Checked<Option<i64>> {
     let Some(from) = find(me, id, To::Group).await? else { return Ok(None) };
     // As in Kafka, a coordinator that has not heard of its successor answers with what it has.
     let is_current = me.scene.node(from).version() >= me.scene.image().version();
-    let topics = Some(vec![OffsetFetchRequestTopic { name: LEDGER_TOPIC.into(), partition_indexes: vec![0] }]);
+    let topics = Some(vec![OffsetFetchRequestTopic { name: topic.into(), partition_indexes: vec![0] }]);
     let request = OffsetFetchRequest { group_id: id.into(), topics, require_stable: true, ..Default::default() };
     let Some(answer) = me.ask(from, 7, &request).await? else { return Ok(None) };
     let answer = answer.read::<OffsetFetchRequest<'_>>(WHO)?;
@@ -117,8 +124,11 @@ impl Producer {
         mut read: impl FnMut(Q::Response<'_>) -> i16,
     ) -> Checked<bool> {
         use ErrorCode as Code;
-        for _ in 0..TRIES {
-            if let Some(node) = find(&mut self.me, self.id, to).await? {
+        for tried in 0..TRIES {
+            // As if a broker that is cut off had named the coordinator of yesterday.
+            let is_misled = tried == 0 && matches!(to, To::Coordinator) && self.me.rng.coin();
+            let node = if is_misled { Some(self.me.any_node()) } else { find(&mut self.me, self.id, to).await? };
+            if let Some(node) = node {
                 let answer = self.me.ask(node, version, request).await?;
                 let code = answer.map(|answer| answer.read::<Q>(WHO).map(&mut read)).transpose()?;
                 let code = code.map(|code| Code::try_from(code).unwrap_or(Code::UnknownServerError));
@@ -178,10 +188,14 @@ impl Producer {
 
     /// One transaction; false if the producer has to begin anew.
     async fn transact(&mut self) -> Checked<bool> {
-        let Some(number) = read_offset(&mut self.me, self.id).await? else {
+        let Some(number) = read_offset(&mut self.me, self.id, LEDGER_TOPIC).await? else {
             self.me.sleep_about(20).await;
             return Ok(self.me.rng.below(20) > 0);
         };
+        if let Some(replaced) = self.replaced.take() {
+            let read = read_offset(&mut self.me, self.id, LASTING_TOPIC).await?;
+            ensure!(read != Some(replaced), "commit lost: {} has {replaced} again, which was replaced", self.id);
+        }
         let attempt = self.me.scene.attempts.borrow().len();
         self.me.scene.attempts.borrow_mut().push(Attempt { id: self.id, number, may_count: false, counts: false });
         tracing::info!("{} tries number {number} as attempt {attempt}", self.id);
@@ -203,7 +217,10 @@ impl Producer {
                 }
             }
         }
-        if !self.commit_offset(number + 1).await? {
+        if !self.commit_offset(LEDGER_TOPIC, number + 1).await? {
+            return Ok(false);
+        }
+        if !self.may_be_late && self.me.rng.below(4) == 0 && !self.replace_offset(2 * attempt as i64 + 1).await? {
             return Ok(false);
         }
         let is_commit = self.me.rng.below(3) > 0;
@@ -259,7 +276,18 @@ impl Producer {
         Ok(true)
     }
 
-    async fn commit_offset(&mut self, committed_offset: i64) -> Checked<bool> {
+    /// Commits an offset in the transaction, and then the next one outside of it. The later one counts, whenever the marker comes.
+    async fn replace_offset(&mut self, staged: i64) -> Checked<bool> {
+        let partitions = vec![OffsetCommitRequestPartition { committed_offset: staged + 1, ..Default::default() }];
+        let topics = vec![OffsetCommitRequestTopic { name: LASTING_TOPIC.into(), partitions, ..Default::default() }];
+        let request = OffsetCommitRequest { group_id: self.id.into(), topics, ..Default::default() };
+        let is_replaced = self.commit_offset(LASTING_TOPIC, staged).await?
+            && self.call(To::Group, 8, &request, |it| it.topics[0].partitions[0].error_code).await?;
+        self.replaced = is_replaced.then_some(staged);
+        Ok(is_replaced)
+    }
+
+    async fn commit_offset(&mut self, topic: &'static str, committed_offset: i64) -> Checked<bool> {
         let (transactional_id, group_id, producer_id, producer_epoch) =
             (self.id.into(), self.id.into(), self.producer_id, self.epoch);
         let add = AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id };
@@ -267,7 +295,7 @@ impl Producer {
             return Ok(false);
         }
         let partitions = vec![TxnOffsetCommitRequestPartition { committed_offset, ..Default::default() }];
-        let topics = vec![TxnOffsetCommitRequestTopic { name: LEDGER_TOPIC.into(), partitions }];
+        let topics = vec![TxnOffsetCommitRequestTopic { name: topic.into(), partitions }];
         let AddOffsetsToTxnRequest { transactional_id, group_id, .. } = add;
         let request = TxnOffsetCommitRequest {
             transactional_id,

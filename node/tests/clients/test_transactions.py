@@ -1,8 +1,16 @@
 """Transactional producers of every client, and what readers of both isolation levels get of them."""
+import contextlib
+import socket
+import struct
+import subprocess
+
 import pytest
+import raw
+import servers
 import transactors
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
-from ours import wait_for
+from conftest import make_topic
+from ours import ours, wait_for
 
 
 @pytest.mark.parametrize("client", ["confluent", "kafka_python", "aiokafka", "kafkajs", "java"])
@@ -65,3 +73,75 @@ def test_transactions_that_lie_between_each_other(broker, topic):
             (producers[at].commit_transaction if commits[at] else producers[at].abort_transaction)(60)
             producers[at].begin_transaction()
     wait_for(lambda: transactors.read(broker.address, topic)[0] == expected)
+
+
+@pytest.mark.ours
+def test_the_log_names_a_transaction_that_nobody_ends():
+    settings = {"transaction.max.timeout.ms": 1000, "producer.id.expiration.check.interval.ms": 200,
+                "transaction.abort.timed.out.transaction.cleanup.interval.ms": 600_000}
+    with contextlib.ExitStack() as stack:
+        broker = servers.Ringlog(settings=settings)
+        stack.callback(broker.stop)
+        make_topic(broker, "held", 1)
+        producer = begun(broker, "slow", **{"transaction.timeout.ms": 1000})
+        write(producer, "held", "open")
+        wait_for(lambda: "outlived transaction.max.timeout.ms, and holds readers at offset 0" in broker.log_path.read_text())
+
+
+@pytest.mark.ours
+def test_a_full_disk_in_the_middle_holds_readers_until_there_is_room(tmp_path):
+    image, disk = tmp_path / "image", tmp_path / "disk"
+    disk.mkdir()
+    if subprocess.run(f"truncate -s 96M {image} && mkfs.ext4 -q -m 0 {image} && mount -o loop {image} {disk}", shell=True, check=False).returncode:
+        pytest.skip("a file system of its own on a loop device needs root")
+    with contextlib.ExitStack() as stack:
+        stack.callback(subprocess.run, ["umount", "-l", disk], check=False)
+        (tmp_path / "data").symlink_to(disk)
+        broker = servers.Ringlog(data=tmp_path / "data", settings={"transaction.state.log.num.partitions": 1})
+        stack.callback(broker.stop)
+        make_topic(broker, "filled", 1)
+        producer, plain = begun(broker, "filler"), Producer({"bootstrap.servers": broker.address, "retries": 0, "log_level": 0})
+        write(producer, "filled", "aborted")
+        write(plain, "filled", "behind")
+        subprocess.run(["dd", "if=/dev/zero", f"of={disk}/ballast", "bs=64k", "conv=fsync"], capture_output=True, check=False)
+        errors = []
+        while not any(errors):
+            assert len(errors) < 200, "the disk does not fill"
+            plain.produce("filled", "x" * 500_000, on_delivery=lambda error, _: errors.append(error))
+            plain.flush(60)
+        assert errors[-1].code() == KafkaError.KAFKA_STORAGE_ERROR
+        producer.abort_transaction(60)
+        assert "PrepareAbort" in ours("transactions", "describe", "filler", "-b", broker.address).out.decode()
+
+        (disk / "ballast").unlink()
+        producer.begin_transaction()
+        write(producer, "filled", "committed")
+        producer.commit_transaction(60)
+        assert [value for value in transactors.read(broker.address, "filled", partitions=1)[0] if len(value) < 100] == ["behind", "committed"]
+
+
+@pytest.mark.ours
+def test_100_000_ids_outlive_a_kill():
+    def init_all(names):
+        """Producer id and epoch of each. A thousand requests are under way at a time."""
+        told = []
+        with socket.create_connection(("127.0.0.1", broker.port), 60) as sock:
+            for first in range(0, len(names), 1000):
+                bodies = [struct.pack(">hhih", 22, 1, 7, -1) + raw.string(name) + struct.pack(">i", 60_000) for name in names[first:first + 1000]]
+                sock.sendall(b"".join(struct.pack(">i", len(body)) + body for body in bodies))
+                told += [answer[3:] for answer in struct.iter_unpack(">iiihqh", raw.receive(sock, 24 * len(bodies)))]
+        assert {code for code, _, _ in told} == {0}
+        return [(producer_id, epoch) for _, producer_id, epoch in told]
+
+    with contextlib.ExitStack() as stack:
+        broker = servers.Ringlog(settings={"transaction.state.log.num.partitions": 1})
+        stack.callback(broker.stop)
+        names = [f"id-{n}" for n in range(100_000)]
+        begun(broker, "first")
+        before = init_all(names)
+        assert len(set(before)) == len(names)
+        broker.kill()
+        broker.start()
+        begun(broker, "first")
+        assert init_all(names[::100]) == [(producer_id, epoch + 1) for producer_id, epoch in before[::100]]
+        assert ours("transactions", "list", "-b", broker.address).out.decode().count("id-") == len(names)

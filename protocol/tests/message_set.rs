@@ -229,6 +229,17 @@ fn a_set_ends_where_the_limits_end_it() {
     assert_eq!(convert(&gzip, &no_room), Down::default());
 }
 
+#[test]
+fn a_reader_gets_past_a_batch_whose_last_records_were_compacted() {
+    for codec in [Codec::None, Codec::Gzip] {
+        let mut thinned = batch(codec, 0);
+        // Its last offset is 9, and that of its last record 2.
+        thinned[23..27].copy_from_slice(&9_i32.to_be_bytes());
+        let behind = DownRules { from: 3, ..down_rules(Magic::V1) };
+        assert_eq!(convert(&thinned, &behind), Down { set: Vec::new(), next_offset: Some(10) }, "{codec:?}");
+    }
+}
+
 /// One message of `magic`, checksum included.
 fn message(magic: u8, attributes: u8, offset: i64, key: Option<&[u8]>, value: Option<&[u8]>) -> Vec<u8> {
     let mut body = vec![magic, attributes];

@@ -133,6 +133,10 @@ impl Writer<'_> {
         let Some(inner) = Inner { batch, codec, magic, room }.compress(&self.rules.limits)? else {
             return Ok(Step::Full);
         };
+        // Compaction has taken the rest of the batch: the client would ask for the same again.
+        if inner.last_offset < self.rules.from {
+            return Ok(Step::On);
+        }
         let message = Message {
             offset: inner.last_offset,
             magic,

@@ -29,6 +29,11 @@ use std::collections::BTreeMap;
 /// How long a member may be silent, in milliseconds.
 const SESSION_MS: i32 = 3_000;
 
+/// Until when a member counts that was heard at `sent` or later. The broker's clock drops what is less than a millisecond.
+fn session_end(sent: Mono) -> Mono {
+    sent.plus_millis(SESSION_MS as u64 - 1)
+}
+
 /// How far a member is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
@@ -340,6 +345,7 @@ impl Member {
                     self.id.clear();
                 }
             }
+            Ok(ErrorCode::UnknownTopicOrPartition) if ctx.truth.topics[self.topic].standing != Standing::Exists => {}
             // The coordinator is still reading its log, or its topic is being made.
             Ok(
                 ErrorCode::CoordinatorLoadInProgress | ErrorCode::CoordinatorNotAvailable | ErrorCode::NotCoordinator,

@@ -1,7 +1,7 @@
 //! How a member of the classic protocol joins a generation, and what its leader gives to whom.
 
 use super::embedded::{self, assigned};
-use super::{Member, SESSION_MS, State};
+use super::{Member, SESSION_MS, State, session_end};
 use crate::cluster::remote::Ctx;
 use crate::cluster::truth::Part;
 use crate::cluster::violation::Violation;
@@ -113,7 +113,7 @@ impl Member {
     }
 
     fn holds(&mut self, ctx: &mut Ctx<'_>, parts: &[Part]) -> Result<(), Violation> {
-        let until = self.sent.plus_millis(SESSION_MS as u64);
+        let until = session_end(self.sent);
         ctx.truth.group(&self.group).holds(&self.group, &self.id, parts, until, ctx.now)
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! It lies now and then: a heartbeat of an epoch that nobody was told, a commit of a partition that it gave up.
 
-use super::{Member, SESSION_MS, State};
+use super::{Member, SESSION_MS, State, session_end};
 use crate::cluster::remote::Ctx;
 use crate::cluster::truth::Part;
 use crate::cluster::violation::Violation;
@@ -119,7 +119,7 @@ impl Member {
             return Err(Violation::Zombie { group, old, current });
         }
         modern.missed = false;
-        let until = modern.sent.plus_millis(SESSION_MS as u64);
+        let until = session_end(modern.sent);
         let (topic, group) = (self.topic, self.group.clone());
         self.take_share(&told, ctx.truth.topics[topic].partitions.len() as i32);
         let later = self.modern.iter().flat_map(|modern| &modern.unannounced);

@@ -7,6 +7,7 @@ mod drive;
 mod drivers;
 mod groups;
 mod host;
+mod transactions;
 
 use clap::{Parser, Subcommand};
 
@@ -23,6 +24,8 @@ enum Cmd {
     Produce(drive::Produce),
     /// Commit offsets, each connection for a group of its own.
     Commit(drive::Commit),
+    /// Commit transactions of 10 records over 3 partitions, one right after the other.
+    Transact(transactions::Transact),
     /// One group: measure how long it takes to come to rest after a member joins or leaves.
     Settle(groups::Groups),
     /// Groups whose members only say that they live.
@@ -50,6 +53,7 @@ impl Cli {
         match self.command {
             Cmd::Produce(args) => args.produce(),
             Cmd::Commit(args) => args.run(),
+            Cmd::Transact(args) => args.run(),
             Cmd::Settle(args) => args.settle(),
             Cmd::Live(args) => args.live(),
             Cmd::Fetch(args) => args.run(),

@@ -27,6 +27,8 @@ public final class Transacting {
         for (int n = 0; n < threads; n++) {
             String id = "bench-" + n;
             new Thread(() -> transact(id, args[3].equals("producers"))).start();
+            // Beside all producers the JIT compiler would get next to nothing of the one core.
+            if (n == 1) Thread.sleep(1_000 * Long.parseLong(args[1]));
         }
         if (args[3].equals("seen")) new Thread(Transacting::read).start();
         if (args[3].equals("streams")) countWords(args[4]);
@@ -34,7 +36,7 @@ public final class Transacting {
             if (waited > 1_200) throw new IllegalStateException("nothing is done after two minutes");
             Thread.sleep(100);
         }
-        Thread.sleep(1_000 * Long.parseLong(args[1]));
+        Thread.sleep((threads > 2 ? 250 : 1_000) * Long.parseLong(args[1]));
         System.out.println("begin");
         LATENCIES.clear();
         long done = DONE.sum(), begin = System.nanoTime(), cpu = cpu();

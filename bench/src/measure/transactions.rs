@@ -1,15 +1,40 @@
-//! Transactions by Kafka's Java clients, on the load's core. `Transacting.java` drives them.
+//! Transactions on the load's core: by Kafka's Java clients, which `Transacting.java` drives, or by our generator.
 
+use super::drive::flags;
 use super::{Job, MeasureError};
+use crate::peers::Broker;
 use crate::scenario::TransactionWork;
+use crate::transactors::PARTITIONS;
 use serde_json::Value;
 
-const PARTITIONS: i32 = 3;
+/// So many times a JVM's usual warm-up. The client's compiler shares one core with it, and is busy for half a minute.
+const WARM_UPS: u64 = 2;
 
 pub(super) fn run(job: &Job<'_>, work: TransactionWork) -> Result<Value, MeasureError> {
     let broker = job.start()?;
     job.topic(&broker, "in", PARTITIONS, None)?;
     job.topic(&broker, "out", PARTITIONS, None)?;
+    match work {
+        TransactionWork::Producers(count) => by_java(job, &broker, &["producers", &count.to_string()]),
+        TransactionWork::Seen => by_java(job, &broker, &["seen"]),
+        TransactionWork::Streams => {
+            by_java(job, &broker, &["streams", &broker.folder().join("streams").display().to_string()])
+        }
+        TransactionWork::LightProducers(count) => {
+            let timing = job.timing();
+            let warm_s = if job.is_jvm() { timing.warm_jvm_max_s } else { timing.warm_s };
+            let words = flags(&[
+                ("--topic", "in".to_owned()),
+                ("--producers", count.to_string()),
+                ("--warm-up", warm_s.to_string()),
+                ("--seconds", timing.seconds.to_string()),
+            ]);
+            job.drive(&broker, &[vec!["transact".to_owned()], words].concat())
+        }
+    }
+}
+
+fn by_java(job: &Job<'_>, broker: &Broker, work: &[&str]) -> Result<Value, MeasureError> {
     let source = broker.folder().join("Transacting.java");
     std::fs::write(&source, include_str!("Transacting.java"))
         .map_err(|error| MeasureError::Load { program: source.display().to_string(), reason: error.to_string() })?;
@@ -20,11 +45,7 @@ pub(super) fn run(job: &Job<'_>, work: TransactionWork) -> Result<Value, Measure
         .arg(source)
         .arg(broker.address.to_string())
         // The client is a JVM, whoever the broker is.
-        .args([job.timing().warm_jvm_s, job.timing().seconds].map(|seconds| seconds.to_string()));
-    match work {
-        TransactionWork::Producers(count) => java.args(["producers", &count.to_string()]),
-        TransactionWork::Seen => java.arg("seen"),
-        TransactionWork::Streams => java.arg("streams").arg(broker.folder().join("streams")),
-    };
-    job.watch(std::slice::from_ref(&broker), java)
+        .args([WARM_UPS * job.timing().warm_jvm_s, job.timing().seconds].map(|seconds| seconds.to_string()))
+        .args(work);
+    job.watch(std::slice::from_ref(broker), java)
 }

@@ -78,7 +78,7 @@ pub(super) fn columns(work: &Work) -> Vec<(&'static str, &'static str)> {
         Work::Transactions(work) => {
             let (rate, p99) = (("transactions_per_s", "transactions/s"), ("p99_us", "p99 µs"));
             let mut all = match work {
-                TransactionWork::Producers(_) => vec![rate, p99],
+                TransactionWork::Producers(_) | TransactionWork::LightProducers(_) => vec![rate, p99],
                 TransactionWork::Seen => vec![p99, rate],
                 TransactionWork::Streams => vec![("records_per_s", "records/s")],
             };

@@ -115,7 +115,9 @@ pub enum Work {
 pub enum TransactionWork {
     /// So many producers commit 10 records over 3 partitions, one transaction right after the other.
     Producers(usize),
-    /// One of them, and a consumer of committed records.
+    /// The same requests from this program, which leaves most of its core free.
+    LightProducers(usize),
+    /// One Java producer, and a consumer of committed records.
     Seen,
     /// Kafka Streams counts words with `exactly_once_v2`.
     Streams,

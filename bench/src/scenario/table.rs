@@ -373,7 +373,7 @@ fn cluster() -> Vec<Scenario> {
 
 /// Row 19.
 fn transactions() -> Vec<Scenario> {
-    use TransactionWork::{Producers, Seen, Streams};
+    use TransactionWork::{LightProducers, Producers, Seen, Streams};
     let one = |name, title, work, metric, bound| {
         scenario(19, name, title, Work::Transactions(work), vec![goal(metric, bound)])
     };
@@ -389,6 +389,13 @@ fn transactions() -> Vec<Scenario> {
             "txn-64",
             "transactions of 10 records over 3 partitions, 64 Java producers",
             Producers(64),
+            TRANSACTIONS_PER_S,
+            Bound::RatioMin(5.0),
+        ),
+        one(
+            "txn-64-light",
+            "the same requests of 64 producers, sent by the bench's generator",
+            LightProducers(64),
             TRANSACTIONS_PER_S,
             Bound::RatioMin(5.0),
         ),

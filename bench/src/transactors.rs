@@ -1,0 +1,151 @@
+//! Transactional producers that cost their core little. Each sends what Kafka's Java producer sends in the second protocol (KIP-890):
+//! one Produce for all its partitions, then EndTxn.
+
+use crate::frames::frame;
+use crate::load::cpu_time;
+use crate::stats::Latency;
+use protocol::batch::BatchBuilder;
+use protocol::client::{Answer, Api, InFlight, Incoming};
+use protocol::messages::produce::{PartitionProduceData, TopicProduceData};
+use protocol::messages::{EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, ProduceRequest};
+use protocol::{ErrorCode, Records};
+use serde_json::{Value, json};
+use std::io::Write;
+use std::net::{SocketAddr, TcpStream};
+use std::ops::Range;
+use std::time::{Duration, Instant, SystemTime};
+
+/// Partitions that a transaction writes to.
+pub const PARTITIONS: i32 = 3;
+const RECORDS: i32 = 10;
+const VALUE: [u8; 100] = [7; 100];
+/// How long one request may take, with its retries.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// The Java producer's pause after CONCURRENT_TRANSACTIONS.
+const RETRY: Duration = Duration::from_millis(20);
+
+/// Why a run has no figures.
+pub type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+/// What is run against a broker that is alone.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// The broker.
+    pub address: SocketAddr,
+    /// It has [`PARTITIONS`] partitions.
+    pub topic: String,
+    /// Each has an id, a connection and a thread.
+    pub producers: usize,
+    /// Time that does not count.
+    pub warm_up: Duration,
+    /// Time that counts.
+    pub duration: Duration,
+}
+
+/// Commits one transaction right after the other; `begun` is called when the warm-up is over.
+pub fn run(plan: &Plan, begun: impl FnOnce()) -> Result<Value, Failure> {
+    let producers = (0..plan.producers).map(|n| Producer::connect(plan, n)).collect::<Result<Vec<_>, _>>()?;
+    let from = Instant::now() + plan.warm_up;
+    let (window, seconds) = (from..from + plan.duration, plan.duration.as_secs_f64());
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = producers.into_iter().map(|it| scope.spawn(|| it.transact_until(&window))).collect();
+        std::thread::sleep(plan.warm_up);
+        begun();
+        let (before, mut latency, mut count) = (cpu_time(), Latency::default(), 0_u32);
+        for thread in threads {
+            for took in thread.join().map_err(|_| "a producer has panicked")?? {
+                latency.record(took);
+                count += 1;
+            }
+        }
+        Ok(json!({
+            "seconds": seconds,
+            "generator_busy": (cpu_time() - before).as_secs_f64() / seconds,
+            "transactions_per_s": f64::from(count) / seconds,
+            "p50_us": latency.at(50.0),
+            "p99_us": latency.at(99.0),
+        }))
+    })
+}
+
+struct Producer<'a> {
+    topic: &'a str,
+    id: String,
+    stream: TcpStream,
+    incoming: Incoming,
+    producer_id: i64,
+    epoch: i16,
+}
+
+impl Producer<'_> {
+    fn connect(plan: &Plan, number: usize) -> Result<Producer<'_>, Failure> {
+        let (stream, id) = (TcpStream::connect(plan.address)?, format!("bench-{number}"));
+        stream.set_nodelay(true)?;
+        stream.set_read_timeout(Some(PATIENCE))?;
+        let incoming = Incoming::default();
+        let mut it = Producer { topic: &plan.topic, id: id.clone(), stream, incoming, producer_id: -1, epoch: -1 };
+        // It makes the coordinator's topic.
+        let find = FindCoordinatorRequest { key: id.as_str().into(), key_type: 1, ..Default::default() };
+        it.call(3, &find, |answer| (answer.error_code, ()))?;
+        let transactional_id = Some(id.as_str().into());
+        let init = InitProducerIdRequest { transactional_id, transaction_timeout_ms: 60_000, ..Default::default() };
+        (it.producer_id, it.epoch) = it.call(5, &init, |it| (it.error_code, (it.producer_id, it.producer_epoch)))?;
+        Ok(it)
+    }
+
+    /// How long each transaction took that ended within `window`.
+    fn transact_until(mut self, window: &Range<Instant>) -> Result<Vec<Duration>, Failure> {
+        let mut counted = Vec::new();
+        while Instant::now() < window.end {
+            let began = Instant::now();
+            self.transact()?;
+            counted.extend(window.contains(&Instant::now()).then(|| began.elapsed()));
+        }
+        Ok(counted)
+    }
+
+    fn transact(&mut self) -> Result<(), Failure> {
+        let (id, now_ms) = (self.id.clone(), SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as i64);
+        let batches = [0, 1, 2].map(|index| {
+            let mut builder = BatchBuilder::new().producer(self.producer_id, self.epoch, 0).transactional();
+            for _ in (index..RECORDS).step_by(PARTITIONS as usize) {
+                builder.append(now_ms, None, Some(&VALUE), &[]);
+            }
+            (index, builder.build())
+        });
+        let parts =
+            batches.iter().map(|(index, it)| PartitionProduceData { index: *index, records: Records::Bytes(it) });
+        let topic = TopicProduceData { name: self.topic.into(), partition_data: parts.collect(), ..Default::default() };
+        let transactional_id = Some(id.as_str().into());
+        let produce = ProduceRequest { transactional_id, acks: -1, timeout_ms: 30_000, topic_data: vec![topic] };
+        self.call(12, &produce, |answer| {
+            let mut codes = answer.responses.iter().flat_map(|it| &it.partition_responses).map(|it| it.error_code);
+            (codes.find(|code| *code != 0).unwrap_or(0), ())
+        })?;
+        let (transactional_id, producer_id, producer_epoch) = (id.as_str().into(), self.producer_id, self.epoch);
+        let end = EndTxnRequest { transactional_id, producer_id, producer_epoch, committed: true };
+        (self.producer_id, self.epoch) =
+            self.call(5, &end, |it| (it.error_code, (it.producer_id, it.producer_epoch)))?;
+        Ok(())
+    }
+
+    /// Sends a request until it succeeds. `read` takes the error code out of an answer, and what is wanted of it.
+    fn call<Q: Api, T>(
+        &mut self,
+        version: i16,
+        request: &Q,
+        read: impl Fn(Q::Response<'_>) -> (i16, T),
+    ) -> Result<T, Failure> {
+        let (bytes, end) = (frame(version, request)?, Instant::now() + PATIENCE);
+        loop {
+            self.stream.write_all(&bytes)?;
+            let asked = InFlight { key: Q::KEY, version, correlation_id: 1 };
+            let (code, wanted) = read(Answer::<Q>::new(&asked, self.incoming.read(&mut self.stream)?)?.read());
+            match ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError) {
+                ErrorCode::None => return Ok(wanted),
+                code if code.is_retriable() && Instant::now() < end => std::thread::sleep(RETRY),
+                code => return Err(format!("{:?} of {} was answered by {code}", Q::KEY, self.id).into()),
+            }
+        }
+    }
+}

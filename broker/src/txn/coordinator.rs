@@ -433,3 +433,30 @@ impl TxnCoordinator {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{BrokerSettings, ShardId};
+
+    #[test]
+    fn a_refusal_waits_until_its_coordinator_is_known_to_be_the_real_one() {
+        let outcomes = [
+            (Ok(()), ErrorCode::InvalidProducerIdMapping),
+            (Err(ErrorCode::NotLeaderOrFollower), ErrorCode::NotCoordinator),
+        ];
+        for (appended, told) in outcomes {
+            let settings = TxnSettings { may_be_deposed: true, ..TxnSettings::of(&BrokerSettings::default()) };
+            let (mut it, now) =
+                (TxnCoordinator { partition_count: 1, ..TxnCoordinator::new(settings) }, Now::default());
+            it.begin_load(0);
+            it.finish_load(now, 0);
+            let end = TxnRequest::End { producer: (7, 0), is_commit: true, version: 2 };
+            it.ask(now, PartTicket { shard: ShardId(0), gather: 0, slot: 0 }, TxnQuestion::Request("id".into(), end));
+            let Some(TxnOutput::Append { token, .. }) = it.poll() else { panic!("it has answered from memory") };
+            assert!(it.poll().is_none());
+            it.appended(now, token, appended);
+            assert!(matches!(it.poll(), Some(TxnOutput::Answer(_, Err(code))) if code == told), "{appended:?}");
+        }
+    }
+}

@@ -3,11 +3,12 @@ import pytest
 import servers
 import transactors
 from clusters import Cluster, KafkaNode, Load, Node
+from confluent_kafka import Producer
 from ours import wait_for
 
 pytestmark = pytest.mark.ours
 QUICK = {"broker.heartbeat.interval.ms": 1000, "broker.session.timeout.ms": 4000, "num.network.threads": 1, "num.io.threads": 2,
-         "log.cleaner.dedupe.buffer.size": 4 << 20, "transaction.state.log.num.partitions": 3}
+         "log.cleaner.dedupe.buffer.size": 4 << 20, "log.cleaner.backoff.ms": 100, "transaction.state.log.num.partitions": 3}
 #: Each has its coordinator on another node.
 IDS = {"java": ["a", "b", "c"], "confluent": ["d", "e", "f"]}
 
@@ -28,6 +29,33 @@ def kill_in_turn(cluster, nodes):
             wait_for(lambda: all(len(partition.isrs) == 3 for partition in cluster.partitions("t")), seconds=60)
     transactors.check(cluster.client["bootstrap.servers"], "ledger", 5, IDS["java"] + IDS["confluent"])
     cluster.settled("ledger")
+
+
+def miss_an_abort(cluster, kafka, node):
+    """Ours is away with an open transaction while Kafka compacts its marker away, and leads afterwards."""
+    eager = {"cleanup.policy": "compact", "segment.ms": "1", "delete.retention.ms": "0", "min.cleanable.dirty.ratio": "0", "min.insync.replicas": "1"}
+    cluster.create("thinned", 1, -1, replica_assignment=[[kafka.id, node.id]], config=eager)
+    producer = Producer({**cluster.client, "transactional.id": "thinned"})
+    producer.init_transactions(60)
+
+    def begin(value):
+        producer.begin_transaction()
+        producer.produce("thinned", value, key=value)
+        assert producer.flush(60) == 0
+
+    def is_marker_gone():
+        begin("committed")
+        producer.commit_transaction(60)
+        return kafka.batches("thinned", 0)[0][0] > 1
+
+    begin("aborted")
+    node.stop()
+    producer.abort_transaction(60)
+    wait_for(is_marker_gone, seconds=60)
+    node.start().ready()
+    wait_for(lambda: len(cluster.partitions("thinned")[0].isrs) == 2, seconds=60)
+    kafka.stop()
+    assert set(transactors.read(node.address, "thinned", partitions=1)[0]) == {"committed"}
 
 
 def test_our_brokers_under_kafkas_controller(tmp_path):
@@ -51,6 +79,6 @@ def test_kafkas_broker_under_our_controllers(tmp_path):
         kafka = cluster.add(KafkaNode(tmp_path, 4, "broker"))
         kill_in_turn(cluster.start(), [cluster[1], kafka])
         servers.java("topics", "--bootstrap-server", kafka.address, "--create", "--topic", "through-kafka", "--replication-factor", 3)
-        kafka.stop()
+        miss_an_abort(cluster, kafka, cluster[2])
         assert "The controller has asked us to exit controlled shutdown" in kafka.said()
         assert kafka.complaints() == []

@@ -30,7 +30,6 @@ def pytest_addoption(parser):
     parser.addoption("--list-failed", metavar="FILE", help="where the tests that failed are written, one a line")
     parser.addoption("--kills", type=int, default=25, help="how often the crash test kills the broker")
     parser.addoption("--transactions", type=int, default=500, help="how many transactions each client makes")
-    parser.addoption("--their-suites", action="store_true", help="also run the smoke test of Streams, and a test of franz-go, which needs Go 1.26")
     parser.addoption("--fire-seconds", type=int, default=8, help="how long groups are under fire")
     parser.addoption("--fire-seed", type=int, default=0, help="what happens to them and when; 0 draws one")
 

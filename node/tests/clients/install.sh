@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs what the client suite, the rigs and the comparison with Kafka need, from the package registries: clients into .cache/ of
-# the checkout, and from Debian's packages the tools that are missing (Python, npm, Maven, a JDK, kcat, XFS's tools). Does nothing
+# the checkout, and from Debian's packages the tools that are missing (Python, npm, Maven, a JDK, Go, kcat, XFS's tools). Does nothing
 # where it is already there.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -15,6 +15,7 @@ sudo=; [ "$(id -u)" = 0 ] || sudo=sudo
 missing=()
 want() { PATH=$PATH:/usr/sbin:/sbin command -v "$1" >/dev/null || missing+=("$2"); }
 want kcat kcat; want python3 python3; want npm npm; want mvn maven; want javac default-jdk-headless; want mkfs.xfs xfsprogs
+want go golang-go
 python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)
 if [ ${#missing[@]} != 0 ]; then
   need apt-get "install by hand: ${missing[*]}"

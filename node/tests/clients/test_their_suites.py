@@ -16,12 +16,6 @@ SMOKE_TOPICS = "data echo max min min-suppressed min-raw dif sum sws-raw sws-sup
 FRANZ_GO = "github.com/twmb/franz-go@v1.22.0"
 
 
-@pytest.fixture(autouse=True)
-def only_when_asked_for(request):
-    if not request.config.getoption("--their-suites"):
-        pytest.skip("takes minutes and has no short form: --their-suites")
-
-
 @pytest.mark.ours
 def test_the_smoke_test_of_streams_while_processes_and_the_broker_are_killed(tmp_path):
     """Its driver writes for 30 s, and knows every right result."""
@@ -59,9 +53,11 @@ def test_the_smoke_test_of_streams_while_processes_and_the_broker_are_killed(tmp
         assert "EOS is disabled" not in said
 
 
-def test_the_chain_of_transactions_of_franz_go(broker):
-    fetched = subprocess.run(["go", "mod", "download", "-json", FRANZ_GO], capture_output=True, timeout=300, check=True)
-    env = dict(os.environ, KGO_SEEDS=broker.address, KGO_TEST_RF="1", KGO_TEST_RECORDS="20000")
-    done = subprocess.run(["go", "test", "-v", "-count=1", "-run", "^TestTxnEtl$", "./pkg/kgo"], cwd=json.loads(fetched.stdout)["Dir"], env=env,
-                          capture_output=True, text=True, timeout=900, check=False)
+def test_the_chain_of_transactions_of_franz_go(broker, request):
+    fetched = subprocess.run(["go", "mod", "download", "-json", FRANZ_GO], capture_output=True, text=True, timeout=300, check=False)
+    if fetched.returncode:
+        pytest.skip(f"it needs Go 1.26 and a module proxy: {(fetched.stdout + fetched.stderr)[-300:]}")
+    env = dict(os.environ, KGO_SEEDS=broker.address, KGO_TEST_RF="1", KGO_TEST_RECORDS=str(40 * request.config.getoption("--transactions")))
+    done = subprocess.run(["go", "test", "-v", "-vet=off", "-count=1", "-run", "^TestTxnEtl$", "./pkg/kgo"], cwd=json.loads(fetched.stdout)["Dir"],
+                          env=env, capture_output=True, text=True, timeout=900, check=False)
     assert done.returncode == 0 and "--- PASS: TestTxnEtl" in done.stdout, (done.stdout + done.stderr)[-3000:]

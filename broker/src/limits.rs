@@ -22,8 +22,11 @@ pub const OPEN_TRANSACTIONS_MAX: usize = PRODUCERS_PER_PARTITION_MAX / 2;
 /// Batches of one producer that wait in a partition for its coordinator: five in flight, and those of connections that it gave up.
 pub const UNVERIFIED_BATCHES_MAX: usize = 4 * PRODUCER_BATCHES_MAX;
 
-/// Milliseconds by which a record's timestamp may be ahead of a cleaner's clock: Kafka's default `message.timestamp.after.max.ms`.
-pub const TIMESTAMP_LEAD_MS: i64 = 3_600_000;
+/// Milliseconds by which another machine's clock may be wrong: Kafka's default `message.timestamp.after.max.ms`.
+pub const CLOCK_SKEW_MS: i64 = 3_600_000;
+
+/// Milliseconds for which the copy of a compacted log may pause however short `delete.retention.ms` is: a throttled one must end, too.
+pub const COPY_PAUSE_MS_MIN: u64 = 600_000;
 
 /// Bytes of one step of replaying an internal log.
 pub const REPLAY_STEP_BYTES: usize = 1 << 20;

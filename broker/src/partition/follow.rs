@@ -5,9 +5,9 @@ use super::producers::Producers;
 use super::state::{Partition, Role};
 use super::{PartitionKey, Partitions};
 use crate::io::{Now, Timer};
-use crate::limits::{FETCH_PAUSE_MS, TIMESTAMP_LEAD_MS};
+use crate::limits::{CLOCK_SKEW_MS, COPY_PAUSE_MS_MIN, FETCH_PAUSE_MS};
 use crate::replication::session::{is_setback, place};
-use crate::store::{AppendRefused, LogOffsets, Store, VerbatimRefused};
+use crate::store::{AppendRefused, Store, VerbatimRefused};
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, ProducerBatch, iter_batches};
 use protocol::messages::fetch::{FetchPartition, PartitionData};
@@ -21,8 +21,8 @@ pub(crate) struct Follower {
     told: i64,
     /// The leader's start, where that lies within the batch that this empty log is to begin with.
     first_offset: i64,
-    /// All of its log is from this leader, and it has not caught up since it was empty.
-    is_copying: bool,
+    /// When it last appended, in monotonic milliseconds, if all of its log has come from this leader without a long pause.
+    copied_ms: Option<u64>,
     /// The last pause; 0 while all goes well.
     pause_ms: u64,
     paused_until_ms: u64,
@@ -215,7 +215,8 @@ fn take<S: Store>(
         } else if offsets.start == offsets.end && (0..offsets.end).contains(&batch.base_offset()) {
             return begin_again(store, partition, batch.base_offset(), offsets.end);
         }
-        if offsets.end < answer.high_watermark && may_miss_removals(store, partition, &batch, now) {
+        let is_fresh = is_fresh_copy(partition, now);
+        if !is_fresh && may_miss_removals(store, partition, &batch, now) {
             marks::reached!("follower: a log was too old to go on from");
             let (name, index, start) = (partition.name.clone(), answer.partition_index, answer.log_start_offset.max(0));
             begin_again(store, partition, start, start)?;
@@ -228,8 +229,7 @@ fn take<S: Store>(
         }
         store.append_verbatim(partition.log, &batch)?;
         if let Role::Follower(follower) = &mut partition.role {
-            let is_behind = batch.next_offset() < answer.high_watermark;
-            follower.is_copying = is_behind && (follower.is_copying || offsets.start == offsets.end);
+            follower.copied_ms = is_fresh.then_some(now.mono_ms);
         }
         partition.offsets.end = batch.next_offset();
         if let Some(noted) = ProducerBatch::of(&batch)
@@ -242,19 +242,27 @@ fn take<S: Store>(
     Ok(())
 }
 
+/// Whether the log is empty, or has been copied in one go from this leader since it was.
+fn is_fresh_copy<C>(partition: &Partition<C>, now: Now) -> bool {
+    let pause_ms_max = (partition.rules.delete_retention_ms.unsigned_abs() / 2).max(COPY_PAUSE_MS_MIN);
+    partition.offsets.start == partition.offsets.end
+        || matches!(partition.role, Role::Follower(Follower { copied_ms: Some(ms), .. }) if now.mono_ms < ms + pause_ms_max)
+}
+
 /// Whether compaction may have taken a tombstone or a marker out of `next`, or from before it, that this log needs: without it a deleted
 /// key would come back, or an aborted transaction count as part of its producer's next.
 ///
 /// Our replicas keep both while another is out of sync. That does not help a disk that went back in time, a copy that was begun from
 /// another leader, or a follower of Kafka. What is missing was written after all that this log has, and stayed `delete.retention.ms`.
+/// Only what was committed is compacted, so a replica that meets a gap cannot be elected anyway.
 fn may_miss_removals<S: Store>(store: &S, partition: &Partition<S::Chunk>, next: &BatchView<'_>, now: Now) -> bool {
-    let LogOffsets { start, end, .. } = partition.offsets;
-    let is_thinned = i64::from(next.record_count()) < next.next_offset() - end;
-    if !is_thinned || start == end || matches!(partition.role, Role::Follower(Follower { is_copying: true, .. })) {
+    if i64::from(next.record_count()) >= next.next_offset() - partition.offsets.end {
         return false;
     }
+    let rules = &partition.rules;
+    let lead_ms = if rules.log_append_time { CLOCK_SKEW_MS } else { rules.after_max_ms.max(CLOCK_SKEW_MS) };
     let age_ms = store.max_timestamp(partition.log).map(|(newest_ms, _)| now.wall_ms.saturating_sub(newest_ms));
-    let safe_ages_ms = -TIMESTAMP_LEAD_MS..partition.rules.delete_retention_ms.saturating_sub(TIMESTAMP_LEAD_MS);
+    let safe_ages_ms = -lead_ms..rules.delete_retention_ms.saturating_sub(lead_ms);
     !age_ms.is_some_and(|ms| safe_ages_ms.contains(&ms)) && !marks::planted!("follower: go on from a log of any age")
 }
 

@@ -294,8 +294,10 @@ impl TxnCoordinator {
         let answer = match decide(known, &asked.request, means) {
             Decision::Answer(answer) => {
                 // A producer dies of a refusal and believes a commit, so neither may come from a coordinator of yesterday, which can
-                // commit no record. That a partition is in the open transaction is asked too often for that.
-                let is_routine = matches!(&answer, Ok(Told::Missing(missing)) if missing.is_empty());
+                // commit no record. That a partition is in the open transaction is asked too often for that, and no state
+                // makes a timeout valid.
+                let is_routine = matches!(&answer, Ok(Told::Missing(missing)) if missing.is_empty())
+                    || answer == Err(ErrorCode::InvalidTransactionTimeout);
                 if self.settings.may_be_deposed && !is_routine && !marks::planted!("coordinator: refuse from memory") {
                     self.write(id, known.cloned());
                 }

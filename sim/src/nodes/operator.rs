@@ -120,7 +120,8 @@ async fn change(me: &mut Actor, duty: Feature) -> Checked {
 pub(super) async fn create(me: &mut Actor, name: &'static str) -> Checked {
     let mut configs = vec![
         ("retention.ms", "-1"),
-        ("message.timestamp.after.max.ms", "9223372036854775807"),
+        // Clocks jump by days here.
+        ("message.timestamp.after.max.ms", "8640000000"),
         ("file.delete.delay.ms", me.pick(&["0", "1000", "60000"])),
     ];
     if me.scene.plan.has(Feature::Compaction) && me.rng.coin() {

@@ -59,6 +59,9 @@ pub enum Alarm {
     /// An answer does not belong to its request.
     #[error("{0} gave an answer that does not fit the request")]
     Malformed(Address),
+    /// The leader has this node's id. No answer names it, so this node cannot follow it.
+    #[error("the leader at {0} has this node's id")]
+    Twin(Address),
     /// Two nodes are said to lead one epoch.
     #[error("node {got} is said to lead epoch {epoch}, which node {expected} leads")]
     TwoLeaders {

@@ -41,10 +41,14 @@ def test_a_node_of_another_cluster(cluster, tmp_path):
     node.stop()
 
 
-def test_two_nodes_with_one_id(cluster, tmp_path):
-    cluster[2].votes()
-    refused(cluster.add(Node(tmp_path, 2)), f"broker 2 is running already at {cluster[2].address}")
-    assert cluster[1].said().count("node 2 votes") == 1
+@pytest.mark.parametrize("twin", [1, 2, 3])
+def test_two_nodes_with_one_id(twin, cluster, tmp_path):
+    """One of the three is the active controller, which its twin cannot follow."""
+    cluster[twin].votes()
+    node = cluster.add(Node(tmp_path, twin))
+    refused(node, f"{twin} is running already at 127.0.0.1:")
+    assert any(f":{port}" in node.said().split("running already")[1] for port in (cluster[twin].port, cluster[twin].controller_port))
+    assert cluster[1].said().count(f"node {twin} votes") == 1
 
 
 def test_one_directory_id_twice(cluster, tmp_path):

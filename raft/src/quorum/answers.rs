@@ -88,6 +88,12 @@ impl Quorum {
                 self.in_flight.pause(purpose, self.clock.after(self.config.timeouts.begin_epoch_ms()));
             }
             (Purpose::EndEpoch(id), Response::EndQuorumEpoch(_)) => self.on_end_acknowledged(id),
+            // Only a leader serves a fetch, and it names itself to all but a node of its own id (`leader_for`).
+            (Purpose::Fetch, _)
+                if self.state.leader_id.is_none() && [-1, self.config.local.id].contains(&leader.id) =>
+            {
+                return Err(Alarm::Twin(from));
+            }
             (Purpose::Fetch, _) if self.state() != State::Follower => self.on_failure(purpose),
             (Purpose::Fetch, Response::Fetch(fetch)) => self.on_fetched(from, &fetch.responses[0].partitions[0])?,
             (Purpose::Fetch, Response::FetchSnapshot(fetch)) => self.on_piece(from, &fetch.topics[0].partitions[0])?,

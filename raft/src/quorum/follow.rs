@@ -178,10 +178,11 @@ impl Quorum {
         self.may_send(Purpose::Fetch) && self.is_flushed() && !self.disk.is_writing()
     }
 
-    /// The bootstrap servers and the other voters, in turn.
+    /// The bootstrap servers and the other voters, in turn. A new observer asks at its own address too, where its twin may lead.
     fn next_to_ask(&mut self) -> Option<Address> {
         self.search_count = self.search_count.wrapping_add(1);
-        let own = self.config.endpoints.address(&self.config.listener);
+        let is_new = !self.may_stand() && self.log.end().offset == 0;
+        let own = self.config.endpoints.address(&self.config.listener).filter(|_| !is_new);
         let voters = self.voters().iter().filter_map(|voter| voter.endpoints.address(&self.config.listener));
         let mut all = self.config.bootstrap_servers.iter().chain(voters).filter(|address| Some(*address) != own);
         let index = self.search_count.checked_rem(all.clone().count())?;

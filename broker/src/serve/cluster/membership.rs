@@ -67,8 +67,11 @@ impl<S: Store> Broker<S> {
             standing.warn_ms = timer.now_ms + CONTROLLER_WAIT_MS;
         } else if timer.is_due(standing.warn_ms) {
             standing.warn_ms = timer.after(WARN_AGAIN_MS);
-            let meanwhile =
-                if is_ready { "Partitions keep their leaders, and nothing can be changed" } else { "This node waits" };
+            let meanwhile = if is_ready {
+                "Partitions keep their leaders, and nothing can be changed"
+            } else {
+                "This node waits, as it also does while another node has its node.id"
+            };
             tracing::warn!("{}. {meanwhile}{}", super::NO_CONTROLLER, voters_by_disk(seat.replica.quorum.voters()));
         }
         // While none is known, the last one still gets the heartbeats: it may be only this node that doubts it.

@@ -222,6 +222,10 @@ impl<S: Store> Broker<S> {
                      folders that have your records, and do not edit their cluster.id. Start the other with an empty folder: it joins",
                     self.settings.cluster_id.as_deref().unwrap_or_default()
                 ),
+                raft::Effect::Alarm(Alarm::Twin(at)) => self.give_up(format!(
+                    "node {} is running already at {at}, as the active controller; give each node a node.id of its own",
+                    self.settings.node_id
+                )),
                 raft::Effect::Alarm(alarm) => tracing::error!("the quorum of the controllers: {alarm}"),
                 raft::Effect::Stopped => {
                     self.cluster.has_left = true;

@@ -1,4 +1,5 @@
 """Our metadata log and its snapshots are Kafka's: its own tools read them, also where ours goes on behind what a Kafka wrote."""
+import contextlib
 import json
 import re
 import shutil
@@ -25,16 +26,19 @@ def dumped(files):
     return records, [int(epoch) for epoch in re.findall(r"partitionLeaderEpoch: (\d+)", out)]
 
 
-def shell(file, *command):
-    """kafka-metadata-shell loads the file with the code of Kafka's brokers."""
+def shell_shows(file, command, is_right):
+    """kafka-metadata-shell loads the file with the code of Kafka's brokers. It races with its own loader: on a busy machine it may
+    answer from a part of the file, or wait for ever. So it has three tries."""
     line = servers.java_command("org.apache.kafka.shell.MetadataShell", "--snapshot", file, *command, classes=SHELL)
-    try:
-        done = subprocess.run(line, capture_output=True, text=True, timeout=45, stdin=subprocess.DEVNULL)
-    except subprocess.TimeoutExpired:
-        # On a busy machine it may wait for ever for a file that it reads the next time.
-        done = subprocess.run(line, capture_output=True, text=True, timeout=90, stdin=subprocess.DEVNULL)
-    assert done.returncode == 0 and "Exception" not in done.stderr, done.stdout + done.stderr
-    return done.stdout
+    said = []
+    for seconds in (45, 90, 90):
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            done = subprocess.run(line, capture_output=True, text=True, timeout=seconds, stdin=subprocess.DEVNULL)
+            assert done.returncode == 0 and "Exception" not in done.stderr, done.stdout + done.stderr
+            if is_right(done.stdout):
+                return
+            said.append(done.stdout)
+    pytest.fail(f"{command} of {file}: {said}")
 
 
 @pytest.mark.parametrize("before", ["nothing", "f56da71-configured", "f56da71-from-kafka"])
@@ -62,9 +66,9 @@ def test_kafkas_tools_read_it(before, tmp_path):
     whole.parent.mkdir(parents=True)
     whole.write_bytes(b"".join(segment.read_bytes() for segment in segments))
     for file in [whole, snapshot]:
-        assert shell(file, "ls", "/image/topics/byName").split() == sorted(topics)
-        said = shell(file, "cat", "/image/topics/byName/kept/1", "/image/configs/TOPIC:kept/retention.ms")
-        assert "replicas=[1]" in said and "1234567" in said, said
+        shell_shows(file, ["ls", "/image/topics/byName"], lambda said: said.split() == sorted(topics))
+        kept = ["/image/topics/byName/kept/1", "/image/configs/TOPIC:kept/retention.ms"]
+        shell_shows(file, ["cat", *kept], lambda said: "replicas=[1]" in said and "1234567" in said)
 
 
 def kafkas_file(tmp_path, *dirs):

@@ -2,7 +2,7 @@
 //! watermark only from an answer that found no difference between the logs.
 
 use super::producers::Producers;
-use super::state::{Partition, Role};
+use super::state::{Health, Partition, Role};
 use super::{PartitionKey, Partitions};
 use crate::io::{Now, Timer};
 use crate::limits::{CLOCK_SKEW_MS, COPY_PAUSE_MS_MIN, FETCH_PAUSE_MS};
@@ -35,6 +35,8 @@ pub(crate) struct Follower {
 enum Setback {
     #[error("its leader answers {0}")]
     Leader(ErrorCode),
+    #[error("its log is too old to go on from")]
+    Outdated,
     #[error(transparent)]
     Store(#[from] VerbatimRefused),
 }
@@ -140,6 +142,7 @@ impl<S: Store> Partitions<S> {
         let longest_ms = self.settings.cluster.as_ref().map_or(0, |cluster| cluster.replica_fetch_backoff_ms);
         match outcome {
             Ok(()) => (follower.pause_ms, follower.has_warned) = (0, false),
+            Err(Setback::Outdated) => self.worsen(key, Health::Outdated),
             Err(Setback::Store(VerbatimRefused::Log(AppendRefused::Busy))) => {
                 follower.paused_until_ms = self.now_ms + FETCH_PAUSE_MS
             }
@@ -219,13 +222,18 @@ fn take<S: Store>(
         if !is_fresh && may_miss_removals(store, partition, &batch, now) {
             marks::reached!("follower: a log was too old to go on from");
             let (name, index, start) = (partition.name.clone(), answer.partition_index, answer.log_start_offset.max(0));
-            begin_again(store, partition, start, start)?;
+            // The leader's disk may be damaged where nobody has looked, so the last other copy is put aside, not emptied.
+            let outcome = if partition.is_last_reserve {
+                Err(Setback::Outdated)
+            } else {
+                Ok(begin_again(store, partition, start, start)?)
+            };
             tracing::warn!(
                 "{name}-{index} is copied anew: it ends at offset {}, and behind that its leader may have compacted tombstones \
                  or markers away (delete.retention.ms)",
                 offsets.end
             );
-            return Ok(());
+            return outcome;
         }
         store.append_verbatim(partition.log, &batch)?;
         if let Role::Follower(follower) = &mut partition.role {

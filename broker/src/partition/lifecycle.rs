@@ -169,7 +169,8 @@ impl<S: Store> Partitions<S> {
 
     /// As [`Partitions::remove`], but the files stay, under another name. The partition is to be opened with a new log.
     pub(crate) fn put_aside(&mut self, key: PartitionKey) -> Option<LogId> {
-        self.replaced.insert(key);
+        let is_outdated = self.by_key.get(&key)?.health == Health::Outdated;
+        if is_outdated { &mut self.renewing } else { &mut self.replaced }.insert(key);
         self.close(key).inspect(|log| self.store.put_aside(*log))
     }
 

@@ -122,6 +122,8 @@ pub(crate) struct Partitions<S: Store> {
     pub(crate) wants_review: bool,
     /// Replicas that were copied anew in this run. That is done once, so that a bad disk does not fill up with copies.
     replaced: BTreeSet<PartitionKey>,
+    /// Those whose outdated log was put aside, until they are in sync. Their unfinished copies are not worth keeping.
+    renewing: BTreeSet<PartitionKey>,
     pub(crate) leader_throttle: Throttle,
     outputs: VecDeque<PartitionOutput<S::Chunk>>,
 }
@@ -149,6 +151,7 @@ impl<S: Store> Partitions<S> {
             progressed: BTreeSet::new(),
             wants_review: false,
             replaced: BTreeSet::new(),
+            renewing: BTreeSet::new(),
             leader_throttle: Throttle::default(),
             outputs: VecDeque::new(),
         }

@@ -54,6 +54,11 @@ impl<S: Store> Partitions<S> {
         let is_new_epoch = std::mem::replace(&mut partition.leader_epoch, state.leader_epoch) != state.leader_epoch;
         partition.partition_epoch = state.partition_epoch;
         partition.is_replicated = state.replicas.len() > 1;
+        let others = state.isr.iter().filter(|id| **id != self.settings.node_id).count();
+        if others < state.isr.len() {
+            self.renewing.remove(&key);
+        }
+        partition.is_last_reserve = others < 2 && !state.directories.is_empty() && !self.renewing.contains(&key);
         self.store.keep_tombstones(partition.log, state.isr.len() < state.replicas.len());
         partition.is_stepping_down &= !is_new_epoch;
         self.wants_review = true;
@@ -137,8 +142,11 @@ impl<S: Store> Partitions<S> {
             };
             let is_eligible =
                 state.isr.iter().chain(state.eligible_leader_replicas.iter().flatten()).any(|id| *id == me);
-            let may_replace =
-                matches!(partition.health, Health::Damaged | Health::Fenced) && !self.replaced.contains(key);
+            let may_replace = match partition.health {
+                Health::Damaged | Health::Fenced => !self.replaced.contains(key),
+                Health::Outdated => true,
+                Health::Good | Health::OutOfService => false,
+            };
             let wants_successor = matches!(&partition.role, Role::Leader(leader) if leader.wants_successor);
             let is_lost = partition.is_stepping_down
                 || (partition.is_replicated && partition.health >= Health::Fenced)

@@ -64,6 +64,8 @@ pub(crate) enum Health {
     Damaged,
     /// Its log takes no appends, and may lack acknowledged records. It never leads, and is copied anew.
     Fenced,
+    /// The same for a sound log that is too old to go on from, and may be the only one beside the leader's.
+    Outdated,
     /// The same, where a new copy is not possible or would be no better.
     OutOfService,
 }
@@ -88,6 +90,8 @@ pub(crate) struct Partition<C> {
     pub(crate) role: Role,
     /// It has replicas on other brokers.
     pub(crate) is_replicated: bool,
+    /// Fewer than two other replicas are in sync, and the metadata can say that this one is lost.
+    pub(crate) is_last_reserve: bool,
     pub(crate) health: Health,
     /// Storage dropped records that followers may have: other records must not get their offsets in this epoch.
     pub(crate) is_stepping_down: bool,
@@ -137,6 +141,7 @@ impl<C> Partition<C> {
             high_watermark: offsets.durable,
             role: Role::Leader(Leader::default()),
             is_replicated: false,
+            is_last_reserve: false,
             partition_epoch: -1,
             health: Health::Good,
             is_stepping_down: false,

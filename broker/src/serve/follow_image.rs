@@ -140,7 +140,7 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// Puts a replica that is not well aside, and begins an empty one, which its leader fills.
+    /// Puts a replica that is not well, or too old, aside, and begins an empty one, which its leader fills.
     pub(super) fn replace_replica(&mut self, key: PartitionKey) {
         let Some(topic) = self.image.topic_by_id(key.topic).cloned() else { return };
         marks::reached!("follower: a damaged replica was copied anew");

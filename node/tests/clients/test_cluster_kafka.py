@@ -54,6 +54,8 @@ def miss_an_abort(cluster, kafka, node):
     wait_for(is_marker_gone, seconds=60)
     node.start().ready()
     wait_for(lambda: len(cluster.partitions("thinned")[0].isrs) == 2, seconds=60)
+    [kept] = node.data.glob("thinned-0.*-stray/*0.log")
+    assert b"aborted" in kept.read_bytes(), "the only copy beside the leader's is kept"
     kafka.stop()
     assert set(transactors.read(node.address, "thinned", partitions=1)[0]) == {"committed"}
 

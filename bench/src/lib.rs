@@ -5,7 +5,7 @@
 //! [`compaction`] watches a log get small, [`members`] are groups that join, leave and
 //! live, [`transactors`] commit transactions.
 //! The comparison: [`scenario`] has workloads and their [`goal`]s as data, [`peers`]
-//! starts and measures processes, [`measure`] carries a scenario out, [`compare`] decides what runs when ([`drivers`]: between our own), [`results`] keeps
+//! starts and measures processes, [`measure`] carries a scenario out, [`compare`] decides what runs when ([`drivers`], [`builds`]: between our own), [`results`] keeps
 //! it, [`estimate`] says how far it can be trusted, [`report`] tells it. [`machine`] and [`disk`] know the host.
 
 pub mod frames;
@@ -33,6 +33,7 @@ pub mod measure;
 
 pub mod results;
 
+pub mod builds;
 pub mod compare;
 pub mod drivers;
 

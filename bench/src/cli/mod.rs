@@ -1,6 +1,7 @@
 //! The commands: [`drive`] is the load generator, [`groups`] its members of groups, [`comparison`] what compares and reports,
 //! [`drivers`] compares our own; [`host`] says where things are.
 
+mod builds;
 mod compaction;
 mod comparison;
 mod drive;
@@ -44,6 +45,8 @@ enum Cmd {
     Compare(Box<comparison::Compare>),
     /// Run scenarios on each of our I/O drivers in turn and print the table of the four.
     Drivers(drivers::Drivers),
+    /// Let two builds of ours take short turns under the same load, and print their ratio.
+    Builds(builds::Builds),
     /// Write the table and the report of results that are there.
     Report(comparison::Report),
 }
@@ -63,6 +66,7 @@ impl Cli {
             Cmd::Compaction(args) => args.run(),
             Cmd::Compare(args) => args.run(),
             Cmd::Drivers(args) => args.run(),
+            Cmd::Builds(args) => args.run(),
             Cmd::Report(args) => args.run(),
         }
     }

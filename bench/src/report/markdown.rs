@@ -31,9 +31,22 @@ fn mark_of(scenario: &Scenario) -> &'static str {
 pub fn into_page(text: &str, rows: &[Row<'_>]) -> Result<String, String> {
     let begin = [BEGIN_CLUSTER, BEGIN_TRANSACTIONS].into_iter().find(|mark| text.contains(mark)).unwrap_or(BEGIN);
     let rows: Vec<Row<'_>> = rows.iter().filter(|row| mark_of(row.scenario) == begin).cloned().collect();
+    between(text, begin, &table(&rows))
+}
+
+/// Puts `figures` into the file `page`, between the line `begin` and the next end of figures.
+pub fn write_between(page: &std::path::Path, begin: &str, figures: &str) -> Result<(), String> {
+    let text = std::fs::read_to_string(page)
+        .map_err(|error| error.to_string())
+        .and_then(|text| between(&text, begin, figures));
+    text.and_then(|text| std::fs::write(page, text).map_err(|error| error.to_string()))
+        .map_err(|why| format!("{}: {why}", page.display()))
+}
+
+fn between(text: &str, begin: &str, figures: &str) -> Result<String, String> {
     let parts = text.split_once(begin).and_then(|(before, rest)| Some((before, rest.split_once(END)?.1)));
     let (before, after) = parts.ok_or_else(|| format!("it has no lines {:?} and {END:?}", begin.trim_end()))?;
-    Ok(format!("{before}{begin}{}{END}{after}", table(&rows)))
+    Ok(format!("{before}{begin}{figures}{END}{after}"))
 }
 
 /// On what it was measured, and for how long.

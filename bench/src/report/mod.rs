@@ -11,7 +11,7 @@ mod summary;
 mod svg;
 mod table;
 
-pub use markdown::into_page;
+pub use markdown::{into_page, write_between};
 pub use page::{machine_readable, page};
 pub use summary::{Row, summarize};
 pub use table::{line, table};

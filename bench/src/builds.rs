@@ -1,0 +1,134 @@
+//! What one build of ours costs beside another. Both brokers run at once and take turns of a quarter of a second under the same load,
+//! so that a machine's good and bad seconds meet both: that tells a few percent apart where whole runs scatter by a fifth.
+
+use crate::estimate::Estimate;
+use crate::load::{self, Pace, Plan, Sends, Window, Writers};
+use crate::measure::Context;
+use crate::peers::contender::RINGLOG;
+use crate::peers::{Broker, Setup, Tools};
+use crate::transactors::{self, Failure, PARTITIONS};
+use crate::{frames, machine};
+use nix::sched::{CpuSet, sched_setaffinity};
+use nix::unistd::Pid;
+use std::fmt::Write;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+/// Behind this line of a page the table stands.
+pub const MARK: &str = "<!-- figures: bench builds -->\n";
+
+const TOPIC: &str = "bench";
+const WARM_UP: Duration = Duration::from_millis(50);
+const TURN: Duration = Duration::from_millis(250);
+/// Turns of each broker that do not count.
+const FIRST_TURNS: usize = 4;
+
+/// A load.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Load {
+    /// One record of 100 bytes a request, 64 connections, 16 in flight.
+    #[value(name = "100b")]
+    Records,
+    /// Batches of 16 KB on 64 connections.
+    #[value(name = "16k")]
+    Batches,
+    /// Transactions of one producer.
+    #[value(name = "txn-1-light")]
+    OneProducer,
+    /// Transactions of 64.
+    #[value(name = "txn-64-light")]
+    Producers,
+}
+
+impl Load {
+    fn title(self) -> &'static str {
+        match self {
+            Load::Records => "requests of one 100-byte record, 64 connections",
+            Load::Batches => "requests of 16 KB, 64 connections",
+            Load::OneProducer => "transactions of one producer",
+            Load::Producers => "transactions of 64 producers",
+        }
+    }
+
+    /// One turn; how many a second.
+    fn turn(self, address: SocketAddr) -> Result<f64, Failure> {
+        let (batch_bytes, depth) = match self {
+            Load::Records => (1, 16),
+            Load::Batches => (16_000, 1),
+            Load::OneProducer | Load::Producers => {
+                let producers = if self == Load::Producers { 64 } else { 1 };
+                let plan =
+                    transactors::Plan { address, topic: TOPIC.to_owned(), producers, warm_up: WARM_UP, duration: TURN };
+                return Ok(transactors::run(&plan, || {})?["transactions_per_s"].as_f64().unwrap_or(0.0));
+            }
+        };
+        let writers = Writers {
+            topic: TOPIC.to_owned(),
+            partitions: PARTITIONS,
+            leaders: Vec::new(),
+            connections: 64,
+            pace: Pace::Closed { depth },
+            batch_bytes,
+            record_bytes: 100,
+            acks: -1,
+            sends: Sends::Batches,
+        };
+        let window = Window { warm_up: WARM_UP, duration: TURN, ..Window::default() };
+        let stats = load::run(&Plan { address, writers: Some(writers), readers: None, window }, || {})?;
+        Ok(stats.writes.requests as f64 / stats.elapsed.as_secs_f64())
+    }
+}
+
+/// The table of `loads` on the context's binary and on the `earlier` one, which is called `name`.
+pub fn compare(context: &Context, earlier: &Path, name: &str, loads: &[Load], turns: usize) -> Result<String, Failure> {
+    let facts = machine::facts(&context.tools.ringlog);
+    let commit = facts["commit"].as_str().unwrap_or("?");
+    let mut table =
+        format!("Commit {commit} beside {name}; {turns} turns each, both fsync before they acknowledge.\n\n");
+    table.push_str("| a second | this build | the earlier one | ratio, with its 95 % interval |\n|---|---|---|---|\n");
+    let mut cpu = CpuSet::new();
+    cpu.set(context.load_cpu).and_then(|()| sched_setaffinity(Pid::from_raw(0), &cpu))?;
+    for load in loads {
+        let brokers = [start(context, &context.tools.ringlog)?, start(context, earlier)?];
+        let mut rates = [Vec::new(), Vec::new()];
+        for turn in 0..FIRST_TURNS + turns {
+            for side in [turn % 2, 1 - turn % 2] {
+                let rate = load.turn(brokers[side].address)?;
+                rates[side].extend((turn >= FIRST_TURNS).then_some(rate));
+            }
+        }
+        let ratios: Vec<f64> = rates[0].iter().zip(&rates[1]).map(|(ours, theirs)| ours / theirs).collect();
+        let [Some(ours), Some(theirs), Some(ratio)] =
+            [&rates[0], &rates[1], &ratios].map(|values| Estimate::of(values))
+        else {
+            return Err("no turn was measured".into());
+        };
+        let [ours, theirs] = [ours, theirs].map(|it| crate::report::number(it.median));
+        writeln!(
+            table,
+            "| {} | {ours} | {theirs} | {:.3} [{:.3}, {:.3}] |",
+            load.title(),
+            ratio.median,
+            ratio.low,
+            ratio.high
+        )?;
+    }
+    Ok(table)
+}
+
+fn start(context: &Context, binary: &Path) -> Result<Broker, Failure> {
+    let tools = &Tools { ringlog: binary.to_owned(), ..context.tools.clone() };
+    let (cpu, parent) = (context.broker_cpu, &context.dir);
+    let broker = Broker::start(&Setup {
+        contender: RINGLOG,
+        tools,
+        cpu,
+        parent,
+        properties: &[],
+        group: None,
+        kafka_heap_mib: 0,
+    })?;
+    frames::created(&load::ask(broker.address, &frames::create_topic(TOPIC, PARTITIONS, 1, &[])?)?)?;
+    Ok(broker)
+}

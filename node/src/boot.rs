@@ -9,7 +9,6 @@ use crate::data_dir::{self, NOT_BY_FIRST};
 use crate::driver::{self, Choice, OpenError};
 use crate::endpoints::{self, Bound, EndpointError};
 use crate::identity::{self, Identity, IdentityError};
-use crate::listen;
 use crate::live::Live;
 use crate::log_dirs::{LogDirsError, Places};
 use crate::logging;
@@ -101,7 +100,8 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     let dirs = places.usable();
     let (sockets, zookeeper) = early.map_or_else(bind, Ok)?;
     let controller = config.cluster.as_ref().and_then(|cluster| cluster.controller.as_ref()).map(|own| own.bind);
-    let controller_socket = controller.map(listen::bind).transpose().map_err(EndpointError::from)?;
+    let controller_socket =
+        controller.map(|address| endpoints::ControllerSockets::bind(address, &config)).transpose()?;
     let paths: Vec<PathBuf> = dirs.iter().map(|dir| dir.path.clone()).collect();
     if config.is_set_up && config.cluster.is_none() && dirs.iter().all(|dir| dir.is_new) {
         let shown = paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
@@ -260,7 +260,8 @@ fn settings(
             idle_ms: config.idle_ms,
             // Each transport has its part, so that a flood over one leaves the clients of the other alone.
             budget_bytes: budget.network_bytes
-                / (usize::from(config.transports.tcp) + usize::from(config.transports.quic)),
+                / (usize::from(config.transports.tcp)
+                    + usize::from(config.transports.quic || config.link_tls.is_some())),
             is_large_ask,
             may_overtake,
             is_brief,

@@ -40,6 +40,24 @@ pub struct ShardSockets {
     pub udp: Vec<(UdpSocket, SocketAddr)>,
 }
 
+/// Where a controller listens.
+#[derive(Debug)]
+pub struct ControllerSockets {
+    /// For nodes without QUIC, for those that join, and for tools.
+    pub tcp: TcpListener,
+    /// With its address, where the links run over QUIC.
+    pub udp: Option<(UdpSocket, SocketAddr)>,
+}
+
+impl ControllerSockets {
+    /// Binds them at `address`.
+    pub fn bind(address: SocketAddr, config: &Config) -> Result<ControllerSockets, EndpointError> {
+        let udp = config.link_tls.as_ref().map(|_| listen::bind_datagrams(address, 1)).transpose()?;
+        let udp = udp.and_then(|mut bound| Some((bound.sockets.pop()?, bound.address)));
+        Ok(ControllerSockets { tcp: listen::bind(address)?, udp })
+    }
+}
+
 /// Why the sockets cannot be had.
 #[derive(Debug, thiserror::Error)]
 pub enum EndpointError {
@@ -93,9 +111,7 @@ pub enum EndpointError {
         cores: usize,
     },
     /// More shards than a connection id can name.
-    #[error(
-        "--transport quic: {0} shards are more than the {SHARDS_MAX} that can share a port; choose fewer with --shards"
-    )]
+    #[error("QUIC: {0} shards are more than the {SHARDS_MAX} that can share a port; choose fewer with --shards")]
     TooManyForQuic(usize),
     /// The node's id lies where ids of cores are.
     #[error(
@@ -149,11 +165,13 @@ pub fn check_id(node_id: i32) -> Result<(), EndpointError> {
 /// Binds every listener: once, or at `cores` neighbouring ports; at any free ports where port 0 was asked for.
 pub fn bind_all(config: &Config, shards: usize, cores: Option<u16>) -> Result<Vec<Bound>, EndpointError> {
     let sharing = if cores.is_some() { 1 } else { shards };
-    if config.transports.quic && sharing > SHARDS_MAX {
+    if (config.transports.quic || config.link_tls.is_some()) && sharing > SHARDS_MAX {
         return Err(EndpointError::TooManyForQuic(shards));
     }
-    let bind = |listener: &Listener| {
-        let bind_at = |port| Port::bind(SocketAddr::new(listener.bind.ip(), port), config, sharing);
+    let of_links = config.link_tls.as_ref().and_then(|tls| tls.brokers.as_ref()).map(|(at, _)| *at);
+    let bind = |(at, listener): (usize, &Listener)| {
+        let udp_shards = (config.transports.quic || of_links == Some(at)).then_some(sharing);
+        let bind_at = |port| Port::bind(SocketAddr::new(listener.bind.ip(), port), config, udp_shards);
         let of_core = |core: u16| match listener.bind.port() {
             0 => (1..PICKS).fold(bind_at(0), |bound, _| bound.or_else(|_| bind_at(0))),
             first => bind_at(first + core),
@@ -161,12 +179,12 @@ pub fn bind_all(config: &Config, shards: usize, cores: Option<u16>) -> Result<Ve
         let ports: Result<Vec<_>, EndpointError> = (0..cores.unwrap_or(1)).map(of_core).collect();
         Ok(Bound { name: listener.name.clone(), ports: ports? })
     };
-    config.listeners.iter().map(bind).collect()
+    config.listeners.iter().enumerate().map(bind).collect()
 }
 
 /// Logs what the kernel has not granted to datagram sockets; it treats all alike.
 pub fn tell_limits(sockets: &[Bound]) {
-    let Some(udp) = sockets.first().and_then(|bound| bound.ports[0].udp.as_ref()) else { return };
+    let Some(udp) = sockets.iter().find_map(|bound| bound.ports[0].udp.as_ref()) else { return };
     if let Some(error) = &udp.unsteered {
         tracing::warn!(
             "the kernel does not steer datagrams to their shards ({error}); shards hand them over, which costs speed"
@@ -178,14 +196,14 @@ pub fn tell_limits(sockets: &[Bound]) {
 }
 
 impl Port {
-    fn bind(mut address: SocketAddr, config: &Config, shards: usize) -> Result<Port, EndpointError> {
+    fn bind(mut address: SocketAddr, config: &Config, udp_shards: Option<usize>) -> Result<Port, EndpointError> {
         let system = |what| move |error| EndpointError::System { what, error };
         let tcp = config.transports.tcp.then(|| listen::bind(address)).transpose()?;
         if let Some(socket) = &tcp {
             sys::set_backlog(socket, config.listen_backlog.unwrap_or(i32::MAX)).map_err(system("set a backlog"))?;
             address = socket.local_addr().map_err(system("ask for a socket's address"))?;
         }
-        let udp = config.transports.quic.then(|| listen::bind_datagrams(address, shards)).transpose()?;
+        let udp = udp_shards.map(|shards| listen::bind_datagrams(address, shards)).transpose()?;
         Ok(Port { address: udp.as_ref().map_or(address, |udp| udp.address), tcp, udp })
     }
 }

@@ -1,14 +1,20 @@
-//! What a start prepares for clients over QUIC: a certificate for each listener, and each shard's place in a server. The sockets are
-//! [`endpoints`](crate::endpoints)'.
+//! What a start prepares for QUIC: a certificate for each listener, each shard's place in a server, and the links between nodes. The
+//! sockets that are listened at are [`endpoints`](crate::endpoints)'.
 
+use crate::cluster::dial::{FRAME_BYTES_MAX, QuicLinks};
+use crate::cluster::refusals::Refusals;
 use crate::config::Config;
+use crate::config::tls::LinkTls;
 use crate::endpoints::Bound;
 use crate::identity;
+use engine::io::SharedDatagrams;
+use engine::shard::Io;
 use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use transport_quic::Server;
 use transport_quic::congestion::Congestion;
 use transport_quic::tls::{self, Identity, TlsError};
+use transport_quic::{Greeting, QuicDialer, STEERING_BYTE, Server};
 
 /// In a data folder: the key and certificate of a broker that was given none.
 const MADE: &str = ".ringlog/quic.pem";
@@ -38,7 +44,7 @@ pub enum QuicError {
 }
 
 /// QUIC, ready for the shards.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct Quic {
     /// By shard: its server, and its number among the shards of that. Empty without QUIC.
     pub servers: Vec<(Server, usize)>,
@@ -46,6 +52,39 @@ pub struct Quic {
     pub addresses: Vec<String>,
     /// Where the broker's own certificate is, if a listener shows that.
     pub made: Option<PathBuf>,
+    /// With `inter.broker.transport=quic`.
+    pub links: Option<Linking>,
+}
+
+/// What every shard needs for links over QUIC.
+#[derive(Clone)]
+pub struct Linking {
+    /// Towards brokers, unless the node is only a controller, and towards controllers.
+    pub greetings: (Option<Greeting>, Greeting),
+    /// The node as a controller.
+    pub controller: Server,
+    /// How fast requests are sent.
+    pub congestion: Congestion,
+}
+
+impl Linking {
+    /// The links of shard `me`, each family of addresses by a socket of its own. A machine may lack one of them.
+    pub fn open(self, io: &Io, me: usize) -> io::Result<QuicLinks> {
+        let (mut dialer, mut refusals) =
+            (QuicDialer::new(me, self.congestion, FRAME_BYTES_MAX, None), Refusals::default());
+        let bind = |any: IpAddr| SharedDatagrams::bind(SocketAddr::new(any, 0), 1, STEERING_BYTE);
+        let bound = match (bind(Ipv4Addr::UNSPECIFIED.into()), bind(Ipv6Addr::UNSPECIFIED.into())) {
+            (Err(error), Err(_)) => return Err(error),
+            (v4, v6) => v4.into_iter().chain(v6),
+        };
+        for SharedDatagrams { sockets, address, .. } in bound {
+            for socket in sockets {
+                refusals.watch(&socket)?;
+                dialer.send_from(io.with_driver(|driver| driver.adopt_datagrams(socket))?, address);
+            }
+        }
+        Ok(QuicLinks::new(io.clone(), dialer, refusals, self.greetings))
+    }
 }
 
 impl Quic {
@@ -73,12 +112,30 @@ impl Quic {
             first.get_or_insert_with(|| identity.clone());
             handshakes.push(tls::server_config(identity, tls.clients.clone())?);
         }
+        // Brokers may share a key, and so do a node's controller and cores that have ports of their own.
+        let secret =
+            |key: &Identity, port: &str| key.secret(&format!("resets of {} {} {port}", node.cluster_id, node.node_id));
+        if let Some(LinkTls { brokers, controllers }) = &config.link_tls {
+            if let Some((at, tls)) = brokers {
+                first.get_or_insert_with(|| tls.identity.clone());
+                match handshakes.get_mut(*at) {
+                    Some(shared) => *shared = tls.server(true)?,
+                    None => handshakes.push(tls.server(false)?),
+                }
+            }
+            quic.links = Some(Linking {
+                greetings: (brokers.as_ref().map(|(_, tls)| tls.client()).transpose()?, controllers.client()?),
+                controller: Server::of_controller(
+                    controllers.server(false)?,
+                    congestion,
+                    &secret(&controllers.identity, "controller"),
+                ),
+                congestion,
+            });
+        }
         let Some(first) = first else { return Ok(quic) };
-        // Brokers may share a key, and so do cores that have ports of their own.
-        let server = |core: usize, shards| {
-            let secret = first.secret(&format!("resets of {} {} {core}", node.cluster_id, node.node_id));
-            Server::new(&handshakes, shards, congestion, &secret)
-        };
+        let server =
+            |core: usize, shards| Server::new(&handshakes, shards, congestion, &secret(&first, &core.to_string()));
         quic.servers = if config.core_endpoints {
             (0..shards).map(|core| (server(core, 1), 0)).collect()
         } else {

@@ -10,7 +10,6 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 /// Everything worth a line.
-#[derive(Debug)]
 pub struct Report<'a> {
     /// Where clients are served, by listener name.
     pub listeners: &'a [(String, SocketAddr)],
@@ -59,6 +58,9 @@ impl Report<'_> {
         }
         if let Some(address) = self.controller {
             line("controller", address.to_string());
+        }
+        if self.quic.links.is_some() {
+            line("links", "QUIC to other nodes, with certificates on both sides".to_owned());
         }
         if let Some(address) = self.zookeeper {
             line("ZooKeeper", format!("{address}, for reading only"));

@@ -16,6 +16,8 @@ mod reads;
 mod stop;
 mod transports;
 
+pub use cluster::ControllerQuic;
+
 use crate::cluster::dial::Dialer;
 use crate::cold::{ColdRead, ColdReads, LOOK_AGAIN_MS, WAIT_MS, Wait};
 use crate::counts::Counts;
@@ -44,7 +46,7 @@ use std::sync::Arc;
 use stop::Phase;
 use transport::replies::Answer;
 use transport::{ConnId, Transport};
-use transport_quic::QuicTransport;
+use transport_quic::{QuicDialer, QuicTransport};
 use transport_tcp::TcpTransport;
 use transports::Transports;
 
@@ -64,7 +66,7 @@ pub struct Shard {
     io: Io,
     transports: Transports,
     /// On shard 0 of a cluster's controller.
-    controller: Option<TcpTransport>,
+    controller: Option<cluster::ControllerPort>,
     dialer: Dialer,
     broker: Broker<EngineStore>,
     links: Links,
@@ -112,10 +114,10 @@ impl Shard {
         let (phase, found, cold, dones) = (Phase::Serving, Rc::default(), Rc::new(RefCell::new(cold)), Vec::new());
         let (wanted_bytes, peer_log, fetched, counts_told) = (0, PeerLog::default(), Fetched::default(), 0);
         let mut shard = Shard {
+            dialer: Dialer::new(io.clone(), Rc::clone(&found)),
             io,
             transports: Transports { tcp, quic: None },
             controller: None,
-            dialer: Dialer::default(),
             broker,
             links,
             stages,
@@ -237,6 +239,7 @@ impl Shard {
         for done in dones.drain(..) {
             match done.token.owner() {
                 Owner::Log => self.log_done(done),
+                Owner::Net if QuicDialer::is_mine(done.token) => self.link_done(done, now),
                 Owner::Net => self.transports.of_op(done.token).handle(done, now),
                 Owner::Node => self.controller_done(done, now),
                 Owner::Task => unreachable!("tasks get theirs from Io"),
@@ -261,7 +264,7 @@ impl Shard {
                 self.io.submit(token, op);
             }
         }
-        self.submit_controller_ops();
+        self.submit_cluster_ops();
         self.send_connections();
         self.send_strays();
         self.links.flush(&self.io);
@@ -314,6 +317,7 @@ impl Shard {
             std::mem::take(&mut self.early).into_iter().for_each(|arrival| self.arrive(arrival, mono, now));
         }
         self.controller_events(mono, now);
+        self.dialer.tick(mono);
         while let Some(event) = self.transports.poll_event() {
             self.transport_event(event, now);
         }
@@ -367,8 +371,7 @@ impl Shard {
         let logs = self.broker.store().logs.next_deadline();
         let cold = (self.wanted_bytes > 0).then(|| now.plus_millis(LOOK_AGAIN_MS));
         let wires = self.transports.iter().filter_map(Transport::next_deadline).min();
-        let controller = self.controller.as_ref().and_then(Transport::next_deadline);
-        let until = [wires, controller, broker, logs, drain, cold].into_iter().flatten().min();
+        let until = [wires, self.cluster_deadline(), broker, logs, drain, cold].into_iter().flatten().min();
         if until.is_some_and(|at| at <= now) { Turn::Again } else { Turn::Park(until) }
     }
 

@@ -6,16 +6,17 @@
 //!  shard:   driver ─► Up          ► scan (shard 0) ─► Scanned     ► recover ─► Adopted  ► Serving ─► Finished
 //! ```
 
+use crate::cluster::refusals::Refusals;
 use crate::cold::ColdReads;
 use crate::driver::{self, Kind, OpenError, Rings};
-use crate::endpoints::{Bound, ShardSockets};
+use crate::endpoints::{Bound, ControllerSockets, ShardSockets};
 use crate::links::{self, Links};
 use crate::live::{Live, Outside};
 use crate::output;
-use crate::quic::Quic;
+use crate::quic::{Linking, Quic};
 use crate::recover::{self, Found, RecoverError};
 use crate::service::{self, State};
-use crate::shard::Shard;
+use crate::shard::{ControllerQuic, Shard};
 use crate::stages::{DRAIN_MS, STUCK_MS, Stages};
 use crate::sys::{self, Signal, Signals};
 use broker::{BrokerSettings, ShardId};
@@ -24,7 +25,6 @@ use engine::log::{LogLimits, ShutdownError};
 use engine::shard::Io;
 use std::fs::File;
 use std::io;
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -159,7 +159,7 @@ impl Shards {
     pub fn assemble(
         settings: &ShardSettings,
         sockets: &[Bound],
-        mut controller: Option<TcpListener>,
+        mut controller: Option<ControllerSockets>,
         quic: &Quic,
         signals: Signals,
     ) -> Result<Shards, ShardsError> {
@@ -174,7 +174,6 @@ impl Shards {
         };
         for (shard, links) in links::mesh(settings.shards).into_iter().enumerate() {
             let sockets = ShardSockets::of(sockets, shard).map_err(system("share a socket"))?;
-            let quic = quic.servers.get(shard).cloned();
             let (to_shard, inbox) = channel();
             let member = Member {
                 shard,
@@ -182,7 +181,8 @@ impl Shards {
                 links,
                 sockets,
                 controller: controller.take(),
-                quic,
+                quic: quic.servers.get(shard).cloned(),
+                linking: quic.links.clone(),
                 inbox,
                 to_main: to_main.clone(),
             };
@@ -393,9 +393,10 @@ struct Member {
     links: Links,
     sockets: ShardSockets,
     /// On shard 0 of a cluster's controller.
-    controller: Option<TcpListener>,
+    controller: Option<ControllerSockets>,
     /// Its server, and its number there.
     quic: Option<(Server, usize)>,
+    linking: Option<Linking>,
     inbox: Receiver<Order>,
     to_main: Sender<Report>,
 }
@@ -411,7 +412,7 @@ impl Member {
     }
 
     fn work(self) -> Result<(), ShardsError> {
-        let Member { shard, settings, links, sockets, controller, quic, inbox, to_main } = self;
+        let Member { shard, settings, links, sockets, controller, quic, linking, inbox, to_main } = self;
         if let Some(cores) = &settings.cores
             && let Err(error) = sys::pin_to(cores[shard])
         {
@@ -446,11 +447,7 @@ impl Member {
         if settings.share_connections {
             shard.share_connections();
         }
-        if let Some(socket) = controller {
-            shard.listen_as_controller(
-                io.with_driver(|driver| driver.adopt_listener(socket)).map_err(system("listen"))?,
-            );
-        }
+        link_up(&mut shard, &io, usize::from(me.0), controller, linking).map_err(system("listen for other nodes"))?;
         let failed = if settings.broker.cluster.is_some() { ShardsError::Cluster } else { ShardsError::Metadata };
         let check = |shard: &Shard| shard.failure().map_or(Ok(()), |reason| Err(failed(reason.to_owned())));
         let loaded =
@@ -487,4 +484,28 @@ impl Member {
         check(&shard)?;
         Ok(shard.run()?)
     }
+}
+
+/// Gives shard `me` its ways to and from other nodes.
+fn link_up(
+    shard: &mut Shard,
+    io: &Io,
+    me: usize,
+    controller: Option<ControllerSockets>,
+    linking: Option<Linking>,
+) -> io::Result<()> {
+    if let Some(ControllerSockets { tcp, udp }) = controller {
+        let mut quic = None;
+        if let (Some((socket, address)), Some(linking)) = (udp, &linking) {
+            let mut refusals = Refusals::default();
+            refusals.watch(&socket)?;
+            let socket = (io.with_driver(|driver| driver.adopt_datagrams(socket))?, address);
+            quic = Some(ControllerQuic { server: linking.controller.clone(), socket, refusals, seed: None });
+        }
+        shard.listen_as_controller(io.with_driver(|driver| driver.adopt_listener(tcp))?, quic);
+    }
+    if let Some(linking) = linking {
+        shard.link_over(linking.open(io, me)?);
+    }
+    Ok(())
 }

@@ -47,6 +47,9 @@ struct Options {
     /// The features of a seed of --nodes, in place of its own, e.g. --only kill,reassignments.
     #[arg(long, value_delimiter = ',', value_name = "FEATURE", requires = "nodes", conflicts_with = "minutes")]
     only: Vec<nodes::Feature>,
+    /// What the nodes of a seed of --nodes reach each other over, in place of its own choice.
+    #[arg(long, requires = "nodes", conflicts_with = "minutes")]
+    links: Option<nodes::Links>,
     /// Writes what --minutes ran as lines of seed and trace hash. Two such files are equal when a change kept behaviour.
     #[arg(long, value_name = "FILE", requires = "minutes")]
     traces: Option<PathBuf>,
@@ -144,6 +147,7 @@ fn one(options: &Options) -> bool {
 fn one_of_nodes(options: &Options) -> bool {
     let mut plan = nodes::Plan { is_garbled: options.garbled, ..nodes::Plan::draw(options.seed) };
     plan.seconds = options.seconds.unwrap_or(plan.seconds);
+    plan.links = options.links.unwrap_or(plan.links);
     if !options.only.is_empty() {
         plan.features = options.only.iter().copied().collect();
     }

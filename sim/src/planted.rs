@@ -202,11 +202,15 @@ pub fn examine(bug: &'static str, patience: Duration) -> Verdict {
         };
         for &level in levels {
             verdict.runs += 1;
-            let outcome = match SETTINGS.iter().find(|(name, _)| *name == bug && seed % 3 != 0) {
-                Some((_, only)) => {
-                    caught_nodes(&nodes::Plan { features: only.iter().copied().collect(), ..nodes::Plan::draw(seed) })
+            let outcome = if level == Level::Nodes {
+                // No bug is in a transport, and runs over QUIC take longer.
+                let mut plan = nodes::Plan { links: nodes::Links::Tcp, ..nodes::Plan::draw(seed) };
+                if let Some((_, only)) = SETTINGS.iter().find(|(name, _)| *name == bug && seed % 3 != 0) {
+                    plan.features = only.iter().copied().collect();
                 }
-                None => caught(level, seed, None),
+                caught_nodes(&plan)
+            } else {
+                caught(level, seed, None)
             };
             match outcome {
                 Ok(done) => verdict.simulated += done.time,

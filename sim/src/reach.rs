@@ -31,6 +31,8 @@ pub const MARKS: &[&str] = &[
     "quic: a large batch was received in place",
     "quic: datagrams came by way of another shard",
     "quic: a client changed its address",
+    "links: a line over QUIC was made",
+    "links: a peer without QUIC was linked by TCP",
     "controller: a silent broker was fenced",
     "controller: a replica outside the ISR was elected",
     "follower: a log was cut to its leader's",

@@ -160,7 +160,11 @@ impl Connection {
     }
 
     fn connected(&mut self, shared: &mut Shared, now: Instant) {
-        if let Err(reason) = shared.enter(self.peer.ip()) {
+        let entered = match crate::tls::is_unproven_node(self.quic.crypto_session()) {
+            true => Err(CloseReason::Requested("it calls itself a node, and shows no certificate".to_owned())),
+            false => shared.enter(self.peer.ip()),
+        };
+        if let Err(reason) = entered {
             self.close(CloseCode::of(&reason), now);
             return shared.events.push_back(Event::Refused { peer: self.peer, reason });
         }
@@ -335,6 +339,7 @@ impl Connection {
         for index in 0..self.wires.len() {
             let reason = match reason {
                 CloseReason::Stopping => CloseReason::Stopping,
+                CloseReason::PeerClosed => CloseReason::PeerClosed,
                 CloseReason::Idle { ms } => CloseReason::Idle { ms: *ms },
                 other => CloseReason::Requested(other.to_string()),
             };

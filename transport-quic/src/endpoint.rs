@@ -101,6 +101,17 @@ impl QuicTransport {
         self.shared.budget.spent_bytes()
     }
 
+    /// The machine at `peer` has said that nothing listens there: its connections have ended.
+    pub fn refused(&mut self, peer: SocketAddr) {
+        let now = self.instant();
+        for slot in 0..self.connections.len() {
+            if let Some(connection) = self.connections[slot].as_mut().filter(|it| it.quic.remote_address() == peer) {
+                connection.end_all(&CloseReason::PeerClosed, &mut self.shared, now);
+                self.mark(slot);
+            }
+        }
+    }
+
     /// Gives the sockets back. Only once no connection is left that matters.
     pub fn close_sockets(&mut self) {
         self.sockets.close_all();

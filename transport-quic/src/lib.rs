@@ -5,7 +5,8 @@
 //! `transport` crate's. `WIRE.md` beside this crate is the document for people who write clients.
 //!
 //! Reading order: [`limits`] holds the bounds, [`tls`] and [`server`] say who a server is, [`steering`] which shard has a connection.
-//! [`stream`] is one wire, [`connection`] all wires of a client, [`endpoint`] all clients of a shard.
+//! [`stream`] is one wire, [`connection`] all wires of a client, [`endpoint`] all clients of a shard. [`dialer`] is the other side,
+//! for the links between nodes.
 
 pub mod buffers;
 pub mod congestion;
@@ -16,6 +17,7 @@ mod clock;
 mod close;
 mod connection;
 mod datagrams;
+mod dialer;
 mod endpoint;
 mod handshakes;
 mod limits;
@@ -30,8 +32,9 @@ mod wire_id;
 
 pub use close::CloseCode;
 pub use datagrams::Stray;
+pub use dialer::{Callee, Dialed, Greeting, QuicDialer};
 pub use endpoint::QuicTransport;
-pub use limits::SHARDS_MAX;
+pub use limits::{CONTROLLER_PING_MS, SHARDS_MAX};
 pub use server::{Handshake, Server};
 pub use steering::STEERING_BYTE;
 

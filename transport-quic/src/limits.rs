@@ -8,7 +8,7 @@ pub(crate) const WIRES_MAX: usize = 1 << WIRE_BITS;
 /// Bits of a wire's id that name its place on its connection.
 pub(crate) const WIRE_BITS: u32 = 6;
 
-/// Bits of a wire's id that name its connection's slot; the rest but the highest counts wires.
+/// Bits of a wire's id that name its connection's slot; the rest but the two highest counts wires.
 pub(crate) const SLOT_BITS: u32 = 18;
 
 /// Bytes of the connection ids that we issue.
@@ -48,6 +48,13 @@ pub(crate) const CLIENT_SILENCE_MS: u32 = 10_000;
 
 /// A client's packet this often keeps a connection, and the way through address translators, open; in milliseconds.
 pub(crate) const KEEP_ALIVE_MS: u32 = 3_000;
+
+/// Each side of a quiet connection to a controller sends a packet so often, in milliseconds. Only the answer to one says that the other's
+/// process has ended, and this is how much later than over TCP that is known.
+pub const CONTROLLER_PING_MS: u64 = 25;
+
+/// The round trip that a link between nodes reckons with until it has seen one, in milliseconds: a lost handshake is repeated after three.
+pub(crate) const LINK_FIRST_RTT_MS: u64 = 100;
 
 /// Packets that a peer may leave unacknowledged for a while, if it knows how (draft-ietf-quic-ack-frequency): an acknowledgement costs
 /// both sides nearly as much as a packet.
@@ -136,4 +143,4 @@ const _: () = assert!(SEND_DATAGRAMS * DATAGRAM_BYTES as usize <= DATAGRAM_ROOM,
 const _: () = assert!(HANDSHAKES_FREE < HANDSHAKES_MAX, "a Retry comes before silence");
 const _: () = assert!(HANDSHAKES_FREE_FROM_IP < HANDSHAKES_FROM_IP_MAX, "also for one address");
 const _: () = assert!((HANDSHAKE_MS as u32) < SILENCE_MS, "a handshake ends before the silence of its client counts");
-const _: () = assert!(WIRE_BITS + SLOT_BITS <= 24, "39 bits count wires: 10,000 a second for a year and a half");
+const _: () = assert!(WIRE_BITS + SLOT_BITS <= 24, "38 bits count wires: 5,000 a second for a year and a half");

@@ -1,11 +1,13 @@
 //! What all shards of a server have in common: who it is, and the keys by which one understands what another has issued.
 
 use crate::congestion::Congestion;
+use crate::limits::CONTROLLER_PING_MS;
 use crate::steering::{Ids, Steering};
 use crate::tuning;
 use aws_lc_rs::hmac;
 use quinn_proto::{Endpoint, EndpointConfig, ServerConfig, crypto};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// How a listener shakes hands: [`tls::server_config`](crate::tls::server_config) makes one.
 pub type Handshake = Arc<dyn crypto::ServerConfig>;
@@ -36,6 +38,15 @@ impl Server {
         };
         let endpoint = EndpointConfig::new(Arc::new(hmac::Key::new(hmac::HMAC_SHA256, secret)));
         Server { endpoint, configs: listeners.iter().map(config).collect(), shards }
+    }
+
+    /// That of a controller: on one shard, for nodes alone, and quick to find out that one of them has ended.
+    pub fn of_controller(handshake: Handshake, congestion: Congestion, secret: &[u8]) -> Server {
+        let mut server = Server::new(&[handshake], 1, congestion, secret);
+        let mut tuning = tuning::server(congestion);
+        tuning.keep_alive_interval(Some(Duration::from_millis(CONTROLLER_PING_MS)));
+        Arc::make_mut(&mut server.configs[0]).transport_config(Arc::new(tuning));
+        server
     }
 
     /// How many shards serve.

@@ -13,7 +13,7 @@ use std::net::{IpAddr, SocketAddr};
 /// What an op was for. Its token's payload:
 ///
 /// ```text
-///  1 | kind (7) | socket (16) | which (32)
+///  1 | a dialer's (1) | kind (6) | socket (16) | which (32)
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u64)]
@@ -29,8 +29,15 @@ const KINDS: [Kind; 4] = [Kind::Receive, Kind::Send, Kind::Cancel, Kind::Close];
 /// Set in the payload of all tokens of this transport, and of no other of the same owner.
 const QUIC_BIT: u64 = 1 << (Token::PAYLOAD_BITS - 1);
 
-fn token(kind: Kind, socket: usize, which: u32) -> Token {
-    Token::new(Owner::Net, QUIC_BIT | (kind as u64) << 48 | (socket as u64) << 32 | u64::from(which))
+/// Set beside it in those of a [`QuicDialer`](crate::QuicDialer).
+const DIALER_BIT: u64 = QUIC_BIT >> 1;
+
+fn token(mark: u64, kind: Kind, socket: usize, which: u32) -> Token {
+    Token::new(Owner::Net, QUIC_BIT | mark | (kind as u64) << 48 | (socket as u64) << 32 | u64::from(which))
+}
+
+pub(crate) fn is_dialers(token: Token) -> bool {
+    is_ours(token) && token.payload() & DIALER_BIT != 0
 }
 
 /// True for the ops of this transport, among all of [`Owner::Net`].
@@ -88,11 +95,22 @@ pub(crate) enum Outcome<'a> {
 #[derive(Default)]
 pub(crate) struct Sockets {
     sockets: Vec<Socket>,
+    /// [`DIALER_BIT`], or 0.
+    mark: u64,
     sent: u32,
     pub(crate) ops: VecDeque<(Token, Op)>,
 }
 
 impl Sockets {
+    pub(crate) fn of_dialer() -> Sockets {
+        Sockets { mark: DIALER_BIT, ..Sockets::default() }
+    }
+
+    /// The first one of the family of `peer`.
+    pub(crate) fn towards(&self, peer: SocketAddr) -> Option<usize> {
+        self.sockets.iter().position(|socket| socket.address.is_ipv4() == peer.is_ipv4())
+    }
+
     /// Receives from `socket`, which is bound to `address`, from now on.
     pub(crate) fn listen(&mut self, id: UdpId, address: SocketAddr) {
         let (receives, failed, standing) = (Vec::new(), Vec::new(), Standing::Open);
@@ -114,12 +132,15 @@ impl Sockets {
         let socket = &mut self.sockets[at];
         let which = (0..).find(|which| !socket.receives.contains(which)).unwrap_or(0);
         socket.receives.push(which);
-        self.ops.push_back((token(Kind::Receive, at, which), Op::UdpRecv { socket: socket.id, buf, datagrams: None }));
+        self.ops.push_back((
+            token(self.mark, Kind::Receive, at, which),
+            Op::UdpRecv { socket: socket.id, buf, datagrams: None },
+        ));
     }
 
     /// Takes a completion; datagrams go to `take`, then their buffer receives again.
     pub(crate) fn handle(&mut self, done: engine::io::Done, now: Mono, take: impl FnOnce(Outcome<'_>)) {
-        let payload = done.token.payload() & !QUIC_BIT;
+        let payload = done.token.payload() & !(QUIC_BIT | DIALER_BIT);
         let (kind, at, which) = (KINDS[(payload >> 48) as usize], (payload >> 32) as usize & 0xFFFF, payload as u32);
         let socket = &mut self.sockets[at];
         match (kind, done.op) {
@@ -179,7 +200,7 @@ impl Sockets {
         socket.sending_bytes += cost_of(&bufs);
         self.sent = self.sent.wrapping_add(1);
         let op = Op::UdpSend { socket: socket.id, datagrams, bufs };
-        self.ops.push_back((token(Kind::Send, at, self.sent), op));
+        self.ops.push_back((token(self.mark, Kind::Send, at, self.sent), op));
     }
 
     /// When receives that failed are to be tried again.
@@ -205,8 +226,8 @@ impl Sockets {
                 socket.standing = Standing::Ending;
                 socket.retry_at = None;
                 for which in socket.receives.clone() {
-                    let op = Op::Cancel(token(Kind::Receive, at, which));
-                    self.ops.push_back((token(Kind::Cancel, at, which), op));
+                    let op = Op::Cancel(token(self.mark, Kind::Receive, at, which));
+                    self.ops.push_back((token(self.mark, Kind::Cancel, at, which), op));
                 }
                 self.close_idle(at);
             }
@@ -217,7 +238,7 @@ impl Sockets {
         let socket = &mut self.sockets[at];
         if socket.standing == Standing::Ending && socket.receives.is_empty() && socket.sending_bytes == 0 {
             socket.standing = Standing::Closing;
-            self.ops.push_back((token(Kind::Close, at, 0), Op::UdpClose { socket: socket.id }));
+            self.ops.push_back((token(self.mark, Kind::Close, at, 0), Op::UdpClose { socket: socket.id }));
         }
     }
 }

@@ -3,7 +3,7 @@
 use crate::congestion::Congestion;
 use crate::limits::{
     ACK_THRESHOLD, CLIENT_SEND_WINDOW, CLIENT_SILENCE_MS, CLIENT_WINDOW, DATAGRAM_BYTES, KEEP_ALIVE_MS,
-    SEND_WINDOW_MIN, SILENCE_MS, WINDOW_MIN, WIRE_WINDOW, WIRES_MAX,
+    LINK_FIRST_RTT_MS, SEND_WINDOW_MIN, SILENCE_MS, WINDOW_MIN, WIRE_WINDOW, WIRES_MAX,
 };
 use quinn_proto::{AckFrequencyConfig, MtuDiscoveryConfig, TransportConfig, VarInt};
 use std::time::Duration;
@@ -18,6 +18,15 @@ pub fn client(congestion: Congestion) -> TransportConfig {
         .keep_alive_interval(Some(Duration::from_millis(KEEP_ALIVE_MS.into())))
         .receive_window(VarInt::from_u32(CLIENT_WINDOW))
         .send_window(CLIENT_SEND_WINDOW);
+    config
+}
+
+/// Of the node that connects to another, and pings every `ping_ms`.
+pub(crate) fn link(congestion: Congestion, ping_ms: u64) -> TransportConfig {
+    let mut config = client(congestion);
+    config
+        .keep_alive_interval(Some(Duration::from_millis(ping_ms)))
+        .initial_rtt(Duration::from_millis(LINK_FIRST_RTT_MS));
     config
 }
 

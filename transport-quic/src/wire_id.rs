@@ -3,10 +3,10 @@
 use crate::limits::{SLOT_BITS, WIRE_BITS, WIRES_MAX};
 use transport::ConnId;
 
-/// The id of a wire: `1 | number (39) | connection (18) | place on it (6)`.
+/// The id of a wire: `1 | 0 | number (38) | connection (18) | place on it (6)`. The 0 is left to the user, for a second transport.
 pub(crate) fn wire_id(number: u64, connection: usize, index: usize) -> ConnId {
     let place = (connection << WIRE_BITS | index) as u64;
-    ConnId(QUIC_BIT | (number << (SLOT_BITS + WIRE_BITS) & !QUIC_BIT) | place)
+    ConnId(QUIC_BIT | (number << (SLOT_BITS + WIRE_BITS) & u64::MAX >> 2) | place)
 }
 
 /// Set in the ids of all wires over QUIC, and in no other.
@@ -28,9 +28,9 @@ mod tests {
     #[test]
     fn an_id_names_its_place() {
         let last = ((1 << SLOT_BITS) - 1, WIRES_MAX - 1);
-        for (number, (slot, index)) in [(0, (0, 0)), (1 << 38, (5, 3)), ((1 << 39) - 1, last)] {
+        for (number, (slot, index)) in [(0, (0, 0)), (1 << 37, (5, 3)), ((1 << 39) - 1, last)] {
             let id = wire_id(number, slot, index);
-            assert_eq!((slot_in(id), index_in(id), id.0 & QUIC_BIT), (slot, index, QUIC_BIT));
+            assert_eq!((slot_in(id), index_in(id), id.0 >> 62), (slot, index, 0b10));
             assert_ne!(id, wire_id(number ^ 1, slot, index));
         }
     }

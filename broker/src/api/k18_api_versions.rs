@@ -113,7 +113,9 @@ fn response<S: Store>(
     let alone =
         |it: Feature| if it.name == features::TRANSACTION_VERSION { in_cluster((it.name, it.min, it.max)) } else { it };
     let features = if broker.image.is_alone() { FEATURES.map(alone) } else { features::SUPPORTED.map(in_cluster) };
-    let listed = features.iter().filter(|feature| version >= 4 || feature.min > 0);
+    let has_quic = broker.settings.cluster.as_ref().is_some_and(|cluster| cluster.has_quic_links);
+    let quic = has_quic.then_some(Feature { name: features::RINGLOG_QUIC, min: 0, max: 1, finalized: 0 });
+    let listed = features.iter().chain(&quic).filter(|feature| version >= 4 || feature.min > 0);
     ApiVersionsResponse {
         error_code: code.code(),
         api_keys: served

@@ -1,7 +1,7 @@
 //! Requests to other nodes: one connection for each address and lane, made when it is needed, with versions negotiated first. Each
 //! call ends exactly once. Trying again is the caller's business.
 
-use super::{ClusterEffect, LinkId};
+use super::{ClusterEffect, Destination, LinkId};
 use crate::io::Timer;
 use crate::store::Chunk;
 use protocol::client::{Api, InFlight};
@@ -29,10 +29,10 @@ pub(crate) enum Lane {
     Changes,
     /// What it asks for clients.
     Forwarding,
-    /// Fetches of replicas in the ISR.
-    InSync,
+    /// Fetches of replicas in the ISR, by the number of their fetcher.
+    InSync(u8),
     /// Those of the others, which read old records from disk.
-    CatchingUp,
+    CatchingUp(u8),
     Throttled,
     /// What a follower asks that is answered at once.
     Acknowledgements,
@@ -142,7 +142,9 @@ impl<P, C: Chunk> Links<P, C> {
         let id = known.unwrap_or(LinkId(self.next_id));
         let link = self.by_id.entry(id).or_insert_with(|| {
             self.next_id += 1;
-            self.effects.push_back(ClusterEffect::Connect(id, to.clone()));
+            let is_controller =
+                matches!(lane, Lane::Elections | Lane::Metadata | Lane::Heartbeats | Lane::Changes | Lane::Forwarding);
+            self.effects.push_back(ClusterEffect::Connect(id, Destination { address: to.clone(), is_controller }));
             self.effects.extend(HELLO.frame(&self.client_id, |_| Ok(())).map(|frame| ClusterEffect::Send(id, frame)));
             Link {
                 to: to.clone(),

@@ -18,11 +18,20 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LinkId(pub u64);
 
+/// Where a connection goes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Destination {
+    /// The listener.
+    pub address: Address,
+    /// It is a controller's, not a broker's.
+    pub is_controller: bool,
+}
+
 /// What a node of a cluster wants of its host.
 #[derive(Debug)]
 pub enum ClusterEffect {
     /// Open a connection.
-    Connect(LinkId, Address),
+    Connect(LinkId, Destination),
     /// Send this frame, with its length, behind those before it.
     Send(LinkId, Vec<u8>),
     /// Close a connection; nothing more is to be said of it.

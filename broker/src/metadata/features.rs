@@ -10,6 +10,8 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 pub const KRAFT_VERSION: &str = "kraft.version";
 /// Ours, and never in force: a node that registers with it sends quick heartbeats and understands our tagged fields in Fetch.
 pub const RINGLOG_REPLICATION: &str = "ringlog.replication";
+/// Ours, and never in force: a node whose ApiVersions name it takes links over QUIC.
+pub const RINGLOG_QUIC: &str = "ringlog.quic";
 
 /// The first `metadata.version` in which controllers register (3.7-IV0).
 pub const CONTROLLERS_SINCE: i16 = 15;

@@ -16,6 +16,11 @@ const QUORUM_FETCH_MS: u64 = 1_000;
 /// Unless `controller.quorum.election.timeout.ms` is set.
 const ELECTION_MS: u64 = 250;
 
+/// Fetchers of a shard for each leader over QUIC, unless `num.replica.fetchers` is set: a lost packet holds up the partitions of one.
+const FETCHERS_OVER_QUIC: u8 = 16;
+/// Each may have two streams, and a connection has 64.
+const FETCHERS_MAX: u8 = 24;
+
 const _: () = assert!(SESSION_MS >= 4 * HEARTBEAT_MS_MAX, "a few late heartbeats fence no broker");
 
 /// Where a controller is reached.
@@ -38,6 +43,8 @@ pub struct ClusterSettings {
     /// The first of `controller.listener.names`.
     pub controller_listener_name: String,
     pub inter_broker_listener_name: String,
+    /// `inter.broker.transport` is `quic`.
+    pub has_quic_links: bool,
     /// `controller.quorum.voters`, by id.
     pub voters: BTreeMap<i32, Address>,
     /// The node came to a cluster whose log names the voters. `voters` are only addresses to it: nodes with empty disks would
@@ -69,6 +76,8 @@ pub struct ClusterSettings {
     pub initial_broker_registration_timeout_ms: u64,
     /// `leader.imbalance.check.interval.seconds`, if `auto.leader.rebalance.enable`.
     pub rebalance_interval_ms: Option<u64>,
+    /// Where it is set.
+    pub num_replica_fetchers: Option<u32>,
     pub replica_fetch_backoff_ms: u64,
     pub replica_fetch_max_bytes: i32,
     pub replica_fetch_response_max_bytes: i32,
@@ -92,6 +101,7 @@ impl ClusterSettings {
             controller: None,
             controller_listener_name: "CONTROLLER".to_owned(),
             inter_broker_listener_name: "PLAINTEXT".to_owned(),
+            has_quic_links: statics.get("inter.broker.transport").is_some_and(|word| word.trim() == "quic"),
             voters: BTreeMap::new(),
             bootstrap_servers: Vec::new(),
             directory_ids: Vec::new(),
@@ -115,6 +125,7 @@ impl ClusterSettings {
             kafka_session_timeout_ms: ms("broker.session.timeout.ms"),
             initial_broker_registration_timeout_ms: ms("initial.broker.registration.timeout.ms"),
             rebalance_interval_ms: at.flag("auto.leader.rebalance.enable").then_some(rebalance_ms),
+            num_replica_fetchers: at.explicit("num.replica.fetchers"),
             replica_fetch_backoff_ms: ms("replica.fetch.backoff.ms"),
             replica_fetch_max_bytes: at.number::<i32>("replica.fetch.max.bytes").max(1),
             replica_fetch_response_max_bytes: at.number::<i32>("replica.fetch.response.max.bytes").max(1),
@@ -124,5 +135,11 @@ impl ClusterSettings {
             replica_socket_timeout_ms: ms("replica.socket.timeout.ms"),
             selects_by_rack: statics.get("replica.selector.class").is_some_and(|class| !class.trim().is_empty()),
         }
+    }
+
+    /// Among how many fetchers a shard divides the partitions of one leader.
+    pub(crate) fn fetchers_from(&self, is_ringlog: bool) -> u8 {
+        let usual = if self.has_quic_links && is_ringlog { FETCHERS_OVER_QUIC } else { 1 };
+        self.num_replica_fetchers.map_or(usual, |count| count.clamp(1, FETCHERS_MAX.into()) as u8)
     }
 }

@@ -1,11 +1,13 @@
 //! What a node of a cluster needs of files and sockets. [`format`] and [`join`] give empty data folders a cluster, [`files`] and
-//! [`quorum_log`] are what it stores, [`dial`] connects to other nodes. The rules are the `broker` and `raft` crates'.
+//! [`quorum_log`] are what it stores, [`dial`] connects to other nodes, and [`refusals`] says which have ended.
+//! The rules are the `broker` and `raft` crates'.
 
 pub mod dial;
 pub mod files;
 pub mod format;
 pub mod join;
 pub mod quorum_log;
+pub mod refusals;
 
 use crate::store::Mem;
 use broker::Input;

@@ -86,7 +86,7 @@ fn settings(from: &Gathered, past: Past) -> Result<ClusterSettings, ConfigError>
     listeners::check_plaintext(from, &name)?;
     if !from.transports.tcp {
         return Err(
-            from.unfit(NAMES, "the nodes of a cluster speak TCP to each other: start with --transport tcp,quic")
+            from.unfit(NAMES, "the nodes of a cluster find each other over TCP: start with --transport tcp,quic")
         );
     }
     if super::core_endpoints(from)? {

@@ -149,6 +149,8 @@ pub struct Config {
     pub transports: Transports,
     /// For each listener, where QUIC is served.
     pub tls: Vec<tls::Tls>,
+    /// Where the links between nodes run over QUIC.
+    pub link_tls: Option<tls::LinkTls>,
     /// Data folders, the first is the default; at least one.
     pub data_dirs: Vec<PathBuf>,
     /// A file says who is served, or the environment does: this is a broker that somebody set up.
@@ -263,6 +265,7 @@ impl Config {
         let tls = if quic { tls::plan(&from, &listeners, &mut notices)? } else { Vec::new() };
         listeners::warn(&from, &listeners, &tls, &mut notices);
         Ok(Self {
+            link_tls: tls::of_links(&from, cluster.as_ref(), &listeners, &mut notices)?,
             listeners,
             transports,
             tls,
@@ -391,12 +394,13 @@ impl Gathered {
                 notices.push(Notice { level, place: place.clone(), key: key.clone(), text });
             };
             let of_tls = table::base(key).filter(|known| known.name.starts_with("ssl."));
+            let has_tls = self.transports.quic || (self.has_quic_links() && !key.ends_with("ssl.client.auth"));
             match table::judge(key, value) {
                 Err(refusal) => {
                     let expected = table::find(key).map_or(refusal.allowed, expected::values_of);
                     return Err(self.unexpected(key, expected));
                 }
-                Ok(Standing::Refused(_)) if self.transports.quic && of_tls.is_some() => {
+                Ok(Standing::Refused(_)) if has_tls && of_tls.is_some() => {
                     if of_tls.is_some_and(|known| known.fate != Fate::OverQuic) {
                         tell(
                             Level::WithoutEffect,
@@ -425,6 +429,10 @@ impl Gathered {
 
     fn value(&self, key: &str) -> Option<&str> {
         self.settings.get(key).map(|(value, _)| value.as_str())
+    }
+
+    fn has_quic_links(&self) -> bool {
+        self.value(tls::LINKS).is_some_and(|word| word.trim() == "quic")
     }
 
     /// Whether it has a value that says something.

@@ -1,8 +1,12 @@
-//! What Kafka's `ssl.*` keys come to for listeners over QUIC. A listener's own (`listener.name.NAME.ssl.…`) come before those of all.
+//! What Kafka's `ssl.*` keys come to for listeners and links over QUIC. A listener's own (`listener.name.NAME.ssl.…`) come before those of all.
 
 use super::listeners::Listener;
 use super::{ConfigError, Gathered, Notice};
-use transport_quic::tls::{ClientAuth, Identity, StoreError, Stores};
+use broker::settings::ClusterSettings;
+use transport_quic::tls::{ClientAuth, Identity, NodeTls, StoreError, Stores};
+
+/// What the links between nodes run over.
+pub const LINKS: &str = "inter.broker.transport";
 
 /// TLS of one listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -11,6 +15,57 @@ pub struct Tls {
     pub identity: Option<Identity>,
     /// What clients show.
     pub clients: ClientAuth,
+}
+
+/// TLS of the links between nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LinkTls {
+    /// The place of `inter.broker.listener.name` among the listeners, and its stores; none on a node that is only a controller.
+    pub brokers: Option<(usize, NodeTls)>,
+    /// Those of the controllers' listener.
+    pub controllers: NodeTls,
+}
+
+/// Reads the stores of the listeners that nodes reach each other at, if they do that over QUIC.
+pub(super) fn of_links(
+    from: &Gathered,
+    cluster: Option<&ClusterSettings>,
+    listeners: &[Listener],
+    notices: &mut Vec<Notice>,
+) -> Result<Option<LinkTls>, ConfigError> {
+    let Some(cluster) = cluster.filter(|cluster| cluster.has_quic_links) else {
+        let text = "this node is alone, and has no links; clients get QUIC by --transport";
+        notices.extend(from.has_quic_links().then(|| from.warning(LINKS, text.to_owned())));
+        return Ok(None);
+    };
+    let of = |name: &str| {
+        let Stores { identity: Some(identity), trusted: Some(trusted) } = stores(from, name)? else {
+            let why = "each node shows a certificate to the others, and needs ssl.keystore.location and ssl.truststore.location. The \
+                       simplest is one file for both keys on all nodes: openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=nodes \
+                       -days 3650 -keyout nodes.pem -out nodes.pem";
+            return Err(from.unfit(LINKS, why));
+        };
+        if let Some(when) = identity.untimely() {
+            return Err(from.unfit(LINKS, format!("the certificate of {name} {when}, so no node would take it")));
+        }
+        let checks_names =
+            from.value(&key_of(from, name, "ssl.endpoint.identification.algorithm")).is_none_or(|it| !it.is_empty());
+        Ok(NodeTls { identity, trusted, checks_names })
+    };
+    let at = listeners.iter().position(|listener| listener.name == cluster.inter_broker_listener_name);
+    let brokers = at.map(|at| of(&listeners[at].name).map(|tls| (at, tls))).transpose()?;
+    Ok(Some(LinkTls { brokers, controllers: of(&cluster.controller_listener_name)? }))
+}
+
+/// The listener's own form of `key`, if that is set. Kafka passes over a name that is not in lower case, and leaves the listener open.
+fn key_of(from: &Gathered, listener: &str, key: &str) -> String {
+    let own = format!("listener.name.{listener}.{key}");
+    from.settings.keys().rfind(|set| set.eq_ignore_ascii_case(&own)).map_or_else(|| key.to_owned(), String::clone)
+}
+
+fn stores(from: &Gathered, listener: &str) -> Result<Stores, ConfigError> {
+    Stores::read(|key| from.value(&key_of(from, listener, key)))
+        .map_err(|StoreError { key, why }| from.unfit(&key_of(from, listener, key), why.to_string()))
 }
 
 /// Reads the stores of each listener.
@@ -37,13 +92,8 @@ pub(super) fn plan(
 }
 
 fn of_listener(from: &Gathered, listener: &Listener, notices: &mut Vec<Notice>) -> Result<Tls, ConfigError> {
-    // Kafka passes over a name that is not in lower case, and leaves the listener open.
-    let key_of = |key: &str| {
-        let own = format!("listener.name.{}.{key}", listener.name);
-        from.settings.keys().rfind(|set| set.eq_ignore_ascii_case(&own)).map_or_else(|| key.to_owned(), String::clone)
-    };
-    let Stores { identity, trusted } = Stores::read(|key| from.value(&key_of(key)))
-        .map_err(|StoreError { key, why }| from.unfit(&key_of(key), why.to_string()))?;
+    let key_of = |key: &str| key_of(from, &listener.name, key);
+    let Stores { identity, trusted } = stores(from, &listener.name)?;
     if let Some(when) = identity.as_ref().and_then(Identity::untimely) {
         let keys = ["ssl.keystore.location", "ssl.keystore.certificate.chain"].map(key_of);
         let text = format!("the certificate {when}; only clients that know it by its fingerprint can connect");

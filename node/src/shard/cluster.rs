@@ -1,21 +1,26 @@
-//! A shard among other nodes: what its broker wants of sockets and files, and the controller's listener. That has a transport of its
+//! A shard among other nodes: what its broker wants of sockets and files, and the controller's listener. That has transports of its
 //! own, so that it is open before and after those for clients, and no crowd of clients takes its memory or its connections.
 
 use super::Shard;
+use super::transports::Transports;
+use crate::cluster::dial::QuicLinks;
 use crate::cluster::files::Work;
+use crate::cluster::refusals::Refusals;
 use broker::cluster::ClusterEffect;
 use broker::{Client, Input, Now};
-use engine::io::{Done, ListenerId, Op, Owner, Token};
+use engine::io::{Done, ListenerId, Op, Owner, Token, UdpId};
 use engine::time::Mono;
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use transport::replies::Answer;
 use transport::{Admission, ConnId, Event, Limits, Transport};
+use transport_quic::{QuicTransport, Server};
 use transport_tcp::TcpTransport;
 
-/// The two highest bits in the ids of the controller's connections. Those of clients have 00 over TCP, and begin with 1 over QUIC.
-const CONTROLLER_BITS: u64 = 0b01 << 62;
+/// Set in the ids of the controller's connections, and left free by both transports.
+const CONTROLLER_BIT: u64 = 1 << 62;
 /// Longest request to a controller, in bytes: more than one batch of the metadata log can come of.
 const FRAME_BYTES_MAX: usize = 16 << 20;
 /// The controller's connections. A node has four, and one for each shard.
@@ -23,9 +28,27 @@ const CONNECTIONS_MAX: usize = 4_096;
 /// One that is silent for so many milliseconds is closed; nodes make another when they need it.
 const IDLE_MS: u64 = 60_000;
 
+/// Where a controller listens.
+pub(super) struct ControllerPort {
+    transports: Transports,
+    refusals: Refusals,
+}
+
+/// The same port for QUIC.
+pub struct ControllerQuic {
+    /// Who the controller is there.
+    pub server: Server,
+    /// Its socket, and where that is bound.
+    pub socket: (UdpId, SocketAddr),
+    /// Of that socket.
+    pub refusals: Refusals,
+    /// See [`QuicTransport::new`].
+    pub seed: Option<[u8; 32]>,
+}
+
 impl Shard {
-    /// Accepts the connections of other nodes at `listener`. For shard 0.
-    pub fn listen_as_controller(&mut self, listener: ListenerId) {
+    /// Accepts the connections of other nodes at `listener`, and over `quic`. For shard 0.
+    pub fn listen_as_controller(&mut self, listener: ListenerId, quic: Option<ControllerQuic>) {
         let limits = Limits {
             frame_bytes_max: FRAME_BYTES_MAX,
             budget_bytes: 4 * FRAME_BYTES_MAX,
@@ -33,8 +56,19 @@ impl Shard {
             is_large_ask: crate::boot::is_large_ask,
             ..Limits::default()
         };
-        let admission = Admission::new(CONNECTIONS_MAX, CONNECTIONS_MAX / 2, HashMap::new());
-        self.controller.insert(TcpTransport::new(limits, Arc::new(admission))).listen(listener);
+        let admission = Arc::new(Admission::new(CONNECTIONS_MAX, CONNECTIONS_MAX / 2, HashMap::new()));
+        let mut transports = Transports { tcp: TcpTransport::new(limits.clone(), Arc::clone(&admission)), quic: None };
+        transports.tcp.listen(listener);
+        let refusals = quic.map(|ControllerQuic { server, socket: (socket, address), refusals, seed }| {
+            transports.quic.insert(QuicTransport::new(limits, admission, &server, 0, seed)).listen(socket, address);
+            refusals
+        });
+        self.controller = Some(ControllerPort { transports, refusals: refusals.unwrap_or_default() });
+    }
+
+    /// Reaches other nodes over QUIC. Before the first turn.
+    pub fn link_over(&mut self, quic: QuicLinks) {
+        self.dialer.quic = Some(quic);
     }
 
     /// True once the other nodes send clients here; on a node that is alone, once it [is loaded](Shard::is_loaded).
@@ -53,7 +87,7 @@ impl Shard {
         };
         let inbox = Rc::clone(&self.found);
         match effect {
-            ClusterEffect::Connect(link, to) => self.dialer.connect(&self.io, link, to, inbox),
+            ClusterEffect::Connect(link, to) => self.dialer.connect(link, to),
             ClusterEffect::Send(link, frame) => self.dialer.send(link, frame),
             ClusterEffect::Close(link) => self.dialer.close(link),
             ClusterEffect::Disk(op) => files.begin(Work::Op(op), inbox),
@@ -64,10 +98,13 @@ impl Shard {
 
     /// Gives the broker what has happened at the controller's listener.
     pub(super) fn controller_events(&mut self, mono: Mono, now: Now) {
-        self.controller.iter_mut().for_each(|transport| transport.tick(mono));
-        while let Some(mut event) = self.controller.as_mut().and_then(Transport::poll_event) {
+        self.controller
+            .iter_mut()
+            .flat_map(|port| port.transports.iter_mut())
+            .for_each(|transport| transport.tick(mono));
+        while let Some(mut event) = self.controller.as_mut().and_then(|port| port.transports.poll_event()) {
             if let Event::Opened { conn, .. } | Event::Frame { conn, .. } | Event::Closed { conn, .. } = &mut event {
-                conn.0 |= CONTROLLER_BITS;
+                conn.0 |= CONTROLLER_BIT;
             }
             match event {
                 Event::Opened { conn, peer, local } => {
@@ -83,27 +120,44 @@ impl Shard {
 
     /// Answers a request, at whichever listener it came.
     pub(super) fn answer(&mut self, conn: broker::ConnId, seq: u64, answer: Answer) {
-        match &mut self.controller {
-            Some(transport) if conn.0 >> 62 == CONTROLLER_BITS >> 62 => {
-                transport.answer(ConnId(conn.0 ^ CONTROLLER_BITS), seq, answer)
-            }
-            _ => self.transports.of_wire(ConnId(conn.0)).answer(ConnId(conn.0), seq, answer),
-        }
+        let (transports, conn) = match &mut self.controller {
+            Some(port) if conn.0 & CONTROLLER_BIT != 0 => (&mut port.transports, ConnId(conn.0 ^ CONTROLLER_BIT)),
+            _ => (&mut self.transports, ConnId(conn.0)),
+        };
+        transports.of_wire(conn).answer(conn, seq, answer);
     }
 
-    /// Its ops go under the node's tokens, which keeps them apart from those of the clients' transport.
-    pub(super) fn submit_controller_ops(&mut self) {
-        let Some(transport) = &mut self.controller else { return };
+    /// The controller's ops go under the node's tokens, which keeps them apart from those of the clients' transports.
+    pub(super) fn submit_cluster_ops(&mut self) {
+        self.dialer.quic.iter_mut().for_each(QuicLinks::submit_ops);
         let own = |token: Token| Token::new(Owner::Node, token.payload());
-        while transport.poll_large().is_some() {}
-        while let Some((token, op)) = transport.poll_op() {
-            self.io.submit(own(token), if let Op::Cancel(other) = op { Op::Cancel(own(other)) } else { op });
+        for transport in self.controller.iter_mut().flat_map(|port| port.transports.iter_mut()) {
+            while transport.poll_large().is_some() {}
+            while let Some((token, op)) = transport.poll_op() {
+                self.io.submit(own(token), if let Op::Cancel(other) = op { Op::Cancel(own(other)) } else { op });
+            }
         }
     }
 
     pub(super) fn controller_done(&mut self, done: Done, now: Mono) {
-        if let Some(transport) = &mut self.controller {
-            transport.handle(Done { token: Token::new(Owner::Net, done.token.payload()), ..done }, now);
+        let Some(ControllerPort { transports, refusals }) = &mut self.controller else { return };
+        let refused = |peer| transports.quic.iter_mut().for_each(|quic| quic.refused(peer));
+        if let Some(done) = refusals.sift(&self.io, done, refused) {
+            let token = Token::new(Owner::Net, done.token.payload());
+            transports.of_op(token).handle(Done { token, ..done }, now);
         }
+    }
+
+    pub(super) fn link_done(&mut self, done: Done, now: Mono) {
+        if let Some(quic) = &mut self.dialer.quic {
+            quic.handle(done, now);
+        }
+    }
+
+    /// When the controller's listener or a link has something to do.
+    pub(super) fn cluster_deadline(&self) -> Option<Mono> {
+        let listened =
+            self.controller.iter().flat_map(|port| port.transports.iter()).filter_map(Transport::next_deadline);
+        listened.chain(self.dialer.quic.as_ref().and_then(QuicLinks::next_deadline)).min()
     }
 }

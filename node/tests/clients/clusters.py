@@ -20,6 +20,15 @@ QUIET = {"log_level": 0, "reconnect.backoff.max.ms": 200}
 Fetched = collections.namedtuple("Fetched", "error high_watermark preferred_replica records")
 
 
+def over_quic(folder):
+    """The settings of links over QUIC, with one certificate for all nodes in `folder`."""
+    pem = folder / "all.pem"
+    if not pem.exists():
+        line = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=nodes -keyout all.pem -out all.pem"
+        subprocess.run(line.split(), cwd=folder, check=True, capture_output=True)
+    return {"inter.broker.transport": "quic", "ssl.keystore.location": pem, "ssl.truststore.location": pem}
+
+
 class Node:
     """One process of ours with its file, data folder and log."""
 
@@ -132,11 +141,16 @@ class KafkaNode(Node):
 class Cluster:
     """Nodes with one quorum. Leaving the `with` kills them, and shows their logs if a test has failed."""
 
+    #: What the nodes speak unless their settings say it: `--links`.
+    links = "tcp"
+
     def __init__(self, nodes, settings=None, quorum="voters"):
         voters = [node for node in nodes if "controller" in node.roles]
         named = ",".join(f"{f'{node.id}@' if quorum == 'voters' else ''}127.0.0.1:{node.controller_port}" for node in voters)
         self.settings = {f"controller.quorum.{quorum}": named, "min.insync.replicas": 2, "offsets.topic.num.partitions": 3,
                          "group.initial.rebalance.delay.ms": 0, **(settings or {})}
+        if self.links == "quic":
+            self.settings = {**over_quic(nodes[0].file.parent), **self.settings}
         self.nodes = []
         for node in nodes:
             self.add(node)

@@ -15,6 +15,7 @@ import time
 
 import pytest
 
+import clusters
 import servers
 
 
@@ -27,6 +28,7 @@ def pytest_addoption(parser):
                      help="which broker the suite starts; kafka checks the suite itself")
     parser.addoption("--transport", choices=["tcp", "quic"], default="tcp",
                      help="quic starts every Ringlog without TCP, behind a gateway")
+    parser.addoption("--links", choices=["tcp", "quic"], default="tcp", help="what the nodes of a cluster speak to each other")
     parser.addoption("--list-failed", metavar="FILE", help="where the tests that failed are written, one a line")
     parser.addoption("--kills", type=int, default=25, help="how often the crash test kills the broker")
     parser.addoption("--transactions", type=int, default=500, help="how many transactions each client makes")
@@ -36,6 +38,7 @@ def pytest_addoption(parser):
 
 def pytest_configure(config):
     servers.Ringlog.transport = config.getoption("--transport")
+    clusters.Cluster.links = config.getoption("--links")
     config.addinivalue_line("markers", "ours: needs the ringlog process itself (its files, its signals)")
 
 

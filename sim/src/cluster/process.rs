@@ -16,11 +16,13 @@ use engine::log::LogLimits;
 use engine::mailbox::Parking;
 use engine::shard::Io;
 use engine::time::Mono;
+use node::cluster::dial::{FRAME_BYTES_MAX, QuicLinks};
+use node::cluster::refusals::Refusals;
 use node::cold::ColdReads;
 use node::links::{self, Links};
 use node::live::Live;
 use node::recover::{self, Found};
-use node::shard::{Shard, Turn};
+use node::shard::{ControllerQuic, Shard, Turn};
 use node::shards::ShardSettings;
 use node::stages::Stages;
 use node::store::EngineStore;
@@ -32,7 +34,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use transport::{Admission, Limits};
 use transport_quic::congestion::Congestion;
-use transport_quic::{QuicTransport, Server};
+use transport_quic::{QuicDialer, QuicTransport, Server};
 use transport_tcp::TcpTransport;
 
 /// The data folders; most worlds have the first only.
@@ -87,6 +89,8 @@ struct Member {
     /// Of its driver in the world.
     number: usize,
     links: Option<Links>,
+    /// For links over QUIC. No machine says here that a port is closed, as behind some firewalls.
+    dialer: Option<QuicDialer>,
     opening: Slot<Opened>,
     shard: Option<Shard>,
     asleep: Option<Parking>,
@@ -112,6 +116,8 @@ pub struct Process {
     /// One for each shard, until clients are let in; none without QUIC.
     quic: Vec<QuicTransport>,
     failure: Option<String>,
+    /// The controller's port for links over QUIC, until shard 0 has it.
+    controller_quic: Option<ControllerQuic>,
     /// Keeps every other turn of a random shard back for a while.
     rng: Rng,
 }
@@ -126,9 +132,26 @@ impl Process {
         let mut drivers: Vec<SimDriver> = links.iter().map(|_| world.driver()).collect();
         let listeners = drivers.iter_mut().map(|driver| driver.listen(address)).collect();
         let controller = setup.broker.cluster.as_ref().and_then(|cluster| cluster.controller.as_ref());
+        let linking =
+            setup.quic.filter(|_| setup.broker.cluster.as_ref().is_some_and(|cluster| cluster.has_quic_links));
+        let mut seeds = Rng::new(!seed);
+        let controller_quic = controller.zip(linking).and_then(|(listener, congestion)| {
+            let server = Server::of_controller(Arc::new(Plain), congestion, b"a simulated controller");
+            let socket = (bind(&mut drivers[0], listener.bind)?, listener.bind);
+            Some(ControllerQuic { server, socket, refusals: Refusals::default(), seed: Some(random_bytes(&mut seeds)) })
+        });
         let controller = controller.map(|listener| drivers[0].listen(listener.bind));
         let quic = setup.quic.and_then(|congestion| bind_quic(&mut drivers, &settings, congestion)).unwrap_or_default();
-        let members: Vec<Member> = drivers.into_iter().zip(links).map(|(d, links)| Member::new(d, links)).collect();
+        let member = |(me, (mut driver, links)): (usize, (SimDriver, Links))| {
+            let dialer = linking.and_then(|congestion| {
+                let mut dialer = QuicDialer::new(me, congestion, FRAME_BYTES_MAX, Some(random_bytes(&mut seeds)));
+                let any = SocketAddr::from(([0, 0, 0, 0], 0));
+                dialer.send_from(bind(&mut driver, any)?, any);
+                Some(dialer)
+            });
+            Member::new(driver, links, dialer)
+        };
+        let members: Vec<Member> = drivers.into_iter().zip(links).enumerate().map(member).collect();
         let wakers: Vec<_> = members.iter().map(|member| member.io.with_driver(|driver| driver.waker())).collect();
         for member in &members {
             member.io.with_driver(|driver| driver.set_peers(wakers.clone()));
@@ -150,6 +173,7 @@ impl Process {
             producer_id: None,
             listeners,
             controller,
+            controller_quic,
             quic,
             failure: None,
             rng,
@@ -254,7 +278,18 @@ impl Process {
             let (io, cold) = (member.io.clone(), ColdReads::new(self.settings.cold_bytes));
             let mut shard = Shard::new(io, transport, broker, links, Arc::clone(&self.stages), cold);
             shard.share_connections();
-            self.controller.take().into_iter().for_each(|listener| shard.listen_as_controller(listener));
+            self.controller
+                .take()
+                .into_iter()
+                .for_each(|listener| shard.listen_as_controller(listener, self.controller_quic.take()));
+            if let Some(dialer) = member.dialer.take() {
+                shard.link_over(QuicLinks::new(
+                    member.io.clone(),
+                    dialer,
+                    Refusals::default(),
+                    (None, Arc::new(Plain)),
+                ));
+            }
             member.shard = Some(shard);
         }
         self.wake_all();
@@ -316,10 +351,19 @@ impl Process {
 }
 
 impl Member {
-    fn new(driver: SimDriver, links: Links) -> Member {
+    fn new(driver: SimDriver, links: Links, dialer: Option<QuicDialer>) -> Member {
         let number = driver.number();
         let (opening, shard, asleep) = (Slot::default(), None, None);
-        Member { io: Io::new(Box::new(driver)), number, links: Some(links), opening, shard, asleep, has_ended: false }
+        Member {
+            io: Io::new(Box::new(driver)),
+            number,
+            links: Some(links),
+            dialer,
+            opening,
+            shard,
+            asleep,
+            has_ended: false,
+        }
     }
 
     /// One turn, and sleep if there is nothing left to do; why the shard failed, if it did.

@@ -19,5 +19,5 @@ mod story;
 mod transactor;
 mod truth;
 
-pub use plan::{Feature, Plan};
+pub use plan::{Feature, Links, Plan};
 pub use run::{print_events, run};

@@ -1,6 +1,6 @@
 //! One machine of the cluster, and the supervisor that starts its process again whenever it has ended.
 
-use super::plan::{Feature, Plan, pick};
+use super::plan::{Feature, Links, Plan, pick};
 use super::truth::{Checked, ensure};
 use crate::cluster::process::{DATA, NEVER, Phase, Process, Setup};
 use broker::PartitionKey;
@@ -12,6 +12,7 @@ use protocol::Uuid;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use transport_quic::congestion::Congestion;
 
 /// All files of a disk.
 pub(super) type Backup = Vec<(PathBuf, Vec<u8>)>;
@@ -36,6 +37,7 @@ pub(super) struct Node {
     pub(super) crashes: u64,
     setup: Setup,
     reshards: bool,
+    links: Links,
     rng: Rng,
 }
 
@@ -58,6 +60,7 @@ impl Node {
             crashes: 0,
             setup: Setup { shards: pick(&mut rng, &[1, 1, 2, 3]), ..plan.setup(id, addresses) },
             reshards: plan.has(Feature::Resharding),
+            links: plan.links,
             rng,
         };
         node.wipe();
@@ -95,7 +98,10 @@ impl Node {
         if self.reshards {
             self.setup.shards = pick(&mut self.rng, &[1, 2, 3]);
         }
-        tracing::info!("starts with {} shards", self.setup.shards);
+        let has_quic = self.links == Links::Quic || (self.links == Links::Changing && self.rng.coin());
+        self.setup.quic = has_quic.then_some(Congestion::Rate);
+        self.setup.broker.cluster.iter_mut().for_each(|cluster| cluster.has_quic_links = has_quic);
+        tracing::info!(has_quic, "starts with {} shards", self.setup.shards);
         self.is_troubled = self.disk_faults > 0;
         self.process = Some(Process::start(&self.machine, &self.setup, Rng::new(self.rng.next_u64())));
     }

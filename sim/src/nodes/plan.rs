@@ -77,6 +77,17 @@ pub enum Feature {
     Yesterday,
 }
 
+/// What nodes reach each other over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Links {
+    /// TCP.
+    Tcp,
+    /// QUIC.
+    Quic,
+    /// Each start of a node has one or the other.
+    Changing,
+}
+
 /// A run before it begins.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -90,6 +101,8 @@ pub struct Plan {
     pub nodes: usize,
     /// So many of the first are controllers too.
     pub voters: usize,
+    /// Between the nodes.
+    pub links: Links,
     /// What nodes send each other is garbled. No promise holds then, but that no node panics or spins.
     pub is_garbled: bool,
 }
@@ -105,7 +118,11 @@ impl Plan {
         };
         let features = Feature::value_variants().iter().copied().filter(|it| rng.below(100) < odds(it)).collect();
         let (nodes, voters) = pick(&mut rng, &[(3, 3), (3, 3), (3, 3), (3, 3), (3, 3), (3, 3), (5, 3), (5, 5)]);
-        Plan { seed, features, seconds: 10 + rng.below(20), nodes, voters, is_garbled: false }
+        let links = pick(
+            &mut stream(seed, "links"),
+            &[Links::Tcp, Links::Tcp, Links::Tcp, Links::Tcp, Links::Quic, Links::Changing],
+        );
+        Plan { seed, features, seconds: 10 + rng.below(20), nodes, voters, links, is_garbled: false }
     }
 
     /// Whether the run has it.
@@ -148,6 +165,7 @@ impl Plan {
             controller: is_voter.then_some(controller),
             voters: (1..).zip(addresses[..self.voters].iter().map(at)).collect(),
             auto_join: is_voter,
+            num_replica_fetchers: pick(&mut self.rng("fetchers"), &[None, None, None, Some(2)]),
             selects_by_rack: rng.below(4) == 0,
             ..ClusterSettings::new(&statics)
         };

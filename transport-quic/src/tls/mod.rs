@@ -1,7 +1,10 @@
 //! Who a side is: its certificate and key, from PEM or made on the spot, and whom it believes. QUIC speaks TLS 1.3 and nothing else.
 
+mod nodes;
 mod stores;
 
+pub use nodes::NodeTls;
+pub(crate) use nodes::is_unproven_node;
 pub use stores::{StoreError, Stores, read_pem};
 
 use crate::{ALPN_CLIENT, Handshake};

@@ -1,4 +1,4 @@
-//! A shard's fetches from the leaders of its partitions: for each leader one for the replicas in sync, and others for the rest.
+//! A shard's fetches from the leaders of its partitions: for each leader some for the replicas in sync, and others for the rest.
 //!
 //! A Kafka takes the offset that is asked for as acknowledged, so it is asked only when all is flushed. A Ringlog has several fetches in
 //! flight while records come, and is told of flushes by fetches of their own, which want no records.
@@ -53,6 +53,8 @@ struct Fetcher {
 #[derive(Debug, Default)]
 pub(super) struct Fetchers {
     by_key: BTreeMap<FetcherKey, Fetcher>,
+    /// Which of its leader's fetchers each partition has. It keeps that one, so that no change of others interrupts it.
+    numbers: BTreeMap<(i32, PartitionKey), u8>,
     /// By leader: where it is, and the partitions that have flushed more than it knows.
     unacknowledged: BTreeMap<i32, (Address, BTreeSet<PartitionKey>)>,
     /// Leaders that have yet to answer an acknowledgement. The next one gathers meanwhile.
@@ -172,23 +174,24 @@ impl<S: Store> Broker<S> {
         let (me, image, fetchers) = (self.settings.node_id, &self.image, &mut self.cluster.fetchers);
         let mut dealt: BTreeMap<FetcherKey, BTreeMap<PartitionKey, i32>> =
             fetchers.by_key.keys().map(|key| (*key, BTreeMap::new())).collect();
-        for (topic, state) in image.topics().flat_map(|topic| topic.partitions.iter().map(move |state| (topic, state)))
-        {
-            let key = PartitionKey { topic: topic.id, index: state.partition_id };
-            if state.leader < 0
-                || state.leader == me
-                || !state.replicas.contains(&me)
-                || shard_of(key.topic, key.index, self.shards) != self.me
-            {
-                continue;
-            }
-            let behind = if topic.settings.follower_throttled_replicas.has(key.index, me) {
-                Lane::Throttled
+        let all = image.topics().flat_map(|topic| topic.partitions.iter().map(move |state| (topic, state)));
+        let followed: Vec<_> = all
+            .filter(|(_, state)| state.leader >= 0 && state.leader != me && state.replicas.contains(&me))
+            .map(|(topic, state)| (topic, state, PartitionKey { topic: topic.id, index: state.partition_id }))
+            .filter(|(.., key)| shard_of(key.topic, key.index, self.shards) == self.me)
+            .collect();
+        let count = |leader| cluster.fetchers_from(image.is_ringlog(leader));
+        fetchers.numbers =
+            spread(&fetchers.numbers, followed.iter().map(|(_, state, key)| (state.leader, *key)), count);
+        for (topic, state, key) in followed {
+            let number = fetchers.numbers[&(state.leader, key)];
+            let (lane, epoch) = if state.isr.contains(&me) {
+                (Lane::InSync(number), state.leader_epoch)
+            } else if topic.settings.follower_throttled_replicas.has(key.index, me) {
+                (Lane::Throttled, state.partition_epoch)
             } else {
-                Lane::CatchingUp
+                (Lane::CatchingUp(number), state.partition_epoch)
             };
-            let lane = if state.isr.contains(&me) { Lane::InSync } else { behind };
-            let epoch = if lane == Lane::InSync { state.leader_epoch } else { state.partition_epoch };
             dealt.entry((state.leader, lane)).or_default().insert(key, epoch);
         }
         for ((leader, lane), mut partitions) in dealt {
@@ -309,6 +312,23 @@ impl<S: Store> Broker<S> {
     }
 }
 
+/// Gives each partition the number that it `had`, or else the one that fewest have among the `count` of its leader.
+fn spread(
+    had: &BTreeMap<(i32, PartitionKey), u8>,
+    partitions: impl Iterator<Item = (i32, PartitionKey)>,
+    count: impl Fn(i32) -> u8,
+) -> BTreeMap<(i32, PartitionKey), u8> {
+    let (old, new): (Vec<_>, Vec<_>) = partitions.partition(|it| had.contains_key(it));
+    let mut loads: BTreeMap<(i32, u8), usize> = BTreeMap::new();
+    let give = |partition @ (leader, _): (i32, PartitionKey)| {
+        let emptiest = || (0..count(leader)).min_by_key(|number| loads.get(&(leader, *number))).unwrap_or(0);
+        let number = had.get(&partition).copied().unwrap_or_else(emptiest);
+        *loads.entry((leader, number)).or_default() += 1;
+        (partition, number)
+    };
+    old.into_iter().chain(new).map(give).collect()
+}
+
 fn answers<'r, 'a>(response: &'r FetchResponse<'a>) -> impl Iterator<Item = (PartitionKey, &'r PartitionData<'a>)> {
     response.responses.iter().flat_map(|topic| {
         topic.partitions.iter().map(|it| (PartitionKey { topic: topic.topic_id, index: it.partition_index }, it))
@@ -321,4 +341,18 @@ fn fetch_call(request: FetchRequest<'static>) -> Call {
             request.replica_id = std::mem::take(&mut request.replica_state).replica_id;
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn partitions_keep_their_fetchers_and_new_ones_fill_the_gaps() {
+        let of = |leader, index| (leader, PartitionKey { topic: protocol::Uuid::ZERO, index });
+        let first = spread(&BTreeMap::new(), [of(1, 0), of(1, 1), of(1, 2), of(1, 3), of(2, 4)].into_iter(), |_| 3);
+        assert!(first.values().eq(&[0, 1, 2, 0, 0]));
+        let second = spread(&first, [of(1, 0), of(1, 2), of(1, 3), of(1, 4), of(2, 1)].into_iter(), |_| 3);
+        assert!(second.values().eq(&[0, 2, 0, 1, 0]));
+    }
 }

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! DIR/cluster.properties   how many nodes, and the first address; written when all nodes are formatted
+//! DIR/nodes.pem            key and certificate of all nodes, for links over QUIC that were given none
 //! DIR/node-N/              server.properties, server.log, pid, data/
 //! ports                    PORT … for the brokers, then one for each voter
 //! ```
@@ -11,6 +12,7 @@
 use super::{ClusterStartArgs, at, process};
 use crate::args::StartArgs;
 use crate::config::Config;
+use crate::config::tls::LINKS;
 use crate::{data_dir, identity};
 use cli::client::address::DEFAULT_PORT;
 use cli::client::{Address, read_file};
@@ -20,6 +22,7 @@ use std::io::{self, Write};
 use std::net::{IpAddr, TcpListener};
 use std::ops::{Range, RangeInclusive};
 use std::path::{Path, PathBuf};
+use transport_quic::tls;
 
 /// More processes than one machine has use for.
 pub(super) const NODES_MAX: u16 = 64;
@@ -31,6 +34,7 @@ const LOOPBACK: &str = "127.0.0.1";
 /// Where port 0 looks: below the ports that the kernel gives to clients, so that a node finds its own free when it comes back.
 const FREE_PORTS: Range<u16> = 10_000..32_000;
 const RECORD: &str = "cluster.properties";
+const NODES_PEM: &str = "nodes.pem";
 /// What differs from node to node, or holds them together.
 const OWN_KEYS: [&str; 11] = [
     "node.id",
@@ -92,7 +96,8 @@ impl Layout {
         let record = dir.join(RECORD);
         let is_new = !record.exists();
         let layout = if is_new { Layout::new(dir, args)? } else { Layout::stored(dir, args)? };
-        let mut files = Vec::new();
+        let (mut files, pem) = (Vec::new(), layout.dir.join(NODES_PEM));
+        let mut needs_pem = false;
         for node in layout.ids().map(|id| layout.node(id)) {
             let text = match is_new || !node.properties.exists() {
                 true => layout.properties(node.id),
@@ -100,12 +105,25 @@ impl Layout {
             };
             // The line is written anew because the folder may be a copy, which must not serve the original's data.
             let text = with(&text, "log.dirs", &node.data.to_string_lossy());
-            let text = args.overrides.iter().fold(text, |text, (key, value)| with(&text, key, value));
-            Config::from_parts(&StartArgs::default(), Some((&node.properties, text.as_bytes())))
+            let mut text = args.overrides.iter().fold(text, |text, (key, value)| with(&text, key, value));
+            let has_no_key =
+                text.lines().any(|line| line == format!("{LINKS}=quic")) && !text.contains("ssl.keystore.");
+            // Its key is made only when all files are good.
+            let checked = if has_no_key { with(&text, LINKS, "tcp") } else { text.clone() };
+            Config::from_parts(&StartArgs::default(), Some((&node.properties, checked.as_bytes())))
                 .map_err(|error| Failure::failed(error.to_string()))?;
+            if has_no_key {
+                let keys = ["ssl.keystore.location", "ssl.truststore.location"];
+                (text, needs_pem) =
+                    (keys.iter().fold(text, |text, key| with(&text, key, &pem.to_string_lossy())), true);
+            }
             files.push((node.properties, text));
         }
         let lock = layout.lock()?;
+        if needs_pem && !pem.exists() {
+            let made = tls::self_signed(&["localhost".to_owned()]).map_err(at(&pem))?;
+            identity::replace_with_mode(&pem, made.as_bytes(), 0o600).map_err(at(&pem))?;
+        }
         files.iter().try_for_each(|(path, text)| replace(path, text).map_err(at(path)))?;
         if is_new {
             layout.format()?;

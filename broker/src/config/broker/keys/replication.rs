@@ -3,7 +3,7 @@
 use super::{BrokerKey, boolean, int, long, string};
 use crate::config::broker::Scope::Fixed;
 use crate::config::broker::why::{CONTROLLED, PEERS};
-use crate::config::value::Rule::{Any, Min};
+use crate::config::value::Rule::{Any, Min, OneOf};
 
 pub(super) const KEYS: &[BrokerKey] = &[
     boolean("auto.leader.rebalance.enable", Some("true"), Any, Fixed)
@@ -15,6 +15,8 @@ pub(super) const KEYS: &[BrokerKey] = &[
     boolean("controlled.shutdown.enable", Some("true"), Any, Fixed)
         .unused(CONTROLLED, "Whether a broker that is stopped gives up its partitions first."),
     string("inter.broker.listener.name", None, Any, Fixed).used("Listener that brokers reach each other at."),
+    string("inter.broker.transport", Some("tcp"), OneOf(&["tcp", "quic"]), Fixed)
+        .used("Ours: what the links between the nodes of a cluster run over, tcp or quic."),
     long("leader.imbalance.check.interval.seconds", Some("300"), Min(1), Fixed)
         .used("How often is looked for partitions that have lost their preferred leader."),
     int("replica.fetch.backoff.ms", Some("1000"), Min(0), Fixed)

@@ -24,7 +24,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     list("ssl.enabled.protocols", Some("TLSv1.2,TLSv1.3"), Any, Broker)
         .refused(NO_TLS, "Versions of TLS that may be used."),
     string("ssl.endpoint.identification.algorithm", Some("https"), Any, Broker)
-        .refused(NO_TLS, "How is checked that a certificate is for the host it came from; empty does not."),
+        .over_quic("Empty lets another node's certificate be for any host."),
     class("ssl.engine.factory.class", None, Any, Broker).refused(NO_TLS, "Class that sets TLS up."),
     password("ssl.key.password", None, Any, Broker).refused(NO_TLS, "Secret that opens the private key."),
     string("ssl.keymanager.algorithm", Some("SunX509"), Any, Broker)

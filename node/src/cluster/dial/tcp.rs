@@ -1,11 +1,7 @@
-//! A shard's connections to other nodes: frames out, frames in. Each has a task that receives and, while there is something to send,
-//! one that sends. Timeouts and what the frames mean are the broker's.
+//! Links over TCP. Each has a task that receives and, while there is something to send, one that sends.
 
-use super::Inbox;
-use crate::store::Mem;
-use crate::{listen, sys};
-use broker::Input;
-use broker::cluster::{ClusterInput, LinkId};
+use super::{CONNECT_MS, FRAME_BYTES_MAX, resolve};
+use broker::cluster::LinkId;
 use engine::io::{ConnId, Op, RecvInto};
 use engine::mem::{Buf, Slice};
 use engine::shard::Io;
@@ -13,20 +9,12 @@ use raft::Address;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::rc::{Rc, Weak};
-use std::sync::mpsc::{self, TryRecvError};
 
-/// Milliseconds for one address to answer: a lost SYN is sent again within them.
-const CONNECT_MS: u64 = 1_500;
-/// Milliseconds between two looks at a name that is being resolved.
-const RESOLVE_MS: u64 = 2;
-/// Longest answer, in bytes. The first four bytes of HTTP, SSH and TLS all read as more.
-const FRAME_BYTES_MAX: usize = 320 << 20;
-
-/// The connections of one shard.
+/// Connections of one shard.
 #[derive(Default)]
-pub struct Dialer {
+pub(super) struct TcpLinks {
     links: BTreeMap<LinkId, Weak<Link>>,
 }
 
@@ -45,9 +33,9 @@ impl Drop for Link {
     }
 }
 
-impl Dialer {
-    /// Opens a connection; its frames and its end come to `inbox`.
-    pub fn connect(&mut self, io: &Io, id: LinkId, to: Address, inbox: Inbox) {
+impl TcpLinks {
+    /// Opens a connection; its frames and its end are told.
+    pub(super) fn connect(&mut self, io: &Io, id: LinkId, to: Address, tell: impl Fn(io::Result<Slice>) + 'static) {
         let link = Rc::new(Link {
             io: io.clone(),
             conn: Cell::default(),
@@ -57,15 +45,14 @@ impl Dialer {
         });
         self.links.insert(id, Rc::downgrade(&link));
         io.spawn(async move {
-            let tell = |input| inbox.borrow_mut().push_back(Input::Cluster(input));
-            if let Err(error) = link.run(&to, |frame| tell(ClusterInput::Frame(id, Mem::Slice(frame)))).await {
-                tell(ClusterInput::Closed(id, error));
+            if let Err(error) = link.run(&to, |frame| tell(Ok(frame))).await {
+                tell(Err(error));
             }
         });
     }
 
     /// Sends a frame, once the connection is there.
-    pub fn send(&self, id: LinkId, frame: Vec<u8>) {
+    pub(super) fn send(&self, id: LinkId, frame: Vec<u8>) {
         if let Some(link) = self.links.get(&id).and_then(Weak::upgrade) {
             link.unsent.borrow_mut().push(frame.into());
             link.flush();
@@ -73,7 +60,7 @@ impl Dialer {
     }
 
     /// Ends a connection.
-    pub fn close(&mut self, id: LinkId) {
+    pub(super) fn close(&mut self, id: LinkId) {
         let Some(link) = self.links.remove(&id).and_then(|link| link.upgrade()) else { return };
         link.is_closed.set(true);
         if let Some(conn) = link.conn.get() {
@@ -137,11 +124,10 @@ impl Link {
     }
 }
 
-/// Tries the addresses of the host in turn, IPv4 first. The error is that of the first.
+/// Tries the addresses of the host in turn. The error is that of the first.
 async fn connect(io: &Io, to: &Address) -> io::Result<ConnId> {
-    let (mut addresses, mut failure) = (resolve(io, &to.host).await?, None);
-    addresses.sort_by_key(IpAddr::is_ipv6);
-    for ip in addresses {
+    let mut failure = None;
+    for ip in resolve(io, &to.host).await? {
         let op = Op::Connect { to: SocketAddr::new(ip, to.port), until: io.now().plus_millis(CONNECT_MS), local: None };
         match io.call(op).await.result {
             Ok(conn) => return Ok(ConnId(conn)),
@@ -149,20 +135,4 @@ async fn connect(io: &Io, to: &Address) -> io::Result<ConnId> {
         }
     }
     Err(failure.unwrap_or_else(|| io::Error::other("its name has no address")))
-}
-
-/// A name is looked up for each connection, since a node may come back at another address. The resolver blocks, so it has a thread.
-async fn resolve(io: &Io, host: &str) -> io::Result<Vec<IpAddr>> {
-    if let Ok(ip) = host.parse() {
-        return Ok(vec![ip]);
-    }
-    let ((sender, receiver), host) = (mpsc::channel(), host.to_owned());
-    sys::spawn_undisturbed("resolver", move || drop(sender.send(listen::addresses_of(&host))))?;
-    loop {
-        match receiver.try_recv() {
-            Ok(Ok(addresses)) => return Ok(addresses),
-            Err(TryRecvError::Empty) => io.sleep_until(io.now().plus_millis(RESOLVE_MS)).await,
-            Ok(Err(_)) | Err(TryRecvError::Disconnected) => return Err(io::Error::other("its name is not known here")),
-        }
-    }
 }

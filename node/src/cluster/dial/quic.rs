@@ -1,0 +1,327 @@
+//! Links over QUIC: all of a shard's to one address are streams of one connection, its line.
+//!
+//! A line that fails or is slow to come has the peer asked over TCP whether it serves QUIC at all. One that does not, a Kafka or a node
+//! that has yet to be restarted, is linked by TCP. One that does never is: a blocked port or a wrong certificate is an error.
+
+use super::tcp::TcpLinks;
+use super::{CONNECT_MS, resolve};
+use crate::cluster::refusals::Refusals;
+use crate::store::Mem;
+use broker::cluster::{ClusterInput, Destination, LinkId};
+use broker::metadata::features::RINGLOG_QUIC;
+use engine::io::Done;
+use engine::mem::Slice;
+use engine::shard::Io;
+use engine::time::Mono;
+use protocol::ApiKey;
+use protocol::client::{Answer, InFlight};
+use protocol::messages::ApiVersionsRequest;
+use raft::Address;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+use transport_quic::{CONTROLLER_PING_MS, Callee, Dialed, Greeting, QuicDialer};
+
+/// Milliseconds that a handshake has before the peer is asked over TCP.
+const HEAD_START_MS: u64 = 150;
+/// A quiet line to a broker carries a packet so often, in milliseconds. That a broker has ended, the metadata says.
+const BROKER_PING_MS: u64 = 1_000;
+/// A line whose ping has had no answer for so many milliseconds takes no new link: by now it tries ever more seldom.
+const SILENT_MS: u64 = 1_000;
+/// The question over TCP; features of level 0 are named from this version on.
+const QUESTION: InFlight = InFlight { key: ApiKey::ApiVersions, version: 4, correlation_id: 0 };
+
+/// What comes of the links.
+pub(super) enum News {
+    Input(ClusterInput<Mem>),
+    /// This link is none of ours any more; these frames were to go over it.
+    NeedsTcp(LinkId, Destination, Vec<Vec<u8>>),
+}
+
+/// What a task has found out for a line.
+enum Finding {
+    Addresses(io::Result<Vec<IpAddr>>),
+    Answer(io::Result<Slice>),
+}
+
+/// The peer's word on whether it serves QUIC.
+enum Word {
+    AskAt(Mono),
+    Asked,
+    Serves,
+    Unreachable(io::Error),
+}
+
+/// A line that is not there yet.
+struct Attempt {
+    /// `None` while they are looked up; the next one is last.
+    addresses: Option<Vec<IpAddr>>,
+    /// When the handshake that is under way is given up.
+    until: Option<Mono>,
+    /// That of the first address.
+    failure: Option<io::Error>,
+    word: Word,
+}
+
+struct Line {
+    to: Destination,
+    /// With the frames that wait for the line.
+    links: BTreeMap<LinkId, Vec<Vec<u8>>>,
+    attempt: Option<Attempt>,
+}
+
+/// See the module.
+pub struct QuicLinks {
+    io: Io,
+    dialer: QuicDialer,
+    refusals: Refusals,
+    /// For brokers, unless this node is only a controller, and for controllers.
+    greetings: (Option<Greeting>, Greeting),
+    lines: BTreeMap<u64, Line>,
+    line_count: u64,
+    line_of: BTreeMap<LinkId, u64>,
+    /// Numbered as their lines.
+    questions: TcpLinks,
+    findings: Rc<RefCell<VecDeque<(u64, Finding)>>>,
+    /// Peers of which the operator knows that they are linked by TCP.
+    without_quic: BTreeSet<Address>,
+    news: VecDeque<News>,
+}
+
+impl QuicLinks {
+    /// Over a dialer that has its sockets.
+    pub fn new(io: Io, dialer: QuicDialer, refusals: Refusals, greetings: (Option<Greeting>, Greeting)) -> QuicLinks {
+        QuicLinks {
+            io,
+            dialer,
+            refusals,
+            greetings,
+            lines: BTreeMap::new(),
+            line_count: 0,
+            line_of: BTreeMap::new(),
+            questions: TcpLinks::default(),
+            findings: Rc::default(),
+            without_quic: BTreeSet::new(),
+            news: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn has(&self, id: LinkId) -> bool {
+        self.line_of.contains_key(&id)
+    }
+
+    pub(super) fn connect(&mut self, id: LinkId, to: Destination) {
+        let mut known =
+            self.lines.iter().find(|(_, line)| line.to == to).map(|(number, line)| (*number, line.attempt.is_none()));
+        let is_silent = |heard: Mono| heard.plus_millis(ping_ms(&to) + SILENT_MS) < self.io.now();
+        if let Some((number, _)) =
+            known.take_if(|(number, is_up)| *is_up && self.dialer.heard(*number).is_some_and(is_silent))
+        {
+            self.fail(number, &io::Error::other("it has fallen silent"));
+        }
+        let (number, is_up) = known.unwrap_or_else(|| (self.begin(to), false));
+        if is_up {
+            self.dialer.open(number, id.0);
+        }
+        self.lines.get_mut(&number).map(|line| line.links.insert(id, Vec::new()));
+        self.line_of.insert(id, number);
+    }
+
+    pub(super) fn send(&mut self, id: LinkId, frame: Vec<u8>) {
+        let Some(&number) = self.line_of.get(&id) else { return };
+        match self.lines.get_mut(&number).filter(|line| line.attempt.is_some()) {
+            Some(line) => line.links.entry(id).or_default().push(frame),
+            None => self.dialer.send(number, id.0, frame),
+        }
+    }
+
+    pub(super) fn close(&mut self, id: LinkId) {
+        let Some(number) = self.line_of.remove(&id) else { return };
+        self.lines.get_mut(&number).map(|line| line.links.remove(&id));
+        self.dialer.close(number, id.0);
+    }
+
+    /// Takes the completion of one of [its ops](QuicDialer::is_mine).
+    pub fn handle(&mut self, done: Done, now: Mono) {
+        if let Some(done) = self.refusals.sift(&self.io, done, |peer| self.dialer.refused(peer)) {
+            self.dialer.handle(done, now);
+        }
+    }
+
+    /// Ends the lines that nothing needs, and sends. Last in a turn.
+    pub fn submit_ops(&mut self) {
+        while let Some((&unused, _)) = self.lines.iter().find(|(_, line)| line.links.is_empty()) {
+            self.remove(unused);
+        }
+        while let Some((token, op)) = self.dialer.poll_op() {
+            self.io.submit(token, op);
+        }
+    }
+
+    /// When there is something to do.
+    pub fn next_deadline(&self) -> Option<Mono> {
+        let attempts = self.lines.values().filter_map(|line| line.attempt.as_ref());
+        let due = attempts.flat_map(|it| [it.until, if let Word::AskAt(at) = it.word { Some(at) } else { None }]);
+        let has_news = !self.news.is_empty() || !self.findings.borrow().is_empty();
+        due.chain([self.dialer.next_deadline(), has_news.then_some(Mono(0))]).flatten().min()
+    }
+
+    pub(super) fn poll(&mut self) -> Option<News> {
+        self.news.pop_front()
+    }
+
+    pub(super) fn tick(&mut self, now: Mono) {
+        self.dialer.tick(now);
+        while let Some(event) = self.dialer.poll_event() {
+            match event {
+                Dialed::Connected(number) => self.connected(number),
+                Dialed::Lost(number, error) => match self.lines.get_mut(&number).and_then(|line| line.attempt.as_mut())
+                {
+                    Some(attempt) => attempt.failed(error),
+                    None => self.fail(number, &error),
+                },
+                Dialed::Frame(id, frame) => {
+                    self.news.push_back(News::Input(ClusterInput::Frame(LinkId(id), Mem::Slice(frame))))
+                }
+                Dialed::Ended(id, error) => self.news.push_back(News::Input(ClusterInput::Closed(LinkId(id), error))),
+            }
+        }
+        for (number, finding) in self.findings.take() {
+            let Some(attempt) = self.lines.get_mut(&number).and_then(|line| line.attempt.as_mut()) else { continue };
+            match finding {
+                Finding::Addresses(Ok(all)) => attempt.addresses = Some(all.into_iter().rev().collect()),
+                Finding::Addresses(Err(error)) => self.fail(number, &error),
+                Finding::Answer(Ok(frame)) if serves_quic(&frame) => attempt.word = Word::Serves,
+                Finding::Answer(Ok(_)) => self.fall_back(number),
+                Finding::Answer(Err(error)) => attempt.word = Word::Unreachable(error),
+            }
+        }
+        let attempts: Vec<u64> =
+            self.lines.iter().filter(|(_, line)| line.attempt.is_some()).map(|(number, _)| *number).collect();
+        attempts.into_iter().for_each(|number| self.advance(number, now));
+    }
+
+    fn begin(&mut self, to: Destination) -> u64 {
+        self.line_count += 1;
+        let (number, io, host, findings) =
+            (self.line_count, self.io.clone(), to.address.host.clone(), Rc::clone(&self.findings));
+        self.io.spawn(async move {
+            let addresses = resolve(&io, &host).await;
+            findings.borrow_mut().push_back((number, Finding::Addresses(addresses)));
+        });
+        let word = Word::AskAt(self.io.now().plus_millis(HEAD_START_MS));
+        let attempt = Some(Attempt { addresses: None, until: None, failure: None, word });
+        self.lines.insert(number, Line { to, links: BTreeMap::new(), attempt });
+        number
+    }
+
+    /// Takes the next steps towards a line.
+    fn advance(&mut self, number: u64, now: Mono) {
+        let Some(Line { to, attempt: Some(attempt), .. }) = self.lines.get_mut(&number) else { return };
+        if attempt.until.is_some_and(|until| until <= now) {
+            self.dialer.hang_up(number);
+            attempt.failed(io::ErrorKind::TimedOut.into());
+        }
+        let greeting = self.greetings.0.as_ref().filter(|_| !to.is_controller).unwrap_or(&self.greetings.1);
+        while attempt.until.is_none()
+            && let Some(ip) = attempt.addresses.as_mut().and_then(Vec::pop)
+        {
+            let (address, host) = (SocketAddr::new(ip, to.address.port), to.address.host.clone());
+            match self
+                .dialer
+                .connect(number, Callee { address, host, greeting: greeting.clone(), ping_ms: ping_ms(to) })
+            {
+                Ok(()) => attempt.until = Some(now.plus_millis(CONNECT_MS)),
+                Err(error) => attempt.failed(error),
+            }
+        }
+        let has_failed = attempt.until.is_none() && attempt.addresses.is_some();
+        let error = match (&attempt.word, &attempt.failure) {
+            (Word::AskAt(at), _) if has_failed || *at <= now => {
+                attempt.word = Word::Asked;
+                let (findings, id) = (Rc::clone(&self.findings), LinkId(number));
+                let tell = move |heard| findings.borrow_mut().push_back((number, Finding::Answer(heard)));
+                self.questions.connect(&self.io, id, to.address.clone(), tell);
+                return question().into_iter().for_each(|frame| self.questions.send(id, frame));
+            }
+            _ if !has_failed => return,
+            (Word::AskAt(_) | Word::Asked, _) => return,
+            (Word::Serves, Some(error)) if error.kind() == io::ErrorKind::Other => copy(error),
+            (Word::Serves, _) => {
+                io::Error::other("it answers over TCP, but not over QUIC; let UDP pass to the same port")
+            }
+            (Word::Unreachable(_), Some(error)) if error.kind() != io::ErrorKind::TimedOut => copy(error),
+            (Word::Unreachable(error), _) => copy(error),
+        };
+        self.fail(number, &error);
+    }
+
+    fn connected(&mut self, number: u64) {
+        let Some(line) = self.lines.get_mut(&number) else { return };
+        marks::reached!("links: a line over QUIC was made");
+        line.attempt = None;
+        self.questions.close(LinkId(number));
+        if self.without_quic.remove(&line.to.address) {
+            tracing::info!("{} is linked by QUIC now", line.to.address);
+        }
+        for (id, frames) in &mut line.links {
+            self.dialer.open(number, id.0);
+            frames.drain(..).for_each(|frame| self.dialer.send(number, id.0, frame));
+        }
+    }
+
+    fn fall_back(&mut self, number: u64) {
+        let Some(Line { to, links, .. }) = self.remove(number) else { return };
+        marks::reached!("links: a peer without QUIC was linked by TCP");
+        if self.without_quic.insert(to.address.clone()) {
+            tracing::warn!(
+                "{} is linked by TCP, in plaintext, until it has inter.broker.transport=quic too",
+                to.address
+            );
+        }
+        self.news.extend(links.into_iter().map(|(id, frames)| News::NeedsTcp(id, to.clone(), frames)));
+    }
+
+    fn fail(&mut self, number: u64, error: &io::Error) {
+        let ids = self.remove(number).into_iter().flat_map(|line| line.links.into_keys());
+        self.news.extend(ids.map(|id| News::Input(ClusterInput::Closed(id, copy(error)))));
+    }
+
+    fn remove(&mut self, number: u64) -> Option<Line> {
+        self.dialer.hang_up(number);
+        self.questions.close(LinkId(number));
+        self.line_of.retain(|_, line| *line != number);
+        self.lines.remove(&number)
+    }
+}
+
+impl Attempt {
+    /// The handshake with one address has.
+    fn failed(&mut self, error: io::Error) {
+        self.until = None;
+        self.failure.get_or_insert(error);
+    }
+}
+
+fn ping_ms(to: &Destination) -> u64 {
+    if to.is_controller { CONTROLLER_PING_MS } else { BROKER_PING_MS }
+}
+
+fn copy(error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), error.to_string())
+}
+
+fn question() -> Option<Vec<u8>> {
+    let request = ApiVersionsRequest {
+        client_software_name: "ringlog".into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+    };
+    QUESTION.frame("ringlog", |w| request.encode(w, QUESTION.version)).ok()
+}
+
+fn serves_quic(frame: &[u8]) -> bool {
+    let answer = Answer::<ApiVersionsRequest<'_>>::new(&QUESTION, frame.to_vec());
+    answer.is_ok_and(|answer| answer.read().supported_features.iter().any(|feature| feature.name == RINGLOG_QUIC))
+}

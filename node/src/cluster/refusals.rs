@@ -1,0 +1,64 @@
+//! How a node learns over QUIC that a peer's process has ended. Nobody closes a connection then, as the kernel does for TCP; but the
+//! peer's machine answers the next datagram with ICMP, and the kernel keeps that in the socket's queue of errors.
+
+use engine::io::{Done, Op};
+use engine::shard::Io;
+use nix::errno::Errno;
+use nix::sys::socket::{ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, setsockopt, sockopt};
+use std::io;
+use std::net::{SocketAddr, UdpSocket};
+use std::os::fd::AsRawFd;
+
+/// The queues of some sockets whose datagrams a driver handles.
+#[derive(Debug, Default)]
+pub struct Refusals(Vec<UdpSocket>);
+
+impl Refusals {
+    /// Has the kernel keep the errors of `socket` too.
+    pub fn watch(&mut self, socket: &UdpSocket) -> io::Result<()> {
+        setsockopt(socket, sockopt::Ipv4RecvErr, &true)?;
+        if socket.local_addr()?.is_ipv6() {
+            setsockopt(socket, sockopt::Ipv6RecvErr, &true)?;
+        }
+        self.0.push(socket.try_clone()?);
+        Ok(())
+    }
+
+    /// Looks at the completion of an op on such a socket, names the peers that have `refused`, and gives back what the op's owner is
+    /// to hear. An error in the queue fails whichever op comes next, so that one is made again.
+    pub fn sift(&self, io: &Io, mut done: Done, mut refused: impl FnMut(SocketAddr)) -> Option<Done> {
+        let Err(error) = &done.result else { return Some(done) };
+        let is_refusal = error.kind() == io::ErrorKind::ConnectionRefused;
+        let mut had_errors = is_refusal;
+        for socket in &self.0 {
+            while let Ok(peer) = next_error(socket) {
+                had_errors = true;
+                peer.into_iter().for_each(&mut refused);
+            }
+        }
+        match done.op {
+            Op::UdpRecv { .. } if had_errors => done.result = Err(io::ErrorKind::Interrupted.into()),
+            Op::UdpSend { .. } if is_refusal => {
+                io.submit(done.token, done.op);
+                return None;
+            }
+            _ => {}
+        }
+        Some(done)
+    }
+}
+
+/// Takes one error out of the queue: with the address that nothing listens at, if it says that.
+fn next_error(socket: &UdpSocket) -> Result<Option<SocketAddr>, Errno> {
+    let mut control = [0; 256];
+    let flags = MsgFlags::MSG_ERRQUEUE | MsgFlags::MSG_DONTWAIT;
+    let message = recvmsg::<SockaddrStorage>(socket.as_raw_fd(), &mut [], Some(&mut control), flags)?;
+    let is_refusal = message.cmsgs().into_iter().flatten().any(|said| {
+        matches!(said, ControlMessageOwned::Ipv4RecvErr(error, _) | ControlMessageOwned::Ipv6RecvErr(error, _)
+            if error.ee_errno == Errno::ECONNREFUSED as u32)
+    });
+    let address = message.address.filter(|_| is_refusal);
+    Ok(address.and_then(|it| {
+        it.as_sockaddr_in().map(|v4| (*v4).into()).or_else(|| it.as_sockaddr_in6().map(|v6| (*v6).into()))
+    }))
+}

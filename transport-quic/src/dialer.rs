@@ -1,0 +1,361 @@
+//! The side that connects, for a node's links to other nodes: a line is one connection, a wire one stream on it. The caller numbers both,
+//! and decides when a line is given up.
+
+use crate::clock::Clock;
+use crate::close::CloseCode;
+use crate::congestion::Congestion;
+use crate::limits::{SEND_DATAGRAMS, SHARDS_MAX};
+use crate::sockets::{self, Outcome, Sockets};
+use crate::steering::{Ids, Steering};
+use crate::tuning;
+use aws_lc_rs::hmac;
+use bytes::{Bytes, BytesMut};
+use engine::io::{Datagrams, Done, Op, Token, UdpId};
+use engine::mem::Slice;
+use engine::time::Mono;
+use quinn_proto::{
+    ClientConfig, ConnectionError, ConnectionHandle, ConnectionId, ConnectionIdGenerator, DatagramEvent, Dir, Endpoint,
+    EndpointConfig, EndpointEvent, Event, ReadError, StreamEvent, StreamId, crypto,
+};
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
+use transport::inbound::{Inbound, Whole};
+
+/// How the side that connects shakes hands: [`NodeTls::client`](crate::tls::NodeTls::client) makes one.
+pub type Greeting = Arc<dyn crypto::ClientConfig>;
+
+/// Whom a line is to reach.
+#[derive(Clone)]
+pub struct Callee {
+    /// Where it listens.
+    pub address: SocketAddr,
+    /// The host that its certificate must name.
+    pub host: String,
+    /// What is shown to it, and whom is believed.
+    pub greeting: Greeting,
+    /// A quiet line carries a packet so often, in milliseconds: only the answer to one says that the peer's process has ended.
+    pub ping_ms: u64,
+}
+
+/// What happened.
+#[derive(Debug)]
+pub enum Dialed {
+    /// The line of this number takes wires.
+    Connected(u64),
+    /// It has ended, and all its wires with it.
+    Lost(u64, io::Error),
+    /// An answer on the wire of this number, without its length.
+    Frame(u64, Slice),
+    /// That wire has ended.
+    Ended(u64, io::Error),
+}
+
+struct Wire {
+    /// `None` while the peer allows no further stream.
+    stream: Option<StreamId>,
+    unsent: VecDeque<Bytes>,
+    inbound: Inbound,
+}
+
+struct Line {
+    handle: ConnectionHandle,
+    quic: quinn_proto::Connection,
+    socket: usize,
+    wires: BTreeMap<u64, Wire>,
+    /// When its last datagram came.
+    heard: Mono,
+    due: Option<Mono>,
+    /// Something came, or a time has.
+    is_touched: bool,
+    /// It may have something to send.
+    is_dirty: bool,
+}
+
+/// The lines of one shard. A machine without I/O, called in the order of a [`Transport`](transport::Transport).
+pub struct QuicDialer {
+    endpoint: Endpoint,
+    sockets: Sockets,
+    congestion: Congestion,
+    /// The ids that a line begins with name the shard of this one's number, which at a peer like us has the same partitions.
+    first_ids: Arc<dyn Fn() -> ConnectionId + Send + Sync>,
+    frame_bytes_max: usize,
+    clock: Clock,
+    now: Mono,
+    lines: BTreeMap<u64, Line>,
+    events: VecDeque<Dialed>,
+    packets: Vec<u8>,
+}
+
+impl QuicDialer {
+    /// That of shard `me`, without sockets. `seed` is for all that is random and need not be secret.
+    pub fn new(me: usize, congestion: Congestion, frame_bytes_max: usize, seed: Option<[u8; 32]>) -> QuicDialer {
+        let steering = Steering::new(me, SHARDS_MAX);
+        let seeded = |seed: [u8; 32]| EndpointConfig::new(Arc::new(hmac::Key::new(hmac::HMAC_SHA256, &seed)));
+        let mut config = seed.map(seeded).unwrap_or_default();
+        config.cid_generator(move || Box::new(Ids::new(steering, seed)));
+        let first_ids = Mutex::new(Ids::new(steering, seed.map(|seed| seed.map(|byte| !byte))));
+        QuicDialer {
+            endpoint: Endpoint::new(Arc::new(config), None, true, seed),
+            sockets: Sockets::of_dialer(),
+            congestion,
+            first_ids: Arc::new(move || first_ids.lock().unwrap_or_else(PoisonError::into_inner).generate_cid()),
+            frame_bytes_max,
+            clock: Clock::new(),
+            now: Mono(0),
+            lines: BTreeMap::new(),
+            events: VecDeque::new(),
+            packets: Vec::new(),
+        }
+    }
+
+    /// Reaches the peers of the family of `address` by `socket`, which is bound there.
+    pub fn send_from(&mut self, socket: UdpId, address: SocketAddr) {
+        self.sockets.listen(socket, address);
+    }
+
+    /// True for the completions that [`QuicDialer::handle`] takes.
+    pub fn is_mine(token: Token) -> bool {
+        sockets::is_dialers(token)
+    }
+
+    /// Begins a line.
+    pub fn connect(&mut self, line: u64, callee: Callee) -> io::Result<()> {
+        let socket = self.sockets.towards(callee.address).ok_or(io::ErrorKind::NetworkUnreachable)?;
+        let mut config = ClientConfig::new(callee.greeting);
+        config.transport_config(Arc::new(tuning::link(self.congestion, callee.ping_ms)));
+        config.initial_dst_cid_provider(Arc::clone(&self.first_ids));
+        let begun = self.endpoint.connect(self.clock.instant(self.now), config, callee.address, &callee.host);
+        let (handle, quic) = begun.map_err(io::Error::other)?;
+        let (wires, heard) = (BTreeMap::new(), self.now);
+        self.lines
+            .insert(line, Line { handle, quic, socket, wires, heard, due: None, is_touched: false, is_dirty: true });
+        Ok(())
+    }
+
+    /// Ends a line and its wires. The peer is told once; if that is lost, it finds out by itself.
+    pub fn hang_up(&mut self, line: u64) {
+        let Some(mut line) = self.lines.remove(&line) else { return };
+        let now = self.clock.instant(self.now);
+        line.quic.close(now, CloseCode::NoError.into(), Bytes::new());
+        line.transmit(&mut self.sockets, &mut self.packets, now);
+        self.endpoint.handle_event(line.handle, EndpointEvent::drained());
+    }
+
+    /// When a line last heard from its peer.
+    pub fn heard(&self, line: u64) -> Option<Mono> {
+        self.lines.get(&line).map(|line| line.heard)
+    }
+
+    /// Begins a wire on a line that is connected.
+    pub fn open(&mut self, line: u64, wire: u64) {
+        let new = Wire { stream: None, unsent: VecDeque::new(), inbound: Inbound::new(self.frame_bytes_max) };
+        self.lines.get_mut(&line).map(|line| line.wires.insert(wire, new));
+    }
+
+    /// Sends a frame, which begins with its length.
+    pub fn send(&mut self, line: u64, wire: u64, frame: Vec<u8>) {
+        let Some(line) = self.lines.get_mut(&line) else { return };
+        let Some(wire) = line.wires.get_mut(&wire) else { return };
+        wire.unsent.push_back(frame.into());
+        line.is_dirty = true;
+    }
+
+    /// Ends a wire at once.
+    pub fn close(&mut self, line: u64, wire: u64) {
+        self.lines.get_mut(&line).into_iter().for_each(|line| line.end(wire));
+    }
+
+    /// The machine at `peer` has said that nothing listens there.
+    pub fn refused(&mut self, peer: SocketAddr) {
+        for (number, line) in self.lines.extract_if(.., |_, line| line.quic.remote_address() == peer) {
+            self.endpoint.handle_event(line.handle, EndpointEvent::drained());
+            self.events.push_back(Dialed::Lost(number, io::ErrorKind::ConnectionRefused.into()));
+        }
+    }
+
+    /// Takes the completion of an op that [`QuicDialer::poll_op`] gave.
+    pub fn handle(&mut self, done: Done, now: Mono) {
+        self.now = now;
+        let mut arrived = None;
+        self.sockets.handle(done, now, |outcome| {
+            if let Outcome::Arrived { datagrams, bytes, .. } = outcome {
+                arrived = Some((datagrams, BytesMut::from(bytes)));
+            }
+        });
+        let Some((Datagrams { peer, ecn, each, .. }, mut bytes)) = arrived else { return };
+        while !bytes.is_empty() {
+            let datagram = bytes.split_to(each.clamp(1, bytes.len()));
+            self.packets.clear();
+            let event = self.endpoint.handle(
+                self.clock.instant(now),
+                peer,
+                None,
+                sockets::ecn_of(ecn),
+                datagram,
+                &mut self.packets,
+            );
+            if let Some(DatagramEvent::ConnectionEvent(handle, event)) = event
+                && let Some(line) = self.lines.values_mut().find(|line| line.handle == handle)
+            {
+                line.quic.handle_event(event);
+                (line.heard, line.is_touched) = (now, true);
+            }
+        }
+    }
+
+    /// When [`QuicDialer::tick`] has something to do.
+    pub fn next_deadline(&self) -> Option<Mono> {
+        let now = (!self.events.is_empty()).then_some(self.now);
+        self.lines.values().filter_map(|line| line.due).chain(now).chain(self.sockets.retry_at()).min()
+    }
+
+    /// Acts on time that has passed, and reads what has come.
+    pub fn tick(&mut self, now: Mono) {
+        self.now = now;
+        self.sockets.tick(now);
+        self.lines.retain(|number, line| {
+            if line.due.take_if(|due| *due <= now).is_some() {
+                line.quic.handle_timeout(self.clock.instant(now));
+            } else if !line.is_touched {
+                return true;
+            }
+            (line.is_touched, line.is_dirty) = (false, true);
+            let Err(error) = line.settle(*number, &mut self.endpoint, &mut self.events) else { return true };
+            // A handshake that this side has refused tells the peer why.
+            line.transmit(&mut self.sockets, &mut self.packets, self.clock.instant(now));
+            if !line.quic.is_drained() {
+                self.endpoint.handle_event(line.handle, EndpointEvent::drained());
+            }
+            self.events.push_back(Dialed::Lost(*number, described(&error)));
+            false
+        });
+    }
+
+    /// What happened since the last call.
+    pub fn poll_event(&mut self) -> Option<Dialed> {
+        self.events.pop_front()
+    }
+
+    /// The next op to submit.
+    pub fn poll_op(&mut self) -> Option<(Token, Op)> {
+        if self.sockets.ops.is_empty() {
+            for line in self.lines.values_mut().filter(|line| line.is_dirty) {
+                line.write();
+                line.is_dirty = !line.transmit(&mut self.sockets, &mut self.packets, self.clock.instant(self.now));
+                line.due = line.quic.poll_timeout().map(|at| self.clock.mono(at));
+            }
+        }
+        self.sockets.ops.pop_front()
+    }
+}
+
+impl Line {
+    /// Takes in what happened to the connection; the error is its end.
+    fn settle(
+        &mut self,
+        number: u64,
+        endpoint: &mut Endpoint,
+        events: &mut VecDeque<Dialed>,
+    ) -> Result<(), ConnectionError> {
+        loop {
+            while let Some(event) = self.quic.poll_endpoint_events() {
+                endpoint.handle_event(self.handle, event).into_iter().for_each(|answer| self.quic.handle_event(answer));
+            }
+            match self.quic.poll() {
+                None => return Ok(()),
+                Some(Event::Connected) => events.push_back(Dialed::Connected(number)),
+                Some(Event::ConnectionLost { reason }) => return Err(reason),
+                Some(Event::Stream(StreamEvent::Readable { id })) => {
+                    let Some((&number, wire)) = self.wires.iter_mut().find(|(_, wire)| wire.stream == Some(id)) else {
+                        continue;
+                    };
+                    if let Err(error) =
+                        wire.read(&mut self.quic, id, |frame| events.push_back(Dialed::Frame(number, frame)))
+                    {
+                        self.end(number);
+                        events.push_back(Dialed::Ended(number, error));
+                    }
+                }
+                // A peer that stops reading ends its own side too, and that is reported.
+                Some(_) => {}
+            }
+        }
+    }
+
+    fn end(&mut self, wire: u64) {
+        let Some(stream) = self.wires.remove(&wire).and_then(|wire| wire.stream) else { return };
+        // Both fail if the peer has ended that half already.
+        let _ = self.quic.recv_stream(stream).stop(CloseCode::NoError.into());
+        let _ = self.quic.send_stream(stream).reset(CloseCode::NoError.into());
+        self.is_dirty = true;
+    }
+
+    /// Gives the connection as much of each wire's requests as it takes.
+    fn write(&mut self) {
+        for wire in self.wires.values_mut().filter(|wire| !wire.unsent.is_empty()) {
+            wire.stream = wire.stream.or_else(|| self.quic.streams().open(Dir::Bi));
+            if let Some(stream) = wire.stream
+                && let Ok(written) = self.quic.send_stream(stream).write_chunks(wire.unsent.make_contiguous())
+            {
+                wire.unsent.drain(..written.chunks);
+            }
+        }
+    }
+
+    /// Sends what there is; false if the socket has no room for all of it.
+    fn transmit(&mut self, sockets: &mut Sockets, packets: &mut Vec<u8>, now: Instant) -> bool {
+        while sockets.has_room(self.socket) {
+            packets.clear();
+            let Some(transmit) = self.quic.poll_transmit(now, SEND_DATAGRAMS, packets) else { return true };
+            sockets.send(self.socket, &transmit, packets.clone());
+        }
+        false
+    }
+}
+
+impl Wire {
+    /// Cuts what has come into frames; the error is the wire's end.
+    fn read(
+        &mut self,
+        quic: &mut quinn_proto::Connection,
+        id: StreamId,
+        mut take: impl FnMut(Slice),
+    ) -> io::Result<()> {
+        let closed = || io::Error::other("it closes the stream");
+        let (mut stream, mut frames) = (quic.recv_stream(id), Vec::new());
+        let mut chunks = stream.read(true).map_err(|_| closed())?;
+        let outcome = loop {
+            match chunks.next(usize::MAX) {
+                Ok(Some(chunk)) if self.inbound.push(&chunk.bytes, &mut frames).is_ok() => {}
+                Ok(Some(_)) => break Err(io::Error::other("what it sends is not Kafka's protocol")),
+                Err(ReadError::Blocked) => break Ok(()),
+                Ok(None) | Err(ReadError::Reset(_)) => break Err(closed()),
+            }
+        };
+        // The line sends in this turn anyway.
+        let _ = chunks.finalize();
+        for frame in frames {
+            let Whole::Frame(frame) = frame else { unreachable!("no answer is placed") };
+            take(frame);
+        }
+        outcome
+    }
+}
+
+/// The end of a line, in words for the operator.
+fn described(error: &ConnectionError) -> io::Error {
+    // The peer chooses some of these words.
+    let words: String = error.to_string().replace(char::is_control, " ").chars().take(400).collect();
+    let is_of_tls = |code: quinn_proto::TransportErrorCode| (0x100..0x200).contains(&u64::from(code));
+    io::Error::other(match error {
+        ConnectionError::ConnectionClosed(close) if is_of_tls(close.error_code) => {
+            format!(
+                "it refuses this node's TLS handshake; its ssl.truststore.location must have the signer of our certificate ({words})"
+            )
+        }
+        _ => words,
+    })
+}

@@ -6,7 +6,7 @@
 use super::ask::{Filter, Told, TxnAnswer, TxnQuestion, TxnRequest};
 use super::decide::{Decision, Means, decide};
 use super::ending::Marking;
-use super::limits::{HELD_MAX, HOLD_MS, ID_BYTES_MAX, IDS_MAX, WRITE_WAIT_MS};
+use super::limits::{DEFER_MS, HELD_MAX, HOLD_MS, ID_BYTES_MAX, IDS_MAX, WRITE_WAIT_MS};
 use super::record;
 use super::settings::TxnSettings;
 use super::state::{State, Transaction, TxnId};
@@ -65,6 +65,8 @@ pub(super) enum Load {
 struct Write {
     /// `None` until it is handed to the log; up to then a newer state takes its place.
     token: Option<u64>,
+    /// Until when it is kept from the log, in monotonic milliseconds.
+    due_ms: u64,
     /// `None` forgets the id.
     state: Option<Transaction>,
     answers: Vec<(PartTicket, TxnAnswer)>,
@@ -123,7 +125,9 @@ pub(crate) struct TxnCoordinator {
     pub(super) ids: Block,
     pub(super) wants_ids: bool,
     /// Ids with a record that the log has not got.
-    unwritten: VecDeque<TxnId>,
+    pub(super) unwritten: VecDeque<TxnId>,
+    /// Ids with a record that nobody waits for, and when the log gets it, in monotonic milliseconds.
+    pub(super) deferred: VecDeque<(u64, TxnId)>,
     /// Whose each append is.
     appends: BTreeMap<u64, TxnId>,
     /// Until when each is waited for, in monotonic milliseconds; one that is late is not here.
@@ -149,6 +153,7 @@ impl TxnCoordinator {
             ids: Block::default(),
             wants_ids: false,
             unwritten: VecDeque::new(),
+            deferred: VecDeque::new(),
             appends: BTreeMap::new(),
             awaited: BTreeMap::new(),
             serial: 0,
@@ -318,6 +323,9 @@ impl TxnCoordinator {
         };
         match self.entries.get_mut(id).and_then(|entry| entry.writes.back_mut()) {
             Some(write) if !marks::planted!("coordinator: answer before the record is durable") => {
+                if std::mem::take(&mut write.due_ms) > 0 {
+                    self.unwritten.push_back(id.clone());
+                }
                 write.answers.push((asked.ticket, answer))
             }
             _ => self.outputs.push_back(TxnOutput::Answer(asked.ticket, answer)),
@@ -362,8 +370,20 @@ impl TxnCoordinator {
         None
     }
 
-    /// Makes `state` the newest of an id that is served here.
+    /// Makes `state` the newest of an id that is served here, and has it written in this turn.
     pub(super) fn write(&mut self, id: &TxnId, state: Option<Transaction>) {
+        self.stage(id, state, 0);
+        self.unwritten.push_back(id.clone());
+    }
+
+    /// The same for a record that nobody waits for: the id's next one may take its place, and spare a flush.
+    pub(super) fn write_later(&mut self, id: &TxnId, state: Option<Transaction>) {
+        let due_ms = self.now.mono_ms + DEFER_MS;
+        self.stage(id, state, due_ms);
+        self.deferred.push_back((due_ms, id.clone()));
+    }
+
+    fn stage(&mut self, id: &TxnId, state: Option<Transaction>, due_ms: u64) {
         let Ok(partition) = self.home_of(id) else { return };
         let entry = self.entries.entry(id.clone()).or_insert_with(|| Entry { partition, ..Entry::default() });
         let is_open = |state: &&Transaction| state.state == State::Ongoing;
@@ -371,11 +391,8 @@ impl TxnCoordinator {
             entry.abort_ms = self.now.mono_ms + u64::from(begun.timeout_ms.unsigned_abs());
         }
         match entry.writes.back_mut() {
-            Some(write @ Write { token: None, .. }) => write.state = state,
-            _ => {
-                entry.writes.push_back(Write { token: None, state, answers: Vec::new() });
-                self.unwritten.push_back(id.clone());
-            }
+            Some(write @ Write { token: None, .. }) => (write.state, write.due_ms) = (state, due_ms),
+            _ => entry.writes.push_back(Write { token: None, due_ms, state, answers: Vec::new() }),
         }
     }
 
@@ -385,6 +402,9 @@ impl TxnCoordinator {
             let id = self.unwritten.pop_front()?;
             let Some(entry) = self.entries.get_mut(&id) else { continue };
             let Some(write @ Write { token: None, .. }) = entry.writes.back_mut() else { continue };
+            if write.due_ms > self.now.mono_ms {
+                continue;
+            }
             self.serial += 1;
             write.token = Some(self.serial);
             let batch = record::batch(&id, write.state.as_ref(), self.settings.level, self.now.wall_ms);
@@ -460,5 +480,43 @@ mod tests {
             it.appended(now, token, appended);
             assert!(matches!(it.poll(), Some(TxnOutput::Answer(_, Err(code))) if code == told), "{appended:?}");
         }
+    }
+
+    #[test]
+    fn the_next_transaction_spares_the_record_of_a_complete_one() {
+        let mut it =
+            TxnCoordinator { partition_count: 1, ..TxnCoordinator::new(TxnSettings::of(&BrokerSettings::default())) };
+        let (now, id): (_, TxnId) = (Now::default(), "id".into());
+        let at = TopicPartition { topic: "t".into(), partition: 0 };
+        // Does all that it wants, and says how many records that were.
+        let settle = |it: &mut TxnCoordinator, now| {
+            let mut records = 0;
+            while let Some(output) = it.poll() {
+                records += usize::from(matches!(output, TxnOutput::Append { .. }));
+                match output {
+                    TxnOutput::Append { token, .. } => it.appended(now, token, Ok(())),
+                    TxnOutput::Mark(markers) => it.marked(now, &id, markers.round, &at, Ok(())),
+                    TxnOutput::WantIds => _ = it.ids_granted(now, Some(Block::starting(0))),
+                    TxnOutput::Answer(_, answer) => assert!(answer.is_ok(), "{answer:?}"),
+                }
+            }
+            records
+        };
+        it.begin_load(0);
+        it.finish_load(now, 0);
+        let add = |epoch| TxnRequest::Add { producer: (0, epoch), partitions: vec![at.clone()], version: 2 };
+        let end = |epoch| TxnRequest::End { producer: (0, epoch), is_commit: true, version: 2 };
+        for request in [TxnRequest::Init { timeout_ms: 1_000, current: None }, add(0), end(0), add(1), end(1)] {
+            it.ask(
+                now,
+                PartTicket { shard: ShardId(0), gather: 0, slot: 0 },
+                TxnQuestion::Request(id.clone(), request),
+            );
+            assert_eq!(settle(&mut it, now), 1);
+        }
+        let later = Now { mono_ms: DEFER_MS, ..now };
+        it.on_time(later);
+        assert_eq!(settle(&mut it, later), 1);
+        assert_eq!(it.entries[&id].durable.as_ref().map(|it| it.state), Some(State::CompleteCommit));
     }
 }

@@ -49,7 +49,7 @@ impl TxnCoordinator {
         let (Some(prepared), Some(marking)) = (&entry.durable, &mut entry.marking) else { return };
         if marking.left.is_empty() {
             let complete = prepared.completed(self.now.wall_ms);
-            self.write(id, Some(complete));
+            self.write_later(id, Some(complete));
             return self.serve_held(id);
         }
         self.outputs.push_back(TxnOutput::Mark(Markers {
@@ -119,6 +119,7 @@ impl TxnCoordinator {
             .map(|(ms, _)| *ms)
             .into_iter()
             .chain(sweep_ms)
+            .chain(self.deferred.front().map(|(ms, _)| *ms))
             .chain(self.awaited.values().next().copied())
             .min()
     }
@@ -127,6 +128,9 @@ impl TxnCoordinator {
     pub(crate) fn on_time(&mut self, now: Now) {
         self.now = now;
         self.give_up_late();
+        while let Some((_, id)) = self.deferred.pop_front_if(|(ms, _)| *ms <= now.mono_ms) {
+            self.unwritten.push_back(id);
+        }
         while self.timers.first().is_some_and(|(ms, _)| *ms <= now.mono_ms)
             && let Some((_, id)) = self.timers.pop_first()
         {

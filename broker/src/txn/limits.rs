@@ -9,6 +9,9 @@ pub(crate) const ID_BYTES_MAX: usize = i16::MAX as usize;
 /// Milliseconds that a request waits for the end of the transaction before it. A connection's later answers wait behind it.
 pub(crate) const HOLD_MS: u64 = 500;
 
+/// Milliseconds that the record of a complete transaction waits for the next transaction, whose first record says the same.
+pub(crate) const DEFER_MS: u64 = 20;
+
 /// Requests that wait for one id: one for each shard or broker with partitions of its next transaction, and their repetitions.
 pub(crate) const HELD_MAX: usize = 1_024;
 

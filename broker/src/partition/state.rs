@@ -214,5 +214,9 @@ impl<C> Partition<C> {
 
 /// Adds a waiter where its offset belongs: a repeated batch waits for an offset before the log's end.
 pub(crate) fn wait(queue: &mut VecDeque<PendingAppend>, end: i64, waiter: Waiter) {
-    queue.insert(queue.partition_point(|pending| pending.end <= end), PendingAppend { end, waiter });
+    if queue.back().is_none_or(|last| last.end <= end) {
+        queue.push_back(PendingAppend { end, waiter });
+    } else {
+        queue.insert(queue.partition_point(|pending| pending.end <= end), PendingAppend { end, waiter });
+    }
 }

@@ -123,7 +123,8 @@ pub(crate) struct Parts<C> {
 
 impl<C> Parts<C> {
     pub(crate) fn new() -> Self {
-        Parts { topics: Vec::new(), slots: Vec::new(), asks: Vec::new() }
+        // Most requests have one part, and a vector's own first size is four.
+        Parts { topics: Vec::with_capacity(1), slots: Vec::with_capacity(1), asks: Vec::with_capacity(1) }
     }
 
     /// Begins the next topic.
@@ -247,10 +248,10 @@ impl<S: Store> Broker<S> {
         {
             return;
         }
-        let Some(gather) = self.gathers.by_id.get_mut(&ticket.gather) else { return };
-        if let (Tell::Fetched(fetched), origin) = (&tell, gather.origin) {
-            let bytes = fetched.size_bytes();
-            self.note_traffic(origin, from, bytes);
+        if let Tell::Fetched(fetched) = &tell
+            && let Some(gather) = self.gathers.by_id.get(&ticket.gather)
+        {
+            self.note_traffic(gather.origin, from, fetched.size_bytes());
         }
         let Some(gather) = self.gathers.by_id.get_mut(&ticket.gather) else { return };
         let Some(slot) = gather.slots.get_mut(ticket.slot as usize) else { return };

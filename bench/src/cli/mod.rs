@@ -9,6 +9,7 @@ mod drivers;
 mod groups;
 mod host;
 mod transactions;
+mod wan;
 
 use clap::{Parser, Subcommand};
 
@@ -47,6 +48,8 @@ enum Cmd {
     Drivers(drivers::Drivers),
     /// Let two builds of ours take short turns under the same load, and print their ratio.
     Builds(builds::Builds),
+    /// Copy over a long and lossy line: a follower region over TCP and QUIC, and MirrorMaker 2. Needs root.
+    Wan(wan::Wan),
     /// Write the table and the report of results that are there.
     Report(comparison::Report),
 }
@@ -67,6 +70,7 @@ impl Cli {
             Cmd::Compare(args) => args.run(),
             Cmd::Drivers(args) => args.run(),
             Cmd::Builds(args) => args.run(),
+            Cmd::Wan(args) => args.run().map_err(|error| error.to_string()),
             Cmd::Report(args) => args.run(),
         }
     }

@@ -10,7 +10,7 @@ use protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic, Metada
 use protocol::{EncodeError, Reader};
 
 const CREATE_VERSION: i16 = 4;
-pub(super) const METADATA_VERSION: i16 = 8;
+pub(crate) const METADATA_VERSION: i16 = 8;
 const ALTER_VERSION: i16 = 0;
 /// Number of the resource type and of the operation.
 const TOPIC: i8 = 2;

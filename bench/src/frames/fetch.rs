@@ -4,7 +4,7 @@ use super::{AnswerError, frame, i16_at, i32_at, i64_at};
 use protocol::EncodeError;
 use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 
-pub(super) const FETCH_VERSION: i16 = 11;
+pub(crate) const FETCH_VERSION: i16 = 11;
 
 /// A Fetch request for one partition, and where in it the wanted offset lies.
 #[derive(Clone, Debug)]

@@ -9,6 +9,9 @@ mod fetch;
 mod groups;
 mod produce;
 
+pub(crate) use admin::METADATA_VERSION;
+pub(crate) use fetch::FETCH_VERSION;
+
 pub use admin::{altered, create_topic, created, leaders, metadata, set_topic_config, versions};
 pub use cluster::{Led, acknowledged, brokers, elect_preferred, led, produce_to_each};
 pub use fetch::{FetchHead, FetchTemplate, FirstBatch, fetch_head};

@@ -35,8 +35,8 @@ pub fn start(
             disks.get(id).map_or(folder.path(), Disk::path).join("data").display(),
         );
         let program = match contender.peer {
-            Peer::Kafka => kafka_node(tools, &file, &text)?,
-            _ => our_node(tools, &file, &text)?,
+            Peer::Kafka => kafka_node(tools, &file, &text, kafka::CLUSTER_ID)?,
+            _ => our_node(tools, &file, &text, kafka::CLUSTER_ID)?,
         };
         nodes.push(Broker::launch(confined(program, cpus, None), contender.name(), *address, folder)?);
     }
@@ -52,19 +52,19 @@ pub fn fencing_words(contender: Contender, tools: &Tools) -> Option<&'static str
     }
 }
 
-fn our_node(tools: &Tools, file: &Path, text: &str) -> Result<Vec<String>, BrokerError> {
+pub(super) fn our_node(tools: &Tools, file: &Path, text: &str, cluster_id: &str) -> Result<Vec<String>, BrokerError> {
     fs::write(file, text).map_err(|e| BrokerError::file(file, e))?;
     let (program, file) = (tools.ringlog.display().to_string(), file.display().to_string());
-    run_tool("ringlog format", &program, &["format", "--cluster-id", kafka::CLUSTER_ID, &file])?;
+    run_tool("ringlog format", &program, &["format", "--cluster-id", cluster_id, &file])?;
     Ok([&program, "start", &file, "--io", &tools.io, "--shards", "1"].map(str::to_owned).into())
 }
 
-fn kafka_node(tools: &Tools, file: &Path, text: &str) -> Result<Vec<String>, BrokerError> {
-    let text = format!("{text}{}replica.socket.receive.buffer.bytes=1048576\n", kafka::tuning(tools));
+pub(super) fn kafka_node(tools: &Tools, file: &Path, text: &str, cluster_id: &str) -> Result<Vec<String>, BrokerError> {
+    let text = format!("{}replica.socket.receive.buffer.bytes=1048576\n{text}", kafka::tuning(tools));
     fs::write(file, text).map_err(|e| BrokerError::file(file, e))?;
     let logger = kafka_logger(tools).map_or_else(String::new, |jar| format!(":{}", jar.display()));
     let jars = format!("{}/*", tools.kafka_libs.display());
-    kafka::format(&jars, file)?;
+    kafka::format(&jars, file, cluster_id)?;
     let levels = [
         "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
         "-Dorg.slf4j.simpleLogger.log.org.apache.kafka.controller.ReplicationControlManager=info",

@@ -24,7 +24,7 @@ pub(super) fn command(setup: &Setup<'_>, folder: &Path, address: SocketAddr) -> 
     let classpath = format!("{}/*", setup.tools.kafka_libs.display());
     if !config.exists() {
         fs::write(&config, properties(setup, folder, address)?).map_err(|e| BrokerError::file(&config, e))?;
-        format(&classpath, &config)?;
+        format(&classpath, &config, CLUSTER_ID)?;
     }
     Ok(java(setup.kafka_heap_mib, &[], classpath, &config))
 }
@@ -63,7 +63,7 @@ fn properties(setup: &Setup<'_>, folder: &Path, address: SocketAddr) -> Result<S
     Ok(text)
 }
 
-pub(super) fn format(classpath: &str, config: &Path) -> Result<(), BrokerError> {
+pub(super) fn format(classpath: &str, config: &Path, cluster_id: &str) -> Result<(), BrokerError> {
     let config = config.display().to_string();
     let words = [
         "-XX:TieredStopAtLevel=1",
@@ -72,7 +72,7 @@ pub(super) fn format(classpath: &str, config: &Path) -> Result<(), BrokerError> 
         "kafka.tools.StorageTool",
         "format",
         "-t",
-        CLUSTER_ID,
+        cluster_id,
         "-c",
         &config,
     ];

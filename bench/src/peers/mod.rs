@@ -1,6 +1,6 @@
 //! Who is measured. [`contender`] names systems and what their acknowledgement means; [`ringlog`], [`kafka`] and [`nats`]
 //! say how each is started on one core; [`process`] starts, measures, kills and restarts them; [`group`] bounds their memory;
-//! [`cluster`] starts three that belong together.
+//! [`cluster`] starts three that belong together, [`regions`] those at the ends of a long line.
 
 pub mod cluster;
 pub mod contender;
@@ -8,6 +8,7 @@ pub mod group;
 pub mod kafka;
 pub mod nats;
 pub mod process;
+pub mod regions;
 pub mod ringlog;
 
 pub use contender::{Class, Contender, Peer};

@@ -10,6 +10,7 @@ mod plots;
 mod summary;
 mod svg;
 mod table;
+pub mod wan;
 
 pub use markdown::{into_page, write_between};
 pub use page::{machine_readable, page};

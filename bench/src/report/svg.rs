@@ -81,6 +81,12 @@ impl Svg {
         );
     }
 
+    /// As a file by itself, with its own style sheet.
+    pub(super) fn into_file(mut self, style: &str) -> String {
+        self.body.insert_str(0, &format!("<style>{style}</style>"));
+        self.finish().replacen("<svg ", r#"<svg xmlns="http://www.w3.org/2000/svg" "#, 1).replace("><", ">\n<") + "\n"
+    }
+
     pub(super) fn finish(self) -> String {
         format!(
             r#"<svg viewBox="0 0 {:.0} {:.0}" width="{:.0}" height="{:.0}" role="img" aria-label="{}">{}</svg>"#,

@@ -1,0 +1,197 @@
+//! Two network namespaces, each with a TUN device, and a thread that carries packets between them. It needs root, and no module of the
+//! kernel. The namespaces have no name, and end with this process.
+
+use super::Failure;
+use super::way::{Shape, Way};
+use nix::libc;
+use nix::poll::{PollFd, PollFlags, ppoll};
+use nix::sched::{CloneFlags, setns, unshare};
+use std::collections::VecDeque;
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::net::{IpAddr, Ipv4Addr};
+use std::os::fd::{AsFd, AsRawFd};
+use std::os::unix::fs::OpenOptionsExt;
+use std::process::Command;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+const OWN_NAMESPACE: &str = "/proc/thread-self/ns/net";
+const DEVICE: &str = "line";
+/// Most that the thread sleeps before it looks whether it is to end.
+const LOOK: Duration = Duration::from_millis(50);
+/// Lets one TCP connection have some round trips in flight, as after a loss.
+const TCP_BUFFERS: &str = "4096 131072 33554432";
+
+/// One end.
+#[derive(Debug)]
+pub struct Site {
+    namespace: File,
+    /// Its address on the line.
+    pub ip: IpAddr,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct Line {
+    /// Where records are written.
+    pub near: Site,
+    /// Where they are copied to.
+    pub far: Site,
+    state: Arc<Mutex<State>>,
+    carrier: Option<JoinHandle<()>>,
+}
+
+#[derive(Debug)]
+struct State {
+    shape: Shape,
+    is_ending: bool,
+    /// Packets, and those of them that came over a millisecond late.
+    carried: (u64, u64),
+}
+
+impl Site {
+    fn new(host: u8, congestion: &str) -> Result<(Site, File), Failure> {
+        let home = File::open(OWN_NAMESPACE)?;
+        unshare(CloneFlags::CLONE_NEWNET)
+            .map_err(|error| format!("a network namespace cannot be made, which takes root: {error}"))?;
+        let namespace = File::open(OWN_NAMESPACE);
+        setns(home, CloneFlags::CLONE_NEWNET)?;
+        let site = Site { namespace: namespace?, ip: Ipv4Addr::new(10, 9, 0, host).into() };
+        let device = site.within(|| {
+            let device = open_device().map_err(|error| format!("/dev/net/tun: {error}"))?;
+            ["rmem", "wmem"]
+                .iter()
+                .try_for_each(|which| fs::write(format!("/proc/sys/net/ipv4/tcp_{which}"), TCP_BUFFERS))?;
+            ip("link set lo up")?;
+            ip(&format!("address add {}/32 dev {DEVICE}", site.ip))?;
+            ip(&format!("link set {DEVICE} up mtu 1500 txqueuelen 10000"))?;
+            ip(&format!("route add 10.9.0.0/24 dev {DEVICE} congctl {congestion}"))?;
+            Ok(device)
+        })?;
+        Ok((site, device))
+    }
+
+    /// Does `work` there: the sockets, threads and processes that it makes stay.
+    pub fn within<T>(&self, work: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
+        let home = File::open(OWN_NAMESPACE)?;
+        setns(&self.namespace, CloneFlags::CLONE_NEWNET)?;
+        let done = work();
+        setns(home, CloneFlags::CLONE_NEWNET)?;
+        done
+    }
+}
+
+impl Line {
+    /// With this `congestion` control of TCP at both ends.
+    pub fn new(shape: Shape, congestion: &str, seed: u64) -> Result<Line, Failure> {
+        let ((near, one), (far, other)) = (Site::new(1, congestion)?, Site::new(2, congestion)?);
+        let state = Arc::new(Mutex::new(State { shape, is_ending: false, carried: (0, 0) }));
+        let shared = Arc::clone(&state);
+        Ok(Line { near, far, state, carrier: Some(std::thread::spawn(move || carry(&[one, other], &shared, seed))) })
+    }
+
+    /// It is like this from now on.
+    pub fn set(&self, shape: Shape) {
+        lock(&self.state).shape = shape;
+    }
+
+    /// The share of the packets since the last call that came over a millisecond late.
+    pub fn take_late_share(&self) -> f64 {
+        let (all, late) = std::mem::take(&mut lock(&self.state).carried);
+        late as f64 / all.max(1) as f64
+    }
+}
+
+impl Drop for Line {
+    fn drop(&mut self) {
+        lock(&self.state).is_ending = true;
+        self.carrier.take().map(JoinHandle::join);
+    }
+}
+
+fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn carry(devices: &[File; 2], state: &Mutex<State>, seed: u64) {
+    // A line does not wait for a processor. Without the right to that, late packets tell.
+    // SAFETY: a call with integers alone; 0 is this thread.
+    unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, -20) };
+    let (began, mut room) = (Instant::now(), [0; 2048]);
+    let mut ways = [seed, !seed].map(|seed| (Way::new(seed), VecDeque::<(Duration, Vec<u8>)>::new()));
+    loop {
+        let mut state = lock(state);
+        if state.is_ending {
+            return;
+        }
+        for (side, (way, under_way)) in ways.iter_mut().enumerate() {
+            while let Ok(bytes @ 1..) = (&devices[side]).read(&mut room) {
+                under_way.extend(way.send(&state.shape, began.elapsed(), bytes).map(|at| (at, room[..bytes].to_vec())));
+            }
+            let now = began.elapsed();
+            while let Some((at, packet)) = under_way.pop_front_if(|(at, _)| *at <= now) {
+                state.carried = (state.carried.0 + 1, state.carried.1 + u64::from(now - at > Duration::from_millis(1)));
+                // What the other end does not take is lost.
+                let _ = (&devices[1 - side]).write(&packet);
+            }
+        }
+        drop(state);
+        let next = ways
+            .iter()
+            .filter_map(|(_, under_way)| under_way.front())
+            .map(|(at, _)| at.saturating_sub(began.elapsed()))
+            .min();
+        let mut waits = [0, 1].map(|side| PollFd::new(devices[side].as_fd(), PollFlags::POLLIN));
+        let _ = ppoll(&mut waits, Some(next.unwrap_or(LOOK).min(LOOK).into()), None);
+    }
+}
+
+/// Without offloads, so that the kernel hands over packets as a wire has them.
+fn open_device() -> io::Result<File> {
+    let file = File::options().read(true).write(true).custom_flags(libc::O_NONBLOCK).open("/dev/net/tun")?;
+    // SAFETY: all zeros is a valid ifreq.
+    let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
+    request.ifr_name.iter_mut().zip(DEVICE.bytes()).for_each(|(to, byte)| *to = byte as libc::c_char);
+    request.ifr_ifru.ifru_flags = (libc::IFF_TUN | libc::IFF_NO_PI) as libc::c_short;
+    // SAFETY: the kernel reads and writes the ifreq, which lives across the call.
+    if unsafe { libc::ioctl(file.as_raw_fd(), libc::TUNSETIFF, &raw mut request) } < 0 {
+        return Err(io::Error::last_os_error());
+    }
+    Ok(file)
+}
+
+fn ip(line: &str) -> Result<(), Failure> {
+    let output =
+        Command::new("ip").args(line.split(' ')).output().map_err(|error| format!("ip, of iproute2: {error}"))?;
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(format!("ip {line}: {}", String::from_utf8_lossy(&output.stderr).trim()).into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::UdpSocket;
+
+    #[test]
+    fn a_datagram_takes_half_a_round_trip() {
+        // SAFETY: a call without arguments.
+        if unsafe { libc::geteuid() } != 0 || !std::path::Path::new("/dev/net/tun").exists() {
+            return eprintln!("skipped: only root makes network namespaces, and the line needs /dev/net/tun");
+        }
+        let shape =
+            Shape { round_trip: Duration::from_millis(200), bytes_per_s: 1e6, loss: 0.0, burst: 1.0, is_cut: false };
+        let line = Line::new(shape, "reno", 1).unwrap();
+        let [near, far] =
+            [&line.near, &line.far].map(|site| site.within(|| Ok(UdpSocket::bind((site.ip, 7))?)).unwrap());
+        let began = Instant::now();
+        near.send_to(b"x", (line.far.ip, 7)).unwrap();
+        far.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+        assert_eq!(far.recv_from(&mut [0; 9]).unwrap(), (1, (line.near.ip, 7).into()));
+        assert!(began.elapsed() >= shape.round_trip / 2);
+    }
+}

@@ -77,6 +77,10 @@ pub const PROPOSAL_RETRY_MS: u64 = 1_000;
 pub const FETCH_PAUSE_MS: u64 = 5;
 /// Fetches for records that a follower has in flight on one connection to a Ringlog, while records come.
 pub const FETCHES_IN_FLIGHT: usize = 4;
+/// The same towards another region. Each answer uses one up, and a record that finds none left waits for a round trip.
+pub const OBSERVING_IN_FLIGHT: usize = 96;
+/// Most bytes of one such answer, unless a batch is larger. Together they fill 1 Gbit/s over 100 ms.
+pub const OBSERVING_BYTES: i32 = 128 << 10;
 
 /// Milliseconds until the controller is asked again after a failure.
 pub const CONTROLLER_RETRY_MS: u64 = 50;

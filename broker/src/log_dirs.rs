@@ -43,6 +43,21 @@ pub struct Replica {
     pub offset_lag: i64,
     /// It becomes the partition's replica once it has caught up.
     pub is_future: bool,
+    /// Where it leads in a follower region.
+    pub observed: Option<Observed>,
+}
+
+/// How a partition of a follower region stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Observed {
+    /// Where what is durable ends.
+    pub end: i64,
+    /// The high watermark in the other region, as it was last told.
+    pub peer_end: Option<i64>,
+    /// From this offset on it has what the other region lacks.
+    pub tail: Option<i64>,
+    /// Milliseconds since that region has last answered this shard.
+    pub silent_ms: Option<u64>,
 }
 
 /// Where a partition is to be made that does not exist yet.

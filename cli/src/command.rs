@@ -4,7 +4,8 @@ use crate::applet::Applet;
 use crate::failure::Outcome;
 use crate::io::{self, Io};
 use crate::{
-    complete, completions, configs, console, groups, links, log_dirs, manuals, offsets, records, topics, transactions,
+    complete, completions, configs, console, groups, links, log_dirs, manuals, offsets, records, region, topics,
+    transactions,
 };
 use clap::Subcommand;
 use std::process::ExitCode;
@@ -30,6 +31,8 @@ pub enum Command {
     LogDirs(log_dirs::LogDirsArgs),
     /// List, describe and abort transactions, and find those that hang.
     Transactions(transactions::TransactionsArgs),
+    /// Let a cluster follow another one far away, look at it, and promote it.
+    Region(region::RegionArgs),
     /// Link the tools with Kafka's names into a folder.
     InstallLinks(links::InstallLinksArgs),
     /// Print a script that completes commands and options in a shell.
@@ -57,6 +60,7 @@ impl Command {
             Command::DeleteRecords(args) => records::run(&args, io),
             Command::LogDirs(args) => log_dirs::run(&args, io),
             Command::Transactions(args) => transactions::run(&args, io),
+            Command::Region(args) => region::run(&args, io),
             Command::InstallLinks(args) => links::run(&args, &program, io),
             Command::Completions(args) => completions::run(&args, &program, io),
             Command::Manuals(args) => manuals::run(&args, program, io),

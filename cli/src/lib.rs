@@ -35,6 +35,7 @@ pub mod options;
 pub mod progress;
 pub mod properties;
 pub mod records;
+pub mod region;
 mod status;
 pub mod suggest;
 pub mod table;

@@ -41,7 +41,8 @@ pub struct Address {
 }
 
 impl Address {
-    pub(crate) fn checked(host: &str, port: u16) -> Option<Self> {
+    /// Of what a peer has said; `None` if that is no address.
+    pub fn checked(host: &str, port: u16) -> Option<Self> {
         (is_name(host) && port != 0).then(|| Address { host: host.to_owned(), port })
     }
 }

@@ -12,10 +12,14 @@ const FOLLOWERS_SINCE: i16 = 11;
 /// From this version on a follower names its broker epoch.
 pub(crate) const REPLICA_STATE_SINCE: i16 = 15;
 
+/// The replica id of a leader in a follower region. It gets what is committed, counts for nothing, and may have fetches in flight.
+pub(crate) const OBSERVER: i32 = -7_000;
+
 /// Who sent a request.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Sender<'a> {
     OldConsumer,
+    Observer,
     Consumer { rack: &'a str },
     Replica { id: i32, broker_epoch: i64 },
 }
@@ -24,6 +28,7 @@ impl<'a> Sender<'a> {
     pub(super) fn of(body: &'a FetchRequest<'_>, version: i16) -> Self {
         match if version >= REPLICA_STATE_SINCE { body.replica_state.replica_id } else { body.replica_id } {
             id @ 0.. => Sender::Replica { id, broker_epoch: body.replica_state.replica_epoch },
+            OBSERVER => Sender::Observer,
             id if id == DEBUGGING_REPLICA || version >= FOLLOWERS_SINCE => Sender::Consumer { rack: &body.rack_id },
             _ => Sender::OldConsumer,
         }
@@ -40,7 +45,7 @@ impl<'a> Sender<'a> {
         let state = topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let me = image.settings().node_id;
         match self {
-            Sender::OldConsumer => Ok(Fetcher::OfLeader),
+            Sender::OldConsumer | Sender::Observer => Ok(Fetcher::OfLeader),
             // At a replica that has fallen behind it would wait for records that the leader has.
             Sender::Consumer { .. } if !state.isr.contains(&me) => Ok(Fetcher::OfLeader),
             Sender::Consumer { rack } => {

@@ -64,7 +64,7 @@ pub(crate) struct FetchWait {
     pub(crate) expired: bool,
     /// How often it may still be read on, where there was nothing for an old client.
     skips_left: u8,
-    /// A follower asks.
+    /// A follower asks, or an observer in another region.
     pub(crate) is_replica: bool,
 }
 
@@ -88,7 +88,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let body = request.body(FetchRequest::decode)?;
     let by_id = request.header.version >= IDS_SINCE;
     let sender = Sender::of(&body, request.header.version);
-    let is_replica = matches!(sender, Sender::Replica { .. });
+    let is_replica = matches!(sender, Sender::Replica { .. } | Sender::Observer);
     let planned = if is_replica && broker.image.is_alone() {
         Ok((SessionUse::None, wants(&body, by_id)))
     } else {

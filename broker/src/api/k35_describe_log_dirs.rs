@@ -75,6 +75,10 @@ fn result<'a>(
             partition_size: bytes(replica.size_bytes),
             offset_lag: replica.offset_lag,
             is_future_key: replica.is_future,
+            observed_end: replica.observed.map_or(-1, |it| it.end),
+            peer_end: replica.observed.and_then(|it| it.peer_end).unwrap_or(-1),
+            tail_start: replica.observed.and_then(|it| it.tail).unwrap_or(-1),
+            peer_silent_ms: replica.observed.and_then(|it| it.silent_ms).map_or(-1, bytes),
         };
         result.topics.last_mut().into_iter().for_each(|topic| topic.partitions.push(partition.clone()));
     }

@@ -40,6 +40,20 @@ pub(crate) enum Lane {
     Verifications,
     /// What these send to leaders.
     Markers,
+    /// Fetches from another region, by the number of their fetcher.
+    Observing(u8),
+    /// What that region is asked about its topics.
+    Region,
+    /// What it is asked that needs its quorum.
+    RegionQuorum,
+    /// The offsets of groups, there and here.
+    RegionOffsets,
+}
+
+impl Lane {
+    pub(crate) fn is_between_regions(self) -> bool {
+        matches!(self, Lane::Observing(_) | Lane::Region | Lane::RegionQuorum | Lane::RegionOffsets)
+    }
 }
 
 /// Why a call has no answer. The peer may have acted on it all the same.

@@ -11,11 +11,13 @@ mod internal;
 mod leaders;
 mod place;
 mod reassign;
+mod region;
 mod takeover;
 
 pub use configs::{How, Target};
 pub(crate) use inherited::passed_over;
 pub(crate) use internal::defaults as internal_defaults;
+pub(crate) use region::PeerTopic;
 pub use takeover::{FoundTopic, TakeOver, first_image, listed};
 
 use super::limits::PARTITIONS_PER_REQUEST_MAX;
@@ -170,6 +172,7 @@ impl Plan {
     /// Plans a new topic.
     pub fn create_topic(&mut self, new: &NewTopic, random: &mut Random) -> Result<Arc<TopicImage>, Rejection> {
         self.check_new_name(&new.name)?;
+        self.check_region_writes(&new.name)?;
         configs::check_sizes(&new.configs)?;
         configs::check_topic_configs(&self.image, &new.configs)?;
         // What is said of an internal topic counts, and the rest is as its owner needs it.
@@ -202,6 +205,7 @@ impl Plan {
             let message = "This broker has no topic of that name";
             return Err(Rejection::new(ErrorCode::UnknownTopicOrPartition, message));
         };
+        self.check_region_writes(name)?;
         let have = topic.partitions.len();
         let invalid = |message: String| Err(Rejection::new(ErrorCode::InvalidPartitions, message));
         let more = match usize::try_from(count) {
@@ -326,13 +330,14 @@ impl Plan {
     }
 
     fn push_partitions(&mut self, topic: Uuid, first: usize, assignments: Vec<Vec<i32>>) {
+        let leader_epoch = crate::metadata::region::first_epoch(self.image.generation());
         for (index, replicas) in (first..).zip(assignments) {
             let isr: Vec<i32> = replicas.iter().copied().filter(|id| self.image.is_active(*id)).collect();
             self.push(Record::Partition(PartitionRecord {
                 topic_id: topic,
                 partition_id: i32::try_from(index).unwrap_or(i32::MAX),
                 leader: isr.first().copied().unwrap_or(-1),
-                leader_epoch: 0,
+                leader_epoch,
                 partition_epoch: 0,
                 directories: replicas.iter().filter_map(|id| place::first_directory(&self.image, *id)).collect(),
                 isr,

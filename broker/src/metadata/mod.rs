@@ -12,6 +12,7 @@ pub mod first_segment;
 pub mod image;
 pub mod quorum;
 pub mod record;
+pub mod region;
 pub mod released;
 pub mod replay;
 pub mod snapshot;

@@ -98,6 +98,12 @@ impl<S: Store> Partitions<S> {
             self.tell_produced(ticket, Err(self.absent().into()));
             return Outcome::Settled;
         };
+        if partition.is_read_only && !marks::planted!("region: take records as a follower") {
+            let message =
+                "this region follows another, and takes no records: write to that one, or see `ringlog region`";
+            self.tell_produced(ticket, Err(failure(ErrorCode::PolicyViolation, message.to_owned())));
+            return Outcome::Settled;
+        }
         if let Err(failure) = partition.check_appends(ask.acks) {
             self.tell_produced(ticket, Err(failure));
             return Outcome::Settled;

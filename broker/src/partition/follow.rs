@@ -1,4 +1,5 @@
-//! Following: what a replica asks its leader for, and what it does with the answer. It cuts its log by epochs alone, and takes a high
+//! Following: what a replica asks its leader for, or an [observer](super::observe) the leader in another region,
+//! and what it does with the answer. It cuts its log by epochs alone, and takes a high
 //! watermark only from an answer that found no difference between the logs.
 
 use super::producers::Producers;
@@ -6,6 +7,7 @@ use super::state::{Health, Partition, Role};
 use super::{PartitionKey, Partitions};
 use crate::io::{Now, Timer};
 use crate::limits::{CLOCK_SKEW_MS, COPY_PAUSE_MS_MIN, FETCH_PAUSE_MS};
+use crate::metadata::region::{first_epoch, generation_of};
 use crate::replication::session::{is_setback, place};
 use crate::store::{AppendRefused, Store, VerbatimRefused};
 use protocol::ErrorCode;
@@ -30,6 +32,13 @@ pub(crate) struct Follower {
     has_warned: bool,
 }
 
+impl Follower {
+    /// What stays true when an observer's source has another leader.
+    pub(super) fn under_new_leader(self) -> Follower {
+        Follower { first_offset: self.first_offset, ..Follower::default() }
+    }
+}
+
 /// Why an answer was not taken whole.
 #[derive(Debug, thiserror::Error)]
 enum Setback {
@@ -37,6 +46,8 @@ enum Setback {
     Leader(ErrorCode),
     #[error("its log is too old to go on from")]
     Outdated,
+    #[error("its controller has yet to hear from the other region")]
+    Generation,
     #[error(transparent)]
     Store(#[from] VerbatimRefused),
 }
@@ -51,14 +62,19 @@ impl<S: Store> Partitions<S> {
     /// What a follower would ask for now, but for how much; `None` while it cannot take an answer.
     pub(crate) fn position(&self, key: &PartitionKey, timer: &mut Timer) -> Option<FetchPartition> {
         let partition = self.by_key.get(key).filter(|partition| partition.is_serving())?;
-        let Role::Follower(follower) = &partition.role else { return None };
+        let last_fetched_epoch = self.store.end_of_epoch(partition.log, i32::MAX).map_or(-1, |(epoch, _)| epoch);
+        let (follower, current_leader_epoch) = match (&partition.role, &partition.observer) {
+            (Role::Follower(follower), _) => (follower, partition.leader_epoch),
+            (_, Some(observer)) => (&observer.copy, observer.epoch_to_ask(last_fetched_epoch)?),
+            (Role::Leader(_), None) => return None,
+        };
         timer.is_due(follower.paused_until_ms).then(|| FetchPartition {
             partition: key.index,
-            current_leader_epoch: partition.leader_epoch,
+            current_leader_epoch,
             partition_epoch: partition.partition_epoch,
             fetch_offset: partition.offsets.end.max(follower.first_offset),
             flushed_offset: partition.offsets.durable.max(follower.first_offset),
-            last_fetched_epoch: self.store.end_of_epoch(partition.log, i32::MAX).map_or(-1, |(epoch, _)| epoch),
+            last_fetched_epoch,
             log_start_offset: partition.offsets.start,
             high_watermark: follower.told,
             ..FetchPartition::default()
@@ -83,7 +99,11 @@ impl<S: Store> Partitions<S> {
         }
         let Some(partition) = self.by_key.get_mut(&key) else { return false };
         let outcome = take(&mut self.store, partition, answer, now);
-        self.hear_committed(key, asked.current_leader_epoch, i64::MAX, answer);
+        if partition.observer.is_some() {
+            self.hear_observed(key, answer);
+        } else {
+            self.hear_committed(key, asked.current_leader_epoch, i64::MAX, answer);
+        }
         self.note_outcome(key, outcome);
         true
     }
@@ -115,6 +135,27 @@ impl<S: Store> Partitions<S> {
         self.commit(key);
     }
 
+    /// The same of an answer from another region. What is committed here, the replicas here decide.
+    fn hear_observed(&mut self, key: PartitionKey, answer: &PartitionData<'_>) {
+        let Some(partition) = self.by_key.get_mut(&key) else { return };
+        let Some(observer) = partition.observer.as_mut().filter(|_| answer.error_code == ErrorCode::None.code()) else {
+            return;
+        };
+        observer.peer_end = Some(answer.high_watermark.max(0));
+        if is_setback(answer) || partition.is_truncating {
+            return;
+        }
+        (observer.tail, observer.is_tail_sure) = (None, false);
+        let start = answer.log_start_offset.min(partition.high_watermark);
+        if start > partition.offsets.start {
+            self.store.advance_start(partition.log, start);
+            partition.offsets.start = start;
+        }
+        if partition.is_replicated {
+            self.unsent.insert(key);
+        }
+    }
+
     /// The leader, for which `asked` was out of range, starts at `start`. A log that has nothing in common with it begins again there.
     pub(crate) fn leader_starts_at(&mut self, key: PartitionKey, asked: &FetchPartition, start: i64) {
         let is_apart = start > asked.fetch_offset || (asked.last_fetched_epoch < 0 && start != asked.fetch_offset);
@@ -123,6 +164,9 @@ impl<S: Store> Partitions<S> {
             && !marks::planted!("follower: stay below its leader's start")
             && self.is_at(&key, asked)
             && let Some(partition) = self.by_key.get_mut(&key)
+            // Whether what another generation has written is a tail, a leader that starts behind it cannot say.
+            && !((0..first_epoch(generation_of(asked.current_leader_epoch))).contains(&asked.last_fetched_epoch)
+                && partition.keeps_tail(key.index, partition.offsets.start))
         {
             marks::reached!("follower: a log began again at its leader's start");
             let outcome = begin_again(&mut self.store, partition, start, start);
@@ -138,7 +182,8 @@ impl<S: Store> Partitions<S> {
     }
 
     fn note_outcome(&mut self, key: PartitionKey, outcome: Result<(), Setback>) {
-        let Some(Partition { name, role: Role::Follower(follower), .. }) = self.by_key.get_mut(&key) else { return };
+        let Some(partition) = self.by_key.get_mut(&key) else { return };
+        let (name, Some(follower)) = (partition.name.clone(), partition.copy_mut()) else { return };
         let longest_ms = self.settings.cluster.as_ref().map_or(0, |cluster| cluster.replica_fetch_backoff_ms);
         match outcome {
             Ok(()) => (follower.pause_ms, follower.has_warned) = (0, false),
@@ -160,7 +205,13 @@ impl<S: Store> Partitions<S> {
     pub(super) fn truncated(&mut self, key: PartitionKey) {
         let Some(partition) = self.by_key.get_mut(&key) else { return };
         let offsets = self.store.offsets(partition.log);
-        if offsets.end < partition.high_watermark {
+        if offsets.end < partition.high_watermark && partition.is_read_only {
+            let (name, from, to) = (&partition.name, offsets.end, partition.high_watermark - 1);
+            tracing::warn!(
+                "{name}-{}: the records {from} to {to} are cut, to go on with those of the other region",
+                key.index
+            );
+        } else if offsets.end < partition.high_watermark {
             let (name, from, to) = (&partition.name, offsets.end, partition.high_watermark - 1);
             tracing::error!(
                 "{name}-{}: the records {from} to {to} were committed, and the leader lacks them: they are lost",
@@ -174,9 +225,14 @@ impl<S: Store> Partitions<S> {
         partition.high_watermark = partition.high_watermark.min(offsets.durable).max(offsets.start);
         self.store.retain_from(partition.log, partition.high_watermark);
         match &mut partition.role {
-            Role::Leader(leader) => leader.epoch_start = offsets.end,
+            Role::Leader(leader) => leader.cut(offsets.end),
             Role::Follower(follower) => follower.committed = follower.committed.min(offsets.end),
         }
+        if let Some(observer) = &mut partition.observer {
+            observer.is_tail_sure = false;
+            self.wake(key);
+        }
+        let Some(partition) = self.by_key.get_mut(&key) else { return };
         // It may have been elected meanwhile. Nothing was appended, so only a replay can be waiting.
         for waiter in partition.take_waiters(-1) {
             self.release(key, waiter);
@@ -200,6 +256,10 @@ fn take<S: Store>(
     if epoch >= 0 && end < 0 {
         return Err(Setback::Leader(ErrorCode::UnknownLeaderEpoch));
     } else if epoch >= 0 {
+        let own_end = store.end_of_epoch(partition.log, epoch).map_or(0, |(_, end)| end);
+        if partition.keeps_tail(answer.partition_index, end.min(own_end)) {
+            return Ok(());
+        }
         marks::reached!("follower: a log was cut to its leader's");
         store.truncate_by_epoch(partition.log, epoch, end)?;
         partition.is_truncating = true;
@@ -213,8 +273,18 @@ fn take<S: Store>(
             batch => batch.map_err(|error| VerbatimRefused::Batch(error.to_string()))?,
         };
         let offsets = partition.offsets;
-        if batch.leader_epoch() > partition.leader_epoch {
-            return Err(Setback::Leader(ErrorCode::FencedLeaderEpoch));
+        // An observer's own epochs are of a later generation than all that it copies.
+        let epoch_max = if partition.observer.is_some() {
+            first_epoch(generation_of(partition.leader_epoch)) - 1
+        } else {
+            partition.leader_epoch
+        };
+        if batch.leader_epoch() > epoch_max {
+            return Err(if partition.observer.is_some() {
+                Setback::Generation
+            } else {
+                Setback::Leader(ErrorCode::FencedLeaderEpoch)
+            });
         } else if offsets.start == offsets.end && (0..offsets.end).contains(&batch.base_offset()) {
             return begin_again(store, partition, batch.base_offset(), offsets.end);
         }
@@ -223,7 +293,7 @@ fn take<S: Store>(
             marks::reached!("follower: a log was too old to go on from");
             let (name, index, start) = (partition.name.clone(), answer.partition_index, answer.log_start_offset.max(0));
             // The leader's disk may be damaged where nobody has looked, so the last other copy is put aside, not emptied.
-            let outcome = if partition.is_last_reserve {
+            let outcome = if partition.is_last_reserve && partition.observer.is_none() {
                 Err(Setback::Outdated)
             } else {
                 Ok(begin_again(store, partition, start, start)?)
@@ -236,7 +306,7 @@ fn take<S: Store>(
             return outcome;
         }
         store.append_verbatim(partition.log, &batch)?;
-        if let Role::Follower(follower) = &mut partition.role {
+        if let Some(follower) = partition.copy_mut() {
             follower.copied_ms = is_fresh.then_some(now.mono_ms);
         }
         partition.offsets.end = batch.next_offset();
@@ -251,10 +321,10 @@ fn take<S: Store>(
 }
 
 /// Whether the log is empty, or has been copied in one go from this leader since it was.
-fn is_fresh_copy<C>(partition: &Partition<C>, now: Now) -> bool {
+fn is_fresh_copy<C>(partition: &mut Partition<C>, now: Now) -> bool {
     let pause_ms_max = (partition.rules.delete_retention_ms.unsigned_abs() / 2).max(COPY_PAUSE_MS_MIN);
     partition.offsets.start == partition.offsets.end
-        || matches!(partition.role, Role::Follower(Follower { copied_ms: Some(ms), .. }) if now.mono_ms < ms + pause_ms_max)
+        || partition.copy_mut().and_then(|copy| copy.copied_ms).is_some_and(|ms| now.mono_ms < ms + pause_ms_max)
 }
 
 /// Whether compaction may have taken a tombstone or a marker out of `next`, or from before it, that this log needs: without it a deleted
@@ -285,6 +355,6 @@ fn begin_again<S: Store>(
     (partition.is_truncating, partition.producers, partition.snapshots) =
         (true, Producers::default(), Default::default());
     partition.high_watermark = partition.high_watermark.min(start);
-    partition.role = Role::Follower(Follower { first_offset, ..Follower::default() });
+    partition.copy_mut().into_iter().for_each(|copy| *copy = Follower { first_offset, ..Follower::default() });
     Ok(())
 }

@@ -14,6 +14,17 @@ use protocol::ErrorCode;
 impl<S: Store> Partitions<S> {
     pub(super) fn try_mark(&mut self, now: Now, ticket: PartTicket, key: PartitionKey, ask: &MarkAsk) -> Outcome {
         let MarkAsk { producer_id, epoch, marker, .. } = *ask;
+        // A region that has become a follower ends the transactions that it has begun, for as long as the log is its own.
+        if let Some(partition) = self.by_key.get(&key).filter(|it| it.is_read_only && it.leader().is_ok())
+            && partition
+                .producers
+                .transactions
+                .open_of(producer_id)
+                .is_none_or(|open| open.first < partition.own_start(&self.store))
+        {
+            self.tell(ticket, Tell::Marked(Ok(())));
+            return Outcome::Settled;
+        }
         let checked = self.by_key.get(&key).ok_or(self.absent()).and_then(|partition| {
             partition.check_appends(Acks::All).map_err(|failure| failure.code)?;
             // The groups of a partition that is being read would not hear of it.

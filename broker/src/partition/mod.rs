@@ -20,6 +20,7 @@ mod lead;
 pub mod lifecycle;
 pub(crate) mod lookup;
 mod mark;
+mod observe;
 pub mod producers;
 mod read;
 pub mod replay;
@@ -35,6 +36,7 @@ pub use role::ReplicaState;
 
 use crate::io::{Now, ReadFault, ShardId};
 use crate::limits::PARKED_RETRY_MS;
+use crate::metadata::region::RegionRole;
 use crate::replication::checkpoint::HighWatermarks;
 use crate::replication::throttle::Throttle;
 use crate::settings::BrokerSettings;
@@ -124,6 +126,9 @@ pub(crate) struct Partitions<S: Store> {
     replaced: BTreeSet<PartitionKey>,
     /// Those whose outdated log was put aside, until they are in sync. Their unfinished copies are not worth keeping.
     renewing: BTreeSet<PartitionKey>,
+    region: RegionRole,
+    /// When the other region has last answered this shard, in monotonic milliseconds.
+    pub(crate) peer_heard_ms: Option<u64>,
     pub(crate) leader_throttle: Throttle,
     outputs: VecDeque<PartitionOutput<S::Chunk>>,
 }
@@ -152,6 +157,8 @@ impl<S: Store> Partitions<S> {
             wants_review: false,
             replaced: BTreeSet::new(),
             renewing: BTreeSet::new(),
+            region: RegionRole::First,
+            peer_heard_ms: None,
             leader_throttle: Throttle::default(),
             outputs: VecDeque::new(),
         }

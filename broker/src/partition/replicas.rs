@@ -27,6 +27,7 @@ impl<S: Store> Partitions<S> {
                 size_bytes,
                 offset_lag,
                 is_future,
+                observed: self.observed(partition).filter(|_| !is_future),
             };
             found.extend(dir.map(|dir| replica(dir, self.store.size_bytes(partition.log), 0, false)));
             found.extend(future.map(|future| {

@@ -42,7 +42,7 @@ impl<S: Store> Partitions<S> {
         self.by_key.get(key).map(|partition| ReplicaState {
             leader_epoch: partition.leader_epoch,
             leads: matches!(partition.role, Role::Leader(_)),
-            is_well: partition.health == Health::Good,
+            is_well: matches!(partition.health, Health::Good | Health::Outdated),
             offsets: partition.offsets,
             high_watermark: partition.high_watermark,
         })
@@ -65,9 +65,10 @@ impl<S: Store> Partitions<S> {
         if state.leader != self.settings.node_id {
             if is_new_epoch {
                 partition.role = Role::Follower(Follower::default());
-                if !marks::planted!("leader: keep producers waiting as a follower") {
-                    self.dismiss(key, ErrorCode::NotLeaderOrFollower);
-                }
+            }
+            partition.take_region(self.region);
+            if is_new_epoch && !marks::planted!("leader: keep producers waiting as a follower") {
+                self.dismiss(key, ErrorCode::NotLeaderOrFollower);
             }
             return;
         }
@@ -89,6 +90,7 @@ impl<S: Store> Partitions<S> {
             });
         }
         partition.role = Role::Leader(leader);
+        partition.take_region(self.region);
         for (ticket, message) in refused {
             self.tell_produced(
                 ticket,

@@ -4,6 +4,7 @@ use super::accept::AppendRules;
 use super::append_then::CallBack;
 use super::ask::{Enlisting, FetchAsk, ListAsk, MarkAsk, PartTicket, ProduceAsk, Produced};
 use super::follow::Follower;
+use super::observe::Observer;
 use super::producers::Producers;
 use super::replay::ReplayOf;
 use super::verify::Verifying;
@@ -88,6 +89,10 @@ pub(crate) struct Partition<C> {
     /// Exclusive end of what is committed; between the log's start and what is durable.
     pub(crate) high_watermark: i64,
     pub(crate) role: Role,
+    /// Its records come from another region.
+    pub(crate) is_read_only: bool,
+    /// While it is that, and leads.
+    pub(crate) observer: Option<Observer>,
     /// It has replicas on other brokers.
     pub(crate) is_replicated: bool,
     /// Fewer than two other replicas are in sync, and the metadata can say that this one is lost.
@@ -140,6 +145,8 @@ impl<C> Partition<C> {
             offsets,
             high_watermark: offsets.durable,
             role: Role::Leader(Leader::default()),
+            is_read_only: false,
+            observer: None,
             is_replicated: false,
             is_last_reserve: false,
             partition_epoch: -1,

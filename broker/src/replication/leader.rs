@@ -108,6 +108,12 @@ impl Leader {
         self.is_recovering = state.leader_recovery_state == RECOVERING;
     }
 
+    /// The log has been cut at `end`, so what the followers have acknowledged counts no more.
+    pub(crate) fn cut(&mut self, end: i64) {
+        self.epoch_start = end;
+        self.followers.iter_mut().for_each(|it| (it.fetch, it.goal) = (None, None));
+    }
+
     /// Whether the ISR is large enough for records to be committed.
     pub(crate) fn has_min_isr(&self) -> bool {
         self.isr_count() >= self.min_isr

@@ -3,7 +3,6 @@
 //! A request that is sent while others are in flight continues them. Both sides then reckon by [`end_of`] which offset its answer is for.
 
 use crate::PartitionKey;
-use crate::limits::FETCHES_IN_FLIGHT;
 use protocol::ErrorCode;
 use protocol::Uuid;
 use protocol::batch::iter_batches;
@@ -78,9 +77,9 @@ impl Session {
         self.in_flight == 0
     }
 
-    /// Whether one more request in flight is worth it.
-    pub(crate) fn has_room(&self) -> bool {
-        self.is_flowing && self.epoch != 0 && self.in_flight < FETCHES_IN_FLIGHT
+    /// Whether one more request in flight is worth it, where so many may be.
+    pub(crate) fn has_room(&self, in_flight_max: usize) -> bool {
+        self.is_flowing && self.epoch != 0 && self.in_flight < in_flight_max
     }
 
     /// Whether the next answer is for just these positions.

@@ -373,6 +373,12 @@ impl<S: Store> Broker<S> {
         }
     }
 
+    /// Gives up the producer ids that this shard has left: another region has handed out the same.
+    pub(crate) fn forget_producer_ids(&mut self) {
+        self.controller_host.ids = Block::default();
+        self.transactions.coordinator.ids = Block::default();
+    }
+
     /// A batch of the metadata log, while it is replayed.
     pub(crate) fn metadata_replayed(&mut self, batch: &BatchView<'_>) {
         let host = &mut self.controller_host;

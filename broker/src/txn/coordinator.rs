@@ -122,7 +122,7 @@ pub(crate) struct TxnCoordinator {
     pub(super) timers: BTreeSet<(u64, TxnId)>,
     /// When all ids are looked at for their timeouts, and for their age.
     pub(super) sweeps_ms: (u64, u64),
-    pub(super) ids: Block,
+    pub(crate) ids: Block,
     pub(super) wants_ids: bool,
     /// Ids with a record that the log has not got.
     pub(super) unwritten: VecDeque<TxnId>,

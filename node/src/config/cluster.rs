@@ -169,14 +169,14 @@ pub(super) fn place_metadata(
 
 /// The listeners for clients and other brokers; none on a node that is only a controller.
 pub(super) fn listeners(from: &Gathered, cluster: &mut ClusterSettings) -> Result<Vec<Listener>, ConfigError> {
+    if let Some(name) = words(from, INTER_BROKER).first() {
+        cluster.inter_broker_listener_name = name.to_ascii_uppercase();
+    }
     if !cluster.is_broker {
         return Ok(Vec::new());
     }
     let mut all = listeners::plan(from)?;
     all.iter_mut().for_each(|listener| listener.advertised = Some(reachable(listener)));
-    if let Some(name) = words(from, INTER_BROKER).first() {
-        cluster.inter_broker_listener_name = name.to_ascii_uppercase();
-    }
     if all.iter().all(|listener| listener.name != cluster.inter_broker_listener_name) {
         let why = format!(
             "brokers reach each other at {}, which is not among them: set {INTER_BROKER}={}",

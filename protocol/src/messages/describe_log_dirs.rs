@@ -296,7 +296,7 @@ impl Wire for DescribeLogDirsTopic<'_> {
 }
 
 /// Nested; versions 0-5.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribeLogDirsPartition {
     /// `PartitionIndex`.
     pub partition_index: i32,
@@ -306,6 +306,29 @@ pub struct DescribeLogDirsPartition {
     pub offset_lag: i64,
     /// `IsFutureKey`.
     pub is_future_key: bool,
+    /// `ObservedEnd`: ours: of a leader in a follower region, where its log ends; versions 4-5; tag 7000; default -1.
+    pub observed_end: i64,
+    /// `PeerEnd`: ours: the high watermark in the other region; versions 4-5; tag 7001; default -1.
+    pub peer_end: i64,
+    /// `TailStart`: ours: from here on the other region lacks its records; versions 4-5; tag 7002; default -1.
+    pub tail_start: i64,
+    /// `PeerSilentMs`: ours: since the other region has last answered; versions 4-5; tag 7003; default -1.
+    pub peer_silent_ms: i64,
+}
+
+impl Default for DescribeLogDirsPartition {
+    fn default() -> Self {
+        Self {
+            partition_index: 0,
+            partition_size: 0,
+            offset_lag: 0,
+            is_future_key: false,
+            observed_end: -1,
+            peer_end: -1,
+            tail_start: -1,
+            peer_silent_ms: -1,
+        }
+    }
 }
 
 impl DescribeLogDirsPartition {
@@ -318,10 +341,32 @@ impl DescribeLogDirsPartition {
         let partition_size = r.i64()?;
         let offset_lag = r.i64()?;
         let is_future_key = r.bool()?;
+        let mut observed_end = -1;
+        let mut peer_end = -1;
+        let mut tail_start = -1;
+        let mut peer_silent_ms = -1;
         if flexible {
-            r.skip_tags()?;
+            r.tags(|r, tag| {
+                match tag {
+                    7000 if version >= 4 => observed_end = r.i64()?,
+                    7001 if version >= 4 => peer_end = r.i64()?,
+                    7002 if version >= 4 => tail_start = r.i64()?,
+                    7003 if version >= 4 => peer_silent_ms = r.i64()?,
+                    _ => return Ok(false),
+                }
+                Ok(true)
+            })?;
         }
-        Ok(Self { partition_index, partition_size, offset_lag, is_future_key })
+        Ok(Self {
+            partition_index,
+            partition_size,
+            offset_lag,
+            is_future_key,
+            observed_end,
+            peer_end,
+            tail_start,
+            peer_silent_ms,
+        })
     }
 }
 
@@ -332,8 +377,34 @@ impl Wire for DescribeLogDirsPartition {
         s.i64(self.partition_size);
         s.i64(self.offset_lag);
         s.bool(self.is_future_key);
+
         if flexible {
-            s.varint(0);
+            s.varint(
+                u32::from(version >= 4 && self.observed_end != -1)
+                    + u32::from(version >= 4 && self.peer_end != -1)
+                    + u32::from(version >= 4 && self.tail_start != -1)
+                    + u32::from(version >= 4 && self.peer_silent_ms != -1),
+            );
+            if version >= 4 && self.observed_end != -1 {
+                let start = s.begin_tag(7000);
+                s.i64(self.observed_end);
+                s.end_tag(start)?;
+            }
+            if version >= 4 && self.peer_end != -1 {
+                let start = s.begin_tag(7001);
+                s.i64(self.peer_end);
+                s.end_tag(start)?;
+            }
+            if version >= 4 && self.tail_start != -1 {
+                let start = s.begin_tag(7002);
+                s.i64(self.tail_start);
+                s.end_tag(start)?;
+            }
+            if version >= 4 && self.peer_silent_ms != -1 {
+                let start = s.begin_tag(7003);
+                s.i64(self.peer_silent_ms);
+                s.end_tag(start)?;
+            }
         }
         Ok(())
     }

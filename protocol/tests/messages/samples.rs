@@ -2435,6 +2435,10 @@ impl Sample for describe_log_dirs::DescribeLogDirsPartition {
             partition_size: Sample::sample(rng, version),
             offset_lag: Sample::sample(rng, version),
             is_future_key: Sample::sample(rng, version),
+            observed_end: if version >= 4 { Sample::sample(rng, version) } else { Self::default().observed_end },
+            peer_end: if version >= 4 { Sample::sample(rng, version) } else { Self::default().peer_end },
+            tail_start: if version >= 4 { Sample::sample(rng, version) } else { Self::default().tail_start },
+            peer_silent_ms: if version >= 4 { Sample::sample(rng, version) } else { Self::default().peer_silent_ms },
         }
     }
 }

@@ -119,7 +119,9 @@ impl Plan {
                 internal::check(&self.image, name, values)
             }
             Target::Broker(_) => dynamic::validate(values, Whose::One).map_err(of_request),
-            Target::AllBrokers => dynamic::validate(values, Whose::All).map_err(of_request),
+            Target::AllBrokers => {
+                dynamic::validate(values, Whose::All).map_err(of_request).and_then(|()| self.check_region(values))
+            }
             Target::Group(_) => group::validate(self.image.layers(), values).map_err(Rejection::from),
             Target::ClientMetrics(_) => client_metrics::validate(values).map_err(|fault| match fault {
                 Fault::Config(refusal) => refusal.into(),

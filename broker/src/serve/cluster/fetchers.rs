@@ -1,13 +1,14 @@
 //! A shard's fetches from the leaders of its partitions: for each leader some for the replicas in sync, and others for the rest.
 //!
 //! A Kafka takes the offset that is asked for as acknowledged, so it is asked only when all is flushed. A Ringlog has several fetches in
-//! flight while records come, and is told of flushes by fetches of their own, which want no records.
+//! flight while records come, and is told of flushes by fetches of their own, which want no records. A follower region's leaders fetch from the
+//! other region in the same way, and acknowledge nothing.
 
 use super::Purpose;
-use crate::api::fetchers::REPLICA_STATE_SINCE;
+use crate::api::fetchers::{OBSERVER, REPLICA_STATE_SINCE};
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::io::Timer;
-use crate::limits::FETCH_PAUSE_MS;
+use crate::limits::{FETCH_PAUSE_MS, FETCHES_IN_FLIGHT, OBSERVING_BYTES, OBSERVING_IN_FLIGHT};
 use crate::metadata::shard_of;
 use crate::partition::lookup::EARLIEST;
 use crate::replication::session::{self, Positions, Session, by_topic};
@@ -55,6 +56,8 @@ pub(super) struct Fetchers {
     by_key: BTreeMap<FetcherKey, Fetcher>,
     /// Which of its leader's fetchers each partition has. It keeps that one, so that no change of others interrupts it.
     numbers: BTreeMap<(i32, PartitionKey), u8>,
+    /// The same by the leaders in another region.
+    observed_numbers: BTreeMap<(i32, PartitionKey), u8>,
     /// By leader: where it is, and the partitions that have flushed more than it knows.
     unacknowledged: BTreeMap<i32, (Address, BTreeSet<PartitionKey>)>,
     /// Leaders that have yet to answer an acknowledgement. The next one gathers meanwhile.
@@ -81,10 +84,15 @@ impl<S: Store> Broker<S> {
         let (fetchers, links) = (&mut self.cluster.fetchers, &mut self.cluster.links);
         fetchers.by_key.retain(|_, fetcher| !fetcher.session.is_idle() || !fetcher.partitions.is_empty());
         for (&(leader, lane), fetcher) in &mut fetchers.by_key {
-            let is_ringlog = self.image.is_ringlog(leader);
+            let is_observing = matches!(lane, Lane::Observing(_));
+            let is_ringlog = is_observing || self.image.is_ringlog(leader);
+            let in_flight_max = if is_observing { OBSERVING_IN_FLIGHT } else { FETCHES_IN_FLIGHT };
+            // Each of those in flight may wait in its turn.
+            let fetch_deadline_ms =
+                deadline_ms + if is_observing { in_flight_max as u64 * cluster.replica_fetch_wait_max_ms } else { 0 };
             let free_ms = if lane == Lane::Throttled { fetchers.throttle.free_ms() } else { 0 };
             let may_continue = |it: &Fetcher| {
-                is_ringlog && lane != Lane::Throttled && it.step == Step::Current && it.session.has_room()
+                is_ringlog && lane != Lane::Throttled && it.step == Step::Current && it.session.has_room(in_flight_max)
             };
             let begins = fetcher.session.is_idle() && timer.is_due(fetcher.paused_until_ms.max(free_ms));
             if begins || (!fetcher.session.is_idle() && may_continue(fetcher)) {
@@ -103,11 +111,11 @@ impl<S: Store> Broker<S> {
                 }
                 for (_, at) in &mut wanted {
                     at.partition_max_bytes = cluster.replica_fetch_max_bytes;
-                    if !is_ringlog {
+                    if !is_ringlog || is_observing {
                         (at.flushed_offset, at.partition_epoch) = (-1, -1);
                     }
                     // To hear of every new high watermark costs an answer, and matters only where consumers read from followers.
-                    if !cluster.selects_by_rack {
+                    if !cluster.selects_by_rack || is_observing {
                         at.high_watermark = i64::MAX;
                     }
                 }
@@ -115,28 +123,36 @@ impl<S: Store> Broker<S> {
                     if begins || fetcher.session.is_in_step(&wanted) { Step::Current } else { Step::Outdated };
                 while fetcher.session.is_idle() || may_continue(fetcher) {
                     let request = FetchRequest {
-                        replica_state: me.clone(),
+                        replica_state: if is_observing {
+                            ReplicaState { replica_id: OBSERVER, replica_epoch: -1 }
+                        } else {
+                            me.clone()
+                        },
                         max_wait_ms: cluster.replica_fetch_wait_max_ms.min(pauses.wake_ms - timer.now_ms) as i32,
                         min_bytes: 1,
-                        max_bytes: if lane == Lane::Throttled {
-                            cluster.replica_fetch_max_bytes
-                        } else {
-                            cluster.replica_fetch_response_max_bytes
+                        max_bytes: match lane {
+                            Lane::Throttled => cluster.replica_fetch_max_bytes,
+                            Lane::Observing(_) => OBSERVING_BYTES,
+                            _ => cluster.replica_fetch_response_max_bytes,
                         },
                         ..fetcher.session.request(wanted.clone())
                     };
-                    links.call(&fetcher.to, lane, fetch_call(request), Purpose::Fetch((leader, lane)), deadline_ms);
+                    links.call(
+                        &fetcher.to,
+                        lane,
+                        fetch_call(request),
+                        Purpose::Fetch((leader, lane)),
+                        fetch_deadline_ms,
+                    );
                 }
             }
             // What a fetch acknowledges counts only when its turn comes, which is at once for the first.
             if is_ringlog && !begins {
                 for key in progressed.iter().filter(|key| fetcher.partitions.contains_key(key)) {
-                    fetchers
-                        .unacknowledged
-                        .entry(leader)
-                        .or_insert_with(|| (fetcher.to.clone(), BTreeSet::new()))
-                        .1
-                        .insert(*key);
+                    if !is_observing {
+                        let new = || (fetcher.to.clone(), BTreeSet::new());
+                        fetchers.unacknowledged.entry(leader).or_insert_with(new).1.insert(*key);
+                    }
                     if fetcher.session.asked(key).is_none() {
                         fetcher.step = fetcher.step.max(Step::Outdated);
                     }
@@ -175,11 +191,25 @@ impl<S: Store> Broker<S> {
         let mut dealt: BTreeMap<FetcherKey, BTreeMap<PartitionKey, i32>> =
             fetchers.by_key.keys().map(|key| (*key, BTreeMap::new())).collect();
         let all = image.topics().flat_map(|topic| topic.partitions.iter().map(move |state| (topic, state)));
-        let followed: Vec<_> = all
-            .filter(|(_, state)| state.leader >= 0 && state.leader != me && state.replicas.contains(&me))
+        let (led, followed): (Vec<_>, Vec<_>) = all
+            .filter(|(_, state)| state.leader >= 0 && state.replicas.contains(&me))
             .map(|(topic, state)| (topic, state, PartitionKey { topic: topic.id, index: state.partition_id }))
             .filter(|(.., key)| shard_of(key.topic, key.index, self.shards) == self.me)
-            .collect();
+            .partition(|(_, state, _)| state.leader == me);
+        let peer = self.cluster.region.peer.as_ref().filter(|_| image.region_role().follows());
+        let observed: Vec<_> = led.iter().filter_map(|(.., key)| Some((*key, peer?.leader(*key)?))).collect();
+        for (.., key) in led.iter().filter(|(.., key)| peer.is_some_and(|peer| peer.leader(*key).is_none())) {
+            self.partitions.observe_nothing(key, peer.is_some_and(|peer| peer.has(key.topic)));
+        }
+        let of_leaders = observed.iter().map(|(key, (leader, _))| (*leader, *key));
+        fetchers.observed_numbers = spread(&fetchers.observed_numbers, of_leaders, |_| cluster.fetchers_from(true));
+        for (key, (leader, epoch)) in observed {
+            self.partitions.observe(&key, epoch);
+            dealt
+                .entry((leader, Lane::Observing(fetchers.observed_numbers[&(leader, key)])))
+                .or_default()
+                .insert(key, epoch);
+        }
         let count = |leader| cluster.fetchers_from(image.is_ringlog(leader));
         fetchers.numbers =
             spread(&fetchers.numbers, followed.iter().map(|(_, state, key)| (state.leader, *key)), count);
@@ -196,16 +226,24 @@ impl<S: Store> Broker<S> {
         }
         for ((leader, lane), mut partitions) in dealt {
             let listener = &cluster.inter_broker_listener_name;
-            let to = image.endpoint(leader, listener).map(|at| Address { host: at.host, port: at.port });
+            let is_observing = matches!(lane, Lane::Observing(_));
+            let to = match peer {
+                _ if !is_observing => {
+                    image.endpoint(leader, listener).map(|at| Address { host: at.host, port: at.port })
+                }
+                peer => peer.and_then(|peer| peer.address(leader)).cloned(),
+            };
             if to.is_none() && !std::mem::take(&mut partitions).is_empty() && fetchers.unreachable.insert(leader) {
                 tracing::error!(
                     "broker {leader} has no listener {listener}, so nothing is copied from it; see inter.broker.listener.name"
                 );
             }
             let fetcher = fetchers.by_key.entry((leader, lane)).or_default();
-            let (to, broker_epoch) = (to.unwrap_or_default(), image.broker_epoch(leader));
+            let (to, broker_epoch) =
+                (to.unwrap_or_default(), if is_observing { 0 } else { image.broker_epoch(leader) });
             // A machine that lost its power closes no connection.
-            let is_gone = !image.is_alive(leader) || (fetcher.broker_epoch, &fetcher.to) != (broker_epoch, &to);
+            let is_gone =
+                !(is_observing || image.is_alive(leader)) || (fetcher.broker_epoch, &fetcher.to) != (broker_epoch, &to);
             let is_unwanted =
                 |of| (of == lane && (is_gone || partitions.is_empty())) || (of == Lane::Acknowledgements && is_gone);
             self.cluster.links.hang_up(|at, of| *at == fetcher.to && is_unwanted(of));
@@ -228,6 +266,9 @@ impl<S: Store> Broker<S> {
         let Some(response) =
             outcome.read(FetchResponse::decode).ok().filter(|it| it.error_code == ErrorCode::None.code())
         else {
+            if matches!(lane, Lane::Observing(_)) {
+                self.cluster.region.doubt();
+            }
             fetcher.session.failed();
             fetcher.step = fetcher.step.max(Step::Outdated);
             if fetcher.session.is_idle() {
@@ -238,6 +279,12 @@ impl<S: Store> Broker<S> {
         };
         fetcher.session.answered(response.session_id);
         fetcher.pause_ms = 0;
+        if matches!(lane, Lane::Observing(_)) {
+            self.partitions.peer_heard_ms = Some(self.now.mono_ms);
+            if answers(&response).any(|(_, answer)| answer.error_code != ErrorCode::None.code()) {
+                self.cluster.region.doubt();
+            }
+        }
         let mut out_of_range = Positions::new();
         for (key, answer) in answers(&response) {
             let asked = fetcher.session.advance(&key, answer);
@@ -274,19 +321,26 @@ impl<S: Store> Broker<S> {
                 },
             )
         };
-        let name = |id| self.image.topic_by_id(id).map(|topic| topic.name.to_string()).unwrap_or_default();
+        let (to, is_observing) = (fetcher.to.clone(), matches!(lane, Lane::Observing(_)));
         let topics = by_topic(out_of_range.iter().map(earliest), |id, partitions| ListOffsetsTopic {
-            name: name(id).into(),
+            name: self.topic_name(id).into(),
             partitions,
         });
-        let call = Call::of(ListOffsetsRequest { replica_id: self.settings.node_id, topics, ..Default::default() });
+        let (replica_id, lane) =
+            if is_observing { (-1, Lane::Region) } else { (self.settings.node_id, Lane::Acknowledgements) };
+        let call = Call::of(ListOffsetsRequest { replica_id, topics, ..Default::default() });
         self.cluster.links.call(
-            &fetcher.to,
-            Lane::Acknowledgements,
+            &to,
+            lane,
             call,
             Purpose::LeaderStarts(out_of_range),
             self.now.mono_ms + cluster.replica_socket_timeout_ms,
         );
+    }
+
+    /// Empty for a topic that is gone.
+    pub(super) fn topic_name(&self, id: protocol::Uuid) -> String {
+        self.image.topic_by_id(id).map(|topic| topic.name.to_string()).unwrap_or_default()
     }
 
     /// One that was lost is not sent again: the next fetch says the same.

@@ -1,12 +1,14 @@
 //! Driving a node of a cluster. Inputs only note what happened; all that follows from them is done once a turn, in
 //! [`Broker::drive_cluster`], so that one request speaks for many partitions.
 //!
-//! Shard 0 has [`quorum`], [`membership`] and [`forward`]. Every shard has [`fetchers`], [`review`] and [`transactions`] for its own partitions.
+//! Shard 0 has [`quorum`], [`membership`] and [`forward`]. Every shard has [`fetchers`], [`review`] and [`transactions`] for its own
+//! partitions, and in a follower [`region`].
 
 mod fetchers;
 mod forward;
 mod membership;
 mod quorum;
+mod region;
 mod review;
 mod transactions;
 
@@ -47,6 +49,7 @@ enum Purpose {
     LeaderStarts(Positions),
     Questions(super::transactions::Questions),
     Markers(Vec<super::markers::Sent>),
+    Region(region::RegionCall),
     /// The answer says nothing that is needed.
     Nothing,
 }
@@ -61,6 +64,7 @@ pub(crate) struct Cluster<C> {
     seat: Option<Box<quorum::Seat>>,
     forwards: forward::Forwards<C>,
     fetchers: fetchers::Fetchers,
+    region: region::Region,
     review: review::Review,
     /// When to drive again, in monotonic milliseconds; 0 when something has happened.
     pub(super) wake_ms: u64,
@@ -76,6 +80,7 @@ impl<C: Chunk> Cluster<C> {
             seat: None,
             forwards: forward::Forwards::new(),
             fetchers: Default::default(),
+            region: Default::default(),
             review: Default::default(),
             wake_ms: 0,
             has_left: false,
@@ -143,6 +148,7 @@ impl<S: Store> Broker<S> {
         self.drive_membership(cluster, &mut timer);
         self.drive_forwards(&mut timer);
         self.review(cluster, &mut timer);
+        self.drive_region(&mut timer);
         self.drive_fetchers(cluster, &mut timer);
         self.partitions.wake_followers();
         self.drain_partitions();
@@ -181,6 +187,7 @@ impl<S: Store> Broker<S> {
             Purpose::LeaderStarts(asked) => self.starts_answered(&asked, outcome),
             Purpose::Questions(questions) => self.questions_answered(&questions, outcome),
             Purpose::Markers(sent) => self.markers_answered(&sent, outcome),
+            Purpose::Region(about) => self.region_answered(about, outcome),
             Purpose::Nothing => {}
         }
     }
@@ -214,6 +221,7 @@ impl<S: Store> Broker<S> {
             self.cluster.fetchers.is_outdated = true;
             self.hang_up_on_fenced();
         }
+        self.region_follows_image(old);
         self.cluster.wake_ms = 0;
     }
 

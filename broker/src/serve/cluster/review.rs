@@ -46,6 +46,9 @@ impl<S: Store> Broker<S> {
             self.store_high_watermarks();
         }
         self.partitions.commit_all();
+        if self.image.generation() > 0 {
+            self.partitions.abort_inherited(self.now.wall_ms);
+        }
         if self.image.controller_id().is_none() {
             return;
         }

@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 
 impl<S: Store> Broker<S> {
     /// Where a broker that serves is reached by others.
-    fn broker_address(&self, id: i32) -> Option<Address> {
+    pub(super) fn broker_address(&self, id: i32) -> Option<Address> {
         let listener = &self.settings.cluster.as_ref()?.inter_broker_listener_name;
         self.image
             .endpoint(id, listener)

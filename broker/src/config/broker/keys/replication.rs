@@ -1,9 +1,10 @@
 //! Keys about what brokers of a cluster do for each other.
 
 use super::{BrokerKey, boolean, int, long, string};
-use crate::config::broker::Scope::Fixed;
+use crate::config::broker::Scope::{Cluster, Fixed};
 use crate::config::broker::why::{CONTROLLED, PEERS};
 use crate::config::value::Rule::{Any, Min, OneOf};
+use crate::metadata::region::{GENERATION, PEER, PEER_ID, ROLE, RegionRole};
 
 pub(super) const KEYS: &[BrokerKey] = &[
     boolean("auto.leader.rebalance.enable", Some("true"), Any, Fixed)
@@ -19,6 +20,14 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .used("Ours: what the links between the nodes of a cluster run over, tcp or quic."),
     long("leader.imbalance.check.interval.seconds", Some("300"), Min(1), Fixed)
         .used("How often is looked for partitions that have lost their preferred leader."),
+    int(GENERATION, Some("0"), Min(0), Cluster)
+        .used("Ours: rises when a region begins to follow another. The controller sets it for all brokers."),
+    string(PEER, None, Any, Cluster)
+        .used("Ours: brokers of the other region. `ringlog region` sets it for all brokers."),
+    string(PEER_ID, None, Any, Cluster)
+        .used("Ours: the cluster id of the other region. `ringlog region` sets it for all brokers."),
+    string(ROLE, None, OneOf(&RegionRole::WORDS), Cluster)
+        .used("Ours: what this cluster is to the other region. `ringlog region` sets it for all brokers."),
     int("replica.fetch.backoff.ms", Some("1000"), Min(0), Fixed)
         .used("Longest pause of a follower after a fetch that failed."),
     int("replica.fetch.max.bytes", Some("1048576"), Min(0), Fixed)

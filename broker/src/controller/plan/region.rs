@@ -1,0 +1,115 @@
+//! What a follower region's controller makes of the region that it follows: the same topics under the same ids, a generation above.
+
+use super::{Plan, Rejection, configs, place};
+use crate::config::resource::ResourceType;
+use crate::config::{Values, topic};
+use crate::controller::producer_ids;
+use crate::metadata::record::{self, Record};
+use crate::metadata::region::{self, GENERATION, PEER, PEER_ID, ROLE, RegionRole};
+use crate::metadata::{INTERNAL_TOPICS, PartitionImage};
+use protocol::{ErrorCode, Uuid};
+
+/// Keys of a topic that speak of one cluster's brokers, and are not copied.
+const OF_ONE_CLUSTER: [&str; 3] =
+    ["min.insync.replicas", "leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+
+/// A topic of the other region.
+#[derive(Clone, Debug)]
+pub(crate) struct PeerTopic<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) id: Uuid,
+    pub(crate) partitions: usize,
+    pub(crate) replication_factor: usize,
+}
+
+impl Plan {
+    /// Sets one of the region's keys, or removes it.
+    pub(crate) fn set_region(&mut self, key: &str, value: Option<&str>) {
+        if self.image.region_value(key) != value {
+            self.push(record::config(ResourceType::Broker, "", key, value));
+        }
+    }
+
+    /// Raises this cluster's generation above its peer's. The key comes last: it says that all else is done.
+    pub(crate) fn rise_above(&mut self, peers: i32) {
+        let generation = peers + 1;
+        if generation <= self.image.generation() || generation > region::GENERATION_MAX {
+            return;
+        }
+        let (image, leader_epoch) = (self.image.clone(), region::first_epoch(generation));
+        let copies = image.topics().filter(|topic| !topic.internal).flat_map(|topic| &topic.partitions);
+        for old in copies.filter(|partition| partition.leader_epoch < leader_epoch) {
+            let partition_epoch = old.partition_epoch.saturating_add(1);
+            self.push(Record::Partition(PartitionImage { leader_epoch, partition_epoch, ..old.clone() }));
+        }
+        producer_ids::pass(self, region::first_producer_id(generation));
+        self.set_region(GENERATION, Some(&generation.to_string()));
+    }
+
+    /// Makes the topic here, or gives it the partitions and the settings that it has `there`; without these it is not made.
+    pub(crate) fn copy_topic(&mut self, there: &PeerTopic<'_>, settings: Option<&Values>) -> Result<(), Rejection> {
+        let here = self.image.topic_by_id(there.id).cloned();
+        let (have, before) =
+            here.as_ref().map(|it| (it.partitions.len(), Values::clone(&it.overrides))).unwrap_or_default();
+        let is_copied = |key: &String| !OF_ONE_CLUSTER.contains(&key.as_str());
+        let after: Values = match settings {
+            None if here.is_none() => return Ok(()),
+            None => before.clone(),
+            Some(theirs) => {
+                let theirs = theirs.iter().filter(|(key, value)| is_copied(key) && topic::validate(key, value).is_ok());
+                theirs
+                    .chain(before.iter().filter(|(key, _)| !is_copied(key)))
+                    .map(|(key, value)| (key.clone(), value.clone()))
+                    .collect()
+            }
+        };
+        configs::check_sizes(&after)?;
+        let mut assignments = Vec::new();
+        if have < there.partitions {
+            let usual = there.replication_factor.clamp(1, self.image.brokers().len().max(1));
+            let factor = here.as_ref().and_then(|it| it.partitions.first()).map_or(usual, |first| first.replicas.len());
+            self.check_size(there.partitions - have)?;
+            assignments = place::place(&self.image, factor, have..there.partitions)?;
+            self.check_leaders(&assignments)?;
+        }
+        match &here {
+            None if assignments.is_empty() => return Ok(()),
+            None => {
+                self.check_new_name(there.name)?;
+                self.push(record::topic(there.name, there.id));
+            }
+            Some(here) if &*here.name != there.name => return Ok(()),
+            Some(_) => {}
+        }
+        // Before the partitions, which would otherwise begin with the wrong policy.
+        self.push_configs(ResourceType::Topic, there.name, &before, &after);
+        self.push_partitions(there.id, have, assignments);
+        Ok(())
+    }
+
+    /// Whether clients may make this topic, or add partitions to it.
+    pub(super) fn check_region_writes(&self, name: &str) -> Result<(), Rejection> {
+        if self.image.region_role().follows() && !INTERNAL_TOPICS.contains(&name) {
+            let message = "This region follows another, and has that one's topics: make the change there";
+            return Err(Rejection::new(ErrorCode::PolicyViolation, message));
+        }
+        Ok(())
+    }
+
+    /// Whether all brokers may have these values, as far as regions go.
+    pub(super) fn check_region(&self, values: &Values) -> Result<(), Rejection> {
+        let value = |key| values.get(key).map(String::as_str);
+        let why = if RegionRole::of(value(ROLE)) != RegionRole::First && self.image.is_alone() {
+            "A node that is alone has no links to others: a region is a cluster, be it of one node".to_owned()
+        } else if value(ROLE).is_some() && value(PEER).and_then(region::parse_peers).is_none() {
+            format!("{ROLE} needs {PEER} beside it, a list of HOST:PORT")
+        } else if value(PEER_ID).is_some() && value(PEER_ID) == self.image.cluster_id() {
+            "A region cannot follow itself, or another cluster with its id".to_owned()
+        } else if value(GENERATION) != self.image.region_value(GENERATION) {
+            format!("{GENERATION} is the controller's to change")
+        } else {
+            return Ok(());
+        };
+        Err(Rejection::new(ErrorCode::InvalidConfig, why))
+    }
+}

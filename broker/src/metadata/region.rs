@@ -1,0 +1,110 @@
+//! What a cluster is to another region. It stands in the settings of all brokers; docs/design/regions.md has the reasons.
+//!
+//! A follower is one generation above the region that it follows. The generation is the high part of its leader epochs and producer
+//! ids, so that what two regions write at the same time is never taken for the same.
+
+use super::MetadataImage;
+use raft::Address;
+
+/// The key of the [`RegionRole`].
+pub const ROLE: &str = "region.role";
+/// Brokers of the other region.
+pub const PEER: &str = "region.peer";
+/// Its cluster id.
+pub const PEER_ID: &str = "region.peer.id";
+/// See the module.
+pub const GENERATION: &str = "region.generation";
+
+/// Leader epochs of a generation, as a power of two.
+const EPOCH_BITS: u32 = 20;
+/// Producer ids of one.
+const PRODUCER_ID_BITS: u32 = 40;
+/// The last whose epochs fit an `i32`.
+pub const GENERATION_MAX: i32 = i32::MAX >> EPOCH_BITS;
+
+/// The part that a cluster plays.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RegionRole {
+    /// It takes records, and knows of no other region.
+    #[default]
+    First,
+    /// It copies its peer's topics, and takes no records. A log that has what the peer lacks stands still.
+    Follower,
+    /// The same, but such a log is cut.
+    Cutting,
+    /// A follower that is promoted unless its peer's quorum answers.
+    Promoting,
+    /// It takes records, and has yet to make its peer a follower.
+    Promoted,
+}
+
+impl RegionRole {
+    /// As [`ROLE`] has them.
+    pub const WORDS: [&str; 4] = ["follower", "cutting", "promoting", "promoted"];
+    const NAMED: [RegionRole; 4] = [Self::Follower, Self::Cutting, Self::Promoting, Self::Promoted];
+
+    /// By its word.
+    pub fn of(word: Option<&str>) -> RegionRole {
+        Self::WORDS
+            .iter()
+            .position(|known| Some(*known) == word.map(str::trim))
+            .map_or(Self::First, |at| Self::NAMED[at])
+    }
+
+    /// Its word; the first region has none.
+    pub fn word(self) -> Option<&'static str> {
+        Self::NAMED.iter().position(|role| *role == self).map(|at| Self::WORDS[at])
+    }
+
+    /// Whether it copies topics, and refuses producers.
+    pub fn follows(self) -> bool {
+        matches!(self, Self::Follower | Self::Cutting | Self::Promoting)
+    }
+}
+
+/// The generation that a leader epoch belongs to.
+pub fn generation_of(leader_epoch: i32) -> i32 {
+    leader_epoch.max(0) >> EPOCH_BITS
+}
+
+/// The first leader epoch of a generation.
+pub fn first_epoch(generation: i32) -> i32 {
+    generation << EPOCH_BITS
+}
+
+/// The first producer id of a generation.
+pub fn first_producer_id(generation: i32) -> i64 {
+    i64::from(generation) << PRODUCER_ID_BITS
+}
+
+/// A generation by its value.
+pub fn parse_generation(value: Option<&str>) -> i32 {
+    value.and_then(|value| value.trim().parse().ok()).unwrap_or(0).clamp(0, GENERATION_MAX)
+}
+
+/// The addresses of a value of [`PEER`]; `None` unless all are `HOST:PORT`.
+pub fn parse_peers(value: &str) -> Option<Vec<Address>> {
+    let address = |word: &str| {
+        let (host, port) = word.trim().rsplit_once(':')?;
+        let (host, port) = (host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?);
+        (!host.is_empty() && !host.contains('/') && port != 0).then_some(Address { host, port })
+    };
+    value.split(',').map(address).collect()
+}
+
+impl MetadataImage {
+    /// What is set of a region's keys.
+    pub fn region_value(&self, key: &str) -> Option<&str> {
+        self.layers().cluster.get(key).map(String::as_str)
+    }
+
+    /// The part that this cluster plays.
+    pub fn region_role(&self) -> RegionRole {
+        RegionRole::of(self.region_value(ROLE))
+    }
+
+    /// 0 for a cluster that has never followed another.
+    pub fn generation(&self) -> i32 {
+        parse_generation(self.region_value(GENERATION))
+    }
+}

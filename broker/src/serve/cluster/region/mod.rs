@@ -1,0 +1,215 @@
+//! A cluster as one of two regions. Each shard of a follower asks where its peer's partitions are led, and [`fetchers`](super::fetchers)
+//! copy them. The active controller does the rest: it [leads](lead) topics and roles, and copies the groups' [`offsets`].
+
+mod lead;
+mod offsets;
+
+use super::Purpose;
+use crate::cluster::links::{Call, Lane, Outcome};
+use crate::io::Timer;
+use crate::metadata::region::{self, PEER, PEER_ID, RegionRole};
+use crate::metadata::{INTERNAL_TOPICS, MetadataImage};
+use crate::{Broker, PartitionKey, Store};
+use protocol::messages::{MetadataRequest, MetadataResponse};
+use protocol::{Uuid, VersionRange};
+use raft::Address;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Milliseconds between two looks at the peer, at least; each partition adds half a millisecond.
+const LOOK_MS: u64 = 1_000;
+/// The same after a failure, or after a fetch has met another leader.
+const LOOK_AGAIN_MS: u64 = 100;
+/// Milliseconds that the peer has for an answer.
+const CALL_MS: u64 = 5_000;
+/// Metadata names the ids of topics from this version on.
+const IDS_SINCE: i16 = 12;
+
+/// What a call for the region is about.
+#[derive(Debug)]
+pub(in crate::serve) enum RegionCall {
+    /// At that address.
+    Look(Address),
+    Lead(lead::Asked),
+    Offsets(offsets::Asked),
+}
+
+/// The other region as one of its brokers has described it.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Peer {
+    cluster_id: String,
+    brokers: BTreeMap<i32, Address>,
+    topics: BTreeMap<Uuid, PeerTopic>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct PeerTopic {
+    name: String,
+    replication_factor: usize,
+    /// Id and epoch of each partition's leader.
+    leaders: Vec<(i32, i32)>,
+}
+
+/// A shard's part.
+#[derive(Debug, Default)]
+pub(super) struct Region {
+    pub(super) peer: Option<Arc<Peer>>,
+    /// The values that `peer` was found by.
+    named: (Option<String>, Option<String>),
+    /// When the last look ended, and the next one is due; never while one is under way.
+    looked_ms: u64,
+    due_ms: u64,
+    /// Which of the peer's addresses is asked.
+    turn: usize,
+    /// The operator knows that another cluster answers there.
+    has_warned: bool,
+    lead: lead::Lead,
+    offsets: offsets::OffsetCopy,
+}
+
+impl Peer {
+    fn of(answer: &MetadataResponse<'_>) -> Option<Peer> {
+        let brokers =
+            answer.brokers.iter().map(|it| Some((it.node_id, Address::checked(&it.host, it.port.try_into().ok()?)?)));
+        let topics = answer.topics.iter().filter(|topic| topic.error_code == 0).filter_map(|topic| {
+            let name = topic
+                .name
+                .as_deref()
+                .filter(|name| !INTERNAL_TOPICS.contains(name) && !topic.topic_id.is_zero())?
+                .to_owned();
+            let mut leaders = vec![(-1, -1); topic.partitions.len()];
+            for partition in &topic.partitions {
+                *leaders.get_mut(usize::try_from(partition.partition_index).ok()?)? =
+                    (partition.leader_id, partition.leader_epoch);
+            }
+            Some((
+                topic.topic_id,
+                PeerTopic { name, replication_factor: topic.partitions.first()?.replica_nodes.len(), leaders },
+            ))
+        });
+        Some(Peer {
+            cluster_id: answer.cluster_id.as_deref()?.to_owned(),
+            brokers: brokers.flatten().collect(),
+            topics: topics.collect(),
+        })
+    }
+
+    /// Id and epoch of a partition's leader there.
+    pub(super) fn leader(&self, key: PartitionKey) -> Option<(i32, i32)> {
+        let leader = self.topics.get(&key.topic)?.leaders.get(usize::try_from(key.index).ok()?)?;
+        Some(*leader).filter(|(id, _)| self.brokers.contains_key(id))
+    }
+
+    pub(super) fn address(&self, id: i32) -> Option<&Address> {
+        self.brokers.get(&id)
+    }
+
+    pub(super) fn has(&self, topic: Uuid) -> bool {
+        self.topics.contains_key(&topic)
+    }
+}
+
+impl Region {
+    /// A fetch has failed in a way that the peer's metadata may explain.
+    pub(super) fn doubt(&mut self) {
+        if self.due_ms != u64::MAX && self.due_ms > self.looked_ms + LOOK_AGAIN_MS {
+            (self.due_ms, self.turn) = (self.looked_ms + LOOK_AGAIN_MS, self.turn + 1);
+        }
+    }
+
+    /// All that the peer is known to be reached at, each once.
+    fn addresses(&self, image: &MetadataImage) -> Vec<Address> {
+        let mut all: Vec<Address> = self.peer.iter().flat_map(|peer| peer.brokers.values()).cloned().collect();
+        let named = image.region_value(PEER).and_then(region::parse_peers).unwrap_or_default();
+        all.extend(named.into_iter().filter(|address| !all.contains(address)).collect::<Vec<_>>());
+        all
+    }
+}
+
+impl<S: Store> Broker<S> {
+    /// This shard has a newer image than `old`.
+    pub(super) fn region_follows_image(&mut self, old: &MetadataImage) {
+        if self.image.generation() != old.generation() {
+            self.forget_producer_ids();
+        }
+        let (role, region) = (self.image.region_role(), &mut self.cluster.region);
+        let [peer, id] = [PEER, PEER_ID]
+            .map(|key| self.image.region_value(key).filter(|_| role != RegionRole::First).map(str::to_owned));
+        let is_known = id.is_some() && id.as_ref() == region.peer.as_ref().map(|peer| &peer.cluster_id);
+        let is_other = std::mem::replace(&mut region.named, (peer, id)) != region.named && !is_known;
+        if is_other {
+            (region.peer, region.has_warned, self.partitions.peer_heard_ms) = (None, false, None);
+            self.cluster.links.hang_up(|_, lane| lane.is_between_regions());
+        }
+        if is_other || role != old.region_role() {
+            self.cluster.fetchers.is_outdated = true;
+            region.doubt();
+        }
+    }
+
+    pub(super) fn drive_region(&mut self, timer: &mut Timer) {
+        let role = self.image.region_role();
+        let leads = self.controller_host.controller().is_some();
+        if !leads || role == RegionRole::First {
+            self.cluster.region.lead = lead::Lead::default();
+        }
+        if role == RegionRole::First || !(leads || role.follows()) || self.cluster.has_left {
+            return;
+        }
+        let region = &mut self.cluster.region;
+        if timer.is_due(region.due_ms) {
+            let addresses = region.addresses(&self.image);
+            let Some(to) = region.turn.checked_rem(addresses.len()).map(|at| &addresses[at]) else { return };
+            let call =
+                Call::of(MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() });
+            let call = Call { versions: VersionRange::new(IDS_SINCE, call.versions.max), ..call };
+            region.due_ms = u64::MAX;
+            self.call_region(to, Lane::Region, call, RegionCall::Look(to.clone()));
+        }
+        if leads {
+            self.decide_promotion(timer);
+        }
+        if leads && role.follows() {
+            self.copy_offsets(timer);
+        }
+    }
+
+    fn call_region(&mut self, to: &Address, lane: Lane, call: Call, about: RegionCall) {
+        self.cluster.links.call(to, lane, call, Purpose::Region(about), self.now.mono_ms + CALL_MS);
+    }
+
+    pub(super) fn region_answered(&mut self, about: RegionCall, outcome: &Outcome<S::Chunk>) {
+        match about {
+            RegionCall::Look(at) => self.looked(&at, outcome),
+            RegionCall::Lead(asked) => self.lead_answered(asked, outcome),
+            RegionCall::Offsets(asked) => self.offsets_answered(asked, outcome),
+        }
+    }
+
+    fn looked(&mut self, at: &Address, outcome: &Outcome<S::Chunk>) {
+        let (now_ms, region) = (self.now.mono_ms, &mut self.cluster.region);
+        let mut peer = outcome.read(MetadataResponse::decode).ok().as_ref().and_then(Peer::of);
+        let is_wrong = |id: &str| {
+            self.image.region_value(PEER_ID).is_some_and(|meant| meant != id) || self.image.cluster_id() == Some(id)
+        };
+        if let Some(other) = peer.take_if(|peer| is_wrong(&peer.cluster_id))
+            && !std::mem::replace(&mut region.has_warned, true)
+        {
+            tracing::error!(
+                "the cluster {} answers at {PEER}, which is not the other region: nothing is copied from it",
+                other.cluster_id
+            );
+        }
+        region.looked_ms = now_ms;
+        let Some(peer) = peer.filter(|_| self.image.region_role() != RegionRole::First) else {
+            (region.due_ms, region.turn) = (now_ms + LOOK_AGAIN_MS, region.turn + 1);
+            // After an outage a connection that has waited through it would be slow to try again.
+            return self.cluster.links.hang_up(|to, lane| lane.is_between_regions() && to == at);
+        };
+        let partitions: usize = peer.topics.values().map(|topic| topic.leaders.len()).sum();
+        (region.due_ms, self.partitions.peer_heard_ms) = (now_ms + LOOK_MS + partitions as u64 / 2, Some(now_ms));
+        self.cluster.fetchers.is_outdated |= region.peer.as_deref() != Some(&peer);
+        region.peer = Some(Arc::new(peer));
+        self.ask_peers_settings();
+    }
+}

@@ -1,0 +1,272 @@
+//! Copying the groups' offsets from the other region, round after round, by the requests of an administrator.
+//!
+//! ```text
+//! there: ListGroups ─► OffsetFetch        here: ListOffsets ─► OffsetCommit
+//! ```
+//! No offset is written beyond the end of the log here: after a promotion it would pass over new records. A group that has members
+//! here refuses the commit, and keeps its own offsets.
+
+use super::RegionCall;
+use crate::cluster::links::{Call, Lane, Outcome};
+use crate::controller::plan::auto_topic;
+use crate::io::Timer;
+use crate::metadata::{Coordinated, OFFSETS_TOPIC};
+use crate::partition::lookup::LATEST;
+use crate::replication::session::by_topic;
+use crate::{Broker, PartitionKey, Store};
+use protocol::VersionRange;
+use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::messages::offset_fetch::OffsetFetchRequestGroup;
+use protocol::messages::{
+    ListGroupsRequest, ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse, OffsetCommitRequest,
+    OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
+};
+use raft::Address;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Milliseconds between two rounds, at least; each offset adds a tenth.
+const ROUND_MS: u64 = 1_000;
+/// All offsets are written again so often, in milliseconds, so that none expires here before it does there.
+const RENEW_MS: u64 = 3_600_000;
+/// Groups of one OffsetFetch.
+const GROUPS_MAX: usize = 200;
+/// The versions of OffsetFetch that ask for several groups, and of OffsetCommit that have epochs; both name topics by name.
+const BY_NAME: VersionRange = VersionRange::new(8, 9);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::serve) struct Committed {
+    offset: i64,
+    leader_epoch: i32,
+    metadata: Option<String>,
+}
+
+type Offsets = BTreeMap<PartitionKey, Committed>;
+
+/// What was asked.
+#[derive(Debug)]
+pub(in crate::serve) enum Asked {
+    Groups(Address),
+    Offsets,
+    Ends,
+    Commit(String, Offsets),
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+enum Stage {
+    #[default]
+    Resting,
+    Reading,
+    Measuring,
+    Writing,
+}
+
+/// The state of the rounds.
+#[derive(Debug, Default)]
+pub(super) struct OffsetCopy {
+    stage: Stage,
+    /// Calls of this stage that are not answered yet.
+    waiting: usize,
+    due_ms: u64,
+    renew_ms: u64,
+    /// By group: what the peer has said in this round.
+    found: BTreeMap<String, Offsets>,
+    ends: BTreeMap<PartitionKey, i64>,
+    /// By group: what has been committed here.
+    written: BTreeMap<String, Offsets>,
+}
+
+impl<S: Store> Broker<S> {
+    /// Begins the next stage when the last one is over.
+    pub(super) fn copy_offsets(&mut self, timer: &mut Timer) {
+        while self.cluster.region.offsets.waiting == 0 {
+            let copy = &mut self.cluster.region.offsets;
+            self.cluster.region.offsets.stage = match copy.stage {
+                Stage::Resting if !timer.is_due(copy.due_ms) => return,
+                Stage::Resting => {
+                    // Another controller may have written meanwhile.
+                    if timer.now_ms >= copy.renew_ms
+                        || !std::mem::replace(&mut self.cluster.region.lead.has_copied, true)
+                    {
+                        (copy.written, copy.renew_ms) = (BTreeMap::new(), timer.now_ms + RENEW_MS);
+                    }
+                    let brokers: Vec<Address> =
+                        self.cluster.region.peer.iter().flat_map(|peer| peer.brokers.values()).cloned().collect();
+                    for to in brokers {
+                        self.call_for_offsets(&to, Call::of(ListGroupsRequest::default()), Asked::Groups(to.clone()));
+                    }
+                    Stage::Reading
+                }
+                Stage::Reading => {
+                    copy.due_ms =
+                        timer.now_ms + ROUND_MS + copy.found.values().map(Offsets::len).sum::<usize>() as u64 / 10;
+                    self.ask_for_ends();
+                    Stage::Measuring
+                }
+                Stage::Measuring => {
+                    self.commit_found();
+                    Stage::Writing
+                }
+                Stage::Writing => Stage::Resting,
+            };
+        }
+    }
+
+    fn call_for_offsets(&mut self, to: &Address, call: Call, asked: Asked) {
+        self.cluster.region.offsets.waiting += 1;
+        self.call_region(to, Lane::RegionOffsets, call, RegionCall::Offsets(asked));
+    }
+
+    /// Of the partitions with an offset that is new.
+    fn ask_for_ends(&mut self) {
+        let OffsetCopy { found, written, .. } = &mut self.cluster.region.offsets;
+        found.retain(|group, offsets| {
+            offsets.retain(|key, committed| written.get(group).and_then(|written| written.get(key)) != Some(committed));
+            !offsets.is_empty()
+        });
+        let mut by_leader: BTreeMap<i32, BTreeSet<PartitionKey>> = BTreeMap::new();
+        for key in found.values().flat_map(Offsets::keys) {
+            let state = self.image.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index));
+            state.map(|state| by_leader.entry(state.leader).or_default().insert(*key));
+        }
+        for (leader, keys) in by_leader {
+            let latest = |key: PartitionKey| {
+                (key, ListOffsetsPartition { partition_index: key.index, timestamp: LATEST, ..Default::default() })
+            };
+            let topics = by_topic(keys.into_iter().map(latest), |id, partitions| ListOffsetsTopic {
+                name: self.topic_name(id).into(),
+                partitions,
+            });
+            if let Some(to) = self.broker_address(leader) {
+                self.call_for_offsets(
+                    &to,
+                    Call::of(ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }),
+                    Asked::Ends,
+                );
+            }
+        }
+    }
+
+    fn commit_found(&mut self) {
+        let copy = &mut self.cluster.region.offsets;
+        let (found, ends) = (std::mem::take(&mut copy.found), std::mem::take(&mut copy.ends));
+        if !found.is_empty() && self.image.topic(OFFSETS_TOPIC).is_none() {
+            return self.make_offsets_topic();
+        }
+        for (group, mut offsets) in found {
+            let written = self.cluster.region.offsets.written.get(&group);
+            offsets.retain(|key, committed| {
+                let Some(&end) = ends.get(key) else { return false };
+                if committed.offset > end && !marks::planted!("region: copy an offset beyond the log") {
+                    (committed.offset, committed.leader_epoch) = (end, -1);
+                }
+                written.and_then(|written| written.get(key)) != Some(committed)
+            });
+            let home = Coordinated::Groups.home(&self.image, &group).filter(|_| !offsets.is_empty());
+            let Some(to) = home.and_then(|home| self.broker_address(home.leader)) else { continue };
+            let partitions = offsets.iter().map(|(key, committed)| {
+                let partition = OffsetCommitRequestPartition {
+                    partition_index: key.index,
+                    committed_offset: committed.offset,
+                    committed_leader_epoch: committed.leader_epoch,
+                    committed_metadata: committed.metadata.clone().map(Into::into),
+                    ..Default::default()
+                };
+                (*key, partition)
+            });
+            let topics = by_topic(partitions, |id, partitions| OffsetCommitRequestTopic {
+                name: self.topic_name(id).into(),
+                partitions,
+                ..Default::default()
+            });
+            let call = Call::of(OffsetCommitRequest { group_id: group.clone().into(), topics, ..Default::default() });
+            self.call_for_offsets(&to, Call { versions: BY_NAME, ..call }, Asked::Commit(group, offsets));
+        }
+    }
+
+    fn make_offsets_topic(&mut self) {
+        let Some(controller) =
+            self.controller_host.controller().filter(|it| it.newest().topic(OFFSETS_TOPIC).is_none())
+        else {
+            return;
+        };
+        let mut plan = controller.plan();
+        match plan.create_topic(&auto_topic(plan.image(), OFFSETS_TOPIC), controller.random()) {
+            Ok(_) => _ = controller.stage(plan),
+            Err(why) => self.tell_once(format!(
+                "the offsets of groups are not copied; see offsets.topic.replication.factor: {why}"
+            )),
+        }
+        self.drive_controller();
+        self.drain_quorum();
+    }
+
+    pub(super) fn offsets_answered(&mut self, asked: Asked, outcome: &Outcome<S::Chunk>) {
+        let (image, region) = (&self.image, &mut self.cluster.region);
+        region.offsets.waiting -= 1;
+        let key_of = |name: &str, index| image.topic(name).map(|topic| PartitionKey { topic: topic.id, index });
+        match asked {
+            Asked::Groups(to) => {
+                for listed in outcome.read(ListGroupsResponse::decode).unwrap_or_default().groups.chunks(GROUPS_MAX) {
+                    let all_of = |id: &str| OffsetFetchRequestGroup {
+                        group_id: id.to_owned().into(),
+                        topics: None,
+                        ..Default::default()
+                    };
+                    let call = Call::of(OffsetFetchRequest {
+                        groups: listed.iter().map(|it| all_of(&it.group_id)).collect(),
+                        ..Default::default()
+                    });
+                    self.call_for_offsets(&to, Call { versions: BY_NAME, ..call }, Asked::Offsets);
+                }
+            }
+            Asked::Offsets => {
+                // A topic of the same name may be another one here.
+                let is_copy =
+                    |key: &PartitionKey| region.peer.as_ref().is_some_and(|peer| peer.topics.contains_key(&key.topic));
+                for group in outcome
+                    .read(OffsetFetchResponse::decode)
+                    .unwrap_or_default()
+                    .groups
+                    .iter()
+                    .filter(|it| it.error_code == 0)
+                {
+                    let all =
+                        group.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&topic.name, it)));
+                    let offsets = all.filter(|(_, it)| it.error_code == 0 && it.committed_offset >= 0).filter_map(
+                        |(name, it)| {
+                            let metadata = it.metadata.as_deref().map(str::to_owned);
+                            let committed = Committed {
+                                offset: it.committed_offset,
+                                leader_epoch: it.committed_leader_epoch,
+                                metadata,
+                            };
+                            Some((key_of(name, it.partition_index).filter(is_copy)?, committed))
+                        },
+                    );
+                    region.offsets.found.insert(group.group_id.to_string(), offsets.collect());
+                }
+            }
+            Asked::Ends => {
+                for topic in outcome.read(ListOffsetsResponse::decode).unwrap_or_default().topics {
+                    let known = topic.partitions.iter().filter(|it| it.error_code == 0 && it.offset >= 0);
+                    region
+                        .offsets
+                        .ends
+                        .extend(known.filter_map(|it| Some((key_of(&topic.name, it.partition_index)?, it.offset))));
+                }
+            }
+            Asked::Commit(group, mut offsets) => {
+                let written = region.offsets.written.entry(group).or_default();
+                for topic in outcome.read(OffsetCommitResponse::decode).unwrap_or_default().topics {
+                    let taken = topic
+                        .partitions
+                        .iter()
+                        .filter(|it| it.error_code == 0)
+                        .filter_map(|it| key_of(&topic.name, it.partition_index));
+                    written.extend(taken.filter_map(|key| offsets.remove_entry(&key)));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! `ringlog region`: a cluster that follows another one. The commands set the cluster's `region.*` keys, and watch what its controller
+//! and its partitions' leaders make of them.
+
+mod state;
+
+use crate::client::{At, Client, FoundOffset, Isolation, Topics};
+use crate::failure::{Failure, Outcome};
+use crate::io::Io;
+use crate::options::{ClusterArgs, Output, print_json};
+use crate::progress::counted;
+use clap::{Args, Subcommand};
+use state::{PEER, PEER_ID, ROLE, State};
+use std::time::{Duration, Instant};
+
+/// Pause between two looks at a region that is expected to change.
+const PAUSE: Duration = Duration::from_millis(200);
+/// How long that is waited for.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// By then every broker knows of a changed key, and what was under way is committed.
+const SETTLED: Duration = Duration::from_secs(3);
+
+/// `ringlog region`.
+#[derive(Clone, Debug, Args)]
+pub struct RegionArgs {
+    #[command(subcommand)]
+    command: RegionCommand,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum RegionCommand {
+    /// Make the cluster at -b a follower: it copies the topics and group offsets of another, and takes no records itself.
+    Add {
+        #[command(flatten)]
+        cluster: ClusterArgs,
+        /// Brokers of the region to follow, at the listener that its own nodes use.
+        #[arg(long, value_name = "HOST:PORT,…", required_unless_present = "cut_tail")]
+        from: Option<String>,
+        /// Delete the records that this region has and the followed one lacks, so that it can go on copying.
+        #[arg(long)]
+        cut_tail: bool,
+    },
+    /// Print how far each partition is behind the followed region. Ends with 1 if one stands still.
+    Status {
+        #[command(flatten)]
+        cluster: ClusterArgs,
+        /// List the partitions that are not behind, too.
+        #[arg(long)]
+        all: bool,
+        /// How to print it.
+        #[arg(short, long, value_enum, default_value_t)]
+        output: Output,
+    },
+    /// Let the follower at -b take records, and say what it lacks. The other region becomes its follower once it is reached.
+    Promote {
+        #[command(flatten)]
+        cluster: ClusterArgs,
+        /// Also while the followed region's quorum answers. If that one can be reached, it is made read-only first, and nothing is lost.
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+/// Does what was asked.
+pub fn run(args: &RegionArgs, io: &mut Io<'_>) -> Outcome {
+    match &args.command {
+        RegionCommand::Add { cluster, from, cut_tail } => {
+            let mut client = cluster.connect(io)?;
+            from.iter().try_for_each(|from| add(&mut client, cluster, from, io))?;
+            if *cut_tail { cut(&mut client, io) } else { Ok(()) }
+        }
+        RegionCommand::Status { cluster, all, output } => {
+            let state = State::of(&mut cluster.connect(io)?)?;
+            match output {
+                Output::Json => print_json(io, &state.document())?,
+                Output::Table => state.print(*all, io)?,
+            }
+            if state.is_well() { Ok(()) } else { Err(Failure::failed("")) }
+        }
+        RegionCommand::Promote { cluster, force } => promote(&mut cluster.connect(io)?, cluster, *force, io),
+    }
+}
+
+/// A client of the other region, with the settings of this one's.
+fn connect_to(peer: &str, cluster: &ClusterArgs, io: &mut Io<'_>) -> Result<Client, Failure> {
+    ClusterArgs { bootstrap_server: Some(peer.to_owned()), ..cluster.clone() }.connect(io)
+}
+
+/// Looks at the region until it `is_there`; the last look, and whether it was.
+fn watch(client: &mut Client, mut is_there: impl FnMut(&State) -> bool) -> Result<(State, bool), Failure> {
+    let end = Instant::now() + PATIENCE;
+    loop {
+        let state = State::of(client)?;
+        let is_there = is_there(&state);
+        if is_there || Instant::now() > end {
+            return Ok((state, is_there));
+        }
+        std::thread::sleep(PAUSE);
+    }
+}
+
+fn add(client: &mut Client, cluster: &ClusterArgs, from: &str, io: &mut Io<'_>) -> Outcome {
+    let mut peer = connect_to(from, cluster, io)?;
+    let (here, there) = (client.metadata(Topics::All)?, peer.metadata(Topics::All)?);
+    if here.id == there.id {
+        return Err(Failure::failed("both addresses lead to one cluster, or to two with one id")
+            .hint("-b names the follower, --from the region that it follows"));
+    }
+    if State::of(&mut peer)?.follows() {
+        return Err(Failure::failed(format!("the cluster at {from} follows another region itself"))
+            .hint("name that one in --from"));
+    }
+    let own: Vec<_> = here.topics.iter().filter(|topic| topic.name != "__consumer_offsets").collect();
+    let before = State::of(client)?;
+    let is_related = before.value(PEER_ID) == there.id.as_deref()
+        || own.iter().any(|topic| there.topics.iter().any(|other| other.id == topic.id));
+    if let Some(topic) = own.first().filter(|_| !is_related) {
+        let text =
+            format!("this cluster has topics of its own, such as {}, which would take no more records", topic.name);
+        return Err(
+            Failure::failed(text).hint("-b names the follower, which begins empty; --from the region that it follows")
+        );
+    }
+    let peers: Vec<String> = from
+        .split(',')
+        .map(|address| address.trim().trim_start_matches("quic://").split('#').next().unwrap_or_default().to_owned())
+        .collect();
+    state::set(
+        client,
+        &[(ROLE, "follower"), (PEER, &peers.join(",")), (PEER_ID, there.id.as_deref().unwrap_or_default())],
+    )?;
+    let wanted: usize =
+        there.topics.iter().filter(|topic| !topic.is_internal).map(|topic| topic.partitions.len()).sum();
+    let (state, has_begun) = watch(client, |state| {
+        state.has_begun() && state.copies.iter().filter(|copy| copy.peer_end.is_some()).count() >= wanted.min(1)
+    })?;
+    state.print(false, io)?;
+    if has_begun {
+        return Ok(());
+    }
+    Err(Failure::failed(format!("nothing has been copied from {from} yet; the region goes on trying"))
+        .hint("its nodes' logs say why: they need a way to the advertised listeners there, and with QUIC certificates that both trust"))
+}
+
+fn cut(client: &mut Client, io: &mut Io<'_>) -> Outcome {
+    let before = following(client)?;
+    state::set(client, &[(ROLE, "cutting")])?;
+    let outcome = watch(client, |state| state.copies.iter().all(|copy| copy.tail.is_none() && !copy.is_offline));
+    state::set(client, &[(ROLE, "follower")])?;
+    let (after, is_cut) = outcome?;
+    for copy in before
+        .copies
+        .iter()
+        .filter(|copy| after.copy(&copy.topic, copy.partition).is_some_and(|now| now.tail.is_none()))
+    {
+        if let Some(tail) = copy.tail {
+            writeln!(io.out, "{}-{}: the offsets {tail} to {} are cut", copy.topic, copy.partition, copy.end - 1)?;
+        }
+    }
+    after.print(false, io)?;
+    if is_cut {
+        Ok(())
+    } else {
+        Err(Failure::failed("not every tail is cut")
+            .hint("run it again when both regions are whole and reach each other"))
+    }
+}
+
+fn following(client: &mut Client) -> Result<State, Failure> {
+    let state = State::of(client)?;
+    if state.follows() {
+        Ok(state)
+    } else {
+        Err(Failure::failed("this cluster follows no other region").hint("-b names the follower"))
+    }
+}
+
+fn promote(client: &mut Client, cluster: &ClusterArgs, force: bool, io: &mut Io<'_>) -> Outcome {
+    let mut last = following(client)?;
+    if !force && let Some(copy) = last.copies.iter().find(|copy| copy.is_offline) {
+        let text = format!("{}-{} has no leader that answers, so what it lacks is unknown", copy.topic, copy.partition);
+        return Err(Failure::failed(text).hint("bring its node back, or promote with --force"));
+    }
+    let mut is_drained = false;
+    if force {
+        if let Ok(mut peer) = connect_to(last.value(PEER).unwrap_or_default(), cluster, io) {
+            is_drained = drain(client, &mut peer, &last, io)
+                .inspect_err(|failure| io.notice(format!("the other region is not made read-only: {failure}")))
+                .unwrap_or(false);
+        }
+        last = State::of(client)?;
+        state::set(client, &[(ROLE, "promoted")])?;
+    } else {
+        state::set(client, &[(ROLE, "promoting")])?;
+        io.notice("asking the other region's quorum, for five seconds at most");
+    }
+    let asked = Instant::now();
+    let (state, is_decided) = watch(client, |state| {
+        if state.follows() && !state.copies.iter().any(|copy| copy.is_offline) {
+            last = state.clone();
+        }
+        // At first a broker may not know yet what was asked for.
+        !state.follows() || (!force && state.value(ROLE) == Some("follower") && asked.elapsed() > SETTLED)
+    })?;
+    if !is_decided {
+        return Err(
+            Failure::failed("the controller has not decided yet").hint("`ringlog region status` shows the outcome")
+        );
+    } else if state.follows() {
+        return Err(Failure::failed("not promoted: the quorum of the region that this one follows answers").hint(
+            "--force makes that region read-only, waits until this one has all its records, and changes their parts",
+        ));
+    }
+    writeln!(io.out, "promoted: this region takes records")?;
+    if is_drained {
+        return Ok(writeln!(io.out, "nothing is lost, and the other region follows this one")?);
+    }
+    last.print_loss(io)
+}
+
+/// Makes the `peer` a follower, and waits until this region has all that it has; false if that does not come about.
+fn drain(client: &mut Client, peer: &mut Client, state: &State, io: &mut Io<'_>) -> Result<bool, Failure> {
+    let here = client.metadata(Topics::None)?;
+    if peer.metadata(Topics::None)?.id.as_deref() != state.value(PEER_ID) {
+        return Err(Failure::failed("another cluster answers at its address"));
+    }
+    let own: Vec<String> = here.brokers.iter().map(|broker| broker.address.to_string()).collect();
+    state::set(peer, &[(ROLE, "follower"), (PEER, &own.join(",")), (PEER_ID, here.id.as_deref().unwrap_or_default())])?;
+    io.notice("the other region is read-only; waiting for its last records");
+    let mut level_since = None;
+    let (_, is_level) = watch(client, |state| {
+        level_since =
+            lacking(peer, state).is_ok_and(|count| count == 0).then(|| level_since.unwrap_or_else(Instant::now));
+        // The groups' offsets have had a round by then, too.
+        level_since.is_some_and(|since: Instant| since.elapsed() > SETTLED)
+    })?;
+    if !is_level {
+        io.notice(format!("after {} this region still lacks records", counted(PATIENCE.as_secs(), "second")));
+    }
+    Ok(is_level)
+}
+
+/// How many partitions of the `peer` end behind their copies.
+fn lacking(peer: &mut Client, state: &State) -> Result<usize, Failure> {
+    let there = peer.metadata(Topics::All)?;
+    let topics = there.topics.iter().filter(|topic| !topic.is_internal);
+    let wanted: Vec<_> = topics
+        .flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.as_str(), it.index, At::Latest)))
+        .collect();
+    let ends = peer.list_offsets(&there, &wanted, Isolation::ReadUncommitted)?;
+    let is_level = |found: &&FoundOffset| {
+        let copy =
+            state.copy(&found.topic, found.partition).filter(|copy| copy.peer_end.is_some() && copy.tail.is_none());
+        found.result.as_ref().is_ok_and(|(end, _)| copy.is_some_and(|copy| copy.end >= *end))
+    };
+    Ok(ends.len() - ends.iter().filter(is_level).count())
+}

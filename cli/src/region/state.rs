@@ -1,0 +1,252 @@
+//! How a region stands: its keys, and what the leader of each partition knows of the other region.
+
+use crate::client::{Client, Error, Topics};
+use crate::failure::{Failure, Outcome};
+use crate::io::Io;
+use crate::progress::counted;
+use crate::table::Table;
+use protocol::messages::describe_configs::DescribeConfigsResource;
+use protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use protocol::messages::{DescribeConfigsRequest, DescribeLogDirsRequest, IncrementalAlterConfigsRequest};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+pub(super) const ROLE: &str = "region.role";
+pub(super) const PEER: &str = "region.peer";
+pub(super) const PEER_ID: &str = "region.peer.id";
+const GENERATION: &str = "region.generation";
+/// The resource type of brokers.
+const BROKER: i8 = 4;
+/// A peer that has been silent for so many milliseconds is taken for cut off.
+const SILENT_MS: i64 = 10_000;
+
+/// One partition of a follower.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Copy {
+    pub(super) topic: String,
+    pub(super) partition: i32,
+    /// No leader has said how it stands.
+    pub(super) is_offline: bool,
+    pub(super) end: i64,
+    /// The high watermark in the other region, as it was last told.
+    pub(super) peer_end: Option<i64>,
+    /// From this offset on it has what the other region lacks.
+    pub(super) tail: Option<i64>,
+    silent_ms: Option<i64>,
+}
+
+/// One look.
+#[derive(Clone, Debug)]
+pub(super) struct State {
+    values: BTreeMap<String, String>,
+    /// In order; none unless it follows.
+    pub(super) copies: Vec<Copy>,
+}
+
+/// Sets keys of all brokers.
+pub(super) fn set(client: &mut Client, values: &[(&str, &str)]) -> Outcome {
+    let config = |(name, value): &(&str, &str)| AlterableConfig {
+        name: name.to_string().into(),
+        config_operation: 0,
+        value: Some(value.to_string().into()),
+    };
+    let resource = AlterConfigsResource {
+        resource_type: BROKER,
+        resource_name: "".into(),
+        configs: values.iter().map(config).collect(),
+    };
+    let answer = client.any(&IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false })?;
+    let checked = answer
+        .read()
+        .responses
+        .iter()
+        .try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref(), || "the region".to_owned()));
+    Ok(checked?)
+}
+
+impl Copy {
+    fn lag(&self) -> Option<i64> {
+        self.peer_end.filter(|_| self.tail.is_none()).map(|end| (end - self.end).max(0))
+    }
+
+    fn is_cut_off(&self) -> bool {
+        self.silent_ms.is_none_or(|ms| ms > SILENT_MS)
+    }
+
+    /// What keeps it from copying.
+    fn trouble(&self) -> Option<String> {
+        Some(match (self.tail, self.peer_end) {
+            _ if self.is_offline => "no leader answers".to_owned(),
+            (Some(tail), _) => format!("has a tail from offset {tail} on that the other region lacks"),
+            _ if self.is_cut_off() => "the other region does not answer".to_owned(),
+            (_, None) => "not led in the other region, or deleted there".to_owned(),
+            _ => return None,
+        })
+    }
+}
+
+impl State {
+    pub(super) fn of(client: &mut Client) -> Result<State, Failure> {
+        let resource =
+            DescribeConfigsResource { resource_type: BROKER, resource_name: "".into(), configuration_keys: None };
+        let answer = client.any(&DescribeConfigsRequest { resources: vec![resource], ..Default::default() })?;
+        let results = answer.read().results;
+        results
+            .iter()
+            .try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref(), || "the region".to_owned()))?;
+        let values = results
+            .iter()
+            .flat_map(|it| &it.configs)
+            .filter_map(|it| Some((it.name.to_string(), it.value.as_deref()?.to_owned())));
+        let mut state = State { values: values.collect(), copies: Vec::new() };
+        if !state.follows() {
+            return Ok(state);
+        }
+        let (cluster, mut copies) = (client.metadata(Topics::All)?, BTreeMap::new());
+        for topic in cluster.topics.iter().filter(|topic| !topic.is_internal) {
+            for partition in &topic.partitions {
+                let copy =
+                    Copy { topic: topic.name.clone(), partition: partition.index, is_offline: true, ..Copy::default() };
+                copies.insert((topic.name.clone(), partition.index), (partition.leader, copy));
+            }
+        }
+        for broker in &cluster.brokers {
+            // What a broker that does not answer leads is shown as such.
+            let Ok(answer) = client.broker(broker.id, &DescribeLogDirsRequest { topics: None }) else { continue };
+            for topic in answer.read().results.iter().flat_map(|dir| &dir.topics) {
+                for told in topic.partitions.iter().filter(|it| it.observed_end >= 0) {
+                    let found = copies.get_mut(&(topic.name.to_string(), told.partition_index));
+                    if let Some((_, copy)) = found.filter(|(leader, _)| *leader == Some(broker.id)) {
+                        let known = |value: i64| Some(value).filter(|value| *value >= 0);
+                        (copy.is_offline, copy.end) = (false, told.observed_end);
+                        (copy.peer_end, copy.tail, copy.silent_ms) =
+                            (known(told.peer_end), known(told.tail_start), known(told.peer_silent_ms));
+                    }
+                }
+            }
+        }
+        state.copies = copies.into_values().map(|(_, copy)| copy).collect();
+        Ok(state)
+    }
+
+    pub(super) fn value(&self, key: &str) -> Option<&str> {
+        self.values.get(key).map(String::as_str)
+    }
+
+    pub(super) fn follows(&self) -> bool {
+        matches!(self.value(ROLE), Some("follower" | "cutting" | "promoting"))
+    }
+
+    /// Its controller has heard from the other region.
+    pub(super) fn has_begun(&self) -> bool {
+        self.follows() && self.value(GENERATION).is_some()
+    }
+
+    pub(super) fn is_well(&self) -> bool {
+        self.copies.iter().all(|copy| copy.trouble().is_none()) && (self.has_begun() || !self.follows())
+    }
+
+    pub(super) fn copy(&self, topic: &str, partition: i32) -> Option<&Copy> {
+        self.copies
+            .binary_search_by_key(&(topic, partition), |copy| (&copy.topic, copy.partition))
+            .ok()
+            .map(|at| &self.copies[at])
+    }
+
+    /// When the other region was last heard from.
+    fn heard(&self) -> String {
+        let silent_ms = self.copies.iter().filter_map(|copy| copy.silent_ms).min();
+        silent_ms.map_or_else(
+            || "not heard from since these brokers started".to_owned(),
+            |ms| format!("last heard from {:.1} s ago", ms as f64 / 1e3),
+        )
+    }
+
+    pub(super) fn print(&self, all: bool, io: &mut Io<'_>) -> Outcome {
+        let peer = format!("cluster {} at {}", self.value(PEER_ID).unwrap_or("?"), self.value(PEER).unwrap_or("?"));
+        match self.value(ROLE) {
+            None => return Ok(writeln!(io.out, "this region takes records, and follows no other")?),
+            Some("promoted") => {
+                return Ok(writeln!(
+                    io.out,
+                    "this region takes records; {peer} becomes its follower once it is reached"
+                )?);
+            }
+            Some("follower") => writeln!(io.out, "this region is read-only, and follows {peer}")?,
+            Some(role) => writeln!(io.out, "this region is read-only, and follows {peer}; it is {role}")?,
+        }
+        if self.copies.is_empty() {
+            return Ok(writeln!(
+                io.out,
+                "{}",
+                if self.has_begun() { "there is no topic yet" } else { "that one has not answered yet" }
+            )?);
+        }
+        let behind = counted(self.copies.iter().filter_map(Copy::lag).sum::<i64>().unsigned_abs(), "offset");
+        writeln!(io.out, "{}, {behind} behind; {}", counted(self.copies.len() as u64, "partition"), self.heard())?;
+        let shown: Vec<&Copy> =
+            self.copies.iter().filter(|copy| all || copy.lag() != Some(0) || copy.trouble().is_some()).collect();
+        if !shown.is_empty() {
+            writeln!(io.out)?;
+            let mut table = Table::new(&["PARTITION", "END", "END THERE", "LAG", "STATE"]);
+            for copy in shown {
+                let state = copy.trouble().unwrap_or_else(|| "copying".to_owned());
+                table.row(vec![copy.name(), cell(copy.known_end()), cell(copy.peer_end), cell(copy.lag()), state]);
+            }
+            table.print(io.out)?;
+        }
+        if self.copies.iter().any(|copy| copy.tail.is_some()) {
+            writeln!(
+                io.out,
+                "\nconsumers can read the tails; `ringlog region add --cut-tail` deletes them, and copying goes on"
+            )?;
+        }
+        Ok(())
+    }
+
+    /// What a promotion from this state loses.
+    pub(super) fn print_loss(&self, io: &mut Io<'_>) -> Outcome {
+        let known = counted(self.copies.iter().filter_map(Copy::lag).sum::<i64>().unsigned_abs(), "offset");
+        writeln!(
+            io.out,
+            "lost: what the other region has from the offsets below on, {known} that it had told of and all that it has taken since"
+        )?;
+        writeln!(io.out, "it was {}\n", self.heard())?;
+        let mut table = Table::new(&["PARTITION", "LOST FROM", "KNOWN LOST"]);
+        self.copies
+            .iter()
+            .for_each(|copy| table.row(vec![copy.name(), cell(copy.tail.or(copy.known_end())), cell(copy.lag())]));
+        table.print(io.out)?;
+        Ok(writeln!(
+            io.out,
+            "\nit becomes read-only once this region reaches it, and keeps these records until `ringlog region add --cut-tail` there"
+        )?)
+    }
+
+    pub(super) fn document(&self) -> Value {
+        let copies = self.copies.iter().map(|copy| {
+            json!({
+                "topic": copy.topic, "partition": copy.partition, "end": copy.known_end(), "peer_end": copy.peer_end, "lag": copy.lag(),
+                "tail_from": copy.tail, "peer_silent_ms": copy.silent_ms, "trouble": copy.trouble(),
+            })
+        });
+        json!({
+            "schema": "ringlog.region.status/v1", "role": self.value(ROLE).unwrap_or("first"), "takes_records": !self.follows(),
+            "peer": self.value(PEER), "peer_cluster_id": self.value(PEER_ID), "partitions": Value::from_iter(copies),
+        })
+    }
+}
+
+impl Copy {
+    fn name(&self) -> String {
+        format!("{}-{}", self.topic, self.partition)
+    }
+
+    fn known_end(&self) -> Option<i64> {
+        Some(self.end).filter(|_| !self.is_offline)
+    }
+}
+
+fn cell(value: Option<i64>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}

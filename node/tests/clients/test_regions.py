@@ -1,0 +1,150 @@
+"""A second cluster follows the first over QUIC: the same records, offsets and groups' offsets; promotion, and the way back."""
+import contextlib
+import json
+
+import pytest
+import transactors
+from clusters import Cluster, Load, Node, over_quic
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
+from ours import ours, wait_for
+
+pytestmark = pytest.mark.ours
+VALUES = [b"%04d" % n * 20 for n in range(300)]
+
+
+class Region(Cluster):
+    def __init__(self, folder, name, count):
+        factor = min(count, 3)
+        super().__init__([Node(folder, n) for n in range(1, count + 1)], {
+            **over_quic(folder), "min.insync.replicas": min(count, 2), "offsets.topic.replication.factor": factor,
+            "transaction.state.log.replication.factor": factor, "transaction.state.log.min.isr": 1, "transaction.state.log.num.partitions": 1})
+        self.nodes[0].format(cluster_id=name)
+
+    @property
+    def all(self):
+        return self.client["bootstrap.servers"]
+
+    def region(self, *words, code=0):
+        return ours("region", *words, "-b", self.all, code=code)
+
+    def status(self):
+        return json.loads(self.region("status", "-o", "json", code=None).out)
+
+    def log(self, topic, partition=0):
+        known = self.partitions(topic)
+        leader = known[partition].leader if len(known) > partition else -1
+        return self[leader].batches(topic, partition) if leader > 0 and self[leader].runs else None
+
+    @contextlib.contextmanager
+    def group(self, name):
+        with contextlib.closing(Consumer({**self.client, "group.id": name, "enable.auto.commit": False, "auto.offset.reset": "earliest"})) as consumer:
+            yield consumer
+
+    def committed(self, name, topic):
+        with self.group(name) as consumer:
+            return consumer.committed([TopicPartition(topic, 0)], 30)[0].offset
+
+
+@contextlib.contextmanager
+def regions(folder, near, far):
+    with Region(folder, "first", near) as first, Region(folder, "second", far) as second:
+        yield first.start(), second.start()
+
+
+def level(first, second, topic, partitions=1):
+    wait_for(lambda: all(first.log(topic, index) == second.log(topic, index) is not None for index in range(partitions)), seconds=60)
+
+
+def test_a_follower_has_the_same_batches_while_nodes_of_both_are_killed(tmp_path):
+    with regions(tmp_path, 3, 3) as (first, second):
+        first.create("t", 3)
+        with Load(first, "t") as load:
+            assert "this region is read-only" in second.region("add", "--from", first.all).out.decode()
+            for node in (first[1], second[2], first[3], second[1]):
+                node.kill()
+                load.goes_on()
+                node.start().ready()
+        level(first, second, "t", 3)
+        second.settled("t")
+        assert second.read("t") == first.read("t")
+        assert all(len(partition.replicas) == len(partition.isrs) == 3 for partition in first.partitions("t"))
+        wait_for(lambda: [it["lag"] for it in second.status()["partitions"]] == [0, 0, 0])
+        assert "linked by TCP" not in "".join(node.log.read_text() for node in second.nodes)
+
+
+def test_topics_settings_and_groups_follow_and_writes_are_refused(tmp_path):
+    with regions(tmp_path, 1, 1) as (first, second):
+        assert "one cluster" in first.region("add", "--from", first.all, code=1).err
+        assert "follows no other" in first.region("promote", code=1).err
+        second.region("add", "--from", first.all)
+        first.create("t", 1, 1, config={"retention.ms": "123456789"})
+        assert "follows another region itself" in first.region("add", "--from", second.all, code=1).err
+        assert first.write("t", VALUES) == []
+        with first.group("g") as consumer:
+            consumer.commit(offsets=[TopicPartition("t", 0, 200)], asynchronous=False)
+        ours("topics", "add-partitions", "t", "--total", 2, "-b", first.all)
+        ours("configs", "set", "topic", "t", "cleanup.policy=compact,delete", "-b", first.all)
+        level(first, second, "t", 2)
+        wait_for(lambda: all(word in ours("topics", "describe", "t", "-b", second.all).out for word in (b"123456789", b"compact,delete")))
+        wait_for(lambda: second.committed("g", "t") == 200)
+        for name, expected in (("g", VALUES[200]), ("local", VALUES[0])):
+            with second.group(name) as consumer:
+                consumer.subscribe(["t"])
+                message = consumer.poll(60)
+                assert message.value() == expected
+                consumer.commit(message, asynchronous=False)
+        assert second.committed("local", "t") == 1
+
+        assert [error.code() for error in second.write("t", [b"x"], **{"enable.idempotence": False})] == [KafkaError.POLICY_VIOLATION]
+        admin = AdminClient(second.client)
+        with pytest.raises(KafkaException, match="make the change there"):
+            admin.create_topics([NewTopic("own", 1, 1)])["own"].result(30)
+        assert "quorum of the region that this one follows answers" in second.region("promote", code=1).err
+
+        admin = AdminClient(first.client)
+        [deleted] = admin.delete_records([TopicPartition("t", 0, 100)]).values()
+        deleted.result(30)
+        wait_for(lambda: second.read("t")[0] == VALUES[100:])
+        ours("topics", "delete", "t", "-b", first.all)
+        wait_for(lambda: b"deleted there" in second.region("status", code=None).out)
+        assert second.read("t")[0] == VALUES[100:], "what is deleted by mistake is not lost twice"
+
+
+def test_a_promotion_states_the_loss_and_the_old_region_keeps_its_tail_until_it_is_cut(tmp_path):
+    with regions(tmp_path, 1, 1) as (first, second):
+        first.create("t", 1, 1)
+        first.create("open", 3, 1)
+        assert first.write("t", VALUES) == []
+        producer = Producer({**first.client, "transactional.id": "open"})
+        producer.init_transactions(60)
+        producer.begin_transaction()
+        producer.produce("open", b"never committed", partition=0)
+        assert producer.flush(60) == 0
+        assert "has topics of its own" in first.region("add", "--from", second.all, code=1).err
+        second.region("add", "--from", first.all)
+        level(first, second, "t")
+        level(first, second, "open")
+        second[1].kill()
+        assert first.write("t", [b"tail"] * 10) == []
+        first[1].kill()
+        said = second.start().region("promote").out.decode()
+        assert "promoted" in said and ["t-0", "300"] in [line.split()[:2] for line in said.splitlines()], said
+        assert second.write("t", [b"new"] * 5) == []
+        transactors.by_confluent(second.all, "open", 3, ["after"])
+        assert transactors.read(second.all, "open")[0] == ["after 0", "after 1"]
+
+        first.start()
+        wait_for(lambda: [it["tail_from"] for it in first.status()["partitions"] if it["topic"] == "t"] == [300])
+        assert b"--cut-tail" in first.region("status", code=1).out
+        assert [error.code() for error in first.write("t", [b"x"], **{"enable.idempotence": False})] == [KafkaError.POLICY_VIOLATION]
+        assert first.read("t") == {0: VALUES + [b"tail"] * 10}
+        assert b"t-0: the offsets 300 to 309 are cut" in first.region("add", "--cut-tail").out
+        level(first, second, "t")
+        assert first.read("t") == {0: VALUES + [b"new"] * 5}
+
+        assert second.write("t", [b"last"]) == []
+        assert b"nothing is lost" in first.region("promote", "--force").out
+        assert first.write("t", [b"back"]) == []
+        wait_for(lambda: second.read("t") == {0: VALUES + [b"new"] * 5 + [b"last", b"back"]})
+        assert (first.status()["takes_records"], second.status()["takes_records"]) == (True, False)

@@ -24,6 +24,8 @@ pub enum Level {
     Nodes,
     /// The same, and what they send each other is garbled.
     Garbled,
+    /// Two clusters, of which one follows the other.
+    Regions,
 }
 
 /// What a finished run adds to a campaign.
@@ -78,6 +80,10 @@ pub fn caught(level: Level, seed: u64, seconds: Option<u64>) -> Result<Done, Fou
         }
         Level::Nodes | Level::Garbled => {
             let drawn = nodes::Plan { is_garbled: level == Level::Garbled, ..nodes::Plan::draw(seed) };
+            caught_nodes(&nodes::Plan { seconds: seconds.unwrap_or(drawn.seconds), ..drawn })
+        }
+        Level::Regions => {
+            let drawn = nodes::Plan::of_regions(seed);
             caught_nodes(&nodes::Plan { seconds: seconds.unwrap_or(drawn.seconds), ..drawn })
         }
         Level::Logs => guarded(|| {
@@ -192,6 +198,7 @@ fn command(level: Level, seed: u64) -> String {
         Level::Logs => " --logs",
         Level::Nodes => " --nodes",
         Level::Garbled => " --nodes --garbled",
+        Level::Regions => " --nodes --regions",
     };
     format!("cargo run --release -p sim -- --seed {seed}{level} --trace")
 }

@@ -44,6 +44,9 @@ struct Options {
     /// Garbles what the nodes send each other; only a panic or a node that spins is a finding.
     #[arg(long, requires = "nodes")]
     garbled: bool,
+    /// Two clusters, of which one follows the other over a line that is cut while both live.
+    #[arg(long, requires = "nodes", conflicts_with_all = ["garbled", "size"])]
+    regions: bool,
     /// The features of a seed of --nodes, in place of its own, e.g. --only kill,reassignments.
     #[arg(long, value_delimiter = ',', value_name = "FEATURE", requires = "nodes", conflicts_with = "minutes")]
     only: Vec<nodes::Feature>,
@@ -145,7 +148,8 @@ fn one(options: &Options) -> bool {
 }
 
 fn one_of_nodes(options: &Options) -> bool {
-    let mut plan = nodes::Plan { is_garbled: options.garbled, ..nodes::Plan::draw(options.seed) };
+    let draw = if options.regions { nodes::Plan::of_regions } else { nodes::Plan::draw };
+    let mut plan = nodes::Plan { is_garbled: options.garbled, ..draw(options.seed) };
     plan.seconds = options.seconds.unwrap_or(plan.seconds);
     plan.links = options.links.unwrap_or(plan.links);
     if !options.only.is_empty() {
@@ -201,7 +205,11 @@ fn search(options: &Options, minutes: f64) -> bool {
         threads,
         twice: options.twice,
         seconds: options.seconds,
-        level: options.nodes.then_some(if options.garbled { Level::Garbled } else { Level::Nodes }),
+        level: options.nodes.then_some(match (options.garbled, options.regions) {
+            (true, _) => Level::Garbled,
+            (_, true) => Level::Regions,
+            _ => Level::Nodes,
+        }),
         size: options.size,
     };
     let tally = campaign(&plan, &|line| eprintln!("{line}"));

@@ -125,6 +125,11 @@ pub const PLANTED: &[&str] = &[
     "coordinator: call staged offsets stable",
     "coordinator: count the offsets of an aborted transaction",
     "coordinator: let a staged offset win by its marker",
+    "region: take records as a follower",
+    "region: cut a tail without being told",
+    "region: promote without asking",
+    "region: leave the old one alone",
+    "region: copy an offset beyond the log",
 ];
 
 /// The features that bring a bug of several nodes about. Few seeds have all of them, and other faults then get in the way.
@@ -198,6 +203,7 @@ pub fn examine(bug: &'static str, patience: Duration) -> Verdict {
         let levels = match bug.split(':').next() {
             Some("engine") => &[Level::Cluster, Level::Logs][..],
             Some("broker") => &[Level::Cluster],
+            Some("region") => &[Level::Regions],
             _ => &[Level::Nodes],
         };
         for &level in levels {

@@ -47,6 +47,9 @@ pub const MARKS: &[&str] = &[
     "coordinator: a request waited for the end of a transaction",
     "coordinator: a marker was sent again",
     "coordinator: a transaction timed out",
+    "region: a promotion was refused",
+    "region: the old one was made a follower",
+    "region: a tail was cut",
 ];
 
 /// Marks that nothing has reached in this process.

@@ -13,6 +13,8 @@ const BRIEF_SEEDS: &str = "12";
 const BRIEF_NODES: &[&str] = &["--nodes", "--seeds", "3", "--seconds", "8", "--twice"];
 /// The same with nonsense between the nodes.
 const BRIEF_GARBLED: &[&str] = &["--nodes", "--garbled", "--seeds", "4", "--seconds", "8"];
+/// Two regions that change their parts.
+const BRIEF_REGIONS: &[&str] = &["--nodes", "--regions", "--seeds", "2", "--seconds", "8"];
 
 /// Far more than they need, on a machine that does other things too: all of them are to be run.
 const BRIEF_MINUTES: &str = "20";
@@ -24,7 +26,7 @@ pub(crate) fn campaign(root: &Path, minutes: &str) -> Result<(), String> {
 
 /// The first seeds, by the simulator that CI has built.
 pub(crate) fn brief(root: &Path) -> Result<(), String> {
-    [&["--seeds", BRIEF_SEEDS], BRIEF_NODES, BRIEF_GARBLED].into_iter().try_for_each(|options| {
+    [&["--seeds", BRIEF_SEEDS], BRIEF_NODES, BRIEF_GARBLED, BRIEF_REGIONS].into_iter().try_for_each(|options| {
         run(root, &test::program(root, "sim"), &[&["--minutes", BRIEF_MINUTES], options].concat(), &[])
     })
 }

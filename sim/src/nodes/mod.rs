@@ -13,6 +13,7 @@ mod node;
 mod operator;
 mod plan;
 mod producer;
+mod regions;
 mod run;
 mod scene;
 mod story;

@@ -101,6 +101,8 @@ pub struct Plan {
     pub nodes: usize,
     /// So many of the first are controllers too.
     pub voters: usize,
+    /// So many of the last are another cluster, which follows the first; all of them are controllers.
+    pub far_nodes: usize,
     /// Between the nodes.
     pub links: Links,
     /// What nodes send each other is garbled. No promise holds then, but that no node panics or spins.
@@ -122,7 +124,26 @@ impl Plan {
             &mut stream(seed, "links"),
             &[Links::Tcp, Links::Tcp, Links::Tcp, Links::Tcp, Links::Quic, Links::Changing],
         );
-        Plan { seed, features, seconds: 10 + rng.below(20), nodes, voters, links, is_garbled: false }
+        Plan { seed, features, seconds: 10 + rng.below(20), nodes, voters, far_nodes: 0, links, is_garbled: false }
+    }
+
+    /// The plan of a seed for two regions. Its faults are those that need nobody's care afterwards.
+    pub fn of_regions(seed: u64) -> Plan {
+        use Feature::*;
+        let (mut plan, mut rng) = (Plan::draw(seed), stream(seed, "regions"));
+        plan.features
+            .retain(|it| [Resharding, Kill, PowerCut, Blackout, Restart, Pause, Resets, SlowDisk].contains(it));
+        (plan.voters, plan.far_nodes) = pick(&mut rng, &[(1, 1), (1, 3), (3, 1), (3, 3)]);
+        Plan {
+            nodes: plan.voters + plan.far_nodes,
+            links: pick(&mut rng, &[Links::Quic, Links::Quic, Links::Tcp]),
+            ..plan
+        }
+    }
+
+    /// 1 for a node of the second region, else 0.
+    pub(super) fn region_of(&self, id: i32) -> usize {
+        usize::from(id as usize > self.nodes - self.far_nodes)
     }
 
     /// Whether the run has it.
@@ -138,9 +159,10 @@ impl Plan {
     /// How the node `id` is started, but for its directory id and its shards.
     pub(super) fn setup(&self, id: i32, addresses: &[IpAddr]) -> Setup {
         let rng = &mut self.rng("settings");
+        let voters = if self.region_of(id) == 0 { 0..self.voters } else { self.voters..self.nodes };
         let numbers = [
             ("offsets.topic.num.partitions", pick(rng, &[1, 2])),
-            ("offsets.topic.replication.factor", 3),
+            ("offsets.topic.replication.factor", voters.len().min(3)),
             // Clocks jump by days here.
             ("offsets.retention.minutes", 1_000_000),
             ("transaction.state.log.num.partitions", pick(rng, &[1, 2])),
@@ -160,10 +182,10 @@ impl Plan {
         let (ip, at) =
             (addresses[id as usize - 1], |ip: &IpAddr| Address { host: ip.to_string(), port: CONTROLLER_PORT });
         let controller = ControllerListener { bind: SocketAddr::new(ip, CONTROLLER_PORT), advertised: at(&ip) };
-        let is_voter = id as usize <= self.voters;
+        let is_voter = voters.contains(&(id as usize - 1));
         let cluster = ClusterSettings {
             controller: is_voter.then_some(controller),
-            voters: (1..).zip(addresses[..self.voters].iter().map(at)).collect(),
+            voters: voters.map(|index| (index as i32 + 1, at(&addresses[index]))).collect(),
             auto_join: is_voter,
             num_replica_fetchers: pick(&mut self.rng("fetchers"), &[None, None, None, Some(2)]),
             selects_by_rack: rng.below(4) == 0,
@@ -172,7 +194,8 @@ impl Plan {
         let listener =
             ListenerSettings { name: "PLAINTEXT".to_owned(), bind: SocketAddr::new(ip, PORT), advertised: None };
         let mut broker = BrokerSettings::new(id, vec![listener], statics);
-        (broker.cluster_id, broker.cluster) = (Some("a-simulated-cluster-00".to_owned()), Some(cluster));
+        (broker.cluster_id, broker.cluster) =
+            (Some(format!("a-simulated-cluster-0{}", self.region_of(id))), Some(cluster));
         broker.producer_epoch_max = pick(rng, &[5, broker.producer_epoch_max]);
         // Each node has limits of its own, so the segments of replicas end at different offsets.
         let own = &mut self.rng(&format!("limits of {id}"));

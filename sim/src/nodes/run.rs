@@ -3,8 +3,8 @@
 use super::actor::{Actor, Task};
 use super::plan::{Plan, pick};
 use super::scene::Scene;
-use super::story;
 use super::truth::{Checked, ensure, key_of};
+use super::{regions, story};
 use crate::campaign::{Done, Found};
 use engine::time::Mono;
 use std::cell::Cell;
@@ -36,7 +36,11 @@ pub fn print_events() {
 /// Runs a plan to its end.
 pub fn run(plan: &Plan) -> Result<Done, Found> {
     let scene = Rc::new(Scene::new(plan));
-    Actor::spawn(&scene, "the story", story::tell);
+    if plan.far_nodes > 0 {
+        Actor::spawn(&scene, "the story", regions::tell);
+    } else {
+        Actor::spawn(&scene, "the story", story::tell);
+    }
     let outcome = play(&scene);
     let time = Duration::from_nanos(scene.world.now().0);
     if let Err(violation) = outcome {
@@ -69,7 +73,10 @@ fn play(scene: &Scene) -> Checked {
             node.is_troubled |= scene.plan.is_garbled;
             if node.step(now)? {
                 ran = true;
-                promised(scene, scene.truth.borrow_mut().observe(node))?;
+                // The truth is that of one cluster.
+                if scene.plan.far_nodes == 0 {
+                    promised(scene, scene.truth.borrow_mut().observe(node))?;
+                }
                 ensure!(node.turns - before < TURNS_MAX, "spinning: node {}", node.id);
             }
         }

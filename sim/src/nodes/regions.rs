@@ -1,0 +1,430 @@
+//! Two clusters and the line between them. One follows the other; the line is cut with both alive; the follower is promoted, and both
+//! take records; the line returns, and the old region keeps its tail until that is cut. Then the same the other way round.
+
+use super::actor::{Actor, PATIENCE_MS};
+use super::nemesis;
+use super::scene::Scene;
+use super::truth::{Checked, ensure};
+use crate::cluster::process::PORT;
+use broker::metadata::MetadataImage;
+use broker::metadata::region::{PEER, ROLE, RegionRole, generation_of};
+use protocol::Records;
+use protocol::batch::{BatchBuilder, iter_batches};
+use protocol::messages::FindCoordinatorRequest;
+use protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
+use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use protocol::messages::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use protocol::messages::offset_commit::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestTopic};
+use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+const TOPIC: &str = "t";
+const PARTITIONS: i32 = 2;
+const GROUP: &str = "group";
+const WHO: &str = "a client of the regions";
+
+/// Leader epoch and checksum of each batch, by partition and offset. A batch has one record.
+type Log = BTreeMap<(i32, i64), (i32, u32)>;
+
+/// What the story and the writers share, by region.
+#[derive(Default)]
+struct Shared {
+    /// The checksum of each acknowledged batch, by partition and offset.
+    acknowledged: [RefCell<BTreeMap<(i32, i64), u32>>; 2],
+    /// All its nodes know that it follows, and nobody has asked for a promotion.
+    is_read_only: [Cell<bool>; 2],
+    /// No write begins, and so many are under way.
+    is_paused: Cell<bool>,
+    writing: Cell<u32>,
+}
+
+pub(super) async fn tell(mut me: Actor) -> Checked {
+    let (scene, shared) = (Rc::clone(&me.scene), Rc::new(Shared::default()));
+    let (latency_ms, lost_ppm) = (me.pick(&[1, 20, 50]), me.pick(&[0, 0, 10_000, 20_000]));
+    line(&scene, |link| (link.latency_ns, link.lost_ppm) = (latency_ms * 1_000_000..latency_ms * 1_050_000, lost_ppm));
+    let deadline = me.now().plus_millis(PATIENCE_MS);
+    while image(&scene, 0).is_none_or(|image| image.topic(TOPIC).is_none()) {
+        ensure!(me.now() < deadline, "stuck: no topic can be made");
+        me.sleep(200).await;
+        let replication_factor = ids(&scene, 0).len() as i16;
+        let topics = vec![CreatableTopic {
+            name: TOPIC.into(),
+            num_partitions: PARTITIONS,
+            replication_factor,
+            ..Default::default()
+        }];
+        me.ask(1, 5, &CreateTopicsRequest { topics, timeout_ms: 2_000, validate_only: false }).await?;
+    }
+    for side in [0, 1] {
+        Actor::spawn(&scene, &format!("the writer of region {side}"), |me| write(me, side, Rc::clone(&shared)));
+    }
+    Actor::spawn(&scene, "the nemesis", nemesis::strike);
+    me.sleep_about(1_000).await;
+    let peers: Vec<String> =
+        ids(&scene, 0).into_iter().map(|id| format!("{}:{PORT}", scene.node(id).machine.address())).collect();
+    set(&mut me, 1, &[(ROLE, "follower"), (PEER, &peers.join(","))], RegionRole::follows).await?;
+    for first in [0, 1] {
+        follow(&mut me, first, &shared).await?;
+        change_parts(&mut me, first, &shared).await?;
+    }
+    scene.is_ending.set(true);
+    Ok(())
+}
+
+/// The region `first` is followed, through faults and an outage of the line.
+async fn follow(me: &mut Actor, first: usize, shared: &Shared) -> Checked {
+    let (scene, second) = (Rc::clone(&me.scene), 1 - first);
+    me.sleep(scene.plan.seconds * 100).await;
+    line(&scene, |link| link.is_cut = true);
+    let outage_ms = me.pick(&[100, 2_000, 12_000]);
+    me.sleep(outage_ms).await;
+    line(&scene, |link| link.is_cut = false);
+    me.sleep_about(1_000).await;
+    rest(me, shared).await;
+    let log = level(me).await?;
+    has_all(&log, shared, first)?;
+    let deadline = me.now().plus_millis(PATIENCE_MS);
+    loop {
+        let offsets = [committed(me, first).await?, committed(me, second).await?];
+        if offsets[0].is_some() && (offsets[0] == offsets[1] || offsets[0] == Some(-1)) {
+            break;
+        }
+        ensure!(me.now() < deadline, "offsets differ: the group has {offsets:?}");
+        me.sleep(300).await;
+    }
+    let before = image(&scene, second).map(|image| image.version());
+    set(me, second, &[(ROLE, "promoting")], |_| true).await?;
+    me.until(PATIENCE_MS, |scene| {
+        let is_decided = image(scene, second)
+            .is_some_and(|it| Some(it.version()) > before && it.region_role() != RegionRole::Promoting);
+        ensure!(is_decided, "the promotion is not decided");
+        Ok(())
+    })
+    .await?;
+    ensure!(
+        role(&scene, second) == Some(RegionRole::Follower),
+        "split: region {second} is promoted while the other's quorum answers"
+    );
+    shared.is_read_only[second].set(true);
+    go_on(&scene, shared);
+    Ok(())
+}
+
+/// The line is cut, and the follower of `old` is promoted.
+async fn change_parts(me: &mut Actor, old: usize, shared: &Shared) -> Checked {
+    let (scene, new) = (Rc::clone(&me.scene), 1 - old);
+    me.sleep_about(2_000).await;
+    line(&scene, |link| link.is_cut = true);
+    me.sleep_about(1_000).await;
+    if let (Some(offset), Some(log)) = (committed(me, new).await?, read(me, new).await?) {
+        let is_committed = |id: i32| {
+            image(&scene, new).and_then(|it| scene.replica(id, super::truth::key_of(&it.topic(TOPIC)?.partitions[0])))
+        };
+        let end =
+            ids(&scene, new).into_iter().filter_map(is_committed).map(|it| it.offsets.end).max().unwrap_or(i64::MAX);
+        ensure!(
+            offset <= end,
+            "offset ahead: region {new} has {offset} for a log that ends at {end}, with {} batches",
+            log.len()
+        );
+    }
+    shared.is_read_only[new].set(false);
+    let word = me.pick(&["promoting", "promoted"]);
+    set(me, new, &[(ROLE, word)], |role| !role.follows()).await?;
+    me.sleep(scene.plan.seconds * 100).await;
+    line(&scene, |link| link.is_cut = false);
+    me.until(PATIENCE_MS, |scene| {
+        ensure!(role(scene, old).is_some_and(RegionRole::follows), "split: region {old} stays writable");
+        Ok(())
+    })
+    .await?;
+    me.sleep(4_000).await;
+    rest(me, shared).await;
+    let (kept, taken) = (whole(me, old).await?, whole(me, new).await?);
+    has_all(&kept, shared, old)?;
+    has_all(&taken, shared, new)?;
+    let generation = image(&scene, new).map_or(0, |image| image.generation());
+    for (at, batch) in taken.iter().filter(|(_, (epoch, _))| generation_of(*epoch) < generation) {
+        ensure!(
+            kept.get(at) == Some(batch),
+            "copy differs: region {new} has {batch:?} at {at:?}, and the other {:?}",
+            kept.get(at)
+        );
+    }
+    go_on(&scene, shared);
+    set(me, old, &[(ROLE, "cutting")], |role| role == RegionRole::Cutting).await?;
+    me.sleep_about(1_000).await;
+    rest(me, shared).await;
+    has_all(&level(me).await?, shared, new)?;
+    set(me, old, &[(ROLE, "follower")], |role| role == RegionRole::Follower).await?;
+    shared.acknowledged[old].take();
+    shared.is_read_only[old].set(true);
+    go_on(&scene, shared);
+    Ok(())
+}
+
+/// Writes to a region whatever its role is, and commits how far that has got.
+async fn write(mut me: Actor, side: usize, shared: Rc<Shared>) -> Checked {
+    for serial in 0_u64.. {
+        me.sleep_about(if shared.is_read_only[side].get() { 500 } else { 80 }).await;
+        if me.scene.is_ending.get() {
+            break;
+        }
+        let index = me.rng.below(PARTITIONS as u64) as i32;
+        let Some(to) = leader(&me.scene, side, index).filter(|_| !shared.is_paused.get()) else { continue };
+        let mut builder = BatchBuilder::new();
+        builder.append(
+            me.scene.world.wall_ms(),
+            None,
+            Some(format!("{side} {serial:0>width$}", width = me.pick(&[1, 2_000])).as_bytes()),
+            &[],
+        );
+        let (batch, was_read_only) = (builder.build(), shared.is_read_only[side].get());
+        let partition_data = vec![PartitionProduceData { index, records: Records::Bytes(&batch) }];
+        let topic_data = vec![TopicProduceData { name: TOPIC.into(), partition_data, ..Default::default() }];
+        shared.writing.update(|count| count + 1);
+        if let Some(answer) =
+            me.ask(to, 9, &ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 2_000, topic_data }).await?
+        {
+            let part = answer.read::<ProduceRequest<'_>>(WHO)?.responses[0].partition_responses[0].clone();
+            if part.error_code == 0 {
+                ensure!(
+                    !(was_read_only && shared.is_read_only[side].get()),
+                    "split: region {side} takes a record while it follows"
+                );
+                let crc = iter_batches(&batch).flatten().next().map_or(0, |batch| batch.crc());
+                shared.acknowledged[side].borrow_mut().insert((index, part.base_offset), crc);
+                if index == 0 {
+                    commit(&mut me, side, part.base_offset + 1).await?;
+                }
+            }
+        }
+        shared.writing.update(|count| count - 1);
+    }
+    Ok(())
+}
+
+fn ids(scene: &Scene, side: usize) -> Vec<i32> {
+    scene.ids().into_iter().filter(|id| scene.plan.region_of(*id) == side).collect()
+}
+
+/// Changes both directions of every link between the regions.
+fn line(scene: &Scene, change: impl Fn(&mut engine::io::sim::SimLink)) {
+    for (near, far) in ids(scene, 0).into_iter().flat_map(|near| ids(scene, 1).into_iter().map(move |far| (near, far)))
+    {
+        let [near, far] = [near, far].map(|id| scene.node(id).machine.clone());
+        near.link(&far, &change);
+        far.link(&near, &change);
+    }
+}
+
+/// The newest metadata that a node of the region acts on.
+fn image(scene: &Scene, side: usize) -> Option<Arc<MetadataImage>> {
+    ids(scene, side).into_iter().filter_map(|id| scene.node(id).image().cloned()).max_by_key(|image| image.version())
+}
+
+fn role(scene: &Scene, side: usize) -> Option<RegionRole> {
+    image(scene, side).map(|image| image.region_role())
+}
+
+fn leader(scene: &Scene, side: usize, index: i32) -> Option<i32> {
+    Some(image(scene, side)?.topic(TOPIC)?.partition(index)?.leader).filter(|id| *id >= 0)
+}
+
+/// Sets keys of a region until that is answered, and waits until its role `is_right`.
+async fn set(me: &mut Actor, side: usize, values: &[(&str, &str)], is_right: fn(RegionRole) -> bool) -> Checked {
+    tracing::info!("region {side} gets {values:?}");
+    let config = |(name, value): &(&str, &str)| AlterableConfig {
+        name: name.to_string().into(),
+        config_operation: 0,
+        value: Some(value.to_string().into()),
+    };
+    let resource = AlterConfigsResource {
+        resource_type: 4,
+        resource_name: "".into(),
+        configs: values.iter().map(config).collect(),
+    };
+    let (request, deadline) = (
+        IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false },
+        me.now().plus_millis(PATIENCE_MS),
+    );
+    // An operator's request that is answered late, or twice, is not what is tested here.
+    let was_held = me.scene.is_held.replace(true);
+    while me.scene.deeds.get() > 0 {
+        me.sleep(100).await;
+    }
+    me.until(PATIENCE_MS, |scene| check_whole(scene, side)).await?;
+    loop {
+        let to = me.pick(&ids(&me.scene, side));
+        let answer = me.ask(to, 1, &request).await?;
+        if answer
+            .map(|it| it.read::<IncrementalAlterConfigsRequest<'_>>(WHO).map(|it| it.responses[0].error_code))
+            .transpose()?
+            == Some(0)
+        {
+            break;
+        }
+        ensure!(me.now() < deadline, "stuck: region {side} takes no {values:?}");
+        me.sleep(200).await;
+    }
+    me.scene.is_held.set(was_held);
+    me.until(PATIENCE_MS, |scene| {
+        ensure!(role(scene, side).is_some_and(is_right), "region {side} is {:?} after {values:?}", role(scene, side));
+        Ok(())
+    })
+    .await
+}
+
+/// Whether all nodes of a region serve, and know the same.
+fn check_whole(scene: &Scene, side: usize) -> Checked {
+    let newest = image(scene, side).unwrap_or_default();
+    for id in ids(scene, side) {
+        ensure!(newest.is_active(id) && scene.node(id).version() == newest.version(), "node {id} does not serve");
+    }
+    Ok(())
+}
+
+/// Ends faults and writes.
+async fn rest(me: &Actor, shared: &Shared) {
+    me.scene.is_held.set(true);
+    shared.is_paused.set(true);
+    while me.scene.deeds.get() + shared.writing.get() > 0 {
+        me.sleep(100).await;
+    }
+    // What the faults have delayed still has its effects.
+    me.sleep(2_000).await;
+}
+
+fn go_on(scene: &Scene, shared: &Shared) {
+    scene.is_held.set(false);
+    shared.is_paused.set(false);
+}
+
+/// Waits until both regions serve the same log.
+async fn level(me: &mut Actor) -> Checked<Log> {
+    let deadline = me.now().plus_millis(PATIENCE_MS);
+    loop {
+        let (one, other) = (whole(me, 0).await?, whole(me, 1).await?);
+        if one == other {
+            return Ok(one);
+        }
+        let parts_at = one.iter().zip(&other).find(|(one, other)| one != other);
+        ensure!(
+            me.now() < deadline,
+            "not level: the regions have {} and {} batches, and part at {parts_at:?}",
+            one.len(),
+            other.len()
+        );
+        me.sleep(500).await;
+    }
+}
+
+fn has_all(log: &Log, shared: &Shared, side: usize) -> Checked {
+    for (at, crc) in shared.acknowledged[side].borrow().iter() {
+        ensure!(
+            log.get(at).is_some_and(|(_, found)| found == crc),
+            "lost: what region {side} has acknowledged at {at:?}"
+        );
+    }
+    Ok(())
+}
+
+/// All that a region has, once its replicas are level with each other.
+async fn whole(me: &mut Actor, side: usize) -> Checked<Log> {
+    let deadline = me.now().plus_millis(PATIENCE_MS);
+    let is_level = |scene: &Scene| {
+        check_whole(scene, side)?;
+        let image = image(scene, side).unwrap_or_default();
+        ensure!(image.topic(TOPIC).is_some(), "region {side} lacks the topic");
+        for state in image.topic(TOPIC).iter().flat_map(|topic| &topic.partitions) {
+            let replicas: Vec<_> =
+                state.replicas.iter().map(|id| scene.replica(*id, super::truth::key_of(state))).collect();
+            let ends: Vec<_> =
+                replicas.iter().flat_map(|it| [it.map(|it| it.offsets.end), it.map(|it| it.high_watermark)]).collect();
+            ensure!(
+                ends.iter().all(|end| end.is_some() && *end == ends[0]),
+                "region {side} has {state:?} with {replicas:?}"
+            );
+        }
+        Ok(())
+    };
+    loop {
+        me.until(PATIENCE_MS, is_level).await?;
+        if let Some(log) = read(me, side).await? {
+            return Ok(log);
+        }
+        ensure!(me.now() < deadline, "stuck: region {side} cannot be read");
+        me.sleep(200).await;
+    }
+}
+
+/// What a region's leaders serve; `None` after an error.
+async fn read(me: &mut Actor, side: usize) -> Checked<Option<Log>> {
+    let mut log = Log::new();
+    for partition in 0..PARTITIONS {
+        let mut fetch_offset = 0;
+        loop {
+            let Some(to) = leader(&me.scene, side, partition) else { return Ok(None) };
+            let partitions =
+                vec![FetchPartition { partition, fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() }];
+            let topics = vec![FetchTopic { topic: TOPIC.into(), partitions, ..Default::default() }];
+            let Some(answer) = me.ask(to, 12, &FetchRequest { topics, ..Default::default() }).await? else {
+                return Ok(None);
+            };
+            let part = &answer.read::<FetchRequest<'_>>(WHO)?.responses[0].partitions[0];
+            if part.error_code != 0 {
+                return Ok(None);
+            }
+            for batch in iter_batches(part.records.bytes().unwrap_or_default()) {
+                let batch = batch?;
+                ensure!(
+                    batch.base_offset() == fetch_offset,
+                    "gap: region {side} has {} for {fetch_offset}",
+                    batch.base_offset()
+                );
+                log.insert((partition, fetch_offset), (batch.leader_epoch(), batch.crc()));
+                fetch_offset = batch.next_offset();
+            }
+            if fetch_offset >= part.high_watermark {
+                break;
+            }
+        }
+    }
+    Ok(Some(log))
+}
+
+async fn coordinator(me: &mut Actor, side: usize) -> Checked<Option<i32>> {
+    let to = me.pick(&ids(&me.scene, side));
+    let Some(answer) = me.ask(to, 3, &FindCoordinatorRequest { key: GROUP.into(), ..Default::default() }).await? else {
+        return Ok(None);
+    };
+    let found = answer.read::<FindCoordinatorRequest<'_>>(WHO)?;
+    Ok((found.error_code == 0).then_some(found.node_id))
+}
+
+async fn commit(me: &mut Actor, side: usize, committed_offset: i64) -> Checked {
+    let Some(to) = coordinator(me, side).await? else { return Ok(()) };
+    let partitions = vec![OffsetCommitRequestPartition { committed_offset, ..Default::default() }];
+    let topics = vec![OffsetCommitRequestTopic { name: TOPIC.into(), partitions, ..Default::default() }];
+    me.ask(to, 8, &OffsetCommitRequest { group_id: GROUP.into(), topics, ..Default::default() }).await.map(drop)
+}
+
+/// The group's offset in a region, if its coordinator says it.
+async fn committed(me: &mut Actor, side: usize) -> Checked<Option<i64>> {
+    let Some(to) = coordinator(me, side).await? else { return Ok(None) };
+    let topics = Some(vec![OffsetFetchRequestTopic { name: TOPIC.into(), partition_indexes: vec![0] }]);
+    let Some(answer) =
+        me.ask(to, 7, &OffsetFetchRequest { group_id: GROUP.into(), topics, ..Default::default() }).await?
+    else {
+        return Ok(None);
+    };
+    let answer = answer.read::<OffsetFetchRequest<'_>>(WHO)?;
+    let part = answer.topics.first().and_then(|topic| topic.partitions.first());
+    Ok(part.filter(|part| answer.error_code == 0 && part.error_code == 0).map(|part| part.committed_offset))
+}

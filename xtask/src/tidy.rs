@@ -33,7 +33,7 @@ const LATER: &[&str] = &["TODO", "FIXME", "XXX"];
 const UNSAFE: &str = "unsafe {";
 
 /// The drivers, the buffer type, the mailbox; and outside the engine only what has no shard: boot and signals, the
-/// counting allocators of tests, the power switch of the rigs, the load generator's clocks.
+/// counting allocators of tests, the power switch of the rigs, the devices of the bench's long line.
 const UNSAFE_LIVES_IN: &[&str] = &[
     "engine/src/io/",
     "engine/src/mem/",
@@ -44,6 +44,7 @@ const UNSAFE_LIVES_IN: &[&str] = &[
     "node/src/sys.rs",
     "node/tests/",
     "sim/rigs/src/sys.rs",
+    "bench/src/wan/line.rs",
     "fuzz/",
     "loom-tests/",
     "xtask/",

@@ -15,6 +15,9 @@ pub(crate) const TIMEOUT_MS: u64 = 60_000;
 /// So long a transaction is open at most.
 pub(crate) const OVERDUE_MS: u64 = TIMEOUT_MS + 10_001;
 
+/// So long the record of a complete transaction waits for the next one.
+const DEFER_MS: u64 = 20;
+
 /// Producer id and epoch.
 pub(crate) type Producer = (i64, i16);
 pub(crate) type Told<T = ()> = Result<T, ErrorCode>;
@@ -97,6 +100,7 @@ impl Rig {
 
     /// Loses the power, and starts with another number of shards.
     pub(crate) fn restart(&mut self) {
+        self.world.advance(DEFER_MS);
         self.world.flushes = true;
         self.world.restart_from_metadata(self.world.brokers.len() as u16 % 3 + 1);
         self.conn = self.world.connect(0);
@@ -196,6 +200,7 @@ impl Rig {
     }
 
     pub(crate) fn state(&mut self) -> Told<(String, i16)> {
+        self.world.advance(DEFER_MS);
         let answer = self.ask(0, &DescribeTransactionsRequest { transactional_ids: vec![ID.into()] });
         let it = &answer.transaction_states[0];
         told(it.error_code).map(|()| (it.transaction_state.to_string(), it.producer_epoch))

@@ -13,7 +13,7 @@ import servers
 DELIBERATE = [
     (r"config of (topic|all brokers|the broker) min\.insync\.replicas",
      "Kafka formats with eligible leader replicas, which write a default for the whole cluster; one node has no use for them"),
-    (r"config of the broker (core\..*|legacy\.clients|log\.scrub\..*|group\.(members\.bytes\.max|heartbeat\.hold\.ms)|zookeeper\.listener)",
+    (r"config of the broker (core\..*|legacy\.clients|log\.scrub\..*|group\.(members\.bytes\.max|heartbeat\.hold\.ms)|zookeeper\.listener|region\..*|inter\.broker\.transport)",
      "settings of ours"),
     (r"config of the broker log\.dir", "where the data is; Kafka shows a default that does not count"),
     (r"config of topic (flush\.ms|retention\.ms|segment\.jitter\.ms|segment\.ms)|value of (retention|flush)\.ms of TOPIC 't''*",

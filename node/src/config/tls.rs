@@ -38,7 +38,7 @@ pub(super) fn of_links(
         notices.extend(from.has_quic_links().then(|| from.warning(LINKS, text.to_owned())));
         return Ok(None);
     };
-    let of = |name: &str| {
+    let of = |name: &str, host: Option<&str>| {
         let Stores { identity: Some(identity), trusted: Some(trusted) } = stores(from, name)? else {
             let why = "each node shows a certificate to the others, and needs ssl.keystore.location and ssl.truststore.location. The \
                        simplest is one file for both keys on all nodes: openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=nodes \
@@ -50,11 +50,21 @@ pub(super) fn of_links(
         }
         let checks_names =
             from.value(&key_of(from, name, "ssl.endpoint.identification.algorithm")).is_none_or(|it| !it.is_empty());
-        Ok(NodeTls { identity, trusted, checks_names })
+        let tls = NodeTls { identity, trusted, checks_names };
+        if let Some(host) = host.filter(|host| tls.is_misnamed(host)) {
+            let why = format!(
+                "the certificate of {name} does not name {host}, where this node is called, so no node would take it; name that host \
+                 in it, or set ssl.endpoint.identification.algorithm to nothing"
+            );
+            return Err(from.unfit(LINKS, why));
+        }
+        Ok(tls)
     };
     let at = listeners.iter().position(|listener| listener.name == cluster.inter_broker_listener_name);
-    let brokers = at.map(|at| of(&listeners[at].name).map(|tls| (at, tls))).transpose()?;
-    Ok(Some(LinkTls { brokers, controllers: of(&cluster.controller_listener_name)? }))
+    let host = |at: usize| listeners[at].advertised.as_ref().map(|(host, _)| host.as_str());
+    let brokers = at.map(|at| of(&listeners[at].name, host(at)).map(|tls| (at, tls))).transpose()?;
+    let voter = from.value("node.id").and_then(|id| cluster.voters.get(&id.trim().parse().ok()?));
+    Ok(Some(LinkTls { brokers, controllers: of(&cluster.controller_listener_name, voter.map(|at| at.host.as_str()))? }))
 }
 
 /// The listener's own form of `key`, if that is set. Kafka passes over a name that is not in lower case, and leaves the listener open.

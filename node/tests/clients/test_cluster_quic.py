@@ -74,11 +74,15 @@ def test_who_is_believed(tmp_path):
             2: ({**signed(tmp_path / "other", "second", "IP:127.0.0.1"), "ssl.truststore.location": tmp_path / "ca.pem"},
                 "it refuses this node's TLS handshake"),
             3: ({**signed(tmp_path, "third", "IP:127.0.0.1"), "ssl.truststore.location": tmp_path / "other" / "ca.pem"},
-                "neither its certificate nor the signer of that is in ssl.truststore.location"),
+                "neither its certificate nor the signer of that is in the ssl.truststore.location"),
         }
         for node_id, (settings, _) in strangers.items():
             cluster.add(Node(tmp_path, node_id, "broker"), settings).start()
-        misnamed = cluster.add(Node(tmp_path, 4, "broker"), signed(tmp_path, "fourth", "DNS:elsewhere")).start()
+        elsewhere = signed(tmp_path, "fourth", "DNS:elsewhere")
+        misnamed = cluster.add(Node(tmp_path, 4, "broker"), elsewhere)
+        assert "does not name 127.0.0.1" in ours("start", misnamed.file, code=1).err
+        misnamed.configure({**cluster.settings, **elsewhere, "ssl.endpoint.identification.algorithm": ""})
+        misnamed.start()
         lenient = cluster.add(Node(tmp_path, 5, "broker"), {"ssl.endpoint.identification.algorithm": ""}).start()
         misnamed.ready()
         lenient.ready()

@@ -51,6 +51,13 @@ impl NodeTls {
         Ok(Arc::new(config.unwrap_or_else(|_| unreachable!("the provider has the cipher that QUIC begins with"))))
     }
 
+    /// Whether a node that believes what this one does would refuse its certificate for the name of `host`.
+    pub fn is_misnamed(&self, host: &str) -> bool {
+        let (Some(own), Ok(host)) = (self.identity.chain.first(), ServerName::try_from(host)) else { return false };
+        let is_checked = self.checks_names && !self.trusted.contains(own);
+        is_checked && ParsedCertificate::try_from(own).is_ok_and(|own| verify_server_name(&own, &host).is_err())
+    }
+
     fn verifier(&self, is_mandatory: bool) -> Result<Arc<Verifier>, TlsError> {
         let roots = self.trusted.roots();
         Ok(Arc::new(Verifier {
@@ -98,7 +105,7 @@ impl Verifier {
             (_, CertificateError::Other(_) | CertificateError::UnknownIssuer) if self.trusted.contains(certificate) => {
                 return Ok(());
             }
-            _ => "neither its certificate nor the signer of that is in ssl.truststore.location".to_owned(),
+            _ => "neither its certificate nor the signer of that is in the ssl.truststore.location of the node that was shown it".to_owned(),
         }))
     }
 }

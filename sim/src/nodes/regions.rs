@@ -139,7 +139,7 @@ async fn change_parts(me: &mut Actor, old: usize, shared: &Shared) -> Checked {
     set(me, new, &[(ROLE, word)], |role| !role.follows()).await?;
     me.sleep(scene.plan.seconds * 100).await;
     line(&scene, |link| link.is_cut = false);
-    me.until(PATIENCE_MS, |scene| {
+    outlast(me, |scene| {
         ensure!(role(scene, old).is_some_and(RegionRole::follows), "split: region {old} stays writable");
         Ok(())
     })
@@ -274,11 +274,22 @@ async fn set(me: &mut Actor, side: usize, values: &[(&str, &str)], is_right: fn(
         me.sleep(200).await;
     }
     me.scene.is_held.set(was_held);
-    me.until(PATIENCE_MS, |scene| {
+    outlast(me, |scene| {
         ensure!(role(scene, side).is_some_and(is_right), "region {side} is {:?} after {values:?}", role(scene, side));
         Ok(())
     })
     .await
+}
+
+/// Waits for something through the faults. It needs some seconds without them, which they may never leave.
+async fn outlast(me: &mut Actor, check: impl Fn(&Scene) -> Checked) -> Checked {
+    if me.until(10_000, &check).await.is_ok() {
+        return Ok(());
+    }
+    let was_held = me.scene.is_held.replace(true);
+    let checked = me.until(PATIENCE_MS, &check).await;
+    me.scene.is_held.set(was_held);
+    checked
 }
 
 /// Whether all nodes of a region serve, and know the same.

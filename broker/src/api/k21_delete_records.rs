@@ -2,7 +2,7 @@
 //!
 //! Behaviour: raises a partition's first offset, never lowers it; -1 stands for the high watermark. Answers with the first offset
 //! as it is then. An offset above the high watermark or below -1 is OFFSET_OUT_OF_RANGE, an internal topic
-//! INVALID_TOPIC_EXCEPTION, a topic that is compacted and not deleted POLICY_VIOLATION.
+//! INVALID_TOPIC_EXCEPTION, a topic that is compacted and not deleted, or in a follower region, POLICY_VIOLATION.
 //!
 //! KIPs: 107. Deviations: the answer waits for the replicas in sync; in Kafka, for all that run.
 

@@ -14,6 +14,8 @@ pub const PEER: &str = "region.peer";
 pub const PEER_ID: &str = "region.peer.id";
 /// See the module.
 pub const GENERATION: &str = "region.generation";
+/// What the controller has to tell the operator about the other region.
+pub const TROUBLE: &str = "region.trouble";
 
 /// Leader epochs of a generation, as a power of two.
 const EPOCH_BITS: u32 = 20;
@@ -36,12 +38,14 @@ pub enum RegionRole {
     Promoting,
     /// It takes records, and has yet to make its peer a follower.
     Promoted,
+    /// It takes no records and copies none, so that its follower can take its last ones.
+    Yielding,
 }
 
 impl RegionRole {
     /// As [`ROLE`] has them.
-    pub const WORDS: [&str; 4] = ["follower", "cutting", "promoting", "promoted"];
-    const NAMED: [RegionRole; 4] = [Self::Follower, Self::Cutting, Self::Promoting, Self::Promoted];
+    pub const WORDS: [&str; 5] = ["follower", "cutting", "promoting", "promoted", "yielding"];
+    const NAMED: [RegionRole; 5] = [Self::Follower, Self::Cutting, Self::Promoting, Self::Promoted, Self::Yielding];
 
     /// By its word.
     pub fn of(word: Option<&str>) -> RegionRole {
@@ -56,7 +60,12 @@ impl RegionRole {
         Self::NAMED.iter().position(|role| *role == self).map(|at| Self::WORDS[at])
     }
 
-    /// Whether it copies topics, and refuses producers.
+    /// Whether it refuses what would change its topics.
+    pub fn is_read_only(self) -> bool {
+        self.follows() || self == Self::Yielding
+    }
+
+    /// Whether it copies its peer's topics.
     pub fn follows(self) -> bool {
         matches!(self, Self::Follower | Self::Cutting | Self::Promoting)
     }

@@ -145,12 +145,8 @@ impl<S: Store> Partitions<S> {
         if is_setback(answer) || partition.is_truncating {
             return;
         }
-        (observer.tail, observer.is_tail_sure) = (None, false);
-        let start = answer.log_start_offset.min(partition.high_watermark);
-        if start > partition.offsets.start {
-            self.store.advance_start(partition.log, start);
-            partition.offsets.start = start;
-        }
+        (observer.tail, observer.is_tail_sure, observer.peer_start) = (None, false, answer.log_start_offset);
+        partition.follow_start(&mut self.store);
         if partition.is_replicated {
             self.unsent.insert(key);
         }
@@ -229,7 +225,7 @@ impl<S: Store> Partitions<S> {
             Role::Follower(follower) => follower.committed = follower.committed.min(offsets.end),
         }
         if let Some(observer) = &mut partition.observer {
-            observer.is_tail_sure = false;
+            (observer.is_tail_sure, observer.peer_start) = (false, 0);
             self.wake(key);
         }
         let Some(partition) = self.by_key.get_mut(&key) else { return };
@@ -249,10 +245,14 @@ fn take<S: Store>(
     answer: &PartitionData<'_>,
     now: Now,
 ) -> Result<(), Setback> {
-    if answer.error_code != ErrorCode::None.code() {
+    let last_epoch = |store: &S| store.end_of_epoch(partition.log, i32::MAX).map_or(-1, |(epoch, _)| epoch);
+    // What a later generation than the other region's has written, that one knows nothing of.
+    let outrun = partition.observer.and_then(|it| it.peer_epoch).filter(|epoch| *epoch < last_epoch(store));
+    if outrun.is_none() && answer.error_code != ErrorCode::None.code() {
         return Err(Setback::Leader(answer.error_code.try_into().unwrap_or(ErrorCode::UnknownServerError)));
     }
-    let (epoch, end) = (answer.diverging_epoch.epoch, answer.diverging_epoch.end_offset);
+    let (epoch, end) =
+        outrun.map_or((answer.diverging_epoch.epoch, answer.diverging_epoch.end_offset), |epoch| (epoch, i64::MAX));
     if epoch >= 0 && end < 0 {
         return Err(Setback::Leader(ErrorCode::UnknownLeaderEpoch));
     } else if epoch >= 0 {
@@ -260,8 +260,22 @@ fn take<S: Store>(
         if partition.keeps_tail(answer.partition_index, end.min(own_end)) {
             return Ok(());
         }
+        let may_be_compacted_below = store.first_dirty(partition.log).max(if partition.rules.keys_required {
+            partition.high_watermark
+        } else {
+            0
+        });
+        let cut = end.min(own_end).max(partition.offsets.start);
+        if generation_of(partition.leader_epoch) > 0
+            && (partition.offsets.start + 1..may_be_compacted_below).contains(&cut)
+        {
+            let (name, index) = (&partition.name, answer.partition_index);
+            tracing::warn!("{name}-{index} is copied anew: compaction may have removed records for those of its tail");
+            return begin_again(store, partition, partition.offsets.start, 0);
+        }
         marks::reached!("follower: a log was cut to its leader's");
         store.truncate_by_epoch(partition.log, epoch, end)?;
+        partition.copy_mut().into_iter().for_each(|copy| copy.copied_ms = None);
         partition.is_truncating = true;
         partition.snapshots.taken = None;
         return Ok(());
@@ -289,7 +303,18 @@ fn take<S: Store>(
             return begin_again(store, partition, batch.base_offset(), offsets.end);
         }
         let is_fresh = is_fresh_copy(partition, now);
-        if !is_fresh && may_miss_removals(store, partition, &batch, now) {
+        let noted = ProducerBatch::of(&batch);
+        // What was committed without this replica cannot depend on it.
+        if !is_fresh
+            && batch.base_offset() < answer.high_watermark
+            && noted.as_ref().is_some_and(|it| partition.has_misjudged(it))
+        {
+            let (name, index, start) = (&partition.name, answer.partition_index, answer.log_start_offset.max(0));
+            tracing::warn!(
+                "{name}-{index} is copied anew: the other region has aborted a transaction that its tail had committed"
+            );
+            return begin_again(store, partition, start, start);
+        } else if !is_fresh && may_miss_removals(store, partition, &batch, now) {
             marks::reached!("follower: a log was too old to go on from");
             let (name, index, start) = (partition.name.clone(), answer.partition_index, answer.log_start_offset.max(0));
             // The leader's disk may be damaged where nobody has looked, so the last other copy is put aside, not emptied.
@@ -310,7 +335,7 @@ fn take<S: Store>(
             follower.copied_ms = is_fresh.then_some(now.mono_ms);
         }
         partition.offsets.end = batch.next_offset();
-        if let Some(noted) = ProducerBatch::of(&batch)
+        if let Some(noted) = noted
             && !marks::planted!("follower: learn no producers")
         {
             partition.producers.learn(&noted, now.wall_ms);

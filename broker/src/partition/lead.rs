@@ -27,6 +27,7 @@ impl<S: Store> Partitions<S> {
         let Some(upto) = committed.filter(|upto| *upto > partition.high_watermark) else { return };
         partition.high_watermark = upto;
         partition.producers.transactions.settle(upto);
+        partition.follow_start(&mut self.store);
         if self.settings.cluster.is_some() {
             self.store.retain_from(partition.log, upto);
         }

@@ -132,7 +132,9 @@ impl<S: Store> Partitions<S> {
         };
         let to = if offset == -1 { partition.high_watermark } else { offset };
         let out_of_range = (to < 0 || to > partition.high_watermark).then_some(ErrorCode::OffsetOutOfRange);
-        if let Some(code) = partition.check_leader(-1).err().or(out_of_range) {
+        // After a promotion the other region would take over this start.
+        let is_copy = partition.is_read_only.then_some(ErrorCode::PolicyViolation);
+        if let Some(code) = partition.check_leader(-1).err().or(is_copy).or(out_of_range) {
             return self.tell(ticket, Tell::Deleted(Err(code)));
         }
         if to > partition.offsets.start {

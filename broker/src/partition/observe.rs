@@ -3,12 +3,17 @@
 
 use super::follow::Follower;
 use super::state::{Partition, Role};
+use super::transactions::Open;
 use super::{PartitionKey, Partitions};
 use crate::log_dirs::Observed;
 use crate::metadata::INTERNAL_TOPICS;
 use crate::metadata::region::{RegionRole, first_epoch, generation_of};
 use crate::store::Store;
-use protocol::batch::Marker;
+use protocol::batch::{Marker, ProducerBatch};
+
+/// The marker that aborts an inherited transaction has no coordinator. In place of its epoch it has this, less the count of offsets
+/// since the transaction began.
+const INHERITED: i32 = -2;
 
 /// A leader's state as an observer.
 #[derive(Clone, Copy, Debug, Default)]
@@ -18,6 +23,8 @@ pub(crate) struct Observer {
     pub(super) peer_epoch: Option<i32>,
     /// Its high watermark there, as it was last told.
     pub(super) peer_end: Option<i64>,
+    /// Its first offset there.
+    pub(super) peer_start: i64,
     /// From this offset on the log has what the other region lacks.
     pub(super) tail: Option<i64>,
     /// The present leader there has said so.
@@ -28,9 +35,10 @@ pub(crate) struct Observer {
 
 impl Observer {
     /// The leader epoch to name in a fetch behind a batch of `last_epoch`; `None` if there is nothing to ask for. A leader of an earlier
-    /// epoch than that batch has been replaced.
+    /// epoch of that batch's generation has been replaced.
     pub(super) fn epoch_to_ask(&self, last_epoch: i32) -> Option<i32> {
-        self.peer_epoch.filter(|epoch| *epoch >= last_epoch && (self.may_cut || !self.is_tail_sure))
+        let is_replaced = |epoch| epoch < last_epoch && generation_of(epoch) == generation_of(last_epoch);
+        self.peer_epoch.filter(|epoch| !is_replaced(*epoch) && (self.may_cut || !self.is_tail_sure))
     }
 }
 
@@ -45,8 +53,8 @@ impl<C> Partition<C> {
 
     /// Observes or not, as its role in the cluster and the cluster's among regions say.
     pub(super) fn take_region(&mut self, region: RegionRole) {
-        self.is_read_only = region.follows() && !INTERNAL_TOPICS.contains(&&*self.name);
-        let observes = self.is_read_only && matches!(self.role, Role::Leader(_));
+        self.is_read_only = region.is_read_only() && !INTERNAL_TOPICS.contains(&&*self.name);
+        let observes = self.is_read_only && region.follows() && matches!(self.role, Role::Leader(_));
         self.observer =
             observes.then(|| Observer { may_cut: region == RegionRole::Cutting, ..self.observer.unwrap_or_default() });
     }
@@ -69,6 +77,23 @@ impl<C> Partition<C> {
             );
         }
         true
+    }
+
+    /// An observer starts where the other region does, as far as it has committed.
+    pub(super) fn follow_start<S: Store>(&mut self, store: &mut S) {
+        let start = self.observer.as_ref().map_or(0, |observer| observer.peer_start.min(self.high_watermark));
+        if start > self.offsets.start {
+            store.advance_start(self.log, start);
+            self.offsets.start = start;
+        }
+    }
+
+    /// Whether `next` aborts a transaction that this replica does not have open from its beginning: its COMMIT was in a tail.
+    pub(super) fn has_misjudged(&self, next: &ProducerBatch) -> bool {
+        let Some(marker) = next.marker.filter(|marker| marker.coordinator_epoch < INHERITED) else { return false };
+        let first = next.header.base_offset - i64::from(INHERITED - marker.coordinator_epoch);
+        let open = self.producers.transactions.open_of(next.header.producer_id);
+        first >= self.offsets.start && open.is_none_or(|open| open.first > first)
     }
 
     /// Where the records begin that this cluster has written since it last followed another.
@@ -118,18 +143,13 @@ impl<S: Store> Partitions<S> {
             self.by_key.iter().filter(|(_, it)| !it.is_read_only && generation_of(it.leader_epoch) > 0)
         {
             let open = partition.producers.transactions.open().filter(|_| partition.leader().is_ok());
-            for (id, open) in open.filter(|(_, open)| open.first < partition.own_start(&self.store)) {
-                let marker =
-                    Marker { is_commit: false, coordinator_epoch: partition.producers.coordinator_epoch(id).max(0) };
-                aborts.push((
-                    *key,
-                    partition.name.clone(),
-                    open.first,
-                    marker.to_batch(id, open.epoch.max(0), wall_ms),
-                ));
-            }
+            let inherited = open.filter(|(_, open)| open.first < partition.own_start(&self.store));
+            aborts.extend(inherited.map(|(id, open)| (*key, id, open)));
         }
-        for (key, name, first, batch) in aborts {
+        for (key, id, Open { first, epoch }) in aborts {
+            let (name, length) = (self.by_key[&key].name.clone(), self.by_key[&key].offsets.end - first);
+            let coordinator_epoch = INHERITED.saturating_sub(length.try_into().unwrap_or(i32::MAX));
+            let batch = Marker { is_commit: false, coordinator_epoch }.to_batch(id, epoch.max(0), wall_ms);
             if matches!(self.store_own(key, &batch), Ok(super::append::Outcome::Settled)) {
                 tracing::warn!(
                     "{name}-{}: the transaction from offset {first} on was open in the other region, and is aborted",

@@ -21,6 +21,7 @@ impl<S: Store> Broker<S> {
         let coordinator = &mut self.transactions.coordinator;
         coordinator.partition_count = Coordinated::Transactions.partition_count(&self.image);
         coordinator.settings.level = self.image.features().get(features::TRANSACTION_VERSION).copied().unwrap_or(0);
+        coordinator.take_read_only(self.image.region_role().is_read_only());
     }
 
     /// This broker has begun or ceased to lead a partition of `topic`.

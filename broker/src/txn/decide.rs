@@ -138,6 +138,9 @@ fn end(
     }
     known.check_producer(producer)?;
     match known.state {
+        State::Ongoing if is_commit && means.settings.is_read_only => {
+            return Ok(fence(known, means).map_or(Decision::NeedsId, Decision::AbortFirst));
+        }
         State::Ongoing => {}
         // Its requests may still be under way, and the next epoch fences them.
         _ if bumps && !is_commit => {}

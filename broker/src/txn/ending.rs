@@ -160,6 +160,13 @@ impl TxnCoordinator {
         }
     }
 
+    /// A region that ceases to take records aborts what is open at once, so that the markers are among its last records.
+    pub(crate) fn take_read_only(&mut self, is_read_only: bool) {
+        if !std::mem::replace(&mut self.settings.is_read_only, is_read_only) && is_read_only {
+            self.sweeps_ms.0 = 0;
+        }
+    }
+
     fn abort_overdue(&mut self) {
         let means = &mut Means { settings: &self.settings, ids: &mut self.ids, now_ms: self.now.wall_ms };
         let mut aborts = Vec::new();
@@ -172,6 +179,9 @@ impl TxnCoordinator {
                     "the transaction of {id:?} is aborted: its transaction.timeout.ms of {} is over",
                     open.timeout_ms
                 );
+                aborts.push((id.clone(), fence(open, means)));
+            } else if let Some(open) = open.filter(|_| means.settings.is_read_only) {
+                tracing::info!("the transaction of {id:?} is aborted: this region takes no records");
                 aborts.push((id.clone(), fence(open, means)));
             }
         }

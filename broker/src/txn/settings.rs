@@ -19,6 +19,8 @@ pub(crate) struct TxnSettings {
     pub(crate) may_be_deposed: bool,
     /// The level of `transaction.version`.
     pub(crate) level: i16,
+    /// The region takes no records. The other one aborts what is open, so nothing may be committed here.
+    pub(crate) is_read_only: bool,
 }
 
 impl TxnSettings {
@@ -32,6 +34,7 @@ impl TxnSettings {
             epoch_max: settings.producer_epoch_max,
             may_be_deposed: settings.cluster.is_some(),
             level: 0,
+            is_read_only: false,
         }
     }
 }

@@ -1,13 +1,13 @@
 //! `ringlog region`: a cluster that follows another one. The commands set the cluster's `region.*` keys, and watch what its controller
 //! and its partitions' leaders make of them.
 
+mod promote;
 mod state;
 
-use crate::client::{At, Client, FoundOffset, Isolation, Topics};
+use crate::client::{Client, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
-use crate::progress::counted;
 use clap::{Args, Subcommand};
 use state::{PEER, PEER_ID, ROLE, State};
 use std::time::{Duration, Instant};
@@ -16,9 +16,6 @@ use std::time::{Duration, Instant};
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long that is waited for.
 const PATIENCE: Duration = Duration::from_secs(30);
-
-/// By then every broker knows of a changed key, and what was under way is committed.
-const SETTLED: Duration = Duration::from_secs(3);
 
 /// `ringlog region`.
 #[derive(Clone, Debug, Args)]
@@ -55,7 +52,7 @@ enum RegionCommand {
     Promote {
         #[command(flatten)]
         cluster: ClusterArgs,
-        /// Also while the followed region's quorum answers. If that one can be reached, it is made read-only first, and nothing is lost.
+        /// Also while the followed region's quorum answers. If that one can be reached, it is made read-only first, and either nothing is lost or nothing changes.
         #[arg(long)]
         force: bool,
     },
@@ -77,7 +74,7 @@ pub fn run(args: &RegionArgs, io: &mut Io<'_>) -> Outcome {
             }
             if state.is_well() { Ok(()) } else { Err(Failure::failed("")) }
         }
-        RegionCommand::Promote { cluster, force } => promote(&mut cluster.connect(io)?, cluster, *force, io),
+        RegionCommand::Promote { cluster, force } => promote::run(&mut cluster.connect(io)?, cluster, *force, io),
     }
 }
 
@@ -100,7 +97,9 @@ fn watch(client: &mut Client, mut is_there: impl FnMut(&State) -> bool) -> Resul
 }
 
 fn add(client: &mut Client, cluster: &ClusterArgs, from: &str, io: &mut Io<'_>) -> Outcome {
-    let mut peer = connect_to(from, cluster, io)?;
+    let mut peer = connect_to(from, cluster, io).map_err(|failure| {
+        failure.hint("--from names brokers of the region to follow, at their inter.broker.listener.name")
+    })?;
     let (here, there) = (client.metadata(Topics::All)?, peer.metadata(Topics::All)?);
     if here.id == there.id {
         return Err(Failure::failed("both addresses lead to one cluster, or to two with one id")
@@ -132,11 +131,12 @@ fn add(client: &mut Client, cluster: &ClusterArgs, from: &str, io: &mut Io<'_>) 
     let wanted: usize =
         there.topics.iter().filter(|topic| !topic.is_internal).map(|topic| topic.partitions.len()).sum();
     let (state, has_begun) = watch(client, |state| {
-        state.has_begun() && state.copies.iter().filter(|copy| copy.peer_end.is_some()).count() >= wanted.min(1)
+        state.trouble().is_some()
+            || state.has_begun() && state.copies.iter().filter(|copy| copy.peer_end.is_some()).count() >= wanted.min(1)
     })?;
     state.print(false, io)?;
     if has_begun {
-        return Ok(());
+        return if state.trouble().is_none() { Ok(()) } else { Err(Failure::failed("")) };
     }
     Err(Failure::failed(format!("nothing has been copied from {from} yet; the region goes on trying"))
         .hint("its nodes' logs say why: they need a way to the advertised listeners there, and with QUIC certificates that both trust"))
@@ -173,85 +173,4 @@ fn following(client: &mut Client) -> Result<State, Failure> {
     } else {
         Err(Failure::failed("this cluster follows no other region").hint("-b names the follower"))
     }
-}
-
-fn promote(client: &mut Client, cluster: &ClusterArgs, force: bool, io: &mut Io<'_>) -> Outcome {
-    let mut last = following(client)?;
-    if !force && let Some(copy) = last.copies.iter().find(|copy| copy.is_offline) {
-        let text = format!("{}-{} has no leader that answers, so what it lacks is unknown", copy.topic, copy.partition);
-        return Err(Failure::failed(text).hint("bring its node back, or promote with --force"));
-    }
-    let mut is_drained = false;
-    if force {
-        if let Ok(mut peer) = connect_to(last.value(PEER).unwrap_or_default(), cluster, io) {
-            is_drained = drain(client, &mut peer, &last, io)
-                .inspect_err(|failure| io.notice(format!("the other region is not made read-only: {failure}")))
-                .unwrap_or(false);
-        }
-        last = State::of(client)?;
-        state::set(client, &[(ROLE, "promoted")])?;
-    } else {
-        state::set(client, &[(ROLE, "promoting")])?;
-        io.notice("asking the other region's quorum, for five seconds at most");
-    }
-    let asked = Instant::now();
-    let (state, is_decided) = watch(client, |state| {
-        if state.follows() && !state.copies.iter().any(|copy| copy.is_offline) {
-            last = state.clone();
-        }
-        // At first a broker may not know yet what was asked for.
-        !state.follows() || (!force && state.value(ROLE) == Some("follower") && asked.elapsed() > SETTLED)
-    })?;
-    if !is_decided {
-        return Err(
-            Failure::failed("the controller has not decided yet").hint("`ringlog region status` shows the outcome")
-        );
-    } else if state.follows() {
-        return Err(Failure::failed("not promoted: the quorum of the region that this one follows answers").hint(
-            "--force makes that region read-only, waits until this one has all its records, and changes their parts",
-        ));
-    }
-    writeln!(io.out, "promoted: this region takes records")?;
-    if is_drained {
-        return Ok(writeln!(io.out, "nothing is lost, and the other region follows this one")?);
-    }
-    last.print_loss(io)
-}
-
-/// Makes the `peer` a follower, and waits until this region has all that it has; false if that does not come about.
-fn drain(client: &mut Client, peer: &mut Client, state: &State, io: &mut Io<'_>) -> Result<bool, Failure> {
-    let here = client.metadata(Topics::None)?;
-    if peer.metadata(Topics::None)?.id.as_deref() != state.value(PEER_ID) {
-        return Err(Failure::failed("another cluster answers at its address"));
-    }
-    let own: Vec<String> = here.brokers.iter().map(|broker| broker.address.to_string()).collect();
-    state::set(peer, &[(ROLE, "follower"), (PEER, &own.join(",")), (PEER_ID, here.id.as_deref().unwrap_or_default())])?;
-    io.notice("the other region is read-only; waiting for its last records");
-    let mut level_since = None;
-    let (_, is_level) = watch(client, |state| {
-        level_since =
-            lacking(peer, state).is_ok_and(|count| count == 0).then(|| level_since.unwrap_or_else(Instant::now));
-        // The groups' offsets have had a round by then, too.
-        level_since.is_some_and(|since: Instant| since.elapsed() > SETTLED)
-    })?;
-    if !is_level {
-        io.notice(format!("after {} this region still lacks records", counted(PATIENCE.as_secs(), "second")));
-    }
-    Ok(is_level)
-}
-
-/// How many partitions of the `peer` end behind their copies.
-fn lacking(peer: &mut Client, state: &State) -> Result<usize, Failure> {
-    let there = peer.metadata(Topics::All)?;
-    let topics = there.topics.iter().filter(|topic| !topic.is_internal);
-    let wanted: Vec<_> = topics
-        .flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.as_str(), it.index, At::Latest)))
-        .collect();
-    let ends = peer.list_offsets(&there, &wanted, Isolation::ReadUncommitted)?;
-    let is_level = |found: &&FoundOffset| {
-        let copy =
-            state.copy(&found.topic, found.partition).filter(|copy| copy.peer_end.is_some() && copy.tail.is_none());
-        found.result.as_ref().is_ok_and(|(end, _)| copy.is_some_and(|copy| copy.end >= *end))
-    };
-    Ok(ends.len() - ends.iter().filter(is_level).count())
 }

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 pub(super) const ROLE: &str = "region.role";
 pub(super) const PEER: &str = "region.peer";
 pub(super) const PEER_ID: &str = "region.peer.id";
+const TROUBLE: &str = "region.trouble";
 const GENERATION: &str = "region.generation";
 /// The resource type of brokers.
 const BROKER: i8 = 4;
@@ -79,7 +80,7 @@ impl Copy {
             _ if self.is_offline => "no leader answers".to_owned(),
             (Some(tail), _) => format!("has a tail from offset {tail} on that the other region lacks"),
             _ if self.is_cut_off() => "the other region does not answer".to_owned(),
-            (_, None) => "not led in the other region, or deleted there".to_owned(),
+            (_, None) => "has no leader in the other region, or is not there or deleted there".to_owned(),
             _ => return None,
         })
     }
@@ -143,7 +144,18 @@ impl State {
     }
 
     pub(super) fn is_well(&self) -> bool {
-        self.copies.iter().all(|copy| copy.trouble().is_none()) && (self.has_begun() || !self.follows())
+        let is_ready = (self.has_begun() || !self.follows()) && self.trouble().is_none() && !self.yields();
+        is_ready && self.copies.iter().all(|copy| copy.trouble().is_none())
+    }
+
+    /// It is read-only, so that its follower can be promoted.
+    pub(super) fn yields(&self) -> bool {
+        self.value(ROLE) == Some("yielding")
+    }
+
+    /// What its controller says is wrong with the other region.
+    pub(super) fn trouble(&self) -> Option<&str> {
+        self.value(TROUBLE).filter(|_| self.value(ROLE).is_some() && !self.yields())
     }
 
     pub(super) fn copy(&self, topic: &str, partition: i32) -> Option<&Copy> {
@@ -167,19 +179,28 @@ impl State {
         match self.value(ROLE) {
             None => return Ok(writeln!(io.out, "this region takes records, and follows no other")?),
             Some("promoted") => {
-                return Ok(writeln!(
-                    io.out,
-                    "this region takes records; {peer} becomes its follower once it is reached"
-                )?);
+                writeln!(io.out, "this region takes records; {peer} becomes its follower once it is reached")?
             }
+            Some("yielding") => writeln!(
+                io.out,
+                "this region is read-only, and waits for the promotion of {peer}\n\
+                 `ringlog region promote --force` there ends that; here, it takes records again"
+            )?,
             Some("follower") => writeln!(io.out, "this region is read-only, and follows {peer}")?,
             Some(role) => writeln!(io.out, "this region is read-only, and follows {peer}; it is {role}")?,
         }
-        if self.copies.is_empty() {
+        self.trouble().map_or(Ok(()), |trouble| writeln!(io.out, "{trouble}"))?;
+        if !self.follows() {
+            return Ok(());
+        } else if self.copies.is_empty() {
             return Ok(writeln!(
                 io.out,
                 "{}",
-                if self.has_begun() { "there is no topic yet" } else { "that one has not answered yet" }
+                if self.has_begun() {
+                    "there is no topic yet"
+                } else {
+                    "that one has not answered yet; the logs of the nodes here say why"
+                }
             )?);
         }
         let behind = counted(self.copies.iter().filter_map(Copy::lag).sum::<i64>().unsigned_abs(), "offset");
@@ -195,6 +216,13 @@ impl State {
             }
             table.print(io.out)?;
         }
+        if self
+            .copies
+            .iter()
+            .any(|copy| !copy.is_offline && !copy.is_cut_off() && copy.peer_end.or(copy.tail).is_none())
+        {
+            writeln!(io.out, "\nwhat the other region does not have stays until you delete its topic here")?;
+        }
         if self.copies.iter().any(|copy| copy.tail.is_some()) {
             writeln!(
                 io.out,
@@ -209,9 +237,11 @@ impl State {
         let known = counted(self.copies.iter().filter_map(Copy::lag).sum::<i64>().unsigned_abs(), "offset");
         writeln!(
             io.out,
-            "lost: what the other region has from the offsets below on, {known} that it had told of and all that it has taken since"
+            "lost: all that the other region has from the offsets below on, and topics that were not copied yet"
         )?;
-        writeln!(io.out, "it was {}\n", self.heard())?;
+        writeln!(io.out, "{known} known to be missing; it was {}", self.heard())?;
+        self.trouble().map_or(Ok(()), |trouble| writeln!(io.out, "{trouble}"))?;
+        writeln!(io.out)?;
         let mut table = Table::new(&["PARTITION", "LOST FROM", "KNOWN LOST"]);
         self.copies
             .iter()
@@ -219,7 +249,7 @@ impl State {
         table.print(io.out)?;
         Ok(writeln!(
             io.out,
-            "\nit becomes read-only once this region reaches it, and keeps these records until `ringlog region add --cut-tail` there"
+            "\nit becomes a follower once this region reaches it, and keeps these records until `ringlog region add --cut-tail` there"
         )?)
     }
 
@@ -231,7 +261,8 @@ impl State {
             })
         });
         json!({
-            "schema": "ringlog.region.status/v1", "role": self.value(ROLE).unwrap_or("first"), "takes_records": !self.follows(),
+            "schema": "ringlog.region.status/v1", "role": self.value(ROLE).unwrap_or("first"), "takes_records": !self.follows() && !self.yields(), "trouble": self.trouble(),
+
             "peer": self.value(PEER), "peer_cluster_id": self.value(PEER_ID), "partitions": Value::from_iter(copies),
         })
     }

@@ -14,11 +14,12 @@ VALUES = [b"%04d" % n * 20 for n in range(300)]
 
 
 class Region(Cluster):
-    def __init__(self, folder, name, count):
+    def __init__(self, folder, name, count, **settings):
         factor = min(count, 3)
         super().__init__([Node(folder, n) for n in range(1, count + 1)], {
             **over_quic(folder), "min.insync.replicas": min(count, 2), "offsets.topic.replication.factor": factor,
-            "transaction.state.log.replication.factor": factor, "transaction.state.log.min.isr": 1, "transaction.state.log.num.partitions": 1})
+            "transaction.state.log.replication.factor": factor, "transaction.state.log.min.isr": 1, "transaction.state.log.num.partitions": 1,
+            "log.cleaner.backoff.ms": 100, **settings})
         self.nodes[0].format(cluster_id=name)
 
     @property
@@ -47,9 +48,18 @@ class Region(Cluster):
 
 
 @contextlib.contextmanager
-def regions(folder, near, far):
-    with Region(folder, "first", near) as first, Region(folder, "second", far) as second:
+def regions(folder, near, far, **of_first):
+    with Region(folder, "first", near, **of_first) as first, Region(folder, "second", far) as second:
         yield first.start(), second.start()
+
+
+def begin(region, topic):
+    producer = Producer({**region.client, "transactional.id": "open"})
+    producer.init_transactions(60)
+    producer.begin_transaction()
+    producer.produce(topic, b"open", partition=0)
+    assert producer.flush(60) == 0
+    return producer
 
 
 def level(first, second, topic, partitions=1):
@@ -74,7 +84,7 @@ def test_a_follower_has_the_same_batches_while_nodes_of_both_are_killed(tmp_path
 
 
 def test_topics_settings_and_groups_follow_and_writes_are_refused(tmp_path):
-    with regions(tmp_path, 1, 1) as (first, second):
+    with regions(tmp_path, 1, 1, **{"log.retention.bytes": 987654321}) as (first, second):
         assert "one cluster" in first.region("add", "--from", first.all, code=1).err
         assert "follows no other" in first.region("promote", code=1).err
         second.region("add", "--from", first.all)
@@ -86,7 +96,8 @@ def test_topics_settings_and_groups_follow_and_writes_are_refused(tmp_path):
         ours("topics", "add-partitions", "t", "--total", 2, "-b", first.all)
         ours("configs", "set", "topic", "t", "cleanup.policy=compact,delete", "-b", first.all)
         level(first, second, "t", 2)
-        wait_for(lambda: all(word in ours("topics", "describe", "t", "-b", second.all).out for word in (b"123456789", b"compact,delete")))
+        wait_for(lambda: all(word in ours("topics", "describe", "t", "-b", second.all).out
+                             for word in (b"123456789", b"987654321", b"compact,delete")))
         wait_for(lambda: second.committed("g", "t") == 200)
         for name, expected in (("g", VALUES[200]), ("local", VALUES[0])):
             with second.group(name) as consumer:
@@ -95,11 +106,15 @@ def test_topics_settings_and_groups_follow_and_writes_are_refused(tmp_path):
                 assert message.value() == expected
                 consumer.commit(message, asynchronous=False)
         assert second.committed("local", "t") == 1
+        wait_for(lambda: second.committed("g", "t") == 200)
 
         assert [error.code() for error in second.write("t", [b"x"], **{"enable.idempotence": False})] == [KafkaError.POLICY_VIOLATION]
         admin = AdminClient(second.client)
         with pytest.raises(KafkaException, match="make the change there"):
             admin.create_topics([NewTopic("own", 1, 1)])["own"].result(30)
+        with pytest.raises(KafkaException, match="POLICY_VIOLATION"):
+            next(iter(admin.delete_records([TopicPartition("t", 0, 100)]).values())).result(30)
+        assert "make the change there" in ours("configs", "set", "topic", "t", "retention.ms=1", "-b", second.all, code=1).err
         assert "quorum of the region that this one follows answers" in second.region("promote", code=1).err
 
         admin = AdminClient(first.client)
@@ -110,24 +125,36 @@ def test_topics_settings_and_groups_follow_and_writes_are_refused(tmp_path):
         wait_for(lambda: b"deleted there" in second.region("status", code=None).out)
         assert second.read("t")[0] == VALUES[100:], "what is deleted by mistake is not lost twice"
 
+        first.create("t", 1, 1)
+        assert "another topic of that name is here" in second.region("promote", "--force", code=1).err
+        wait_for(lambda: first.status()["role"] == "first")
+        assert first.write("t", VALUES) == []
+        [deleted] = admin.delete_records([TopicPartition("t", 0, 150)]).values()
+        deleted.result(30)
+        ours("topics", "delete", "t", "-b", second.all)
+        wait_for(lambda: [it["end"] for it in second.status()["partitions"]] == [300] and second.read("t")[0] == VALUES[150:])
+
 
 def test_a_promotion_states_the_loss_and_the_old_region_keeps_its_tail_until_it_is_cut(tmp_path):
-    with regions(tmp_path, 1, 1) as (first, second):
-        first.create("t", 1, 1)
-        first.create("open", 3, 1)
+    with regions(tmp_path, 2, 1) as (first, second):
+        first.create("t", 1, 2)
+        first.create("open", 3, 2)
+        first.create("keys", 1, 2, config={"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"})
         assert first.write("t", VALUES) == []
-        producer = Producer({**first.client, "transactional.id": "open"})
-        producer.init_transactions(60)
-        producer.begin_transaction()
-        producer.produce("open", b"never committed", partition=0)
-        assert producer.flush(60) == 0
+        ours("produce", "keys", "--key-separator", ":", "-b", first.all, stdin=b"k:old\n")
+        producer = begin(first, "open")
         assert "has topics of its own" in first.region("add", "--from", second.all, code=1).err
         second.region("add", "--from", first.all)
-        level(first, second, "t")
-        level(first, second, "open")
+        for topic in ("t", "open", "keys"):
+            level(first, second, topic)
         second[1].kill()
         assert first.write("t", [b"tail"] * 10) == []
-        first[1].kill()
+        producer.commit_transaction(60)
+        assert transactors.read(first.all, "open")[0] == ["open"]
+        wait_for(lambda: ours("produce", "keys", "--key-separator", ":", "-b", first.all, stdin=b"k:tail\n")
+                 and all(node.batches("keys", 0)[0][0] > 0 for node in first.nodes))
+        for node in first.nodes:
+            node.kill()
         said = second.start().region("promote").out.decode()
         assert "promoted" in said and ["t-0", "300"] in [line.split()[:2] for line in said.splitlines()], said
         assert second.write("t", [b"new"] * 5) == []
@@ -135,16 +162,45 @@ def test_a_promotion_states_the_loss_and_the_old_region_keeps_its_tail_until_it_
         assert transactors.read(second.all, "open")[0] == ["after 0", "after 1"]
 
         first.start()
-        wait_for(lambda: [it["tail_from"] for it in first.status()["partitions"] if it["topic"] == "t"] == [300])
+        wait_for(lambda: [it["tail_from"] for it in first.status()["partitions"] if it["partition"] == 0] == [1, 1, 300])
         assert b"--cut-tail" in first.region("status", code=1).out
+        assert "has a tail" in first.region("promote", "--force", code=1).err
         assert [error.code() for error in first.write("t", [b"x"], **{"enable.idempotence": False})] == [KafkaError.POLICY_VIOLATION]
         assert first.read("t") == {0: VALUES + [b"tail"] * 10}
         assert b"t-0: the offsets 300 to 309 are cut" in first.region("add", "--cut-tail").out
-        level(first, second, "t")
-        assert first.read("t") == {0: VALUES + [b"new"] * 5}
+        for topic in ("t", "open", "keys"):
+            wait_for(lambda topic=topic: all(node.batches(topic, 0) == second.log(topic) for node in first.nodes))
+        assert (first.read("t"), first.read("keys")) == ({0: VALUES + [b"new"] * 5}, {0: [b"old"]})
+        assert transactors.read(first.all, "open")[0] == ["after 0", "after 1"]
 
-        assert second.write("t", [b"last"]) == []
+
+def test_regions_change_parts_without_loss_and_a_trial_promotion_is_taken_back(tmp_path):
+    with regions(tmp_path, 1, 1) as (first, second):
+        first.create("t", 1, 1)
+        second.region("add", "--from", first.all)
+        producer = begin(first, "t")
+        first.create("late", 1, 1)
+        assert first.write("late", [b"1"]) == []
+        assert b"nothing is lost" in second.region("promote", "--force").out
+        with pytest.raises(KafkaException, match="(?i)fenced"):
+            producer.commit_transaction(60)
+        assert second.write("late", [b"2"]) == []
         assert b"nothing is lost" in first.region("promote", "--force").out
-        assert first.write("t", [b"back"]) == []
-        wait_for(lambda: second.read("t") == {0: VALUES + [b"new"] * 5 + [b"last", b"back"]})
+        assert first.write("late", [b"3"]) == []
+        wait_for(lambda: second.read("late") == {0: [b"1", b"2", b"3"]})
+        assert transactors.read(second.all, "t", partitions=1) == {0: []}
         assert (first.status()["takes_records"], second.status()["takes_records"]) == (True, False)
+
+        # As after a promotion that was interrupted.
+        ours("configs", "set", "broker", "default", "region.role=yielding", f"region.peer={second.all}", "-b", first.all)
+        wait_for(lambda: b"waits for this one's promotion" in second.region("status", code=None).out)
+        assert b"waits for the promotion" in first.region("status", code=1).out
+        first.region("promote", "--force")
+
+        ours("configs", "unset", "broker", "default", "region.role", "-b", second.all)
+        wait_for(lambda: second.write("late", [b"trial"], **{"enable.idempotence": False}) == [])
+        assert first.write("late", [b"4"]) == []
+        second.region("add", "--from", first.all)
+        wait_for(lambda: any(it["tail_from"] == 3 for it in second.status()["partitions"]))
+        second.region("add", "--cut-tail")
+        wait_for(lambda: second.read("late") == {0: [b"1", b"2", b"3", b"4"]})

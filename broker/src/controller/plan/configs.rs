@@ -116,6 +116,7 @@ impl Plan {
             }
             Target::Topic(name) => {
                 check_topic_configs(&self.image, values)?;
+                self.check_region_settings(name, values)?;
                 internal::check(&self.image, name, values)
             }
             Target::Broker(_) => dynamic::validate(values, Whose::One).map_err(of_request),

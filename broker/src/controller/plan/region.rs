@@ -75,6 +75,10 @@ impl Plan {
         match &here {
             None if assignments.is_empty() => return Ok(()),
             None => {
+                if self.image.topic(there.name).is_some() {
+                    let message = "another topic of that name is here. Save what you need of that one, and delete it";
+                    return Err(Rejection::new(ErrorCode::TopicAlreadyExists, message));
+                }
                 self.check_new_name(there.name)?;
                 self.push(record::topic(there.name, there.id));
             }
@@ -89,11 +93,22 @@ impl Plan {
 
     /// Whether clients may make this topic, or add partitions to it.
     pub(super) fn check_region_writes(&self, name: &str) -> Result<(), Rejection> {
-        if self.image.region_role().follows() && !INTERNAL_TOPICS.contains(&name) {
+        if self.image.region_role().is_read_only() && !INTERNAL_TOPICS.contains(&name) {
             let message = "This region follows another, and has that one's topics: make the change there";
             return Err(Rejection::new(ErrorCode::PolicyViolation, message));
         }
         Ok(())
+    }
+
+    /// Whether clients may give a topic these values: the next look at the other region would take back all but a few.
+    pub(super) fn check_region_settings(&self, name: &str, values: &Values) -> Result<(), Rejection> {
+        let is_copied = |(key, _): &(&String, &String)| !OF_ONE_CLUSTER.contains(&key.as_str());
+        let before = self.image.topic(name).into_iter().flat_map(|topic| topic.overrides.iter());
+        if before.filter(is_copied).eq(values.iter().filter(is_copied)) {
+            Ok(())
+        } else {
+            self.check_region_writes(name)
+        }
     }
 
     /// Whether all brokers may have these values, as far as regions go.

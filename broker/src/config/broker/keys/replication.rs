@@ -4,7 +4,7 @@ use super::{BrokerKey, boolean, int, long, string};
 use crate::config::broker::Scope::{Cluster, Fixed};
 use crate::config::broker::why::{CONTROLLED, PEERS};
 use crate::config::value::Rule::{Any, Min, OneOf};
-use crate::metadata::region::{GENERATION, PEER, PEER_ID, ROLE, RegionRole};
+use crate::metadata::region::{GENERATION, PEER, PEER_ID, ROLE, RegionRole, TROUBLE};
 
 pub(super) const KEYS: &[BrokerKey] = &[
     boolean("auto.leader.rebalance.enable", Some("true"), Any, Fixed)
@@ -28,6 +28,9 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .used("Ours: the cluster id of the other region. `ringlog region` sets it for all brokers."),
     string(ROLE, None, OneOf(&RegionRole::WORDS), Cluster)
         .used("Ours: what this cluster is to the other region. `ringlog region` sets it for all brokers."),
+    string(TROUBLE, None, Any, Cluster).used(
+        "Ours: what is wrong between two regions. The controller sets it, and `ringlog region status` prints it.",
+    ),
     int("replica.fetch.backoff.ms", Some("1000"), Min(0), Fixed)
         .used("Longest pause of a follower after a fetch that failed."),
     int("replica.fetch.max.bytes", Some("1048576"), Min(0), Fixed)

@@ -3,15 +3,15 @@
 
 use super::RegionCall;
 use crate::cluster::links::{Call, Lane, Outcome};
-use crate::config::Values;
 use crate::config::layers::Source;
 use crate::config::resource::ResourceType;
+use crate::config::{Values, topic};
 use crate::controller::plan::{PeerTopic, Plan};
 use crate::io::Timer;
-use crate::metadata::region::{self, GENERATION, PEER, PEER_ID, ROLE, RegionRole};
+use crate::metadata::region::{self, GENERATION, PEER, PEER_ID, ROLE, RegionRole, TROUBLE};
 use crate::{Broker, Store};
 use protocol::Uuid;
-use protocol::messages::describe_configs::DescribeConfigsResource;
+use protocol::messages::describe_configs::{DescribeConfigsResource, DescribeConfigsResult};
 use protocol::messages::describe_quorum::{PartitionData, TopicData};
 use protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::{
@@ -30,6 +30,11 @@ const NEW_TOPICS_MAX: usize = 500;
 /// And those that are here, in turn.
 const KNOWN_TOPICS_MAX: usize = 20;
 
+/// Keys that decide which records a topic keeps. They are copied also where the peer has them from its brokers: what a follower
+/// deleted, the first region would delete too once they had changed parts.
+const KEEPING: [&str; 5] =
+    ["cleanup.policy", "retention.ms", "retention.bytes", "delete.retention.ms", "min.compaction.lag.ms"];
+
 /// What the peer was asked.
 #[derive(Debug)]
 pub(in crate::serve) enum Asked {
@@ -46,8 +51,6 @@ pub(super) struct Lead {
     last_known: Option<Uuid>,
     /// While a promotion is to be decided: when it is granted, and when the quorum is asked next.
     promotion: Option<(u64, u64)>,
-    /// This controller has begun to copy offsets.
-    pub(super) has_copied: bool,
     /// What the operator has been told.
     told: BTreeSet<String>,
 }
@@ -134,38 +137,70 @@ impl<S: Store> Broker<S> {
         let results = |kind: ResourceType| {
             answer.results.iter().filter(move |it| it.error_code == 0 && it.resource_type == kind as i8)
         };
-        let set_by =
-            |source: Source, result: &protocol::messages::describe_configs::DescribeConfigsResult<'_>| -> Values {
-                let set = result.configs.iter().filter(|config| config.config_source == source as i8);
-                set.filter_map(|config| Some((config.name.to_string(), config.value.as_deref()?.to_owned()))).collect()
-            };
+        let values = |result: &DescribeConfigsResult<'_>, is_wanted: &dyn Fn(i8, &str, &str) -> bool| -> Values {
+            let all = result.configs.iter().filter_map(|it| Some((it.config_source, &*it.name, it.value.as_deref()?)));
+            all.filter(|(source, key, value)| is_wanted(*source, key, value))
+                .map(|(_, key, value)| (key.to_owned(), value.to_owned()))
+                .collect()
+        };
         let Some(own) = results(ResourceType::Broker).next() else { return };
         if own.configs.is_empty() {
-            return self
-                .tell_once(format!("what answers at {PEER} knows no regions: it has to be a cluster of Ringlogs"));
+            return self.note_trouble(Some(format!(
+                "what answers at {PEER} knows no regions: it has to be a cluster of Ringlogs"
+            )));
         }
-        let theirs = set_by(Source::DynamicDefault, own);
-        let follows = RegionRole::of(theirs.get(ROLE).map(String::as_str)).follows();
+        let theirs = values(own, &|source, _, _| source == Source::DynamicDefault as i8);
+        let peers_role = RegionRole::of(theirs.get(ROLE).map(String::as_str));
         let generation = region::parse_generation(theirs.get(GENERATION).map(String::as_str));
         match self.image.region_role() {
-            RegionRole::Promoted if follows || generation >= self.image.generation() => {
+            // Not before it has risen: promoted in its old generation, it would be taken for the older of the two.
+            RegionRole::Promoted if peers_role.follows() && generation > self.image.generation() => {
                 self.change_region(RegionRole::Promoted, |plan| {
-                    [ROLE, PEER, PEER_ID].into_iter().for_each(|key| plan.set_region(key, None));
+                    [ROLE, PEER, PEER_ID, TROUBLE].into_iter().for_each(|key| plan.set_region(key, None));
                 })
             }
-            RegionRole::Promoted => self.depose_peer(),
-            // Two that followed each other would raise their generations for ever.
-            role if role.follows() && !follows => {
+            RegionRole::Promoted if peers_role.follows() => self.note_trouble(None),
+            RegionRole::Promoted if generation < self.image.generation() || peers_role == RegionRole::Yielding => {
+                self.depose_peer()
+            }
+            RegionRole::Promoted => self.note_trouble(Some(
+                "both regions take records. Make one of them the follower with `ringlog region add`".to_owned(),
+            )),
+            // They would raise their generations for ever.
+            role if role.follows() && peers_role.follows() => self.note_trouble(Some(
+                "the other region is a follower too, and neither takes records. Promote one with --force".to_owned(),
+            )),
+            role if role.follows() => {
+                let (layers, none) = (self.image.layers(), Values::new());
+                let is_copied = |source, key: &str, value: &str| {
+                    let differs = || topic::find(key).is_some_and(|key| layers.topic_value(key, &none).0 != value);
+                    source == Source::Topic as i8 || (KEEPING.contains(&key) && differs())
+                };
                 let settings = results(ResourceType::Topic)
-                    .filter_map(|it| Some((*topics.get(&*it.resource_name)?, set_by(Source::Topic, it))));
-                self.copy_topics(role, generation, &settings.collect());
+                    .filter_map(|it| Some((*topics.get(&*it.resource_name)?, values(it, &is_copied))))
+                    .collect();
+                let refused = self.copy_topics(role, generation, &settings);
+                let yields = "the other region is read-only, and waits for this one's promotion. `ringlog region promote --force` here \
+                              ends that; there, it takes records again";
+                self.note_trouble(refused.or((peers_role == RegionRole::Yielding).then(|| yields.to_owned())));
             }
             _ => {}
         }
     }
 
-    fn copy_topics(&mut self, role: RegionRole, generation: i32, settings: &BTreeMap<Uuid, Values>) {
-        let (Some(peer), mut refused) = (self.cluster.region.peer.clone(), Vec::new()) else { return };
+    /// Says what is wrong where every broker can tell it, and in the log.
+    pub(super) fn note_trouble(&mut self, text: Option<String>) {
+        if self.image.region_value(TROUBLE) != text.as_deref() {
+            self.change_region(self.image.region_role(), |plan| {
+                plan.set_region(TROUBLE, text.as_deref());
+                text.into_iter().for_each(|text| plan.warn(text));
+            });
+        }
+    }
+
+    /// Says why the first topic that is not copied is not.
+    fn copy_topics(&mut self, role: RegionRole, generation: i32, settings: &BTreeMap<Uuid, Values>) -> Option<String> {
+        let (peer, mut refused) = (self.cluster.region.peer.clone()?, None);
         self.change_region(role, |plan| {
             if plan.image().region_value(PEER_ID).is_some_and(|id| id != peer.cluster_id) {
                 return;
@@ -176,11 +211,11 @@ impl<S: Store> Broker<S> {
                 let there =
                     PeerTopic { name, id: *id, partitions: leaders.len(), replication_factor: *replication_factor };
                 if let Err(why) = plan.copy_topic(&there, settings.get(id)) {
-                    refused.push(format!("the topic {name} of the other region is not copied yet: {why}"));
+                    refused.get_or_insert(format!("the topic {name} of the other region is not copied: {why}"));
                 }
             }
         });
-        refused.into_iter().for_each(|text| self.tell_once(text));
+        refused
     }
 
     /// Makes the region that this one has followed its follower. Whether that has worked, the next look shows.
@@ -238,7 +273,9 @@ impl<S: Store> Broker<S> {
             });
         } else if timer.is_due(*ask_ms) {
             *ask_ms = timer.after(ASK_QUORUM_MS);
-            for to in region.addresses(&self.image) {
+            let mut addresses = region.addresses(&self.image);
+            addresses.retain(|to| !region.strangers.contains(to));
+            for to in addresses {
                 let topics = vec![TopicData {
                     topic_name: "__cluster_metadata".into(),
                     partitions: vec![PartitionData { partition_index: 0 }],

@@ -61,8 +61,8 @@ pub(super) struct Region {
     due_ms: u64,
     /// Which of the peer's addresses is asked.
     turn: usize,
-    /// The operator knows that another cluster answers there.
-    has_warned: bool,
+    /// Those at which another cluster answers.
+    strangers: Vec<Address>,
     lead: lead::Lead,
     offsets: offsets::OffsetCopy,
 }
@@ -138,7 +138,7 @@ impl<S: Store> Broker<S> {
         let is_known = id.is_some() && id.as_ref() == region.peer.as_ref().map(|peer| &peer.cluster_id);
         let is_other = std::mem::replace(&mut region.named, (peer, id)) != region.named && !is_known;
         if is_other {
-            (region.peer, region.has_warned, self.partitions.peer_heard_ms) = (None, false, None);
+            (region.peer, region.strangers, self.partitions.peer_heard_ms) = (None, Vec::new(), None);
             self.cluster.links.hang_up(|_, lane| lane.is_between_regions());
         }
         if is_other || role != old.region_role() {
@@ -153,7 +153,10 @@ impl<S: Store> Broker<S> {
         if !leads || role == RegionRole::First {
             self.cluster.region.lead = lead::Lead::default();
         }
-        if role == RegionRole::First || !(leads || role.follows()) || self.cluster.has_left {
+        if matches!(role, RegionRole::First | RegionRole::Yielding)
+            || !(leads || role.follows())
+            || self.cluster.has_left
+        {
             return;
         }
         let region = &mut self.cluster.region;
@@ -192,14 +195,19 @@ impl<S: Store> Broker<S> {
         let is_wrong = |id: &str| {
             self.image.region_value(PEER_ID).is_some_and(|meant| meant != id) || self.image.cluster_id() == Some(id)
         };
-        if let Some(other) = peer.take_if(|peer| is_wrong(&peer.cluster_id))
-            && !std::mem::replace(&mut region.has_warned, true)
-        {
-            tracing::error!(
-                "the cluster {} answers at {PEER}, which is not the other region: nothing is copied from it",
-                other.cluster_id
-            );
+        if peer.is_some() {
+            region.strangers.retain(|known| known != at);
         }
+        if let Some(other) = peer.take_if(|peer| is_wrong(&peer.cluster_id)) {
+            region.strangers.push(at.clone());
+            (region.peer, self.partitions.peer_heard_ms) = (None, None);
+            self.cluster.fetchers.is_outdated = true;
+            let (Address { host, port }, id) = (at, other.cluster_id);
+            self.note_trouble(Some(format!(
+                "the cluster {id} answers at {host}:{port}, which is not the other region"
+            )));
+        }
+        let region = &mut self.cluster.region;
         region.looked_ms = now_ms;
         let Some(peer) = peer.filter(|_| self.image.region_role() != RegionRole::First) else {
             (region.due_ms, region.turn) = (now_ms + LOOK_AGAIN_MS, region.turn + 1);

@@ -1,7 +1,7 @@
 //! Copying the groups' offsets from the other region, round after round, by the requests of an administrator.
 //!
 //! ```text
-//! there: ListGroups ─► OffsetFetch        here: ListOffsets ─► OffsetCommit
+//! there: ListGroups ─► OffsetFetch        here: OffsetFetch, ListOffsets ─► OffsetCommit of what differs
 //! ```
 //! No offset is written beyond the end of the log here: after a promotion it would pass over new records. A group that has members
 //! here refuses the commit, and keeps its own offsets.
@@ -20,7 +20,7 @@ use protocol::messages::offset_commit::{OffsetCommitRequestPartition, OffsetComm
 use protocol::messages::offset_fetch::OffsetFetchRequestGroup;
 use protocol::messages::{
     ListGroupsRequest, ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse, OffsetCommitRequest,
-    OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
+    OffsetFetchRequest, OffsetFetchResponse,
 };
 use raft::Address;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,7 +35,7 @@ const GROUPS_MAX: usize = 200;
 const BY_NAME: VersionRange = VersionRange::new(8, 9);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::serve) struct Committed {
+struct Committed {
     offset: i64,
     leader_epoch: i32,
     metadata: Option<String>,
@@ -47,9 +47,10 @@ type Offsets = BTreeMap<PartitionKey, Committed>;
 #[derive(Debug)]
 pub(in crate::serve) enum Asked {
     Groups(Address),
-    Offsets,
+    There,
+    Here,
     Ends,
-    Commit(String, Offsets),
+    Commit,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -72,8 +73,8 @@ pub(super) struct OffsetCopy {
     /// By group: what the peer has said in this round.
     found: BTreeMap<String, Offsets>,
     ends: BTreeMap<PartitionKey, i64>,
-    /// By group: what has been committed here.
-    written: BTreeMap<String, Offsets>,
+    /// The same of this region.
+    here: BTreeMap<String, Offsets>,
 }
 
 impl<S: Store> Broker<S> {
@@ -84,12 +85,6 @@ impl<S: Store> Broker<S> {
             self.cluster.region.offsets.stage = match copy.stage {
                 Stage::Resting if !timer.is_due(copy.due_ms) => return,
                 Stage::Resting => {
-                    // Another controller may have written meanwhile.
-                    if timer.now_ms >= copy.renew_ms
-                        || !std::mem::replace(&mut self.cluster.region.lead.has_copied, true)
-                    {
-                        (copy.written, copy.renew_ms) = (BTreeMap::new(), timer.now_ms + RENEW_MS);
-                    }
                     let brokers: Vec<Address> =
                         self.cluster.region.peer.iter().flat_map(|peer| peer.brokers.values()).cloned().collect();
                     for to in brokers {
@@ -100,6 +95,11 @@ impl<S: Store> Broker<S> {
                 Stage::Reading => {
                     copy.due_ms =
                         timer.now_ms + ROUND_MS + copy.found.values().map(Offsets::len).sum::<usize>() as u64 / 10;
+                    if timer.now_ms < copy.renew_ms {
+                        self.ask_own_offsets();
+                    } else {
+                        copy.renew_ms = timer.now_ms + RENEW_MS;
+                    }
                     self.ask_for_ends();
                     Stage::Measuring
                 }
@@ -117,13 +117,36 @@ impl<S: Store> Broker<S> {
         self.call_region(to, Lane::RegionOffsets, call, RegionCall::Offsets(asked));
     }
 
-    /// Of the partitions with an offset that is new.
+    fn ask_offsets(&mut self, to: &Address, groups: &[String], asked: fn() -> Asked) {
+        for groups in groups.chunks(GROUPS_MAX) {
+            let all_of = |id: &String| OffsetFetchRequestGroup {
+                group_id: id.clone().into(),
+                topics: None,
+                ..Default::default()
+            };
+            let call =
+                Call::of(OffsetFetchRequest { groups: groups.iter().map(all_of).collect(), ..Default::default() });
+            self.call_for_offsets(to, Call { versions: BY_NAME, ..call }, asked());
+        }
+    }
+
+    /// Anybody may have changed or deleted them since the last round.
+    fn ask_own_offsets(&mut self) {
+        let mut by_leader: BTreeMap<i32, Vec<String>> = BTreeMap::new();
+        for group in self.cluster.region.offsets.found.keys() {
+            if let Some(home) = Coordinated::Groups.home(&self.image, group) {
+                by_leader.entry(home.leader).or_default().push(group.clone());
+            }
+        }
+        for (leader, groups) in by_leader {
+            if let Some(to) = self.broker_address(leader) {
+                self.ask_offsets(&to, &groups, || Asked::Here);
+            }
+        }
+    }
+
     fn ask_for_ends(&mut self) {
-        let OffsetCopy { found, written, .. } = &mut self.cluster.region.offsets;
-        found.retain(|group, offsets| {
-            offsets.retain(|key, committed| written.get(group).and_then(|written| written.get(key)) != Some(committed));
-            !offsets.is_empty()
-        });
+        let found = &self.cluster.region.offsets.found;
         let mut by_leader: BTreeMap<i32, BTreeSet<PartitionKey>> = BTreeMap::new();
         for key in found.values().flat_map(Offsets::keys) {
             let state = self.image.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index));
@@ -150,17 +173,17 @@ impl<S: Store> Broker<S> {
     fn commit_found(&mut self) {
         let copy = &mut self.cluster.region.offsets;
         let (found, ends) = (std::mem::take(&mut copy.found), std::mem::take(&mut copy.ends));
-        if !found.is_empty() && self.image.topic(OFFSETS_TOPIC).is_none() {
+        let here = std::mem::take(&mut copy.here);
+        if found.values().any(|offsets| !offsets.is_empty()) && self.image.topic(OFFSETS_TOPIC).is_none() {
             return self.make_offsets_topic();
         }
         for (group, mut offsets) in found {
-            let written = self.cluster.region.offsets.written.get(&group);
             offsets.retain(|key, committed| {
                 let Some(&end) = ends.get(key) else { return false };
                 if committed.offset > end && !marks::planted!("region: copy an offset beyond the log") {
                     (committed.offset, committed.leader_epoch) = (end, -1);
                 }
-                written.and_then(|written| written.get(key)) != Some(committed)
+                here.get(&group).and_then(|here| here.get(key)) != Some(committed)
             });
             let home = Coordinated::Groups.home(&self.image, &group).filter(|_| !offsets.is_empty());
             let Some(to) = home.and_then(|home| self.broker_address(home.leader)) else { continue };
@@ -180,7 +203,7 @@ impl<S: Store> Broker<S> {
                 ..Default::default()
             });
             let call = Call::of(OffsetCommitRequest { group_id: group.clone().into(), topics, ..Default::default() });
-            self.call_for_offsets(&to, Call { versions: BY_NAME, ..call }, Asked::Commit(group, offsets));
+            self.call_for_offsets(&to, Call { versions: BY_NAME, ..call }, Asked::Commit);
         }
     }
 
@@ -207,20 +230,13 @@ impl<S: Store> Broker<S> {
         let key_of = |name: &str, index| image.topic(name).map(|topic| PartitionKey { topic: topic.id, index });
         match asked {
             Asked::Groups(to) => {
-                for listed in outcome.read(ListGroupsResponse::decode).unwrap_or_default().groups.chunks(GROUPS_MAX) {
-                    let all_of = |id: &str| OffsetFetchRequestGroup {
-                        group_id: id.to_owned().into(),
-                        topics: None,
-                        ..Default::default()
-                    };
-                    let call = Call::of(OffsetFetchRequest {
-                        groups: listed.iter().map(|it| all_of(&it.group_id)).collect(),
-                        ..Default::default()
-                    });
-                    self.call_for_offsets(&to, Call { versions: BY_NAME, ..call }, Asked::Offsets);
-                }
+                let listed = outcome.read(ListGroupsResponse::decode).unwrap_or_default().groups;
+                let groups: Vec<String> = listed.iter().map(|it| it.group_id.to_string()).collect();
+                self.ask_offsets(&to, &groups, || Asked::There);
             }
-            Asked::Offsets => {
+            Asked::There | Asked::Here => {
+                let side =
+                    if matches!(asked, Asked::Here) { &mut region.offsets.here } else { &mut region.offsets.found };
                 // A topic of the same name may be another one here.
                 let is_copy =
                     |key: &PartitionKey| region.peer.as_ref().is_some_and(|peer| peer.topics.contains_key(&key.topic));
@@ -244,7 +260,7 @@ impl<S: Store> Broker<S> {
                             Some((key_of(name, it.partition_index).filter(is_copy)?, committed))
                         },
                     );
-                    region.offsets.found.insert(group.group_id.to_string(), offsets.collect());
+                    side.insert(group.group_id.to_string(), offsets.collect());
                 }
             }
             Asked::Ends => {
@@ -256,17 +272,7 @@ impl<S: Store> Broker<S> {
                         .extend(known.filter_map(|it| Some((key_of(&topic.name, it.partition_index)?, it.offset))));
                 }
             }
-            Asked::Commit(group, mut offsets) => {
-                let written = region.offsets.written.entry(group).or_default();
-                for topic in outcome.read(OffsetCommitResponse::decode).unwrap_or_default().topics {
-                    let taken = topic
-                        .partitions
-                        .iter()
-                        .filter(|it| it.error_code == 0)
-                        .filter_map(|it| key_of(&topic.name, it.partition_index));
-                    written.extend(taken.filter_map(|key| offsets.remove_entry(&key)));
-                }
-            }
+            Asked::Commit => {}
         }
     }
 }

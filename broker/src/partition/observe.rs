@@ -106,8 +106,10 @@ impl<C> Partition<C> {
 impl<S: Store> Partitions<S> {
     /// The cluster plays this part from now on.
     pub(crate) fn take_region(&mut self, region: RegionRole) {
-        (self.region, self.wants_review) = (region, true);
-        self.by_key.values_mut().for_each(|partition| partition.take_region(region));
+        if std::mem::replace(&mut self.region, region) != region {
+            self.wants_review = true;
+            self.by_key.values_mut().for_each(|partition| partition.take_region(region));
+        }
     }
 
     /// The partition has this leader epoch in the other region.

@@ -9,7 +9,7 @@ use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
 use clap::{Args, Subcommand};
-use state::{PEER, PEER_ID, ROLE, State};
+use state::{PEER, PEER_ID, ROLE, State, TROUBLE};
 use std::time::{Duration, Instant};
 
 /// Pause between two looks at a region that is expected to change.
@@ -126,7 +126,12 @@ fn add(client: &mut Client, cluster: &ClusterArgs, from: &str, io: &mut Io<'_>) 
         .collect();
     state::set(
         client,
-        &[(ROLE, "follower"), (PEER, &peers.join(",")), (PEER_ID, there.id.as_deref().unwrap_or_default())],
+        &[
+            (ROLE, "follower"),
+            (PEER, &peers.join(",")),
+            (PEER_ID, there.id.as_deref().unwrap_or_default()),
+            (TROUBLE, ""),
+        ],
     )?;
     let wanted: usize =
         there.topics.iter().filter(|topic| !topic.is_internal).map(|topic| topic.partitions.len()).sum();

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 pub(super) const ROLE: &str = "region.role";
 pub(super) const PEER: &str = "region.peer";
 pub(super) const PEER_ID: &str = "region.peer.id";
-const TROUBLE: &str = "region.trouble";
+pub(super) const TROUBLE: &str = "region.trouble";
 const GENERATION: &str = "region.generation";
 /// The resource type of brokers.
 const BROKER: i8 = 4;
@@ -155,7 +155,7 @@ impl State {
 
     /// What its controller says is wrong with the other region.
     pub(super) fn trouble(&self) -> Option<&str> {
-        self.value(TROUBLE).filter(|_| self.value(ROLE).is_some() && !self.yields())
+        self.value(TROUBLE).filter(|text| !text.is_empty() && self.value(ROLE).is_some() && !self.yields())
     }
 
     pub(super) fn copy(&self, topic: &str, partition: i32) -> Option<&Copy> {

@@ -147,12 +147,13 @@ def test_a_promotion_states_the_loss_and_the_old_region_keeps_its_tail_until_it_
         second.region("add", "--from", first.all)
         for topic in ("t", "open", "keys"):
             level(first, second, topic)
+        [old] = second.log("keys")
         second[1].kill()
         assert first.write("t", [b"tail"] * 10) == []
         producer.commit_transaction(60)
         assert transactors.read(first.all, "open")[0] == ["open"]
         wait_for(lambda: ours("produce", "keys", "--key-separator", ":", "-b", first.all, stdin=b"k:tail\n")
-                 and all(node.batches("keys", 0)[0][0] > 0 for node in first.nodes))
+                 and all(node.batches("keys", 0)[0] != old for node in first.nodes))
         for node in first.nodes:
             node.kill()
         said = second.start().region("promote").out.decode()

@@ -25,6 +25,8 @@ const PERIODS: usize = 8;
 const PERIOD_MIN: Duration = Duration::from_millis(10);
 /// How long a round trip counts as the shortest without being seen again.
 const RTT_LIFE: Duration = Duration::from_secs(5);
+/// The same once a measurement, which costs what the path holds, has confirmed it.
+const CONFIRMED_RTT_LIFE: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub(super) struct Model {
@@ -36,6 +38,7 @@ pub(super) struct Model {
     acked_at: Instant,
     rtt_min: Duration,
     rtt_min_at: Instant,
+    rtt_life: Duration,
     phase: Phase,
     window: u64,
 }
@@ -69,6 +72,7 @@ impl Model {
             acked_at: now,
             rtt_min: Duration::MAX,
             rtt_min_at: now,
+            rtt_life: RTT_LIFE,
             phase: Phase::StartUp { rate: 0.0, rounds: 0 },
             window: FLIGHT_PACKETS_FIRST * mtu,
         }
@@ -98,10 +102,11 @@ impl Model {
         self.advance(now, sample, peak.rate, mtu);
 
         let held = peak.rate * (self.rtt_min + HOST_TIME).as_secs_f64();
-        let bunch = peak.bunch_bytes.min(peak.rate * BUNCH_TIME_MAX.as_secs_f64());
         // Hosts that work in batches hold one each. The few packets of a usual acknowledgement are no such batch.
-        let bunches = bunch + (bunch - (FLIGHT_PACKETS_MIN * mtu) as f64).max(0.0);
-        let steady = held * GAIN + SHARE_GAIN * (held * mtu as f64).sqrt() + bunches;
+        let bunches = peak.bunch_bytes + (peak.bunch_bytes - (FLIGHT_PACKETS_MIN * mtu) as f64).max(0.0);
+        // What waits in the queue anyway bridges a pause, too. Each byte more is lag for a quiet stream.
+        let surplus = bunches.min(peak.rate * BUNCH_TIME_MAX.as_secs_f64()).max(held * (GAIN - 1.0));
+        let steady = held + surplus + SHARE_GAIN * (held * mtu as f64).sqrt();
         let target = match self.phase {
             Phase::StartUp { .. } => self.window.max(steady.max(held * START_GAIN) as u64),
             Phase::Steady => (steady * stretch) as u64,
@@ -139,7 +144,7 @@ impl Model {
             }
             Phase::StartUp { rate, rounds } if rounds + 1 < START_ROUNDS => Phase::StartUp { rate, rounds: rounds + 1 },
             Phase::StartUp { .. } => Phase::Steady,
-            Phase::Steady if now >= self.rtt_min_at + RTT_LIFE => {
+            Phase::Steady if now >= self.rtt_min_at + self.rtt_life => {
                 // By the present rate: half of a peak that the path no longer has may still fill the queue.
                 Phase::Drain { window: (sample.rate() * self.rtt_min.as_secs_f64() / 2.0) as u64 }
             }
@@ -147,6 +152,7 @@ impl Model {
                 Phase::Measure { window, since: now }
             }
             Phase::Measure { since, .. } if sample.sent >= since => {
+                self.rtt_life = if self.rtt_min_at == now { CONFIRMED_RTT_LIFE } else { RTT_LIFE };
                 (self.rtt_min, self.rtt_min_at) = (sample.rtt, now);
                 Phase::Steady
             }

@@ -51,7 +51,7 @@ pub(crate) const KEEP_ALIVE_MS: u32 = 3_000;
 
 /// Each side of a quiet connection to a controller sends a packet so often, in milliseconds. Only the answer to one says that the other's
 /// process has ended, and this is how much later than over TCP that is known.
-pub const CONTROLLER_PING_MS: u64 = 50;
+pub const CONTROLLER_PING_MS: u64 = 20;
 
 /// The round trip that a link between nodes reckons with until it has seen one, in milliseconds: a lost handshake is repeated after three.
 pub(crate) const LINK_FIRST_RTT_MS: u64 = 100;

@@ -193,3 +193,23 @@ fn some_topics_keep_their_records() {
         assert_eq!(delete(&mut world, conn, "__consumer_offsets", 0, 0).0, ErrorCode::InvalidTopicException);
     }
 }
+
+#[test]
+fn a_debugging_replica_is_told_of_what_is_not_committed_yet() {
+    let (mut world, conn) = filled(World::new(1, 1));
+    world.flushes = false;
+    let mut builder = BatchBuilder::new();
+    builder.append(NOW_MS, None, Some(b"v"), &[]);
+    let topic = world.brokers[0].image().topic("t").unwrap().id;
+    world.append_own(topic, 0, builder.build());
+    let ends = [-1, -2].map(|replica_id| {
+        let partitions = vec![ListOffsetsPartition { timestamp: -1, ..Default::default() }];
+        let topics = vec![ListOffsetsTopic { name: "t".into(), partitions }];
+        let request = ListOffsetsRequest { replica_id, topics, ..ListOffsetsRequest::default() };
+        let frame = protocol::client::InFlight { key: ApiKey::ListOffsets, version: 5, correlation_id: 0 };
+        let answer = world.ask(conn, frame.frame("t", |w| request.encode(w, 5)).unwrap().split_off(4));
+        let broker::testing::Outcome::Reply(answer) = answer else { panic!("{answer:?}") };
+        ListOffsetsResponse::decode(&mut Reader::new(&answer[4..]), 5).unwrap().topics[0].partitions[0].offset
+    });
+    assert_eq!(ends, [6, 7]);
+}

@@ -196,7 +196,7 @@ fn check_listing<C>(partition: &Partition<C>, ask: &ListAsk) -> Result<(), Error
 fn named<S: Store>(store: &S, partition: &Partition<S::Chunk>, ask: &ListAsk) -> Option<Listed> {
     let offsets = partition.offsets;
     match ask.timestamp {
-        LATEST if ask.replica_id >= 0 => {
+        LATEST if ask.replica_id >= 0 || ask.replica_id == DEBUGGING_REPLICA => {
             Some(Listed { timestamp: -1, offset: offsets.end, epoch: partition.leader_epoch })
         }
         LATEST => Some(Listed {

@@ -6,6 +6,9 @@ use protocol::messages::ListOffsetsRequest;
 use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopic};
 use std::collections::BTreeMap;
 
+/// Who asks with this id is told what a replica is.
+const DEBUGGING_REPLICA: i32 = -2;
+
 /// A point of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum At {
@@ -73,6 +76,8 @@ pub enum Isolation {
     ReadUncommitted = 0,
     /// The last stable offset: open transactions lie behind it.
     ReadCommitted = 1,
+    /// The leader's own end, with what is not committed yet.
+    Appended,
 }
 
 /// The answer for one partition.
@@ -115,8 +120,8 @@ impl Client {
             let topics =
                 topics.into_iter().map(|(name, partitions)| ListOffsetsTopic { name: name.into(), partitions });
             let request = ListOffsetsRequest {
-                replica_id: -1,
-                isolation_level: isolation as i8,
+                replica_id: if isolation == Isolation::Appended { DEBUGGING_REPLICA } else { -1 },
+                isolation_level: (isolation == Isolation::ReadCommitted).into(),
                 topics: topics.collect(),
                 timeout_ms: self.settings().request_timeout_ms(),
             };

@@ -9,7 +9,7 @@ use crate::options::ClusterArgs;
 use crate::progress::counted;
 use std::time::{Duration, Instant};
 
-/// By then every broker knows of a changed key, what was under way is committed, and the groups' offsets have had a round.
+/// By then the groups' offsets have had a round, and a broker that is well knows of a changed key.
 const SETTLED: Duration = Duration::from_secs(3);
 /// The way round all checks.
 const ANYWAY: &str = "to promote it as it is: `ringlog configs set broker default region.role=promoted`";
@@ -148,9 +148,11 @@ fn give_back(peer: &mut Client, failure: Failure) -> Failure {
         .hint(format!("the other region {outcome}; see `ringlog region status`; {ANYWAY}"))
 }
 
-/// How many offsets of the `peer` are not here. A partition of which that is unknown counts as one.
+/// How many offsets of the `peer` are not here, also those that it has yet to commit. A partition of which that is unknown counts as
+/// one, and so does a broker that still takes records.
 fn lacking(peer: &mut Client, state: &State) -> Result<i64, Failure> {
     let there = peer.metadata(Topics::All)?;
+    let writable = there.brokers.iter().filter(|broker| !state::yields_at(peer, broker.id)).count() as i64;
     let topics = there.topics.iter().filter(|topic| !topic.is_internal);
     let wanted: Vec<_> = topics
         .flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.as_str(), it.index, At::Latest)))
@@ -160,5 +162,5 @@ fn lacking(peer: &mut Client, state: &State) -> Result<i64, Failure> {
             state.copy(&found.topic, found.partition).filter(|copy| copy.peer_end.is_some() && copy.tail.is_none());
         found.result.as_ref().ok().zip(copy).map_or(1, |((end, _), copy)| (end - copy.end).max(0))
     };
-    Ok(peer.list_offsets(&there, &wanted, Isolation::ReadUncommitted)?.iter().map(lacks).sum())
+    Ok(writable + peer.list_offsets(&there, &wanted, Isolation::Appended)?.iter().map(lacks).sum::<i64>())
 }

@@ -65,6 +65,17 @@ pub(super) fn set(client: &mut Client, values: &[(&str, &str)]) -> Outcome {
     Ok(checked?)
 }
 
+/// Whether this broker knows that its region yields.
+pub(super) fn yields_at(client: &mut Client, broker: i32) -> bool {
+    let configuration_keys = Some(vec![ROLE.into()]);
+    let resource = DescribeConfigsResource { resource_type: BROKER, resource_name: "".into(), configuration_keys };
+    client.broker(broker, &DescribeConfigsRequest { resources: vec![resource], ..Default::default() }).is_ok_and(
+        |answer| {
+            answer.read().results.iter().flat_map(|it| &it.configs).any(|it| it.value.as_deref() == Some("yielding"))
+        },
+    )
+}
+
 impl Copy {
     fn lag(&self) -> Option<i64> {
         self.peer_end.filter(|_| self.tail.is_none()).map(|end| (end - self.end).max(0))

@@ -350,12 +350,19 @@ fn described(error: &ConnectionError) -> io::Error {
     // The peer chooses some of these words.
     let words: String = error.to_string().replace(char::is_control, " ").chars().take(400).collect();
     let is_of_tls = |code: quinn_proto::TransportErrorCode| (0x100..0x200).contains(&u64::from(code));
-    io::Error::other(match error {
-        ConnectionError::ConnectionClosed(close) if is_of_tls(close.error_code) => {
-            format!(
-                "it refuses this node's TLS handshake; its ssl.truststore.location must have the signer of our certificate ({words})"
-            )
-        }
-        _ => words,
-    })
+    let kind = match error {
+        ConnectionError::TimedOut => io::ErrorKind::TimedOut,
+        _ => io::ErrorKind::Other,
+    };
+    io::Error::new(
+        kind,
+        match error {
+            ConnectionError::ConnectionClosed(close) if is_of_tls(close.error_code) => {
+                format!(
+                    "it refuses this node's TLS handshake; its ssl.truststore.location must have the signer of our certificate ({words})"
+                )
+            }
+            _ => words,
+        },
+    )
 }

@@ -124,6 +124,17 @@ struct Link<P> {
     correlation_id: i32,
 }
 
+/// An address to which no connection can be made.
+#[derive(Debug)]
+struct Failing {
+    since_ms: u64,
+    last_ms: u64,
+    /// When the operator is told.
+    warn_ms: u64,
+    /// What was wrong the last time, if it was more than silence or a closed port.
+    fault: Option<String>,
+}
+
 /// The connections of one shard. `P` is the caller's note of what a call is for.
 ///
 /// After each method the caller drains `effects` and `ended`.
@@ -132,8 +143,7 @@ pub(crate) struct Links<P, C> {
     client_id: String,
     by_id: BTreeMap<LinkId, Link<P>>,
     next_id: u64,
-    /// Addresses that fail: when they last did, and when the operator is told.
-    failing: BTreeMap<Address, (u64, u64)>,
+    failing: BTreeMap<Address, Failing>,
     pub(crate) effects: VecDeque<ClusterEffect>,
     pub(crate) ended: VecDeque<(P, Outcome<C>)>,
 }
@@ -223,25 +233,35 @@ impl<P, C: Chunk> Links<P, C> {
 
     /// A connection has failed.
     pub(crate) fn handle_closed(&mut self, id: LinkId, error: &io::Error, now_ms: u64) {
-        let Some(Link { to, versions, .. }) = self.by_id.get(&id) else { return };
+        let Some(Link { to, versions, lane, .. }) = self.by_id.get(&id) else { return };
         if versions.is_some() {
             // It has worked, and may only have been idle. Whether the peer is there, the next one shows.
             return self.close(id, CallError::Broken);
         }
-        self.failing.retain(|_, (failed_ms, _)| now_ms < *failed_ms + WARN_AGAIN_MS);
-        let (failed_ms, warn_ms) = self.failing.entry(to.clone()).or_insert((now_ms, now_ms + WARN_MS));
-        *failed_ms = now_ms;
-        if now_ms >= *warn_ms {
-            *warn_ms = now_ms + WARN_AGAIN_MS;
-            tracing::warn!(
-                "{to} cannot be reached: {error}. If the node there runs, check that other machines can use this address \
-                 (advertised.listeners, controller.quorum.voters)"
-            );
+        self.failing.retain(|_, it| now_ms < it.last_ms + WARN_AGAIN_MS);
+        let first = Failing { since_ms: now_ms, last_ms: now_ms, warn_ms: now_ms + WARN_MS, fault: None };
+        let failing = self.failing.entry(to.clone()).or_insert(first);
+        (failing.last_ms, failing.fault) = (now_ms, (error.kind() == io::ErrorKind::Other).then(|| error.to_string()));
+        if now_ms >= failing.warn_ms {
+            failing.warn_ms = now_ms + WARN_AGAIN_MS;
+            let keys = if lane.is_between_regions() { "region.peer" } else { "controller.quorum.voters" };
+            match &failing.fault {
+                Some(fault) => tracing::warn!("{to} cannot be reached: {fault}"),
+                None => tracing::warn!(
+                    "{to} cannot be reached: {error}. If the node there runs, check that other machines can use this address \
+                     (advertised.listeners, {keys})"
+                ),
+            }
         }
         self.close(
             id,
             if error.kind() == io::ErrorKind::ConnectionRefused { CallError::Refused } else { CallError::Broken },
         );
+    }
+
+    /// What has kept connections to an address from being made for some seconds, if waiting will not mend it.
+    pub(crate) fn fault(&self, to: &Address) -> Option<&str> {
+        self.failing.get(to).filter(|it| it.last_ms >= it.since_ms + WARN_MS)?.fault.as_deref()
     }
 
     /// Gives up the connections on which an answer is overdue.
@@ -250,7 +270,11 @@ impl<P, C: Chunk> Links<P, C> {
             link.unsent.iter().map(|it| it.2).chain(link.sent.iter().map(|it| it.2)).any(|ms| timer.is_due(ms))
         });
         for id in late.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.handle_closed(id, &io::Error::other("it does not answer in time"), timer.now_ms);
+            self.handle_closed(
+                id,
+                &io::Error::new(io::ErrorKind::TimedOut, "it does not answer in time"),
+                timer.now_ms,
+            );
         }
     }
 

@@ -205,3 +205,20 @@ def test_regions_change_parts_without_loss_and_a_trial_promotion_is_taken_back(t
         wait_for(lambda: any(it["tail_from"] == 3 for it in second.status()["partitions"]))
         second.region("add", "--cut-tail")
         wait_for(lambda: second.read("late") == {0: [b"1", b"2", b"3", b"4"]})
+
+
+def test_a_follower_says_why_it_cannot_copy_and_is_not_promoted_with_nothing(tmp_path):
+    (tmp_path / "other").mkdir()
+    with Region(tmp_path, "first", 1, **over_quic(tmp_path / "other")) as first, Region(tmp_path, "second", 1) as second:
+        first.start(), second.start()
+        assert b"certificate" in second.region("add", "--from", first.all, code=1).out
+        assert "never reached the other one" in second.region("promote", code=1).err
+        assert first[1].said().count("connection refused") < 50
+
+        first[1].kill()
+        first[1].data = tmp_path / "stranger"
+        first[1].configure({**first.settings, **over_quic(tmp_path)})
+        first[1].format(cluster_id="stranger")
+        first.start().create("t", 1, 1)
+        wait_for(lambda: "which is not the other region" in (second.status()["trouble"] or ""))
+        assert second.partitions("t") == []

@@ -119,7 +119,7 @@ impl QuicLinks {
         if let Some((number, _)) =
             known.take_if(|(number, is_up)| *is_up && self.dialer.heard(*number).is_some_and(is_silent))
         {
-            self.fail(number, &io::Error::other("it has fallen silent"));
+            self.fail(number, &io::Error::new(io::ErrorKind::TimedOut, "it has fallen silent"));
         }
         let (number, is_up) = known.unwrap_or_else(|| (self.begin(to), false));
         if is_up {

@@ -7,7 +7,7 @@ mod offsets;
 use super::Purpose;
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::io::Timer;
-use crate::metadata::region::{self, PEER, PEER_ID, RegionRole};
+use crate::metadata::region::{self, PEER, PEER_ID, RegionRole, TROUBLE};
 use crate::metadata::{INTERNAL_TOPICS, MetadataImage};
 use crate::{Broker, PartitionKey, Store};
 use protocol::messages::{MetadataRequest, MetadataResponse};
@@ -20,6 +20,8 @@ use std::sync::Arc;
 const LOOK_MS: u64 = 1_000;
 /// The same after a failure, or after a fetch has met another leader.
 const LOOK_AGAIN_MS: u64 = 100;
+/// The same while the peer is there and refuses, which it writes into its log each time.
+const LOOK_REFUSED_MS: u64 = 5_000;
 /// Milliseconds that the peer has for an answer.
 const CALL_MS: u64 = 5_000;
 /// Metadata names the ids of topics from this version on.
@@ -207,10 +209,16 @@ impl<S: Store> Broker<S> {
                 "the cluster {id} answers at {host}:{port}, which is not the other region"
             )));
         }
+        let fault = self.cluster.links.fault(at).map(|fault| format!("{at} cannot be reached: {fault}"));
+        let pause_ms = if fault.is_some() { LOOK_REFUSED_MS } else { LOOK_AGAIN_MS };
+        // The first one stays until the peer answers: each is a record of the metadata log.
+        if fault.is_some() && self.image.region_value(TROUBLE).is_none_or(str::is_empty) {
+            self.note_trouble(fault);
+        }
         let region = &mut self.cluster.region;
         region.looked_ms = now_ms;
         let Some(peer) = peer.filter(|_| self.image.region_role() != RegionRole::First) else {
-            (region.due_ms, region.turn) = (now_ms + LOOK_AGAIN_MS, region.turn + 1);
+            (region.due_ms, region.turn) = (now_ms + pause_ms, region.turn + 1);
             // After an outage a connection that has waited through it would be slow to try again.
             return self.cluster.links.hang_up(|to, lane| lane.is_between_regions() && to == at);
         };

@@ -1,5 +1,6 @@
 //! Two clusters and the line between them. One follows the other; the line is cut with both alive; the follower is promoted, and both
-//! take records; the line returns, and the old region keeps its tail until that is cut. Then the same the other way round.
+//! take records; the line returns, and the old region keeps its tail until that is cut. Then the same the other way round,
+//! and last a change of parts with the line whole.
 
 use super::actor::{Actor, PATIENCE_MS};
 use super::nemesis;
@@ -66,15 +67,36 @@ pub(super) async fn tell(mut me: Actor) -> Checked {
     }
     Actor::spawn(&scene, "the nemesis", nemesis::strike);
     me.sleep_about(1_000).await;
-    let peers: Vec<String> =
-        ids(&scene, 0).into_iter().map(|id| format!("{}:{PORT}", scene.node(id).machine.address())).collect();
-    set(&mut me, 1, &[(ROLE, "follower"), (PEER, &peers.join(","))], RegionRole::follows).await?;
+    set(&mut me, 1, &[(ROLE, "follower"), (PEER, &addresses(&scene, 0))], RegionRole::follows).await?;
     for first in [0, 1] {
         follow(&mut me, first, &shared).await?;
         change_parts(&mut me, first, &shared).await?;
     }
+    hand_over(&mut me, &shared).await?;
     scene.is_ending.set(true);
     Ok(())
+}
+
+/// The first region yields, and its follower is promoted once it has all: nothing is lost, and no tail is left.
+async fn hand_over(me: &mut Actor, shared: &Shared) -> Checked {
+    let scene = Rc::clone(&me.scene);
+    me.sleep_about(1_000).await;
+    set(me, 0, &[(ROLE, "yielding"), (PEER, &addresses(&scene, 1))], |role| role == RegionRole::Yielding).await?;
+    rest(me, shared).await;
+    has_all(&level(me).await?, shared, 0)?;
+    shared.is_read_only[0].set(true);
+    shared.is_read_only[1].set(false);
+    go_on(&scene, shared);
+    set(me, 1, &[(ROLE, "promoted")], |role| !role.follows()).await?;
+    me.sleep_about(2_000).await;
+    rest(me, shared).await;
+    let log = level(me).await?;
+    has_all(&log, shared, 0).and(has_all(&log, shared, 1))
+}
+
+fn addresses(scene: &Scene, side: usize) -> String {
+    let all = ids(scene, side).into_iter().map(|id| format!("{}:{PORT}", scene.node(id).machine.address()));
+    all.collect::<Vec<_>>().join(",")
 }
 
 /// The region `first` is followed, through faults and an outage of the line.
@@ -97,6 +119,15 @@ async fn follow(me: &mut Actor, first: usize, shared: &Shared) -> Checked {
         }
         ensure!(me.now() < deadline, "offsets differ: the group has {offsets:?}");
         me.sleep(300).await;
+    }
+    // To the follower, an offset beyond the end is like one whose records are still on their way.
+    let end = log.keys().filter(|(partition, _)| *partition == 0).count() as i64;
+    for (offset, copy) in [(0, 0), (end + 1_000, end), (end, end)] {
+        while committed(me, first).await? != Some(offset) || committed(me, second).await? != Some(copy) {
+            ensure!(me.now() < deadline, "offset ahead: region {second} does not come to {copy} for {offset}");
+            commit(me, first, offset).await?;
+            me.sleep(500).await;
+        }
     }
     let before = image(&scene, second).map(|image| image.version());
     set(me, second, &[(ROLE, "promoting")], |_| true).await?;

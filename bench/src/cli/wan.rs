@@ -26,8 +26,8 @@ pub(crate) struct Wan {
     /// Only these losses, in percent, and no outage.
     #[arg(long, value_delimiter = ',')]
     loss: Vec<f64>,
-    /// Counted seconds at each loss and pace.
-    #[arg(long, default_value_t = 10)]
+    /// Counted seconds at each loss, on a full line.
+    #[arg(long, default_value_t = 15)]
     seconds: u64,
     /// Measure nothing; tell what the results have.
     #[arg(long, conflicts_with = "names")]

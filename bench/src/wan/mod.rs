@@ -33,6 +33,8 @@ pub const OUTAGE: Duration = Duration::from_secs(30);
 
 /// After a change of the line or the pace, until counting begins.
 const SETTLE: Duration = Duration::from_secs(3);
+/// An even load has no lumps to average out.
+const EVEN_TIME_MAX: Duration = Duration::from_secs(5);
 /// What is written has so long to arrive.
 const PATIENCE: Duration = Duration::from_secs(180);
 /// Of each node in turn, for each transport.
@@ -118,6 +120,8 @@ pub fn measure(
     if matches!(contender.copier, Copier::Mirror(_)) {
         traffic.run(Pace::Full, Duration::from_secs(context.timing.warm_jvm_s))?;
     }
+    // As it comes, MirrorMaker delivers a few lumps a minute.
+    let time = plan.time * if matches!(contender.copier, Copier::Mirror(false)) { 2 } else { 1 };
     for &(loss, burst) in &plan.losses {
         let (shape, mut result) = (
             Shape { loss, burst, ..CLEAN },
@@ -133,16 +137,17 @@ pub fn measure(
             line.set(shape);
             traffic.run(pace, SETTLE)?;
             let (began, cpu_s, _) = (Instant::now(), regions.cpu_s(), line.take_late_share());
-            traffic.run(pace, plan.time)?;
+            traffic.run(pace, if is_full { time } else { time.min(EVEN_TIME_MAX) })?;
             let (ended, cpu_s, late) = (Instant::now(), regions.cpu_s() - cpu_s, line.take_late_share());
-            let bytes = traffic.arrived_bytes(ended) - traffic.arrived_bytes(began);
+            let bytes_per_s = traffic.goodput(began..ended);
             // What was counted arrives under the same load. The rest need not wait for a bad line.
             traffic.run(pace, Duration::from_secs(1))?;
             line.set(CLEAN);
             traffic.drain(PATIENCE)?;
             let lags = traffic.lags(began..ended);
             if is_full {
-                goodput = bytes / (ended - began).as_secs_f64() / CLEAN.bytes_per_s;
+                goodput = bytes_per_s / CLEAN.bytes_per_s;
+                let bytes = bytes_per_s * (ended - began).as_secs_f64();
                 result["full"] = json!({ "goodput": goodput, "cpu_s_per_gb": cpu_s / bytes * 1e9, "quiet_lag_ms": lags[0], "late_packets": late });
             } else {
                 result["half"] = json!({ "lag_ms": lags });

@@ -146,6 +146,20 @@ impl Traffic {
         lock(&self.arrived)[1..].iter().map(by_then).sum::<i64>() as f64 * self.record_bytes
     }
 
+    /// Bytes a second that the busy partitions got `during` a time: the slope of the line that fits their growth best. A copier that
+    /// delivers in lumps would otherwise gain or lose one at either end.
+    pub(super) fn goodput(&self, during: std::ops::Range<Instant>) -> f64 {
+        const POINTS: u32 = 1_000;
+        let (step, middle) = ((during.end - during.start) / POINTS, f64::from(POINTS) / 2.0);
+        let (mut rise, mut run) = (0.0, 0.0);
+        for point in 0..=POINTS {
+            let away = f64::from(point) - middle;
+            rise += away * self.arrived_bytes(during.start + step * point);
+            run += away * away;
+        }
+        rise / run / step.as_secs_f64()
+    }
+
     /// For each partition, p50 and p99 in milliseconds from writing to arrival, of what was written `during` and has arrived.
     pub(super) fn lags(&self, during: std::ops::Range<Instant>) -> Vec<[f64; 2]> {
         let of = |(sent, arrived): (&Growth, &Growth)| {

@@ -105,7 +105,7 @@ impl HandBack<'_> {
             }
         }
         records.extend(self.needed(has_eligible));
-        records.extend(self.before.kept().records());
+        self.image.clients().records().for_each(|record| records.push(record));
         out.data(records, level);
         out.control(&[QuorumRecord::SnapshotFooter(SnapshotFooterRecord::default())]);
         let name = SnapshotId { end_offset: self.end, epoch }.file_name();
@@ -237,7 +237,7 @@ mod tests {
     fn handed_back(before: &Replay) -> (Checkpoint, Replay) {
         let logs = BTreeMap::from([((ID, 0), Lies { directory: FOLDER, leader_epoch: 4 })]);
         let hand_back = HandBack {
-            image: &image(),
+            image: &image().with(&Vec::from_iter(before.image().clients().records()), 12).expect("they fit"),
             before: before.image(),
             quorum: before.image().quorum(),
             directories: &[FOLDER],
@@ -299,7 +299,7 @@ mod tests {
         let (checkpoint, log) = handed_back(&before);
         assert_eq!(checkpoint.name, "00000000000000000012-0000000007.checkpoint", "one epoch higher, at the log's end");
         let kafka = log.image();
-        assert_eq!((kafka.kept().quota_count(), kafka.kept().acl_count()), (1, 1));
+        assert_eq!((kafka.clients().quotas.len(), kafka.clients().acls.iter().len()), (1, 1));
         assert!(kafka.topic("deleted here").is_none() && kafka.topic("t").is_some());
         let own = [("remote.storage.enable", "true"), ("retention.ms", "5")].map(|(k, v)| (k.to_owned(), v.to_owned()));
         assert_eq!(configs(kafka, Topic, "t"), own.into());

@@ -94,3 +94,9 @@ pub const FORWARDED_MAX: usize = 4_096;
 /// Appends that wait for the high watermark of one partition. Their clients give up and send again, so that without a controller to
 /// shrink the ISR there would be ever more.
 pub const PENDING_APPENDS_MAX: usize = 100_000;
+
+/// Milliseconds in which a client has to log in: as long as clients wait for one answer by default.
+pub const LOGIN_MS: u64 = 30_000;
+
+/// Shortest time between two logins on one connection, in milliseconds, as in Kafka.
+pub const RELOGIN_MS_MIN: u64 = 1_000;

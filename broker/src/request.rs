@@ -20,6 +20,8 @@ pub struct Header {
     pub correlation_id: i32,
     /// The client's name for itself.
     pub client_id: Option<Arc<str>>,
+    /// How long its answer says that quotas hold the client back, in milliseconds.
+    pub throttle_ms: i32,
 }
 
 /// One request whose header is known.
@@ -62,6 +64,9 @@ pub enum Disconnect {
         /// The version.
         version: i16,
     },
+    /// The client lacks a right, and the answer has no room to say so.
+    #[error("{} is not authorized", .0.name())]
+    Denied(ApiKey),
     /// The answer could not be encoded: a mistake of ours, and the client must not wait for it.
     #[error("the answer cannot be encoded: {0}")]
     Answer(EncodeError),
@@ -82,6 +87,7 @@ impl<C: Chunk> Request<C> {
             version: wire.api_version,
             correlation_id: wire.correlation_id,
             client_id: wire.client_id.as_deref().map(Arc::from),
+            throttle_ms: client.throttle_ms,
         };
         let body = reader.position();
         Ok(Request { origin, header, frame, body, client })

@@ -3,8 +3,10 @@
 //! Keys that other crates act on (threads, sockets, log folders) are read by the `node` crate.
 
 mod cluster;
+mod protection;
 
 pub use cluster::{ClusterSettings, ControllerListener};
+pub use protection::{SecuritySettings, TokenSettings};
 
 use crate::config::LegacyClients;
 use crate::config::Values;
@@ -59,6 +61,8 @@ pub struct BrokerSettings {
     pub log_dirs: Vec<LogDir>,
     /// In the order of `listeners`.
     pub listeners: Vec<ListenerSettings>,
+    /// Who has to prove what, and who may do what.
+    pub security: SecuritySettings,
     /// The port of each core, by listener; empty unless each has its own (`core.endpoints`).
     pub core_ports: Vec<Vec<u16>>,
     /// Every key that was set in the properties file or on the command line, as it was written.
@@ -115,6 +119,7 @@ impl BrokerSettings {
             incarnation: 0,
             cluster_id: None,
             cluster: None,
+            security: SecuritySettings::new(&statics),
             log_dirs: Vec::new(),
             rack: statics.get("broker.rack").cloned(),
             num_partitions: at.number("num.partitions"),
@@ -173,7 +178,9 @@ impl BrokerSettings {
 
     /// The name of the listener that a client reached at `local`.
     pub(crate) fn listener_at(&self, local: SocketAddr) -> &str {
-        self.listeners.iter().find(|listener| listener.took(local, &[])).map_or("", |listener| &listener.name)
+        let ports_of = |at: usize| self.core_ports.get(at).map_or(&[][..], Vec::as_slice);
+        let found = self.listeners.iter().enumerate().find(|(at, listener)| listener.took(local, ports_of(*at)));
+        found.map_or("", |(_, listener)| &listener.name)
     }
 
     /// Host and port that a client which reached us at `local` should be told.

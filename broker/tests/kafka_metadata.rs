@@ -76,7 +76,8 @@ fn what_was_done_on_that_kafka() {
     said(ResourceType::Topic, "plain", &[]);
     said(ResourceType::Broker, "1", &[("log.cleaner.threads", "2")]);
     said(ResourceType::Group, "billing", &[("consumer.session.timeout.ms", "50000")]);
-    assert_eq!((image.kept().acl_count(), image.kept().quota_count(), image.kept().login_count()), (1, 1, 1));
+    let clients = image.clients();
+    assert_eq!((clients.acls.iter().len(), clients.quotas.len(), clients.credentials.len()), (1, 1, 1));
     assert_eq!(image.metadata_version(), 30);
 }
 
@@ -154,7 +155,7 @@ fn our_first_segment_leads_from_any_end_of_its_log_to_what_is_served() {
             log.batches(&first_segment::encode(&log, &target)).expect("it fits");
             let image = log.finish().expect("all is known");
             assert_eq!(served(&image), served(&target), "behind {}", batch.last_offset());
-            assert_eq!((image.quorum().epoch, image.kept()), (batch.leader_epoch() + 1, kafka.image().kept()));
+            assert_eq!((image.quorum().epoch, image.clients()), (batch.leader_epoch() + 1, target.clients()));
         }
     }
     assert!(first_segment::may_go_on(&kafka, 1) && !first_segment::may_go_on(&kafka, 2));

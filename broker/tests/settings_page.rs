@@ -47,12 +47,17 @@ fn tables() -> String {
     );
     section(
         &mut page,
-        "Broker: keys of QUIC",
-        "They count with [`--transport quic`](quic.md#certificates), and are read at the start. Files are PEM, whatever their type says.",
-        &["key", "default", "what it does"],
-        keys()
-            .filter(|key| key.fate == Fate::OverQuic)
-            .map(|key| vec![code(key.name), code(key.default.unwrap_or_default()), key.about.to_owned()]),
+        "Broker: keys that name a Java class",
+        "No class is loaded. What those of Kafka listed here do is [built in](security.md); any other stops the start.",
+        &["key", "what is taken"],
+        keys().filter_map(|key| match key.fate {
+            Fate::BuiltIn(classes) => {
+                let classes =
+                    Vec::from_iter(classes.iter().map(|class| code(class.rsplit('.').next().unwrap_or(class))));
+                Some(vec![code(key.name), if classes.is_empty() { "none".to_owned() } else { classes.join(", ") }])
+            }
+            Fate::Used | Fate::Notice(_) | Fate::Refused(_) => None,
+        }),
     );
     section(
         &mut page,
@@ -87,17 +92,17 @@ fn tables() -> String {
         &["key", "why it has no effect"],
         keys().filter_map(|key| match key.fate {
             Fate::Notice(why) => Some(vec![code(key.name), sentence(why)]),
-            Fate::Used | Fate::OverQuic | Fate::Refused(_) => None,
+            Fate::Used | Fate::BuiltIn(_) | Fate::Refused(_) => None,
         }),
     );
     section(
         &mut page,
         "Broker: keys that are refused",
-        "A start takes the default only. Keys of TLS and SASL are passed over while every listener is plaintext.",
+        "A start takes the default only.",
         &["key", "default", "why another value is refused"],
         keys().filter_map(|key| match key.fate {
             Fate::Refused(why) => Some(vec![code(key.name), code(key.default.unwrap_or_default()), sentence(why)]),
-            Fate::Used | Fate::OverQuic | Fate::Notice(_) => None,
+            Fate::Used | Fate::BuiltIn(_) | Fate::Notice(_) => None,
         }),
     );
     page

@@ -5,7 +5,7 @@
 
 use crate::failure::Outcome;
 use crate::io::{self, Io};
-use crate::{brokers, cluster, configs, console, groups, log_dirs, offsets, records, topics, transactions};
+use crate::{acls, brokers, cluster, configs, console, groups, log_dirs, offsets, records, topics, transactions};
 use clap::{CommandFactory, Parser, Subcommand};
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
@@ -29,9 +29,12 @@ pub enum Applet {
     /// Print the records of topics.
     #[command(name = "kafka-console-consumer", arg_required_else_help = true)]
     ConsoleConsumer(console::kafka_consumer::ConsumerArgs),
-    /// Show and change settings of topics, brokers, loggers, client metrics and groups, as Kafka's tool does.
+    /// Show and change settings of topics, brokers, loggers, client metrics and groups; users and quotas. As Kafka's tool does.
     #[command(name = "kafka-configs", arg_required_else_help = true)]
     Configs(configs::kafka::ConfigsArgs),
+    /// Add, remove and list access rules, as Kafka's tool does.
+    #[command(name = "kafka-acls", arg_required_else_help = true)]
+    Acls(acls::kafka::AclsArgs),
     /// Print offsets of partitions, as Kafka's tool does.
     #[command(name = "kafka-get-offsets")]
     GetOffsets(offsets::kafka::GetOffsetsArgs),
@@ -73,6 +76,7 @@ impl Applet {
             Applet::ConsoleProducer(args) => console::kafka_producer::run(&args, io),
             Applet::ConsoleConsumer(args) => console::kafka_consumer::run(&args, io),
             Applet::Configs(args) => configs::kafka::run(&args, io),
+            Applet::Acls(args) => acls::kafka::run(&args, io),
             Applet::GetOffsets(args) => offsets::kafka::run(&args, io),
             Applet::DeleteRecords(args) => records::kafka::run(&args, io),
             Applet::LogDirs(args) => log_dirs::kafka::run(&args, io),

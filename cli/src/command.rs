@@ -4,7 +4,7 @@ use crate::applet::Applet;
 use crate::failure::Outcome;
 use crate::io::{self, Io};
 use crate::{
-    complete, completions, configs, console, groups, links, log_dirs, manuals, offsets, records, region, topics,
+    acls, complete, completions, configs, console, groups, links, log_dirs, manuals, offsets, records, region, topics,
     transactions,
 };
 use clap::Subcommand;
@@ -23,6 +23,8 @@ pub enum Command {
     Consume(console::ConsumeArgs),
     /// Show and change settings of topics, brokers, loggers, client metrics and groups.
     Configs(configs::ConfigsArgs),
+    /// List, add and remove the rules of who may do what.
+    Acls(acls::AclsArgs),
     /// Print first and last offsets of partitions.
     Offsets(offsets::OffsetsArgs),
     /// Delete records from the front of partitions.
@@ -56,6 +58,7 @@ impl Command {
             Command::Produce(args) => console::produce(&args, io),
             Command::Consume(args) => console::consume(&args, io),
             Command::Configs(args) => configs::run(&args, io),
+            Command::Acls(args) => acls::run(&args, io),
             Command::Offsets(args) => offsets::run(&args, io),
             Command::DeleteRecords(args) => records::run(&args, io),
             Command::LogDirs(args) => log_dirs::run(&args, io),

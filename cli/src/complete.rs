@@ -160,7 +160,7 @@ impl<'p> Line<'p> {
                 .map(|pair| (pair[1].as_str(), follows("entity-name").map(|pair| pair[1].as_str()))),
         };
         match (arg.get_id().as_str(), value) {
-            ("name" | "entity_name", _) => match entity?.0.trim_end_matches('s') {
+            ("name" | "entity-name", _) => match entity?.0.trim_end_matches('s') {
                 "topic" => Some(Live::Topics),
                 "group" => Some(Live::Groups),
                 _ => None,
@@ -183,7 +183,9 @@ fn known(arg: &Arg) -> Vec<String> {
     match arg.get_id().as_str() {
         "compression" | "compression_codec" => words(&["none", "gzip", "snappy", "lz4", "zstd"]),
         "acks" | "request_required_acks" => words(&["all", "1", "0"]),
-        "entity_type" => words(&["topics", "brokers", "broker-loggers", "client-metrics", "groups"]),
+        "entity_type" => {
+            words(&["topics", "brokers", "broker-loggers", "client-metrics", "groups", "users", "clients", "ips"])
+        }
         "with" => words(&["key", "partition", "offset", "timestamp", "headers"]),
         "config" => configs::names::TOPIC.iter().map(|name| format!("{name}=")).collect(),
         "delete_config" => words(configs::names::TOPIC),

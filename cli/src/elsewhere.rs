@@ -25,11 +25,10 @@ const TOOLS: &[(&str, Theirs)] = &[
     ("connect-mirror-maker", Works("copies topics from and to other clusters")),
     ("connect-plugin-path", Works("needs no broker")),
     ("connect-standalone", Works("runs Kafka Connect")),
-    ("kafka-acls", Needs("authorization")),
     ("kafka-client-metrics", Works("`ringlog configs set client-metrics NAME …` does the same")),
     ("kafka-console-share-consumer", Needs("share groups")),
     ("kafka-consumer-perf-test", Works("measures reading")),
-    ("kafka-delegation-tokens", Needs("users and delegation tokens")),
+    ("kafka-delegation-tokens", Works("makes, renews and ends delegation tokens")),
     ("kafka-e2e-latency", Works("measures a record's way through the broker")),
     ("kafka-groups", Works("`ringlog groups list` does the same")),
     ("kafka-jmx", Needs("a JVM with JMX")),
@@ -86,8 +85,8 @@ mod tests {
     #[test]
     fn one_sentence_each() {
         assert_eq!(
-            sentence("kafka-acls", TOOLS[4].1),
-            "kafka-acls needs authorization, which Ringlog does not have yet"
+            sentence("kafka-share-groups", TOOLS[5].1),
+            "kafka-share-groups needs share groups, which Ringlog does not have yet"
         );
         assert!(answer(&["ringlog".into(), "topics".into()]).is_none());
         assert!(answer(&["kafka-topics".into(), "--list".into()]).is_none());

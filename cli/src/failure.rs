@@ -103,7 +103,7 @@ pub fn all(failures: Vec<Failure>) -> Outcome {
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let exit = match &error {
-            Error::Quic(failure) => return failure.clone(),
+            Error::Setup(failure) => return failure.clone(),
             Error::Unreachable(_) | Error::Lost { .. } => Exit::Unreachable,
             Error::Late { .. } => Exit::TimedOut,
             Error::UnknownBroker { .. } => Exit::NotFound,
@@ -112,6 +112,12 @@ impl From<Error> for Failure {
         };
         let failure = Failure::new(exit, error.to_string());
         match error {
+            Error::Unreachable(Unreachable { attempts, .. }) if attempts.iter().any(|(_, cause)| matches!(cause, crate::client::Cause::Security(_))) => {
+                failure.hint("see security.protocol, ssl.* and sasl.* in the file of --command-config, and the broker's log")
+            }
+            Error::Lost { cause, .. } if cause.kind() == io::ErrorKind::UnexpectedEof => {
+                failure.hint("its log says why; if its listener asks for a login, give --command-config a file with security.protocol and sasl.*")
+            }
             Error::Unreachable(Unreachable { named_by_cluster: true, .. }) => failure.hint(
                 "the cluster says that a broker is there (its advertised.listeners): the address must work from this machine",
             ).hint("a cluster without a majority of its controllers goes on naming brokers that have ended: see ringlog cluster status"),

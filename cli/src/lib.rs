@@ -12,6 +12,7 @@
 //! It knows the broker by its protocol only. Deliberately elsewhere: starting a broker, `dump-log` and `verify`, which look at
 //! files, are in `node`, whose binary dispatches to this crate.
 
+pub mod acls;
 pub mod applet;
 pub mod brokers;
 pub mod client;

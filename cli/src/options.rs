@@ -21,7 +21,7 @@ pub struct ClusterArgs {
     /// Addresses to connect to first; quic://HOST:PORT goes over QUIC [default: $KAFKA_BOOTSTRAP_SERVERS, else 127.0.0.1:9092].
     #[arg(help_heading = HEADING, short = 'b', long, value_name = "HOST:PORT,…")]
     pub bootstrap_server: Option<String>,
-    /// A file of client properties (bootstrap.servers, client.id, request.timeout.ms, ssl.* for QUIC, …).
+    /// A file of client properties (bootstrap.servers, client.id, request.timeout.ms, security.protocol, ssl.*, sasl.*, …).
     #[arg(help_heading = HEADING, long, value_name = "FILE")]
     pub command_config: Option<PathBuf>,
     /// Milliseconds to find a broker in, all addresses together [default: 3000].

@@ -8,6 +8,7 @@ use crate::config::{Config, ConfigError, notice};
 use crate::data_dir::{self, NOT_BY_FIRST};
 use crate::driver::{self, Choice, OpenError};
 use crate::endpoints::{self, Bound, EndpointError};
+use crate::first_users;
 use crate::identity::{self, Identity, IdentityError};
 use crate::live::Live;
 use crate::log_dirs::{LogDirsError, Places};
@@ -16,6 +17,7 @@ use crate::machine::Machine;
 use crate::metadata_log;
 use crate::output;
 use crate::quic::{Quic, QuicError};
+use crate::renewal::Renewal;
 use crate::report::Report;
 use crate::service::{self, State};
 use crate::shards::{ShardSettings, Shards, ShardsError};
@@ -77,6 +79,7 @@ fn system(what: &'static str) -> impl FnOnce(io::Error) -> StartError {
 pub fn start(args: &StartArgs) -> Result<(), StartError> {
     let mut config = Config::load(args)?;
     notice::tell(&config.notices);
+    let renewal = Renewal::start(&config.security, &config.statics).map_err(system("start a thread"))?;
     let past = join::wait_for_cluster(&mut config, args.properties.as_deref())?;
     // Blocked before any thread starts, so that only the one that waits for them gets them.
     let signals = Signals::block().map_err(system("block signals"))?;
@@ -136,6 +139,7 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     let mut settings = settings(shards, &config, &machine, &identity, &choice, &places, &sockets)?;
     settings.running = dirs.iter().map(|dir| Arc::clone(&dir.running)).collect();
     settings.live.zookeeper.clone_from(&zookeeper);
+    settings.live.renewal = renewal;
     let durability = durability_line(&config);
     let quic = Quic::prepare(&config, &sockets, &paths, &identity, shards, args.congestion.into())?;
     endpoints::tell_limits(&sockets);
@@ -233,6 +237,11 @@ fn settings(
     broker.legacy_bytes_max = budget.legacy_bytes;
     broker.log_dirs = places.log_dirs();
     broker.cluster.clone_from(&config.cluster);
+    config.security.fill(&mut broker.security);
+    broker.security.first_users =
+        first_users::read(&config.data_dirs).map_err(system("read the users of --add-scram"))?;
+    // The same on all nodes and after a restart, and told to nobody who has not logged in.
+    broker.security.secret = security::Secret(identity.cluster_id.clone().into_bytes());
     broker.loggers = logging::loggers();
     broker.cluster_id = Some(identity.cluster_id.clone());
     broker.incarnation = random_u64().map_err(system("read /dev/urandom"))?;
@@ -269,6 +278,7 @@ fn settings(
         },
         live: live(config)?,
         share_connections: !config.core_endpoints,
+        security: config.security.clone(),
         broker: Arc::new(broker),
     })
 }
@@ -294,7 +304,7 @@ fn live(config: &Config) -> Result<Live, StartError> {
     let share = ConnectionBudget::share(descriptors, config.connections_max, config.connections_per_ip_max);
     tracing::debug!(descriptors, connections = share.max, per_address = share.per_ip_max, "connections are limited");
     let admission = Admission::new(share.max, share.per_ip_max, config.connections_per_ip_overrides.clone());
-    Ok(Live { admission: Arc::new(admission), descriptors, zookeeper: None })
+    Ok(Live { admission: Arc::new(admission), descriptors, zookeeper: None, renewal: None })
 }
 
 /// The broker's default durability, for people.

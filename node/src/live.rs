@@ -1,4 +1,4 @@
-//! What changes at run time outside the shards: bounds of connections and the levels of loggers. The shard of the
+//! What changes at run time outside the shards: bounds of connections, certificates and the levels of loggers. The shard of the
 //! controller says what is to change; the main thread, which is pinned to no core, does it.
 
 use crate::budget::ConnectionBudget;
@@ -31,13 +31,18 @@ pub struct Live {
     pub descriptors: usize,
     /// The thread of `zookeeper.listener`.
     pub zookeeper: Option<Arc<ZooKeeper>>,
+    /// The certificates of listeners with TLS.
+    pub renewal: Option<Arc<crate::renewal::Renewal>>,
 }
 
 impl Live {
     /// Does it.
     pub fn apply(&self, change: &Outside) {
         match change {
-            Outside::Configs(image) => self.limit_connections(image.layers()),
+            Outside::Configs(image) => {
+                self.limit_connections(image.layers());
+                self.renewal.iter().for_each(|renewal| renewal.follow(image.layers()));
+            }
             Outside::Image(image) => self.zookeeper.iter().for_each(|zookeeper| zookeeper.show(image)),
             Outside::Loggers(loggers) => logging::set(loggers),
         }
@@ -70,7 +75,7 @@ mod tests {
     #[test]
     fn bounds_of_connections_follow_the_configuration() {
         let admission = Arc::new(Admission::new(10, 10, HashMap::new()));
-        let live = Live { admission: Arc::clone(&admission), descriptors: 1_000, zookeeper: None };
+        let live = Live { admission: Arc::clone(&admission), descriptors: 1_000, zookeeper: None, renewal: None };
         let config = |key: &str, value: &str| record::config(ResourceType::Broker, "", key, Some(value));
         let records = [
             config("max.connections", "100"),

@@ -20,7 +20,7 @@ pub fn large_frames(transport: &mut dyn Transport, broker: &mut Broker<EngineSto
         if bytes < PLACED_MIN {
             continue;
         }
-        let Some(log) = broker.place_of(&large.topic, large.partition, bytes) else { continue };
+        let Some(log) = broker.place_of(ConnId(conn.0), &large.topic, large.partition, bytes) else { continue };
         // Room for what follows the records too, so that the frame ends with one receive; the log takes only the records.
         if let Some(lease) = broker.store_mut().logs.lease(crate::store::engine_id(log), len - at) {
             marks::reached!("node: a large batch was received in place");

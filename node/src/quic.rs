@@ -154,6 +154,6 @@ fn own_identity(path: &Path, config: &Config) -> Result<Identity, QuicError> {
         identity::replace_with_mode(path, tls::self_signed(&names)?.as_bytes(), 0o600)
             .map_err(|error| QuicError::Write { path: path.to_owned(), error })?;
     }
-    let kept = tls::read_pem(path).and_then(|text| Identity::from_pem(&text, &text));
+    let kept = tls::read_store(path).and_then(|text| Identity::from_pem(&text, &text));
     kept.map_err(|why| QuicError::Kept { path: path.to_owned(), why })
 }

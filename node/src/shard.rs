@@ -153,7 +153,17 @@ impl Shard {
 
     /// Accepts connections of `listener`.
     pub fn listen(&mut self, listener: ListenerId) {
-        self.transports.tcp.listen(listener);
+        self.listen_with(listener, None);
+    }
+
+    /// The same, where they may have to speak TLS.
+    pub fn listen_with(&mut self, listener: ListenerId, tls: Option<security::tls::config::Acceptor>) {
+        self.transports.tcp.listen_with(listener, tls);
+    }
+
+    /// Which one it is.
+    pub fn number(&self) -> usize {
+        usize::from(self.links.me().0)
     }
 
     /// Serves the clients of `quic`, which has all its sockets, unless the shard stops already.
@@ -388,6 +398,7 @@ impl Shard {
             }
             Effect::NoReply { conn, seq } => self.answer(conn, seq, Answer::Silence),
             Effect::Close { conn, seq, reason } => self.answer(conn, seq, Answer::Close(reason)),
+            Effect::Control { conn, control } => self.control(conn, control),
             Effect::Move { conn, to } => self.move_connection(ConnId(conn.0), to),
             Effect::Send { to, msg } => self.links.send(to, msg),
             Effect::ReadDisk { ticket, log, range, may_be_empty } => {

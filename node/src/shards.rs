@@ -61,6 +61,8 @@ pub struct ShardSettings {
     pub live: Live,
     /// Connections go to the shard with fewest, and may move; else each stays where its client put it.
     pub share_connections: bool,
+    /// TLS of listeners and links.
+    pub security: crate::config::protection::Security,
     /// The broker's settings.
     pub broker: Arc<BrokerSettings>,
 }
@@ -447,7 +449,7 @@ impl Member {
         if settings.share_connections {
             shard.share_connections();
         }
-        link_up(&mut shard, &io, usize::from(me.0), controller, linking).map_err(system("listen for other nodes"))?;
+        link_up(&mut shard, &io, &settings, controller, linking).map_err(system("listen for other nodes"))?;
         let failed = if settings.broker.cluster.is_some() { ShardsError::Cluster } else { ShardsError::Metadata };
         let check = |shard: &Shard| shard.failure().map_or(Ok(()), |reason| Err(failed(reason.to_owned())));
         let loaded =
@@ -462,13 +464,14 @@ impl Member {
             if is_settled {
                 let (task_io, dir) = (io.clone(), settings.data_dirs[0].clone());
                 io.spawn(async move { recover::taken_over(&task_io, &dir, &kafka).await });
+                crate::safekeeping::begin(shard.broker().image(), &settings.data_dirs);
                 stages.open();
             }
         }
         if shard.run_until(|_| stages.is_open()) {
-            for listener in sockets.tcp {
+            for (listener, named) in sockets.tcp.into_iter().zip(&settings.broker.listeners) {
                 let id = io.with_driver(|driver| driver.adopt_listener(listener)).map_err(system("listen"))?;
-                shard.listen(id);
+                shard.listen_with(id, settings.security.acceptor(&named.name));
             }
             if let Some((server, number)) = quic {
                 let mut quic = QuicTransport::new(settings.limits, settings.live.admission, &server, number, None);
@@ -486,11 +489,11 @@ impl Member {
     }
 }
 
-/// Gives shard `me` its ways to and from other nodes.
+/// Gives a shard its ways to and from other nodes.
 fn link_up(
     shard: &mut Shard,
     io: &Io,
-    me: usize,
+    settings: &ShardSettings,
     controller: Option<ControllerSockets>,
     linking: Option<Linking>,
 ) -> io::Result<()> {
@@ -502,10 +505,13 @@ fn link_up(
             let socket = (io.with_driver(|driver| driver.adopt_datagrams(socket))?, address);
             quic = Some(ControllerQuic { server: linking.controller.clone(), socket, refusals, seed: None });
         }
-        shard.listen_as_controller(io.with_driver(|driver| driver.adopt_listener(tcp))?, quic);
+        let tls =
+            settings.broker.cluster.as_ref().and_then(|it| settings.security.acceptor(&it.controller_listener_name));
+        shard.listen_as_controller(io.with_driver(|driver| driver.adopt_listener(tcp))?, tls, quic);
     }
     if let Some(linking) = linking {
-        shard.link_over(linking.open(io, me)?);
+        shard.link_over(linking.open(io, shard.number())?);
     }
+    shard.link_with([&settings.security.to_brokers, &settings.security.to_controllers].map(|it| it.tls.clone()));
     Ok(())
 }

@@ -39,6 +39,7 @@ pub struct Writer {
     cuts: Vec<Cut>,
     /// Bytes of all external stretches.
     external_bytes: usize,
+    throttle_ms: Option<i32>,
 }
 
 /// External bytes that belong between two own ones.
@@ -69,6 +70,11 @@ impl Writer {
     #[must_use]
     pub fn from_vec(bytes: Vec<u8>) -> Self {
         Self { bytes, ..Self::default() }
+    }
+
+    /// The answers that are written from now on tell of at least this `ThrottleTimeMs`, where their version has that.
+    pub fn throttle(&mut self, ms: i32) {
+        self.throttle_ms = Some(ms);
     }
 
     /// Bytes written, external ones included.
@@ -175,6 +181,10 @@ pub(crate) trait Sink {
         self.put(&value.to_be_bytes());
     }
     #[inline]
+    fn throttle_time(&mut self, ms: i32) {
+        self.i32(ms);
+    }
+    #[inline]
     fn i64(&mut self, value: i64) {
         self.put(&value.to_be_bytes());
     }
@@ -276,6 +286,11 @@ pub(crate) trait Sink {
 }
 
 impl Sink for Writer {
+    #[inline]
+    fn throttle_time(&mut self, ms: i32) {
+        self.i32(self.throttle_ms.map_or(ms, |least| ms.max(least)));
+    }
+
     #[inline]
     fn put(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);

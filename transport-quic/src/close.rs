@@ -28,7 +28,9 @@ impl CloseCode {
             CloseReason::PeerClosed | CloseReason::Idle { .. } => CloseCode::NoError,
             CloseReason::FrameLength { .. } => CloseCode::FrameLength,
             CloseReason::PeerClosedInFrame { .. } => CloseCode::FrameCut,
-            CloseReason::Slow { .. } | CloseReason::Requested(_) | CloseReason::Io(_) => CloseCode::RequestRefused,
+            CloseReason::Slow { .. } | CloseReason::Requested(_) | CloseReason::Tls(_) | CloseReason::Io(_) => {
+                CloseCode::RequestRefused
+            }
             CloseReason::TooMany { .. } | CloseReason::TooManyFromIp { .. } => CloseCode::TooManyWires,
             CloseReason::Stopping => CloseCode::GoingAway,
         }

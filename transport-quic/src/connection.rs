@@ -18,7 +18,7 @@ use std::net::SocketAddr;
 use std::time::Instant;
 use transport::limits::STALLED_MS;
 use transport::replies::Answer;
-use transport::{CloseReason, ConnId, Event};
+use transport::{CloseReason, ConnId, Control, Event};
 
 /// Where a connection is in its life. What `quinn_proto` knows of that is not repeated here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -276,7 +276,8 @@ impl Connection {
             self.wires.push(None);
         }
         self.wires[index] = Some(Stream::new(conn, on, shared));
-        shared.events.push_back(Event::Opened { conn, peer: self.peer, local: self.local });
+        let subject = crate::tls::subject(self.quic.crypto_session());
+        shared.events.push_back(Event::Opened { conn, peer: self.peer, local: self.local, subject });
     }
 
     fn wire_count(&self) -> usize {
@@ -290,13 +291,26 @@ impl Connection {
 
     /// Notes an answer to a request of one wire.
     pub(crate) fn answer(&mut self, id: ConnId, seq: u64, answer: Answer, shared: &mut Shared) {
-        let peer = self.peer;
         let Some(stream) = self.wire(id).filter(|stream| stream.is_open()) else { return };
         if let Some(reason) = stream.answer(seq, answer, shared) {
-            stream.phase = Phase::LastWords(CloseCode::of(&reason));
-            shared.budget.answered(stream.wire.asked());
-            shared.events.push_back(Event::Closed { conn: id, peer, reason });
+            self.end_behind_answers(id, reason, shared);
         }
+    }
+
+    /// Tells one wire something.
+    pub(crate) fn control(&mut self, id: ConnId, control: Control, shared: &mut Shared) {
+        let Some(stream) = self.wire(id).filter(|stream| stream.is_open()) else { return };
+        match stream.wire.control(control, &shared.limits) {
+            Ok(()) => stream.hand_out(shared),
+            Err(reason) => self.end_behind_answers(id, reason, shared),
+        }
+    }
+
+    fn end_behind_answers(&mut self, id: ConnId, reason: CloseReason, shared: &mut Shared) {
+        let Some(stream) = self.wire(id) else { return };
+        stream.phase = Phase::LastWords(CloseCode::of(&reason));
+        shared.budget.answered(stream.wire.asked());
+        shared.events.push_back(Event::Closed { conn: id, peer: self.peer, reason });
     }
 
     /// Ends a wire now; answers that were not sent are dropped.

@@ -18,7 +18,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 use transport::replies::Answer;
-use transport::{Admission, CloseReason, ConnId, Event, Limits, Tally, Transport};
+use transport::{Admission, CloseReason, ConnId, Control, Event, Limits, Tally, Transport};
 
 /// The transport of one shard. Each wire is a connection to its user.
 ///
@@ -170,6 +170,14 @@ impl Transport for QuicTransport {
         let slot = slot_in(conn);
         if let Some(Some(connection)) = self.connections.get_mut(slot) {
             connection.answer(conn, seq, answer, &mut self.shared);
+            self.mark(slot);
+        }
+    }
+
+    fn control(&mut self, conn: ConnId, control: Control) {
+        let slot = slot_in(conn);
+        if let Some(Some(connection)) = self.connections.get_mut(slot) {
+            connection.control(conn, control, &mut self.shared);
             self.mark(slot);
         }
     }

@@ -3,6 +3,7 @@
 use crate::moving::Moving;
 use engine::io::ConnId as Socket;
 use engine::time::Mono;
+use security::tls::session::ServerSession;
 use std::net::SocketAddr;
 use transport::ConnId;
 use transport::wire::Wire;
@@ -14,10 +15,21 @@ pub(crate) enum Phase {
     Open,
     /// Sends what is due, reads nothing, then ends.
     LastWords,
+    /// Tells the peer of a failure of TLS and sends nothing else, then ends.
+    Alert,
     /// Shut down; waits for its ops to return.
     Ending,
     /// Waits for the socket to be given back.
     Closing,
+}
+
+/// TLS of one connection.
+#[derive(Debug)]
+pub(crate) struct Tls {
+    pub(crate) session: ServerSession,
+    pub(crate) handshake_until: Option<Mono>,
+    /// What has come of the handshake and waits for its turn.
+    pub(crate) unread: Vec<u8>,
 }
 
 /// State of one connection. The transport moves it; nothing in here submits anything.
@@ -29,6 +41,11 @@ pub(crate) struct Conn {
     pub(crate) local: SocketAddr,
     pub(crate) phase: Phase,
     pub(crate) wire: Wire,
+    pub(crate) tls: Option<Box<Tls>>,
+    /// What [`Phase::Alert`] has yet to send.
+    pub(crate) alert: Vec<u8>,
+    /// Bytes of answers in the send under way.
+    pub(crate) sending_bytes: usize,
     pub(crate) recv_pending: bool,
     /// The receive under way is for the head of a large frame.
     pub(crate) awaits_head: bool,
@@ -50,7 +67,7 @@ pub(crate) struct Conn {
 
 impl Conn {
     pub(crate) fn new(id: ConnId, socket: Socket, moving: Moving) -> Conn {
-        let Moving { peer, local, inbound, pace, moved_at } = moving;
+        let Moving { peer, local, inbound, pace, tls, moved_at } = moving;
         Conn {
             id,
             socket,
@@ -58,6 +75,9 @@ impl Conn {
             local,
             phase: Phase::Open,
             wire: Wire::new(inbound, pace),
+            tls,
+            alert: Vec::new(),
+            sending_bytes: 0,
             recv_pending: false,
             awaits_head: false,
             send_pending: false,
@@ -77,6 +97,11 @@ impl Conn {
         let is_stalled = self.recv_pending && self.wire.pace.is_stalled(now);
         let unfinished_bytes = if is_stalled { self.wire.inbound.held_bytes() } else { 0 };
         self.wire.stalled_bytes(now).unwrap_or(unfinished_bytes)
+    }
+
+    /// When its handshake has taken too long. Until that is over, nobody is told of the connection.
+    pub(crate) fn handshake_until(&self) -> Option<Mono> {
+        self.tls.as_ref()?.handshake_until
     }
 
     /// Everything that is known was sent.

@@ -1,9 +1,10 @@
 //! All connections of one shard: accepting and answering in order. Reading while the budget lasts is in `read`, the ways in which a
-//! connection ends are in `end`, those between shards in `moves`.
+//! connection ends are in `end`, those between shards in `moves`, what TLS adds in `tls`.
 
 mod end;
 mod moves;
 mod read;
+mod tls;
 
 use crate::conn::{Conn, Phase};
 use crate::limits::{ACCEPT_RETRY_MS, PLACED_MAX, SEND_BYTES_SOFT, SEND_PIECES_MAX, SLOT_BITS, STALLED_CHECK_MS};
@@ -11,6 +12,7 @@ use crate::moving::{Leaving, Moving};
 use engine::io::{ConnId as Socket, Done, ListenerId, Op, Owner, Token};
 use engine::mem::{Buf, Slice};
 use engine::time::Mono;
+use security::tls::config::Acceptor;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 use std::io;
@@ -18,7 +20,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use transport::inbound::Whole;
 use transport::replies::Answer;
-use transport::{Admission, Budget, CloseReason, ConnId, Event, Limits, Tally, Transport};
+use transport::{Admission, Budget, CloseReason, ConnId, Control, Event, Limits, Tally, Transport};
 
 /// What an op was for; the upper part of its token's payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +52,7 @@ fn kind_and_index(token: Token) -> (Kind, usize) {
 #[derive(Debug)]
 struct Listener {
     id: ListenerId,
+    tls: Option<Acceptor>,
     accept_pending: bool,
     /// Not before this time, after a failure.
     retry_at: Option<Mono>,
@@ -90,6 +93,8 @@ pub struct TcpTransport {
     /// Our number among the shards, where connections may go from one to another.
     me: Option<usize>,
     leaving: VecDeque<Leaving>,
+    /// Connections whose handshake waits for its turn.
+    handshakes: VecDeque<ConnId>,
 }
 
 impl TcpTransport {
@@ -119,12 +124,18 @@ impl TcpTransport {
             tally: Tally::default(),
             me: None,
             leaving: VecDeque::new(),
+            handshakes: VecDeque::new(),
         }
     }
 
     /// Accepts connections of `listener` from now on.
     pub fn listen(&mut self, listener: ListenerId) {
-        self.listeners.push(Listener { id: listener, accept_pending: false, retry_at: None });
+        self.listen_with(listener, None);
+    }
+
+    /// The same, where they may have to speak TLS.
+    pub fn listen_with(&mut self, listener: ListenerId, tls: Option<Acceptor>) {
+        self.listeners.push(Listener { id: listener, tls, accept_pending: false, retry_at: None });
         self.accept(self.listeners.len() - 1);
     }
 
@@ -146,7 +157,7 @@ impl Transport for TcpTransport {
         match (kind, done.op) {
             (Kind::Accept, Op::Accept { peer, local, .. }) => self.accepted(index, done.result, peer, local, now),
             (Kind::Recv, Op::Recv { into, .. }) => self.received(index, done.result, into, now),
-            (Kind::Send, Op::Send { bufs, .. }) => self.sent(index, done.result, &bufs, now),
+            (Kind::Send, _) => self.sent(index, done.result, now),
             (Kind::Shutdown, _) => self.was_shut_down(index),
             (Kind::Close, _) => self.closed(index),
             (Kind::Refuse | Kind::Cancel, _) => {}
@@ -159,7 +170,8 @@ impl Transport for TcpTransport {
 
     fn next_deadline(&self) -> Option<Mono> {
         let first = |heap: &BinaryHeap<Reverse<(Mono, ConnId)>>| heap.peek().map(|Reverse((at, _))| *at);
-        let checks = [first(&self.idle), first(&self.timed), self.stalled_check_at];
+        let is_due = !self.handshakes.is_empty() || !self.events.is_empty();
+        let checks = [first(&self.idle), first(&self.timed), self.stalled_check_at, is_due.then_some(self.now)];
         self.listeners.iter().map(|listener| listener.retry_at).chain(checks).flatten().min()
     }
 
@@ -186,6 +198,7 @@ impl Transport for TcpTransport {
         if self.stalled_check_at.is_some_and(|at| at <= now) {
             self.end_stalled(now);
         }
+        self.next_handshake(now);
     }
 
     fn poll_event(&mut self) -> Option<Event> {
@@ -201,10 +214,17 @@ impl Transport for TcpTransport {
         self.budget.answered(1);
         self.budget.account(before, conn.wire.cost_bytes());
         if let Some(reason) = close {
-            conn.phase = Phase::LastWords;
-            self.budget.answered(conn.wire.asked());
-            let (conn, peer) = (conn.id, conn.peer);
-            self.events.push_back(Event::Closed { conn, peer, reason: CloseReason::Requested(reason) });
+            self.report_end(slot, CloseReason::Requested(reason), Phase::LastWords);
+        }
+        self.mark(slot);
+    }
+
+    fn control(&mut self, id: ConnId, control: Control) {
+        let Some(slot) = self.slot_of(id) else { return };
+        let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return };
+        match conn.wire.control(control, &self.limits) {
+            Ok(()) => self.hand_out(slot),
+            Err(reason) => self.report_end(slot, reason, Phase::LastWords),
         }
         self.mark(slot);
     }
@@ -299,7 +319,7 @@ impl TcpTransport {
         self.listeners[index].accept_pending = false;
         match result {
             Ok(socket) => {
-                self.open(Socket(socket), peer, local, now);
+                self.open(index, Socket(socket), peer, local, now);
                 self.accept(index);
             }
             Err(_) if self.is_stopping => {}
@@ -311,7 +331,14 @@ impl TcpTransport {
         }
     }
 
-    fn open(&mut self, socket: Socket, peer: Option<SocketAddr>, local: Option<SocketAddr>, now: Mono) {
+    fn open(
+        &mut self,
+        listener: usize,
+        socket: Socket,
+        peer: Option<SocketAddr>,
+        local: Option<SocketAddr>,
+        now: Mono,
+    ) {
         let (Some(peer), Some(local), false) = (peer, local, self.is_stopping) else {
             return self.refuse(socket);
         };
@@ -319,7 +346,7 @@ impl TcpTransport {
             self.events.push_back(Event::Refused { peer, reason });
             return self.refuse(socket);
         }
-        let moving = Moving::fresh(peer, local, &self.limits, now);
+        let moving = Moving::fresh(peer, local, self.listeners[listener].tls.as_ref(), &self.limits, now);
         if let Some(me) = self.me
             && let to = self.admission.deal(me)
             && to != me
@@ -327,8 +354,11 @@ impl TcpTransport {
             self.tally.moved_away += 1;
             return self.leaving.push_back(Leaving { to, conn: None, socket, moving });
         }
+        let is_handshaking = moving.is_handshaking();
         let conn = self.enter(socket, moving, now);
-        self.events.push_back(Event::Opened { conn, peer, local });
+        if !is_handshaking {
+            self.events.push_back(Event::Opened { conn, peer, local, subject: None });
+        }
     }
 
     /// Gives a connection a slot.
@@ -342,10 +372,9 @@ impl TcpTransport {
         self.opened += 1;
         let mut conn = Conn::new(id, socket, moving);
         self.budget.account(0, conn.wire.cost_bytes());
-        conn.is_timed = conn.wire.pace.begun_at().is_some();
-        if conn.is_timed {
-            self.timed.push(Reverse((conn.wire.pace.deadline(), id)));
-        }
+        let due = conn.handshake_until().or(conn.wire.pace.begun_at().map(|_| conn.wire.pace.deadline()));
+        conn.is_timed = due.is_some();
+        self.timed.extend(due.map(|at| Reverse((at, id))));
         self.conns[slot] = Some(conn);
         if let Some(ms) = self.limits.idle_ms {
             self.idle.push(Reverse((now.plus_millis(ms), id)));
@@ -358,10 +387,10 @@ impl TcpTransport {
         self.ops.push_back((token(Kind::Refuse, 0), Op::CloseConn { conn: socket }));
     }
 
-    fn sent(&mut self, slot: usize, result: io::Result<u32>, bufs: &[Slice], now: Mono) {
+    fn sent(&mut self, slot: usize, result: io::Result<u32>, now: Mono) {
         let Some(conn) = self.conns[slot].as_mut() else { unreachable!("a connection outlives its ops") };
         conn.send_pending = false;
-        let bytes = bufs.iter().map(|part| part.len()).sum();
+        let bytes = std::mem::take(&mut conn.sending_bytes);
         if matches!(conn.phase, Phase::Open | Phase::LastWords) {
             conn.wire.sent(bytes);
             conn.moved_at = now;
@@ -378,12 +407,24 @@ impl TcpTransport {
     fn advance(&mut self, slot: usize) {
         let Some(conn) = self.conns[slot].as_mut() else { return };
         conn.is_dirty = false;
-        if matches!(conn.phase, Phase::Open | Phase::LastWords) && !conn.send_pending {
-            let bufs = conn.wire.next_send(SEND_PIECES_MAX, SEND_BYTES_SOFT);
+        if !conn.send_pending {
+            let bufs = match conn.phase {
+                Phase::Open | Phase::LastWords if conn.tls.is_some() => match tls::seal(conn) {
+                    Ok(bufs) => bufs,
+                    Err(reason) => return self.end(slot, reason),
+                },
+                Phase::Open | Phase::LastWords => {
+                    let bufs = conn.wire.next_send(SEND_PIECES_MAX, SEND_BYTES_SOFT);
+                    conn.sending_bytes = bufs.iter().map(|part| part.len()).sum();
+                    bufs
+                }
+                Phase::Alert if !conn.alert.is_empty() => vec![Slice::from(std::mem::take(&mut conn.alert))],
+                Phase::Alert | Phase::Ending | Phase::Closing => Vec::new(),
+            };
             if !bufs.is_empty() {
                 conn.send_pending = true;
                 self.tally.sends += 1;
-                self.tally.sent_bytes += bufs.iter().map(|part| part.len() as u64).sum::<u64>();
+                self.tally.sent_bytes += conn.sending_bytes as u64;
                 self.ops.push_back((token(Kind::Send, slot), Op::Send { conn: conn.socket, bufs }));
             }
         }
@@ -392,11 +433,12 @@ impl TcpTransport {
             Phase::Open if let Some(to) = conn.moves_to.filter(|_| !self.is_stopping) => self.depart(slot, to),
             Phase::Open if !conn.recv_pending && !self.is_stopping => self.read(slot),
             Phase::LastWords if conn.is_flushed() => self.shut_down(slot),
+            Phase::Alert if !conn.send_pending => self.shut_down(slot),
             Phase::Ending if conn.is_idle_in_kernel() => {
                 conn.phase = Phase::Closing;
                 self.ops.push_back((token(Kind::Close, slot), Op::CloseConn { conn: conn.socket }));
             }
-            Phase::Open | Phase::LastWords | Phase::Ending | Phase::Closing => {}
+            Phase::Open | Phase::LastWords | Phase::Alert | Phase::Ending | Phase::Closing => {}
         }
     }
 

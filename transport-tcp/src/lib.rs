@@ -1,4 +1,4 @@
-//! Kafka's framing over TCP: length-prefixed frames in, frames out in the order they were asked for.
+//! Kafka's framing over TCP, with or without TLS: length-prefixed frames in, frames out in the order they were asked for.
 //!
 //! [`TcpTransport`] is a machine without I/O: sockets are the engine's ops, which it hands out by
 //! [`TcpTransport::poll_op`] and takes back in [`TcpTransport::handle`]. It knows nothing of what a frame means; requests

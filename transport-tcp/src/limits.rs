@@ -27,3 +27,9 @@ pub(crate) const TIMES_KEPT: usize = 1024;
 
 /// Bits of a connection id that name its slot; the rest counts connections.
 pub(crate) const SLOT_BITS: u32 = 24;
+
+/// Longest handshake of TLS, in milliseconds.
+pub(crate) const HANDSHAKE_MS: u64 = 10_000;
+
+/// As [`SEND_BYTES_SOFT`] with TLS, where a send is a copy: what is encrypted should still be in the cache when it is sent.
+pub(crate) const SEAL_BYTES_SOFT: usize = 512 << 10;

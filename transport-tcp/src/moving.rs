@@ -5,9 +5,11 @@
 //!  move_to ─► stop reading ─► cancel the receive ─► answers sent ─► Leaving ══ mail ══► adopt ─► read on
 //! ```
 
-use crate::conn::Conn;
+use crate::conn::{Conn, Tls};
+use crate::limits::HANDSHAKE_MS;
 use engine::io::ConnId as Socket;
 use engine::time::Mono;
+use security::tls::config::Acceptor;
 use std::net::SocketAddr;
 use transport::Limits;
 use transport::inbound::Inbound;
@@ -23,6 +25,7 @@ pub struct Moving {
     pub local: SocketAddr,
     pub(crate) inbound: Inbound,
     pub(crate) pace: Pace,
+    pub(crate) tls: Option<Box<Tls>>,
     pub(crate) moved_at: Mono,
 }
 
@@ -41,13 +44,26 @@ pub struct Leaving {
 
 impl Moving {
     /// A connection that was accepted just now.
-    pub(crate) fn fresh(peer: SocketAddr, local: SocketAddr, limits: &Limits, now: Mono) -> Moving {
-        Moving { peer, local, inbound: Inbound::new(limits.frame_bytes_max), pace: Pace::default(), moved_at: now }
+    pub(crate) fn fresh(
+        peer: SocketAddr,
+        local: SocketAddr,
+        tls: Option<&Acceptor>,
+        limits: &Limits,
+        now: Mono,
+    ) -> Moving {
+        let handshake_until = Some(now.plus_millis(HANDSHAKE_MS));
+        let tls = tls.map(|tls| Box::new(Tls { session: tls.begin(), handshake_until, unread: Vec::new() }));
+        Moving { peer, local, inbound: Inbound::new(limits.frame_bytes_max), pace: Pace::default(), tls, moved_at: now }
+    }
+
+    /// Whether the transport that adopts it is yet to report it as opened.
+    pub fn is_handshaking(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.handshake_until.is_some())
     }
 
     /// What is left of a connection that is quiet.
     pub(crate) fn of(conn: Conn) -> Moving {
-        let Conn { peer, local, wire: Wire { inbound, pace, .. }, moved_at, .. } = conn;
-        Moving { peer, local, inbound, pace, moved_at }
+        let Conn { peer, local, wire: Wire { inbound, pace, .. }, tls, moved_at, .. } = conn;
+        Moving { peer, local, inbound, pace, tls, moved_at }
     }
 }

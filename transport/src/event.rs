@@ -12,7 +12,7 @@ pub struct ConnId(pub u64);
 /// Something that happened on a socket.
 #[derive(Debug)]
 pub enum Event {
-    /// A connection was accepted.
+    /// A connection was accepted, and its handshake is over.
     Opened {
         /// Its id.
         conn: ConnId,
@@ -20,6 +20,8 @@ pub enum Event {
         peer: SocketAddr,
         /// Our address as the peer reached it.
         local: SocketAddr,
+        /// Of the certificate that the peer has proven to own.
+        subject: Option<String>,
     },
     /// One whole frame arrived. It wants exactly one of `reply`, `no_reply` or `close`.
     Frame {
@@ -104,6 +106,9 @@ pub enum CloseReason {
     /// The user of the transport asked for it.
     #[error("{0}")]
     Requested(String),
+    /// Its handshake, or a record.
+    #[error("{0}")]
+    Tls(String),
     /// The socket failed.
     #[error("the connection failed: {0}")]
     Io(io::Error),

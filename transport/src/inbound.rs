@@ -99,6 +99,17 @@ impl Inbound {
         Inbound { state, head, was_offered, earned: 0, head_len: HEAD_MAX, moved_bytes: 0, frame_bytes_max }
     }
 
+    /// No frame may be longer than this from now on. Fails if one has begun that is.
+    pub fn limit(&mut self, max: usize) -> Result<(), CloseReason> {
+        self.frame_bytes_max = max;
+        match self.progress() {
+            (_, len) if self.is_in_body() && len > max => {
+                Err(CloseReason::FrameLength { len: len as i32, max, guess: Sniffed::Unknown })
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Bytes that were moved from where they were received to a place of their frame's own, ever.
     pub fn moved_bytes(&self) -> u64 {
         self.moved_bytes

@@ -26,4 +26,4 @@ pub use event::{CloseReason, ConnId, Event};
 pub use limits::Limits;
 pub use sniff::Sniffed;
 pub use tally::Tally;
-pub use transport::Transport;
+pub use transport::{Control, Transport};

@@ -7,6 +7,17 @@ use engine::io::{Done, Op, Token};
 use engine::mem::{Buf, Slice};
 use engine::time::Mono;
 
+/// What a wire is told apart from any request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Control {
+    /// While on, it is not read and no frame of it is handed out.
+    Mute(bool),
+    /// A longer frame ends it, be it one that has begun; `None` is the transport's own limit.
+    FrameBytesMax(Option<usize>),
+    /// It ends for this reason, behind the answers whose turn has come.
+    End(String),
+}
+
 /// The wires of one shard over one protocol: a machine without I/O, whose sockets are the engine's ops.
 ///
 /// Calling order in a turn: [`handle`](Self::handle) for every completion of its ops, [`tick`](Self::tick), so that what is
@@ -43,6 +54,9 @@ pub trait Transport {
     fn close(&mut self, conn: ConnId, seq: u64, reason: String) {
         self.answer(conn, seq, Answer::Close(reason));
     }
+
+    /// Tells a wire something; one that has ended hears nothing.
+    fn control(&mut self, conn: ConnId, control: Control);
 
     /// The next wire on which a large frame has begun. Its rest goes into the transport's memory unless [`place`](Self::place) says
     /// better before the next [`poll_op`](Self::poll_op).

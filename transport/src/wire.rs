@@ -11,6 +11,7 @@ use crate::limits::{EARNED_AT, Limits, STALLED_MS};
 use crate::pace::Pace;
 use crate::replies::{Answer, Replies};
 use crate::tally::Tally;
+use crate::transport::Control;
 use engine::mem::Slice;
 use engine::time::Mono;
 use std::collections::VecDeque;
@@ -45,6 +46,7 @@ pub struct Wire {
     held_back_bytes: usize,
     /// When it was first seen that the peer takes nothing of the present answers.
     stalled_since: Option<Mono>,
+    is_muted: bool,
 }
 
 impl Wire {
@@ -60,7 +62,18 @@ impl Wire {
             unsent_bytes: 0,
             held_back_bytes: 0,
             stalled_since: None,
+            is_muted: false,
         }
+    }
+
+    /// Follows `control`. Fails with the reason for which the wire is to end, behind what is due.
+    pub fn control(&mut self, control: Control, limits: &Limits) -> Result<(), CloseReason> {
+        match control {
+            Control::Mute(on) => self.is_muted = on,
+            Control::FrameBytesMax(max) => self.inbound.limit(max.unwrap_or(usize::MAX).min(limits.frame_bytes_max))?,
+            Control::End(reason) => return Err(CloseReason::Requested(reason)),
+        }
+        Ok(())
     }
 
     /// What it takes of the shard's budget, in bytes.
@@ -70,7 +83,8 @@ impl Wire {
 
     /// Its own limits leave room for another request.
     pub fn is_within(&self, limits: &Limits) -> bool {
-        self.replies.len() < limits.requests_in_flight_max
+        !self.is_muted
+            && self.replies.len() < limits.requests_in_flight_max
             && self.replies.waiting_bytes() < limits.unanswered_bytes_max
             && self.held_back_bytes + self.unsent_bytes < limits.unsent_bytes_max
     }
@@ -111,7 +125,7 @@ impl Wire {
 
     /// The next frame to be worked on, if there is one and its answer may be made now.
     pub fn next_frame(&mut self, limits: &Limits) -> Option<(u64, Whole)> {
-        let (seq, frame) = self.held.front()?;
+        let (seq, frame) = self.held.front().filter(|_| !self.is_muted)?;
         if matches!(frame, Whole::Frame(frame) if (limits.is_large_ask)(frame)) {
             if self.large != Large::Free {
                 let may_overtake = |it: &Whole| matches!(it, Whole::Frame(frame) if (limits.may_overtake)(frame));

@@ -492,6 +492,9 @@ fn write_value(scope: Scope<'_>, f: &Field) -> String {
     if f.ty == Type::Records {
         return format!("s.records(&self.{name}, {flexible})?;");
     }
+    if name == "throttle_time_ms" {
+        return format!("s.throttle_time(self.{name});");
+    }
     let Some(nullable) = f.nullable else { return write_bare(&f.ty, &format!("self.{name}"), false, flexible) };
     let null = match f.ty {
         Type::String => format!("s.null_string({flexible})"),

@@ -1,10 +1,10 @@
 //! What AlterConfigs (33) and IncrementalAlterConfigs (44) have in common: which resources a request names, and what becomes of
 //! each of them. What an alteration comes to is planned by the [controller](crate::controller::plan).
 
+use super::answer::Planning;
 use crate::config::Values;
 use crate::config::alter::{Operation, Step};
 use crate::config::resource::ResourceType;
-use crate::controller::Controller;
 use crate::controller::plan::{How, Plan, Rejection, Target};
 use crate::loggers::{LoggerError, Loggers};
 use crate::settings::BrokerSettings;
@@ -63,13 +63,13 @@ pub(crate) struct Planned {
 }
 
 /// Plans all resources of a request. Those that are refused leave the others alone.
-pub(crate) fn plan(controller: &Controller, loggers: &Loggers, asked: &[Asked<'_>], mode: Mode) -> Planned {
-    let mut plan = controller.plan();
-    let mut loggers = loggers.clone();
+pub(crate) fn plan(planning: &Planning<'_>, asked: &[Asked<'_>], mode: Mode) -> Planned {
+    let (mut plan, mut loggers) = (planning.controller.plan(), planning.loggers.clone());
     let mut times: BTreeMap<(i8, &str), usize> = BTreeMap::new();
     asked.iter().for_each(|resource| *times.entry((resource.kind, resource.name)).or_default() += 1);
     let outcomes = asked.iter().map(|resource| {
         let result = match times.get(&(resource.kind, resource.name)) {
+            Some(1) if let Err(code) = planning.access.configs(resource.kind, resource.name) => Err(code.into()),
             Some(1) if resource.kind == ResourceType::BrokerLogger as i8 && mode == Mode::Incremental => {
                 alter_loggers(plan.image().settings(), &loggers, resource).map(|next| loggers = next)
             }

@@ -1,5 +1,7 @@
 //! Requests that the controller serves: what each comes to, and its answer, which waits until the change is done.
 
+use crate::Now;
+use crate::access::Access;
 use crate::controller::Controller;
 use crate::controller::plan::{Plan, Rejection};
 use crate::loggers::Loggers;
@@ -15,7 +17,9 @@ pub(crate) struct Planning<'a> {
     pub(crate) controller: &'a mut Controller,
     /// The levels of this node's loggers, which no record has.
     pub(crate) loggers: &'a mut Loggers,
-    pub(crate) now_ms: u64,
+    /// By the newest metadata, with the changes that are under way.
+    pub(crate) access: Access<'a>,
+    pub(crate) now: Now,
 }
 
 /// What a request comes to.
@@ -64,6 +68,13 @@ answers! {
     CreatePartitions CreatePartitionsResponse<'static>,
     AlterConfigs AlterConfigsResponse<'static>,
     IncrementalAlterConfigs IncrementalAlterConfigsResponse<'static>,
+    CreateAcls CreateAclsResponse<'static>,
+    DeleteAcls DeleteAclsResponse<'static>,
+    AlterClientQuotas AlterClientQuotasResponse<'static>,
+    AlterUserScramCredentials AlterUserScramCredentialsResponse<'static>,
+    CreateDelegationToken CreateDelegationTokenResponse<'static>,
+    RenewDelegationToken RenewDelegationTokenResponse,
+    ExpireDelegationToken ExpireDelegationTokenResponse,
     ElectLeaders ElectLeadersResponse<'static>,
     AlterPartitionReassignments AlterPartitionReassignmentsResponse<'static>,
     ListPartitionReassignments ListPartitionReassignmentsResponse<'static>,
@@ -78,11 +89,12 @@ answers! {
 }
 
 impl Answer {
-    /// The change failed: everything that would have succeeded did not, and where there was no controller nothing else is sure either.
+    /// The change failed: everything that would have succeeded did not, and without a controller or the right nothing else is told either.
     pub(crate) fn fail(&mut self, why: &Rejection) {
         let error_code = why.code.code();
+        let is_denied = why.code == ErrorCode::ClusterAuthorizationFailed;
         let fail = |code: &mut i16, message: &mut Option<Str<'static>>| {
-            if *code == ErrorCode::None.code() || why.code == ErrorCode::NotController {
+            if *code == ErrorCode::None.code() || why.code == ErrorCode::NotController || is_denied {
                 (*code, *message) = (error_code, Some(why.message.clone().into()));
             }
         };
@@ -97,7 +109,20 @@ impl Answer {
             Self::CreatePartitions(answer) => each!(&mut answer.results),
             Self::AlterConfigs(answer) => each!(&mut answer.responses),
             Self::IncrementalAlterConfigs(answer) => each!(&mut answer.responses),
+            Self::CreateAcls(answer) => each!(&mut answer.results),
+            Self::DeleteAcls(answer) => {
+                answer.filter_results.iter_mut().for_each(|it| it.matching_acls.clear());
+                each!(&mut answer.filter_results);
+            }
+            Self::AlterClientQuotas(answer) => each!(&mut answer.entries),
+            Self::AlterUserScramCredentials(answer) => each!(&mut answer.results),
+            Self::CreateDelegationToken(answer) => {
+                *answer = CreateDelegationTokenResponse { error_code, ..Default::default() }
+            }
+            Self::RenewDelegationToken(answer) => answer.error_code = error_code,
+            Self::ExpireDelegationToken(answer) => answer.error_code = error_code,
             Self::ElectLeaders(answer) => {
+                answer.error_code = if is_denied { error_code } else { answer.error_code };
                 each!(answer.replica_election_results.iter_mut().flat_map(|topic| &mut topic.partition_result));
             }
             Self::AlterPartitionReassignments(answer) => {
@@ -105,7 +130,10 @@ impl Answer {
                 each!([answer]);
             }
             Self::ListPartitionReassignments(answer) => each!([answer]),
-            Self::UpdateFeatures(answer) => each!([answer]),
+            Self::UpdateFeatures(answer) => {
+                answer.results.retain(|_| !is_denied);
+                each!([answer]);
+            }
             Self::UnregisterBroker(answer) => each!([answer]),
             Self::ControllerRegistration(answer) => each!([answer]),
             Self::AlterPartition(answer) => *answer = AlterPartitionResponse { error_code, ..Default::default() },

@@ -69,3 +69,8 @@ impl<'a> Sender<'a> {
         }
     }
 }
+
+/// Whether a follower asks, or an observer in another region.
+pub(crate) fn is_of_a_node(body: &FetchRequest<'_>, version: i16) -> bool {
+    matches!(Sender::of(body, version), Sender::Replica { .. } | Sender::Observer)
+}

@@ -37,7 +37,8 @@ use crate::request::{Disconnect, Request};
 use crate::serve::effects::Effect;
 use crate::serve::gather::{AskedTopic, Gather, GatherKind, Parts};
 use crate::store::{Chunk, LogId};
-use crate::{Broker, Store};
+use crate::{Broker, Client, Store};
+use protocol::batch::iter_batches;
 use protocol::large_produce::TopicRef;
 use protocol::messages::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData, PartitionProduceResponse,
@@ -77,10 +78,17 @@ pub(crate) fn handle_split<S: Store>(
 
 /// Where a large batch would be appended: None unless the partition is on this shard and takes batches as they come, now.
 /// A promise of nothing.
-pub(crate) fn place_of<S: Store>(broker: &Broker<S>, topic: &TopicRef<'_>, index: i32, bytes: usize) -> Option<LogId> {
+pub(crate) fn place_of<S: Store>(
+    broker: &Broker<S>,
+    client: &Client,
+    topic: &TopicRef<'_>,
+    index: i32,
+    bytes: usize,
+) -> Option<LogId> {
+    let access = broker.access_of(client, ApiKey::Produce).quietly();
     let topic = match topic {
-        TopicRef::Name(name) => broker.topic_by_name(name),
-        TopicRef::Id(id) => broker.topic_by_id(*id),
+        TopicRef::Name(name) => access.topic(name),
+        TopicRef::Id(id) => access.topic_by_id(*id),
     };
     let topic = topic.ok().filter(|topic| !topic.internal)?;
     let (owner, key) = broker.locate(&topic, index).ok()?;
@@ -93,8 +101,22 @@ fn produce<S: Store>(
     mut apart: Option<S::Chunk>,
 ) -> Result<(), Disconnect> {
     let body = request.body(ProduceRequest::decode)?;
-    let refused = (!(-1..=1).contains(&body.acks)).then(|| ErrorCode::InvalidRequiredAcks.into());
-    let enlisting = body.transactional_id.as_ref().map(|id| broker.enlisting(id, request.header.version >= ADDS_SINCE));
+    let is_transactional = || {
+        let sets =
+            body.topic_data.iter().flat_map(|topic| &topic.partition_data).map(|data| records_of(&request.frame, data));
+        sets.chain(apart.clone()).any(|set| iter_batches(&set).flatten().any(|batch| batch.is_transactional()))
+    };
+    let access = broker.access(request);
+    // Without the id, a batch of a transaction is refused by its partition too.
+    let id = body.transactional_id.as_deref().filter(|id| access.quietly().transactional_id(id).is_ok());
+    let denial = body
+        .transactional_id
+        .as_deref()
+        .filter(|_| id.is_none() && is_transactional())
+        .and_then(|id| access.transactional_id(id).err());
+    let refused =
+        denial.or((!(-1..=1).contains(&body.acks)).then_some(ErrorCode::InvalidRequiredAcks)).map(Failure::from);
+    let enlisting = id.map(|id| broker.enlisting(id, request.header.version >= ADDS_SINCE));
     let mut parts = Parts::new();
     for data in &body.topic_data {
         let terms = Terms { refused: refused.as_ref(), acks: body.acks, enlisting: enlisting.as_ref() };
@@ -125,7 +147,8 @@ fn add_topic<S: Store>(
 ) {
     let by_id = request.header.version >= 13;
     let id = data.topic_id;
-    let topic = if by_id { broker.topic_by_id(id) } else { broker.topic_by_name(&data.name) };
+    let access = broker.access(request);
+    let topic = if by_id { access.topic_by_id(id) } else { access.topic(&data.name) };
     let topic = topic.and_then(|topic| writable(topic, request));
     let name = match &topic {
         Ok(topic) => Arc::clone(&topic.name),

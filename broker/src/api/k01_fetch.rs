@@ -14,7 +14,7 @@
 //! | OFFSET_OUT_OF_RANGE | below the log's start or above its end |
 //! | FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH | the client's epoch is older or newer than ours |
 //! | CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR | what the disk has is damaged, or cannot be read |
-//! | TOPIC_AUTHORIZATION_FAILED | a follower's fetch (replica id 0 and above) at a node that is alone |
+//! | TOPIC_AUTHORIZATION_FAILED | without the right; a follower's fetch (replica id 0 and above) at a node that is alone |
 //! | NOT_LEADER_OR_FOLLOWER | another broker has to be asked; or a follower has an old broker epoch |
 //!
 //! KIPs: 74 (limits), 227, 320 (epochs), 392 (nearest replica), 516 (topic ids), 595 (diverging epoch).
@@ -26,7 +26,7 @@
 //! A reader of committed records gets nothing from the last stable offset on, and is told which of its records were aborted.
 //!
 //! Deviations: Batches are never cut at a limit, they are left out. With several shards each may read up to the limit; what
-//! does not fit the answer is left for the next fetch.
+//! does not fit the answer is left for the next fetch. A consumer beyond its quota gets its records and then waits; Kafka answers without them.
 
 use super::fetchers::Sender;
 use crate::connections::sessions::{FINAL_EPOCH, INITIAL_EPOCH, News, Place, Told, TopicRef, Want};
@@ -37,11 +37,11 @@ use crate::partition::restore::restore;
 use crate::replication::session::end_of;
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::gather::{Gather, GatherKind, Parts};
-use crate::{Broker, Chunk, Origin, Store};
+use crate::{Broker, Chunk, Client, Origin, Store};
 use protocol::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
 };
-use protocol::{ErrorCode, Records, Uuid};
+use protocol::{ApiKey, ErrorCode, Records, Uuid};
 use std::sync::Arc;
 
 /// From this version on topics are named by id.
@@ -89,7 +89,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let by_id = request.header.version >= IDS_SINCE;
     let sender = Sender::of(&body, request.header.version);
     let is_replica = matches!(sender, Sender::Replica { .. } | Sender::Observer);
-    let planned = if is_replica && broker.image.is_alone() {
+    let planned = if is_replica && (broker.image.is_alone() || broker.access(request).as_node().cluster().is_err()) {
         Ok((SessionUse::None, wants(&body, by_id)))
     } else {
         plan(broker, &body, by_id)
@@ -102,6 +102,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         }
     };
     let bytes_max = body.max_bytes.min(broker.settings.fetch_max_bytes).max(0).unsigned_abs() as usize;
+    let bytes_max = if is_replica { bytes_max } else { bytes_max.min(broker.fetch_bytes_max(request.origin.conn)) };
     let follower = broker.connections.by_id.get(&request.origin.conn).filter(|_| is_replica);
     let waits =
         body.max_wait_ms > 0 && follower.is_none_or(|it| it.follower_wait.allows(request.origin.seq, body.continues));
@@ -118,7 +119,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         skips_left: SKIPS_MAX,
         is_replica,
     };
-    let parts = ask(broker, &mut wait, request.header.version, sender);
+    let parts = ask(broker, &request.client, &mut wait, request.header.version, sender);
     let deadline_ms = waits.then(|| broker.now.mono_ms + u64::from(body.max_wait_ms.unsigned_abs()));
     let gather = broker.gather(request.origin, &request.header, deadline_ms, parts, GatherKind::Fetch(wait));
     if is_replica && let Some(conn) = broker.connections.by_id.get_mut(&request.origin.conn) {
@@ -193,7 +194,16 @@ fn wants(body: &FetchRequest<'_>, by_id: bool) -> Vec<(Place, Want)> {
 }
 
 /// The parts of a fetch, in order; consecutive partitions of one topic share its entry in the answer.
-fn ask<S: Store>(broker: &Broker<S>, wait: &mut FetchWait, version: i16, sender: Sender<'_>) -> Parts<S::Chunk> {
+fn ask<S: Store>(
+    broker: &Broker<S>,
+    client: &Client,
+    wait: &mut FetchWait,
+    version: i16,
+    sender: Sender<'_>,
+) -> Parts<S::Chunk> {
+    let access = broker.access_of(client, ApiKey::Fetch);
+    let access = if wait.is_replica { access.as_node() } else { access };
+    let is_refused = wait.is_replica && (broker.image.is_alone() || access.quietly().cluster().is_err());
     let mut parts = Parts::new();
     let mut last: Option<&TopicRef> = None;
     let mut topic = Err(ErrorCode::UnknownTopicOrPartition);
@@ -201,8 +211,8 @@ fn ask<S: Store>(broker: &Broker<S>, wait: &mut FetchWait, version: i16, sender:
         if last != Some(name) {
             last = Some(name);
             topic = match name {
-                TopicRef::Name(name) => broker.topic_by_name(name),
-                TopicRef::Id(id) => broker.topic_by_id(*id),
+                TopicRef::Name(name) => access.topic(name),
+                TopicRef::Id(id) => access.topic_by_id(*id),
             };
             match name {
                 TopicRef::Name(name) => parts.topic(Arc::clone(name), Uuid::ZERO),
@@ -210,7 +220,7 @@ fn ask<S: Store>(broker: &Broker<S>, wait: &mut FetchWait, version: i16, sender:
             }
         }
         let place = match &topic {
-            _ if wait.is_replica && broker.image.is_alone() => Err(ErrorCode::TopicAuthorizationFailed),
+            _ if is_refused => Err(ErrorCode::TopicAuthorizationFailed),
             Ok(topic) => {
                 broker.locate(topic, *index).and_then(|at| Ok((at, sender.at(&broker.image, topic, *index, want)?)))
             }
@@ -323,7 +333,9 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
             responses.push(FetchableTopicResponse { topic, topic_id, partitions });
         }
     }
-    let response = FetchResponse { session_id, responses, ..FetchResponse::default() };
+    let bytes = || records.iter().flatten().map(|piece| piece.len()).sum();
+    let throttle_time_ms = if wait.is_replica { 0 } else { broker.throttle_fetch(gather.origin.conn, bytes) };
+    let response = FetchResponse { throttle_time_ms, session_id, responses, ..FetchResponse::default() };
     let version = gather.header.version;
     broker.respond_with(gather.origin, &gather.header, &records, |writer| response.encode(writer, version));
 }
@@ -380,7 +392,8 @@ fn down_convert_all<S: Store>(
 
 /// Begins an old client's fetch again, further on.
 fn read_on<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>, mut wait: FetchWait) {
-    let parts = ask(broker, &mut wait, gather.header.version, Sender::OldConsumer);
+    let Some(conn) = broker.connections.by_id.get(&gather.origin.conn) else { return };
+    let parts = ask(broker, &conn.client, &mut wait, gather.header.version, Sender::OldConsumer);
     broker.gather(gather.origin, &gather.header, gather.deadline_ms, parts, GatherKind::Fetch(wait));
 }
 
@@ -449,7 +462,7 @@ fn encode<C: Chunk>(
         last_stable_offset: fetched.last_stable_offset,
         log_start_offset: fetched.log_start,
         diverging_epoch: diverging.unwrap_or_default(),
-        aborted_transactions: read_committed
+        aborted_transactions: (read_committed || fetched.code != ErrorCode::None)
             .then(|| fetched.aborted.iter().filter(|_| bytes > 0).map(aborted).collect()),
         preferred_read_replica: fetched.preferred_replica.unwrap_or(-1),
         records: Records::External { tag: slot as u32, len: bytes as u32 },

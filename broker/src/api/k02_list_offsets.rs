@@ -45,9 +45,13 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let mut parts = Parts::new();
     for asked in &body.topics {
         parts.topic(Arc::from(&*asked.name), Uuid::ZERO);
-        let topic = broker.topic_by_name(&asked.name);
+        let access = broker.access(request);
+        let is_node = body.replica_id >= 0 && access.as_node().quietly().cluster().is_ok();
+        let topic = if is_node { access.as_node() } else { access }.topic(&asked.name);
         for partition in &asked.partitions {
-            let checked = if body.replica_id >= 0 && broker.image.is_alone() {
+            let checked = if (body.replica_id >= 0 && broker.image.is_alone())
+                || matches!(topic, Err(ErrorCode::TopicAuthorizationFailed))
+            {
                 Err(ErrorCode::TopicAuthorizationFailed)
             } else if twice.contains(&(asked.name.clone(), partition.partition_index)) {
                 Err(ErrorCode::InvalidRequest)

@@ -14,7 +14,7 @@
 //! With `core.endpoints` each core is a broker, and
 //! shown as leader and replica of what it owns ([`cores`](crate::cores)).
 
-use super::rights;
+use crate::access::{Access, NOT_ASKED};
 use crate::controller::CONTROLLER;
 use crate::controller::names;
 use crate::metadata::{MetadataImage, TopicImage};
@@ -25,6 +25,7 @@ use protocol::messages::metadata::{
     MetadataResponseTopic,
 };
 use protocol::{ErrorCode, Str, Uuid};
+use security::acl::{Operation, Resource};
 use std::net::SocketAddr;
 
 /// First version that takes topic ids.
@@ -37,7 +38,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         return Ok(());
     }
     let body = request.body(MetadataRequest::decode)?;
-    let missing = to_be_made(&broker.image, &body);
+    let missing = to_be_made(&broker.image, broker.access(request).quietly(), &body);
     if missing.is_empty() {
         return answer(broker, request);
     }
@@ -52,42 +53,66 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(MetadataRequest::decode)?;
     let image = broker.image.clone();
-    let response = response(&image, &body, request.header.version, request.client.local);
+    let response = response(&image, broker.access(request), &body, request.header.version, request.client.local);
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())
 }
 
-/// Names in the request that no topic has and that a topic may have.
-fn to_be_made(image: &MetadataImage, body: &MetadataRequest<'_>) -> Vec<String> {
-    if !(body.allow_auto_topic_creation && image.settings().auto_create_topics_enable) {
+/// Names in the request that no topic has and that the client may give to one.
+fn to_be_made(image: &MetadataImage, access: Access<'_>, body: &MetadataRequest<'_>) -> Vec<String> {
+    if !makes_topics(image, body) {
         return Vec::new();
     }
     let named = body.topics.iter().flatten().filter(|topic| topic.topic_id.is_zero());
     let missing = named
         .filter_map(|topic| topic.name.as_deref())
-        .filter(|name| image.topic(name).is_none() && names::validate(name).is_ok());
+        .filter(|name| image.topic(name).is_none() && names::validate(name).is_ok())
+        .filter(|name| access.topic_name(name).is_ok() && may_create(access, name));
     let mut missing: Vec<String> = missing.map(str::to_owned).collect();
     missing.sort_unstable();
     missing.dedup();
     missing
 }
 
+fn makes_topics(image: &MetadataImage, body: &MetadataRequest<'_>) -> bool {
+    body.allow_auto_topic_creation && image.settings().auto_create_topics_enable
+}
+
+fn may_create(access: Access<'_>, name: &str) -> bool {
+    access.quietly().may_on_cluster(Operation::Create) || access.may(Operation::Create, Resource::Topic, name)
+}
+
 fn response<'a>(
     image: &'a MetadataImage,
+    access: Access<'_>,
     body: &MetadataRequest<'a>,
     version: i16,
     local: SocketAddr,
 ) -> MetadataResponse<'a> {
-    let own = rights::asked(body.include_topic_authorized_operations, rights::TOPIC);
     let all = match &body.topics {
         None => true,
         Some(topics) => topics.is_empty() && version == 0,
     };
-    let topics = if all {
-        image.topics().map(|topic| found(image, topic, own)).collect()
+    let mut topics: Vec<MetadataResponseTopic<'a>> = if all {
+        image
+            .topics()
+            .filter(|topic| access.quietly().topic_name(&topic.name).is_ok())
+            .map(|topic| found(image, topic))
+            .collect()
     } else {
-        body.topics.iter().flatten().map(|asked| one(image, asked, version, own)).collect()
+        body.topics
+            .iter()
+            .flatten()
+            .map(|asked| one(image, access, asked, version, makes_topics(image, body)))
+            .collect()
     };
+    let is_told = |topic: &MetadataResponseTopic<'_>| {
+        topic.name.is_some() && topic.error_code != ErrorCode::TopicAuthorizationFailed.code()
+    };
+    for topic in topics.iter_mut().filter(|it| is_told(it) && body.include_topic_authorized_operations) {
+        topic.topic_authorized_operations =
+            access.operations(true, Resource::Topic, topic.name.as_deref().unwrap_or_default());
+    }
     let brokers = image.live_endpoints(local).into_iter().map(|at| MetadataResponseBroker {
         node_id: at.id,
         host: at.host.into(),
@@ -100,16 +125,17 @@ fn response<'a>(
         cluster_id: image.cluster_id().map(Str::Borrowed),
         controller_id: image.controller_for_clients(),
         topics,
-        cluster_authorized_operations: rights::asked(body.include_cluster_authorized_operations, rights::CLUSTER),
+        cluster_authorized_operations: access.cluster_operations(body.include_cluster_authorized_operations),
         error_code: ErrorCode::None.code(),
     }
 }
 
 fn one<'a>(
     image: &'a MetadataImage,
+    access: Access<'_>,
     asked: &MetadataRequestTopic<'a>,
     version: i16,
-    own: i32,
+    makes_topics: bool,
 ) -> MetadataResponseTopic<'a> {
     let by_id = !asked.topic_id.is_zero();
     let name = asked.name.clone();
@@ -118,13 +144,17 @@ fn one<'a>(
     }
     if by_id {
         return match image.topic_by_id(asked.topic_id) {
-            Some(topic) => found(image, topic, own),
+            Some(topic) if access.topic_name(&topic.name).is_ok() => found(image, topic),
+            Some(_) => failed(ErrorCode::TopicAuthorizationFailed, None, asked.topic_id),
             None => failed(ErrorCode::UnknownTopicId, None, asked.topic_id),
         };
     }
     let name = name.unwrap_or_default();
+    let is_denied = access.topic_name(&name).is_err()
+        || (makes_topics && image.topic(&name).is_none() && !may_create(access, &name));
     match image.topic(&name) {
-        Some(topic) => found(image, topic, own),
+        _ if is_denied => failed(ErrorCode::TopicAuthorizationFailed, Some(name), Uuid::ZERO),
+        Some(topic) => found(image, topic),
         None if names::validate(&name).is_err() => failed(ErrorCode::InvalidTopicException, Some(name), Uuid::ZERO),
         None => failed(ErrorCode::UnknownTopicOrPartition, Some(name), Uuid::ZERO),
     }
@@ -137,11 +167,11 @@ fn failed(code: ErrorCode, name: Option<Str<'_>>, topic_id: Uuid) -> MetadataRes
         topic_id,
         is_internal: false,
         partitions: Vec::new(),
-        topic_authorized_operations: rights::NOT_ASKED,
+        topic_authorized_operations: NOT_ASKED,
     }
 }
 
-fn found<'a>(image: &MetadataImage, topic: &'a TopicImage, own: i32) -> MetadataResponseTopic<'a> {
+fn found<'a>(image: &MetadataImage, topic: &'a TopicImage) -> MetadataResponseTopic<'a> {
     let settings = image.settings();
     let partitions = (0..).zip(&topic.partitions).map(|(partition_index, partition)| {
         let code = if partition.leader < 0 { ErrorCode::LeaderNotAvailable } else { ErrorCode::None };
@@ -161,6 +191,6 @@ fn found<'a>(image: &MetadataImage, topic: &'a TopicImage, own: i32) -> Metadata
         topic_id: topic.id,
         is_internal: topic.internal,
         partitions: partitions.collect(),
-        topic_authorized_operations: own,
+        topic_authorized_operations: NOT_ASKED,
     }
 }

@@ -8,6 +8,7 @@
 //! KIPs: 211 (retention_time_ms until version 4), 320 (leader epoch), 345 (instances), 848 (member epoch), 1251 (of a partition's owner any epoch since it has it), 516
 //! (topic ids from version 10 on). Deviations: values are written in record version 3; see `group::records`.
 
+use crate::access::Access;
 use crate::group::commit::{CommitPartition, CommitReply, CommitRequest, CommitTopic};
 use crate::io::Origin;
 use crate::metadata::TopicImage;
@@ -27,7 +28,7 @@ const TOPIC_IDS_SINCE: i16 = 10;
 /// Commits the offsets of one request.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(OffsetCommitRequest::decode)?;
-    if broker.route_group(request, &body.group_id) == Route::Forwarded {
+    if broker.route_group(request, &body.group_id) == Route::Done {
         return Ok(());
     }
     let version = request.header.version;
@@ -38,7 +39,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         instance: body.group_instance_id.as_deref().map(Into::into),
         generation: body.generation_id_or_member_epoch,
         retention_ms: (body.retention_time_ms >= 0).then_some(body.retention_time_ms),
-        topics: body.topics.iter().map(|topic| commit_topic(broker, topic, version)).collect(),
+        topics: body.topics.iter().map(|topic| commit_topic(broker.access(request), topic, version)).collect(),
         transaction: None,
     };
     let ticket = broker.wait_for_group(request);
@@ -47,16 +48,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     Ok(())
 }
 
-fn commit_topic<S: Store>(broker: &Broker<S>, asked: &OffsetCommitRequestTopic<'_>, version: i16) -> CommitTopic {
-    let (known, missing) = if version >= TOPIC_IDS_SINCE {
-        (broker.image.topic_by_id(asked.topic_id), ErrorCode::UnknownTopicId)
-    } else {
-        (broker.image.topic(&asked.name), ErrorCode::UnknownTopicOrPartition)
-    };
-    let refused = |index: i32| match known {
-        None => Some(missing),
-        Some(topic) => no_such_partition(topic, index),
-    };
+fn commit_topic(access: Access<'_>, asked: &OffsetCommitRequestTopic<'_>, version: i16) -> CommitTopic {
+    let known = if version >= TOPIC_IDS_SINCE { access.topic_by_id(asked.topic_id) } else { access.topic(&asked.name) };
+    let refused = |index: i32| known.as_ref().map_or_else(|code| Some(*code), |topic| no_such_partition(topic, index));
     let partitions = asked.partitions.iter().map(|partition| CommitPartition {
         index: partition.partition_index,
         offset: partition.committed_offset,
@@ -65,7 +59,7 @@ fn commit_topic<S: Store>(broker: &Broker<S>, asked: &OffsetCommitRequestTopic<'
         refused: refused(partition.partition_index),
     });
     CommitTopic {
-        name: known.map_or_else(|| Arc::from(&*asked.name), |topic| topic.name.clone()),
+        name: known.as_ref().map_or_else(|_| Arc::from(&*asked.name), |topic| topic.name.clone()),
         id: asked.topic_id.0,
         partitions: partitions.collect(),
     }

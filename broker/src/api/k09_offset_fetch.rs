@@ -8,6 +8,7 @@
 //! KIPs: 320 (leader epoch), 447 (require_stable: UNSTABLE_OFFSET_COMMIT while a transaction has one), 709 (several groups),
 //! 848 (member epoch, of groups of the new protocol), 516 (topic ids from version 10 on). Deviations: none known.
 
+use crate::access::Access;
 use crate::group::ask::{GroupAnswer, GroupQuestion, OffsetsAnswer, OffsetsQuestion, OffsetsTopic};
 use crate::group::offsets::{Committed, TopicPartition};
 use crate::request::{Disconnect, Request};
@@ -53,7 +54,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     };
     let asks = asks.into_iter().map(|ask| (broker.ask_about_group(ask.group.as_str()), GroupQuestion::Fetch(ask)));
     let asks = asks.collect();
-    broker.gather_groups(request.origin, &request.header, asks);
+    broker.gather_groups(request, asks);
     Ok(())
 }
 
@@ -89,17 +90,19 @@ pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, tel
         | GroupAnswer::Deleted(..)
         | GroupAnswer::Listed(..) => None,
     });
+    let access = broker.access_of(&gather.client, gather.header.key);
     let response = if version >= GROUPS_SINCE {
-        let groups = fetched.map(|tell| encode_group(broker, tell, version)).collect();
+        let groups = fetched.map(|tell| encode_group(broker, access, tell, version)).collect();
         OffsetFetchResponse { groups, ..OffsetFetchResponse::default() }
     } else {
-        fetched.map(|tell| encode_single(tell, version)).next().unwrap_or_default()
+        fetched.map(|tell| encode_single(access, tell, version)).next().unwrap_or_default()
     };
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
 }
 
 fn encode_group<'a, S: Store>(
     broker: &Broker<S>,
+    access: Access<'_>,
     tell: &'a OffsetsAnswer,
     version: i16,
 ) -> OffsetFetchResponseGroup<'a> {
@@ -111,7 +114,7 @@ fn encode_group<'a, S: Store>(
     if tell.error != ErrorCode::None {
         return response;
     }
-    for (topic, found) in &tell.topics {
+    for (topic, found, is_denied) in visible(access, tell) {
         let is_named = topic.id == [0; 16];
         let known = broker.image.topic(&topic.name).filter(|_| is_named).map(|t| t.id.0);
         let id = known.unwrap_or(topic.id);
@@ -122,7 +125,8 @@ fn encode_group<'a, S: Store>(
         let missing = version >= TOPIC_IDS_SINCE && topic.name.is_empty();
         let error = if missing { ErrorCode::UnknownTopicId } else { ErrorCode::None };
         let partitions = topic.partitions.iter().zip(found).map(|(index, committed)| {
-            let (offset, error) = stable(tell, topic, *index, committed.as_ref(), error);
+            let (offset, error) =
+                if is_denied { DENIED } else { stable(tell, topic, *index, committed.as_ref(), error) };
             OffsetFetchResponsePartitions {
                 partition_index: *index,
                 committed_offset: offset.offset,
@@ -141,7 +145,7 @@ fn encode_group<'a, S: Store>(
 }
 
 /// Versions 0 to 7. The first two have no error but those of partitions.
-fn encode_single(tell: &OffsetsAnswer, version: i16) -> OffsetFetchResponse<'_> {
+fn encode_single<'a>(access: Access<'_>, tell: &'a OffsetsAnswer, version: i16) -> OffsetFetchResponse<'a> {
     if tell.error != ErrorCode::None && version >= TOP_ERROR_SINCE {
         return OffsetFetchResponse { error_code: tell.error.code(), ..OffsetFetchResponse::default() };
     }
@@ -149,7 +153,7 @@ fn encode_single(tell: &OffsetsAnswer, version: i16) -> OffsetFetchResponse<'_> 
         ErrorCode::None => ErrorCode::UnknownTopicOrPartition,
         error => error,
     };
-    let topics = tell.topics.iter().map(|(topic, found)| OffsetFetchResponseTopic {
+    let topics = visible(access, tell).map(|(topic, found, is_denied)| OffsetFetchResponseTopic {
         name: (&*topic.name).into(),
         partitions: topic
             .partitions
@@ -157,7 +161,8 @@ fn encode_single(tell: &OffsetsAnswer, version: i16) -> OffsetFetchResponse<'_> 
             .zip(found)
             .map(|(index, committed)| {
                 let error = if version < NONE_SINCE && committed.is_none() { missing } else { tell.error };
-                let (offset, error) = stable(tell, topic, *index, committed.as_ref(), error);
+                let (offset, error) =
+                    if is_denied { DENIED } else { stable(tell, topic, *index, committed.as_ref(), error) };
                 OffsetFetchResponsePartition {
                     partition_index: *index,
                     committed_offset: offset.offset,
@@ -169,6 +174,22 @@ fn encode_single(tell: &OffsetsAnswer, version: i16) -> OffsetFetchResponse<'_> 
             .collect(),
     });
     OffsetFetchResponse { topics: topics.collect(), ..OffsetFetchResponse::default() }
+}
+
+/// What is said of a partition without the right to its topic.
+const DENIED: (Offset<'static>, ErrorCode) =
+    (Offset { offset: -1, leader_epoch: -1, metadata: "" }, ErrorCode::TopicAuthorizationFailed);
+
+/// The topics of an answer, and whether each is denied. Those that were not named are left out then.
+fn visible<'a>(
+    access: Access<'_>,
+    tell: &'a OffsetsAnswer,
+) -> impl Iterator<Item = (&'a OffsetsTopic, &'a [Option<Committed>], bool)> {
+    let access = if tell.is_of_all { access.quietly() } else { access };
+    let is_denied =
+        move |name: &str| tell.error == ErrorCode::None && !name.is_empty() && access.topic_name(name).is_err();
+    let all = tell.topics.iter().map(move |(topic, found)| (topic, &found[..], is_denied(&topic.name)));
+    all.filter(|(.., is_denied)| !(*is_denied && tell.is_of_all))
 }
 
 /// What is said of one partition: `committed` and `error`, unless a transaction may be about to replace it.

@@ -28,9 +28,16 @@ type Refused = (ErrorCode, &'static str);
 /// Names the coordinator of each key.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(FindCoordinatorRequest::decode)?;
-    let outcome = find(broker, body.key_type);
+    let denial = |broker: &Broker<S>, key: &str| match body.key_type {
+        KEY_TYPE_GROUP => broker.access(request).group(key).map_err(plain),
+        KEY_TYPE_TRANSACTION => broker.access(request).transactional_id(key).map_err(plain),
+        _ => Ok(()),
+    };
+    // Who has no right has no topic made either.
+    let outcome = |broker: &mut Broker<S>, key: &str| denial(broker, key).and_then(|()| find(broker, body.key_type));
     let response = if request.header.version >= BATCH_SINCE {
         let coordinators = body.coordinator_keys.iter().map(|key| {
+            let outcome = outcome(broker, key);
             let (Endpoint { id, host, port }, (error, message)) = named(broker, request.client.local, key, outcome);
             Coordinator {
                 key: key.clone(),
@@ -43,6 +50,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         });
         FindCoordinatorResponse { coordinators: coordinators.collect(), ..FindCoordinatorResponse::default() }
     } else {
+        let outcome = outcome(broker, &body.key);
         let (Endpoint { id, host, port }, (error, message)) = named(broker, request.client.local, &body.key, outcome);
         FindCoordinatorResponse {
             error_code: error.code(),

@@ -23,7 +23,7 @@ const NULL_NAME_SINCE: i16 = 7;
 /// Lets a member join.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(JoinGroupRequest::decode)?;
-    if broker.route_group(request, &body.group_id) == Route::Forwarded {
+    if broker.route_group(request, &body.group_id) == Route::Done {
         return Ok(());
     }
     let version = request.header.version;

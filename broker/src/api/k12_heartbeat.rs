@@ -16,7 +16,7 @@ use protocol::messages::heartbeat::{HeartbeatRequest as Body, HeartbeatResponse}
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(Body::decode)?;
     broker.note_heartbeat(request, &body.group_id);
-    if broker.route_group(request, &body.group_id) == Route::Forwarded {
+    if broker.route_group(request, &body.group_id) == Route::Done {
         return Ok(());
     }
     let heartbeat = HeartbeatRequest {

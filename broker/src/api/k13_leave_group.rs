@@ -19,7 +19,7 @@ const BATCH_SINCE: i16 = 3;
 /// Takes members out of their group.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(LeaveGroupRequest::decode)?;
-    if broker.route_group(request, &body.group_id) == Route::Forwarded {
+    if broker.route_group(request, &body.group_id) == Route::Done {
         return Ok(());
     }
     let is_batch = request.header.version >= BATCH_SINCE;

@@ -15,7 +15,7 @@ use std::borrow::Cow;
 /// Takes a member's SyncGroup.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(SyncGroupRequest::decode)?;
-    if broker.route_group(request, &body.group_id) == Route::Forwarded {
+    if broker.route_group(request, &body.group_id) == Route::Done {
         return Ok(());
     }
     let sync = SyncRequest {

@@ -4,8 +4,7 @@
 //! is rebalanced. A group that
 //! is not there, or is of the new protocol, is Dead, from version 6 on with GROUP_ID_NOT_FOUND.
 //!
-//! KIPs: 345 (instances, version 4), 430 (authorized operations, version 3), 1043 (version 6). Deviations: there are no ACLs, so
-//! that every operation on a group is authorized.
+//! KIPs: 345 (instances, version 4), 430 (authorized operations, version 3), 1043 (version 6). Deviations: none known.
 
 use crate::group::ask::{GroupAnswer, GroupQuestion};
 use crate::group::describe::{DescribedGroup as Group, DescribedMember};
@@ -17,26 +16,22 @@ use protocol::ErrorCode;
 use protocol::messages::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup, DescribedGroupMember,
 };
+use security::acl::Resource;
 use std::borrow::Cow;
 
 /// First version that tells GROUP_ID_NOT_FOUND.
 const NOT_FOUND_SINCE: i16 = 6;
-/// READ (3), DELETE (6), DESCRIBE (8), DESCRIBE_CONFIGS (10) and ALTER_CONFIGS (11) as bits: what Kafka lets an ACL say about a
-/// group.
-pub(super) const OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
-/// The client did not ask.
-pub(super) const OPERATIONS_OMITTED: i32 = i32::MIN;
 
 /// Describes the groups of one request.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(DescribeGroupsRequest::decode)?;
-    let operations = if body.include_authorized_operations { OPERATIONS } else { OPERATIONS_OMITTED };
     let asks = body.groups.iter().map(|group| {
+        let operations = broker.access(request).operations(body.include_authorized_operations, Resource::Group, group);
         let ask = GroupQuestion::Describe { group: GroupId::from(&**group), operations };
         (broker.ask_about_group(group), ask)
     });
     let asks = asks.collect();
-    broker.gather_groups(request.origin, &request.header, asks);
+    broker.gather_groups(request, asks);
     Ok(())
 }
 

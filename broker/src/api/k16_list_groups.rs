@@ -22,7 +22,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let ask = GroupQuestion::List { states, types };
     let cores = if broker.settings.has_core_endpoints() { broker.me.0..broker.me.0 + 1 } else { 0..broker.shards };
     let asks = cores.map(|shard| (ShardId(shard), ask.clone())).collect();
-    broker.gather_groups(request.origin, &request.header, asks);
+    broker.gather_groups(request, asks);
     Ok(())
 }
 
@@ -43,6 +43,10 @@ pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, tel
             | GroupAnswer::DescribedConsumer { .. }
             | GroupAnswer::Deleted(..) => {}
         }
+    }
+    let access = broker.access_of(&gather.client, gather.header.key).quietly();
+    if !access.may_on_cluster(security::acl::Operation::Describe) {
+        response.groups.retain(|group| access.group(&group.group_id).is_ok());
     }
     if response.error_code != 0 {
         response.groups.clear();

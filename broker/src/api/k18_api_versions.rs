@@ -7,8 +7,7 @@
 //! KIPs: 35, 511 (names), 482 (flexible), 584 and 1022 (features). Version 3 leaves out features whose lowest level is 0, which
 //! clients before 3.9 refuse (KAFKA-17011); version 4 has them.
 //!
-//! Deviations: only keys that work are listed, and those that Kafka refuses as well where security is off: without them a client
-//! fails before it can be told so. Versions that Kafka 4.0 removed are served and not listed, unless `legacy.clients`
+//! Deviations: only keys that work are listed. Versions that Kafka 4.0 removed are served and not listed, unless `legacy.clients`
 //! says otherwise; Produce is listed from 0 in any case (KAFKA-18659). To an unknown
 //! version Kafka lists ApiVersions alone; we list everything.
 

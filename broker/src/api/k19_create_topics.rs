@@ -10,8 +10,8 @@
 
 use super::answer::{Change, Planning};
 use super::description::topic_entries;
+use super::mutations::Mutations;
 use crate::config::Values;
-use crate::controller::Controller;
 use crate::controller::plan::{Layout, NewTopic, Plan, Rejection};
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::request::{Disconnect, Request};
@@ -21,13 +21,17 @@ use protocol::messages::create_topics::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, CreateTopicsRequest,
     CreateTopicsResponse,
 };
+use security::acl::{Operation, Resource};
 use std::collections::BTreeMap;
+
+/// First version that knows THROTTLING_QUOTA_EXCEEDED.
+const STRICT_SINCE: i16 = 6;
 
 /// Makes topics.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(CreateTopicsRequest::decode)?;
-    let controller = &mut *planning.controller;
-    let (plan, response) = plan(controller, &body);
+    let mutations = Mutations::of(planning, request, STRICT_SINCE);
+    let (plan, response) = plan(planning, mutations, &body);
     Ok(Change {
         plan: (!body.validate_only).then_some(plan),
         answer: response.into(),
@@ -35,7 +39,12 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     })
 }
 
-fn plan(controller: &mut Controller, body: &CreateTopicsRequest<'_>) -> (Plan, CreateTopicsResponse<'static>) {
+fn plan(
+    planning: &mut Planning<'_>,
+    mut mutations: Mutations,
+    body: &CreateTopicsRequest<'_>,
+) -> (Plan, CreateTopicsResponse<'static>) {
+    let Planning { controller, access, .. } = planning;
     let mut plan = controller.plan();
     let mut topics: Vec<CreatableTopicResult<'static>> = Vec::new();
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
@@ -45,15 +54,30 @@ fn plan(controller: &mut Controller, body: &CreateTopicsRequest<'_>) -> (Plan, C
         let Some(times) = times.remove(&*topic.name) else { continue };
         let planned = if times > 1 {
             Err(Rejection::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
+        } else if let Err(code) = access.topic_name(&topic.name) {
+            Err(Rejection::new(code, "Authorization failed."))
         } else {
-            new_topic(topic).and_then(|new| plan.create_topic(&new, controller.random()))
+            mutations
+                .check()
+                .and_then(|()| new_topic(topic))
+                .and_then(|new| plan.create_topic(&new, controller.random()))
         };
+        planned.iter().for_each(|made| mutations.count(made.partitions.len()));
         topics.push(match planned {
+            Ok(made) if !access.quietly().may(Operation::DescribeConfigs, Resource::Topic, &made.name) => {
+                CreatableTopicResult {
+                    topic_config_error_code: ErrorCode::TopicAuthorizationFailed.code(),
+                    num_partitions: -1,
+                    replication_factor: -1,
+                    configs: Some(Vec::new()),
+                    ..succeeded(plan.image(), &made)
+                }
+            }
             Ok(made) => succeeded(plan.image(), &made),
             Err(rejection) => failed(topic.name.to_string(), rejection),
         });
     }
-    (plan, CreateTopicsResponse { throttle_time_ms: 0, topics })
+    (plan, CreateTopicsResponse { throttle_time_ms: mutations.throttle_time_ms(), topics })
 }
 
 fn new_topic(asked: &CreatableTopic<'_>) -> Result<NewTopic, Rejection> {

@@ -7,14 +7,18 @@
 //! check to its command line.
 
 use super::answer::{Change, Planning};
-use crate::controller::Controller;
+use super::mutations::Mutations;
 use crate::controller::plan::{Plan, Rejection};
 use crate::metadata::TopicImage;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
 use protocol::messages::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
 use protocol::{ErrorCode, Uuid};
+use security::acl::{Operation, Resource};
 use std::sync::Arc;
+
+/// First version that knows THROTTLING_QUOTA_EXCEEDED.
+const STRICT_SINCE: i16 = 5;
 
 /// What a request names: version 6 has both fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,22 +38,30 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         body.topic_names.iter().map(|name| Named { name: Some(name.to_string()), id: Uuid::ZERO }).collect()
     };
     let allowed = planning.controller.newest().settings().delete_topic_enable;
-    let controller = &mut *planning.controller;
+    let mut mutations = Mutations::of(planning, request, STRICT_SINCE);
     let (plan, responses) = if allowed {
-        plan(controller, &named)
+        plan(planning, &mut mutations, &named)
     } else {
         let code = if version < 3 { ErrorCode::InvalidRequest } else { ErrorCode::TopicDeletionDisabled };
         let disabled = Rejection::new(code, "Topics cannot be deleted: delete.topic.enable is false");
         let refused = named.iter().map(|topic| result(topic, None, Some(disabled.clone()))).collect();
-        (controller.plan(), refused)
+        (planning.controller.plan(), refused)
     };
     Ok(Change {
         timeout_ms: Some(body.timeout_ms),
-        ..Change::of(plan, DeleteTopicsResponse { throttle_time_ms: 0, responses })
+        ..Change::of(plan, DeleteTopicsResponse { throttle_time_ms: mutations.throttle_time_ms(), responses })
     })
 }
 
-fn plan(controller: &Controller, named: &[Named]) -> (Plan, Vec<DeletableTopicResult<'static>>) {
+fn plan(
+    planning: &Planning<'_>,
+    mutations: &mut Mutations,
+    named: &[Named],
+) -> (Plan, Vec<DeletableTopicResult<'static>>) {
+    let Planning { controller, access, .. } = planning;
+    let may_describe = |name: &str| {
+        access.quietly().may_on_cluster(Operation::Delete) || access.may(Operation::Describe, Resource::Topic, name)
+    };
     let mut plan = controller.plan();
     let before = Arc::clone(controller.newest());
     let targets: Vec<Result<Arc<TopicImage>, Rejection>> = named
@@ -57,6 +69,7 @@ fn plan(controller: &Controller, named: &[Named]) -> (Plan, Vec<DeletableTopicRe
         .map(|topic| match (&topic.name, topic.id) {
             (Some(_), id) if !id.is_zero() => Err(invalid("A topic is named by its name or by its id, not by both")),
             (None, Uuid::ZERO) => Err(invalid("A topic is named by its name or by its id")),
+            (Some(name), _) if !may_describe(name) => Err(ErrorCode::TopicAuthorizationFailed.into()),
             (Some(name), _) => before.topic(name).cloned().ok_or_else(|| {
                 Rejection::new(ErrorCode::UnknownTopicOrPartition, "This broker has no topic of that name")
             }),
@@ -71,8 +84,15 @@ fn plan(controller: &Controller, named: &[Named]) -> (Plan, Vec<DeletableTopicRe
         let times = |id: Uuid| targets.iter().flatten().filter(|other| other.id == id).count();
         let (found, outcome) = match target {
             Err(rejection) => (None, Err(rejection.clone())),
+            Ok(found) if !may_describe(&found.name) => (None, Err(ErrorCode::TopicAuthorizationFailed.into())),
             Ok(found) if times(found.id) > 1 => (None, Err(invalid("The request names this topic more than once"))),
-            Ok(found) => (Some(found), plan.delete_topic(found)),
+            Ok(found) => {
+                let may = access.topic_name(&found.name).map_err(Rejection::from).and_then(|()| mutations.check());
+                (
+                    Some(found),
+                    may.and_then(|()| plan.delete_topic(found)).inspect(|()| mutations.count(found.partitions.len())),
+                )
+            }
         };
         results.push(result(topic, found.map(AsRef::as_ref), outcome.err()));
     }

@@ -23,7 +23,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let mut parts = Parts::new();
     for asked in &body.topics {
         parts.topic(Arc::from(&*asked.name), Uuid::ZERO);
-        let topic = broker.topic_by_name(&asked.name).and_then(deletable);
+        let topic = broker.access(request).topic(&asked.name).and_then(deletable);
         for partition in &asked.partitions {
             let place =
                 topic.as_ref().map_err(|code| *code).and_then(|topic| broker.locate(topic, partition.partition_index));

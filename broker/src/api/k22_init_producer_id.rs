@@ -16,6 +16,7 @@ use crate::txn::ask::{Told, TxnAnswer, TxnQuestion, TxnRequest};
 use crate::{Broker, Origin, Store};
 use protocol::ErrorCode;
 use protocol::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
+use security::acl::Operation;
 
 const NONE: i64 = -1;
 /// First version that knows PRODUCER_FENCED.
@@ -26,7 +27,17 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let body = request.body(InitProducerIdRequest::decode)?;
     let half = (body.producer_id == NONE) != (i64::from(body.producer_epoch) == NONE);
     let origin = request.origin;
-    if half {
+    let access = broker.access(request);
+    let may = match &body.transactional_id {
+        Some(id) => access.transactional_id(id),
+        None if access.quietly().may_on_cluster(Operation::IdempotentWrite) || access.may_write_any_topic() => Ok(()),
+        None => {
+            access.may_on_cluster(Operation::IdempotentWrite).then_some(()).ok_or(ErrorCode::ClusterAuthorizationFailed)
+        }
+    };
+    if let Err(code) = may {
+        give(broker, origin, &request.header, Err(code));
+    } else if half {
         give(broker, origin, &request.header, Err(ErrorCode::InvalidRequest));
     } else if let Some(id) = &body.transactional_id {
         let current = (body.producer_id != NONE).then_some((body.producer_id, body.producer_epoch));

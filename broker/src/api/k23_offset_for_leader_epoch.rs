@@ -22,7 +22,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let mut parts = Parts::new();
     for asked in &body.topics {
         parts.topic(Arc::from(&*asked.topic), Uuid::ZERO);
-        let topic = broker.topic_by_name(&asked.topic);
+        let topic = broker.access(request).topic(&asked.topic);
         for partition in &asked.partitions {
             let place = topic.as_ref().map_err(|code| *code).and_then(|t| broker.locate(t, partition.partition));
             let current_epoch = partition.current_leader_epoch;

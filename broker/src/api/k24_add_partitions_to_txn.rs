@@ -27,6 +27,11 @@ pub(super) const FENCED_SINCE: i16 = 2;
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(AddPartitionsToTxnRequest::decode)?;
     if request.header.version >= OF_BROKERS_SINCE {
+        if let Err(code) = broker.access(request).as_node().cluster() {
+            let response = AddPartitionsToTxnResponse { error_code: code.code(), ..Default::default() };
+            broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
+            return Ok(());
+        }
         let questions = body.transactions.iter().map(|it| {
             let (producer, partitions) = ((it.producer_id, it.producer_epoch), partitions_of(&it.topics));
             let asked = if it.verify_only {
@@ -40,15 +45,25 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         return Ok(());
     }
     let partitions = partitions_of(&body.v3_and_below_topics);
-    let is_known = |topic: &str, index| broker.image.topic(topic).is_some_and(|topic| topic.partition(index).is_some());
-    if partitions.iter().all(|at| is_known(&at.topic, at.partition)) {
+    let access = broker.access(request);
+    if let Err(code) = access.transactional_id(&body.v3_and_below_transactional_id) {
+        return answer(broker, request, &[Err(code)]);
+    }
+    let refusal = |topic: &str, index| match access.topic(topic) {
+        Ok(topic) if topic.internal && broker.settings.security.authorizer.is_some() => {
+            Some(ErrorCode::TopicAuthorizationFailed)
+        }
+        Ok(topic) => topic.partition(index).is_none().then_some(ErrorCode::UnknownTopicOrPartition),
+        Err(code) => Some(code),
+    };
+    if partitions.iter().all(|at| refusal(&at.topic, at.partition).is_none()) {
         let producer = (body.v3_and_below_producer_id, body.v3_and_below_producer_epoch);
         let add = TxnRequest::Add { producer, partitions, version: 0 };
         broker.ask_transactions(request, [TxnQuestion::Request(Arc::from(&*body.v3_and_below_transactional_id), add)]);
         return Ok(());
     }
     let results_by_topic_v3_and_below = results(&body.v3_and_below_topics, |topic, index| {
-        if is_known(topic, index) { ErrorCode::OperationNotAttempted } else { ErrorCode::UnknownTopicOrPartition }
+        refusal(topic, index).unwrap_or(ErrorCode::OperationNotAttempted)
     });
     let response = AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() };
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));

@@ -17,6 +17,10 @@ use std::sync::Arc;
 /// Asks the coordinator.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(AddOffsetsToTxnRequest::decode)?;
+    let access = broker.access(request);
+    if let Err(code) = access.transactional_id(&body.transactional_id).and_then(|()| access.group(&body.group_id)) {
+        return answer(broker, request, &[Err(code)]);
+    }
     let Some(home) = Coordinated::Groups.home(&broker.image, &body.group_id) else {
         broker.ensure_topic(OFFSETS_TOPIC);
         return answer(broker, request, &[Err(ErrorCode::CoordinatorLoadInProgress)]);

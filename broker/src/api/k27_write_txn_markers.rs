@@ -39,7 +39,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             may_be_stale: true,
         };
         parts.topic(Arc::from(&*asked.name), Uuid::ZERO);
-        let topic = broker.topic_by_name(&asked.name);
+        let topic = broker.access(request).topic(&asked.name);
         for &index in &asked.partition_indexes {
             match topic.as_ref().map_err(|code| *code).and_then(|topic| broker.locate(topic, index)) {
                 Err(code) => parts.told(index, Tell::Marked(Err(code))),

@@ -27,7 +27,11 @@ const ADDS_SINCE: i16 = 5;
 /// Stages the offsets of one request.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(TxnOffsetCommitRequest::decode)?;
-    if broker.route_group(request, &body.group_id) == Route::Forwarded {
+    if let Err(code) = broker.access(request).transactional_id(&body.transactional_id) {
+        broker.deny(request, code);
+        return Ok(());
+    }
+    if broker.route_group(request, &body.group_id) == Route::Done {
         return Ok(());
     }
     let refusal = if body.group_id.is_empty() {
@@ -36,15 +40,18 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         (body.producer_id < 0 || body.producer_epoch < 0).then_some(ErrorCode::InvalidProducerIdMapping)
     };
     let topics = body.topics.iter().map(|asked| {
-        let topic = broker.image.topic(&asked.name);
+        let topic = broker.access(request).topic(&asked.name);
         let partitions = asked.partitions.iter().map(|it| CommitPartition {
             index: it.partition_index,
             offset: it.committed_offset,
             leader_epoch: it.committed_leader_epoch,
             metadata: it.committed_metadata.as_deref().unwrap_or_default().into(),
-            refused: topic
-                .and_then(|topic| topic.partition(it.partition_index))
-                .map_or(Some(ErrorCode::UnknownTopicOrPartition), |_| refusal),
+            refused: match &topic {
+                Ok(topic) => {
+                    topic.partition(it.partition_index).map_or(Some(ErrorCode::UnknownTopicOrPartition), |_| refusal)
+                }
+                Err(code) => Some(*code),
+            },
         });
         CommitTopic { name: Arc::from(&*asked.name), id: [0; 16], partitions: partitions.collect() }
     });

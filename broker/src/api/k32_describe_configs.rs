@@ -10,6 +10,7 @@
 //! that key's; Kafka shows the value and calls it a default. Our own keys are listed too.
 
 use super::description::{Describe, Entry};
+use crate::access::Access;
 use crate::config::layers::Source;
 use crate::config::resource::ResourceType;
 use crate::controller::names;
@@ -37,7 +38,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let describe =
         Describe { image: &image, synonyms: body.include_synonyms, documentation: body.include_documentation };
     let loggers = &broker.controller_host.loggers;
-    let mut results: Vec<_> = body.resources.iter().map(|resource| result(&describe, loggers, resource)).collect();
+    let mut results: Vec<_> =
+        body.resources.iter().map(|resource| result(&describe, broker.access(request), loggers, resource)).collect();
     if request.header.version < SOURCES_SINCE {
         tell_defaults(&mut results);
     }
@@ -57,10 +59,12 @@ fn tell_defaults(results: &mut [DescribeConfigsResult<'_>]) {
 
 fn result<'a>(
     describe: &Describe<'_>,
+    access: Access<'_>,
     loggers: &Loggers,
     resource: &DescribeConfigsResource<'a>,
 ) -> DescribeConfigsResult<'a> {
-    let (configs, rejection) = match entries(describe, loggers, resource) {
+    let may = access.configs(resource.resource_type, &resource.resource_name).map_err(Rejection::from);
+    let (configs, rejection) = match may.and_then(|()| entries(describe, loggers, resource)) {
         Ok(configs) => (configs, None),
         Err(rejection) => (Vec::new(), Some(rejection)),
     };

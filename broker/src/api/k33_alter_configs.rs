@@ -8,7 +8,6 @@
 use super::alteration::{self, Asked, AskedConfig, Mode, Planned};
 use super::answer::{Change, Planning};
 use crate::config::alter::Operation;
-use crate::loggers::Loggers;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
 use protocol::messages::alter_configs::{AlterConfigsRequest, AlterConfigsResourceResponse, AlterConfigsResponse};
@@ -33,8 +32,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
                 .collect(),
         })
         .collect();
-    let controller = &mut *planning.controller;
-    let Planned { plan, outcomes, .. } = alteration::plan(controller, &Loggers::default(), &asked, Mode::Replace);
+    let Planned { plan, outcomes, .. } = alteration::plan(planning, &asked, Mode::Replace);
 
     let responses = outcomes
         .into_iter()

@@ -37,7 +37,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         for topic in &asked.topics {
             let name: Arc<str> = Arc::from(&*topic.name);
             parts.topic(Arc::clone(&name), Uuid::ZERO);
-            let found = broker.topic_by_name(&name);
+            let found = broker.access(request).topic(&name);
             for &index in &topic.partitions {
                 let place = check_name(&name, index).and(dir).and_then(|dir| {
                     let place = found.as_ref().map_err(|code| *code).and_then(|topic| broker.locate(topic, index));

@@ -6,6 +6,7 @@
 //! KIPs: 195, 599 (version 3 says that clients understand throttling). Deviations: none known.
 
 use super::answer::{Change, Planning};
+use super::mutations::Mutations;
 use crate::controller::plan::Rejection;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
@@ -15,11 +16,13 @@ use protocol::messages::create_partitions::{
 };
 use std::collections::BTreeMap;
 
+/// First version that knows THROTTLING_QUOTA_EXCEEDED.
+const STRICT_SINCE: i16 = 3;
+
 /// Adds partitions to topics.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(CreatePartitionsRequest::decode)?;
-    let controller = &mut *planning.controller;
-    let mut plan = controller.plan();
+    let (mut plan, mut mutations) = (planning.controller.plan(), Mutations::of(planning, request, STRICT_SINCE));
     let mut results = Vec::new();
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
     body.topics.iter().for_each(|topic| *times.entry(&topic.name).or_default() += 1);
@@ -29,11 +32,14 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         let outcome = if times > 1 {
             Err(Rejection::new(ErrorCode::InvalidRequest, "The request names this topic more than once"))
         } else {
-            plan.grow_topic(&topic.name, topic.count, manual(topic))
+            let had = plan.image().topic(&topic.name).map_or(0, |known| known.partitions.len());
+            let may = planning.access.topic_name(&topic.name).map_err(Rejection::from).and_then(|()| mutations.check());
+            let grown = may.and_then(|()| plan.grow_topic(&topic.name, topic.count, manual(topic)));
+            grown.inspect(|()| mutations.count((topic.count.unsigned_abs() as usize).saturating_sub(had)))
         };
         results.push(result(&topic.name, outcome));
     }
-    let answer = CreatePartitionsResponse { throttle_time_ms: 0, results }.into();
+    let answer = CreatePartitionsResponse { throttle_time_ms: mutations.throttle_time_ms(), results }.into();
     Ok(Change { plan: (!body.validate_only).then_some(plan), answer, timeout_ms: Some(body.timeout_ms) })
 }
 

@@ -20,7 +20,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         .into_iter()
         .map(|group| (broker.ask_about_group(group.as_str()), GroupQuestion::Delete(group)))
         .collect();
-    broker.gather_groups(request.origin, &request.header, asks);
+    broker.gather_groups(request, asks);
     Ok(())
 }
 

@@ -47,8 +47,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         })
         .collect();
 
-    let controller = &mut *planning.controller;
-    let planned = alteration::plan(controller, planning.loggers, &asked, Mode::Incremental);
+    let planned = alteration::plan(planning, &asked, Mode::Incremental);
     let Planned { plan, loggers, outcomes } = planned;
 
     if !body.validate_only {

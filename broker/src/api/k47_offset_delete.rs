@@ -17,14 +17,14 @@ use protocol::messages::offset_delete::{
 /// Deletes the offsets of one request.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(OffsetDeleteRequest::decode)?;
-    if broker.route_group(request, &body.group_id) == Route::Forwarded {
+    if broker.route_group(request, &body.group_id) == Route::Done {
         return Ok(());
     }
     let topics = body.topics.iter().map(|topic| {
-        let known = broker.image.topic(&topic.name);
-        let outcome = |index: i32| match known.and_then(|t| t.partition(index)) {
-            Some(_) => ErrorCode::None,
-            None => ErrorCode::UnknownTopicOrPartition,
+        let known = broker.access(request).topic(&topic.name);
+        let outcome = |index: i32| match &known {
+            Ok(topic) => topic.partition(index).map_or(ErrorCode::UnknownTopicOrPartition, |_| ErrorCode::None),
+            Err(code) => *code,
         };
         let partitions = topic.partitions.iter().map(|p| (p.partition_index, outcome(p.partition_index)));
         OffsetDeleteTopic { name: (&*topic.name).into(), partitions: partitions.collect() }

@@ -1,28 +1,40 @@
 //! DescribeClientQuotas, key 48, versions 0 and 1.
 //!
-//! Behaviour: no client has a quota. A filter that makes no sense is refused as by Kafka: INVALID_REQUEST, or UNSUPPORTED_VERSION for
+//! Behaviour: the quotas of the entities that have all that a filter names, and with `strict` nothing else. A filter that makes no sense is refused as by Kafka: INVALID_REQUEST, or UNSUPPORTED_VERSION for
 //! a type of entity that is none.
 //!
-//! KIPs: 546. Deviations: quotas cannot be altered, so that AlterClientQuotas is not listed.
+//! KIPs: 546. Deviations: none known.
 
+use crate::quota::{CLIENT_ID, Entity, IP, USER};
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Store};
 use protocol::ErrorCode;
 use protocol::messages::describe_client_quotas::{
-    ComponentData, DescribeClientQuotasRequest, DescribeClientQuotasResponse,
+    ComponentData, DescribeClientQuotasRequest, DescribeClientQuotasResponse, EntityData, EntryData, ValueData,
 };
 
 const MATCH_EXACT: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;
 const MATCH_SPECIFIED: i8 = 2;
-const IP: &str = "ip";
-const ENTITIES: [&str; 3] = ["user", "client-id", IP];
+pub(super) const ENTITIES: [&str; 3] = [USER, CLIENT_ID, IP];
 
-/// Describes the quotas that match a filter: none.
+/// Describes the quotas that match a filter.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(DescribeClientQuotasRequest::decode)?;
+    let image = broker.image.clone();
+    let entries =
+        image.clients().quotas.iter().filter(|(entity, _)| matches(&body, entity)).map(|(entity, values)| EntryData {
+            entity: entity
+                .iter()
+                .rev()
+                .map(|(kind, name)| EntityData { entity_type: kind.into(), entity_name: name.as_ref().map(Into::into) })
+                .collect(),
+            values: values.iter().map(|(key, value)| ValueData { key: key.into(), value: *value }).collect(),
+        });
     let response = match check(&body.components) {
-        Ok(()) => DescribeClientQuotasResponse { error_message: None, entries: Some(Vec::new()), ..Default::default() },
+        Ok(()) => {
+            DescribeClientQuotasResponse { error_message: None, entries: Some(entries.collect()), ..Default::default() }
+        }
         Err((code, message)) => DescribeClientQuotasResponse {
             error_code: code.code(),
             error_message: Some(message.into()),
@@ -32,6 +44,15 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     };
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())
+}
+
+fn matches(filter: &DescribeClientQuotasRequest<'_>, entity: &Entity) -> bool {
+    let has = |it: &ComponentData<'_>| {
+        entity
+            .get(&*it.entity_type)
+            .is_some_and(|name| it.match_type == MATCH_SPECIFIED || name.as_deref() == it.match_.as_deref())
+    };
+    filter.components.iter().all(has) && (!filter.strict || entity.len() == filter.components.len())
 }
 
 fn check(components: &[ComponentData<'_>]) -> Result<(), (ErrorCode, &'static str)> {

@@ -1,32 +1,46 @@
 //! DescribeUserScramCredentials, key 50, version 0.
 //!
-//! Behaviour: there are no users. Who is asked about by name is RESOURCE_NOT_FOUND, and DUPLICATE_RESOURCE if that is done twice.
+//! Behaviour: the mechanisms and iterations of some users, or of all. One that has none is RESOURCE_NOT_FOUND, one that is named twice
+//! DUPLICATE_RESOURCE.
 //!
-//! KIPs: 554. Deviations: credentials cannot be made, so that AlterUserScramCredentials is not listed.
+//! KIPs: 554. Deviations: none known.
 
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Store};
+use protocol::ErrorCode;
 use protocol::messages::describe_user_scram_credentials::{
-    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, DescribeUserScramCredentialsResult,
+    CredentialInfo, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
+    DescribeUserScramCredentialsResult,
 };
-use protocol::{ErrorCode, Str};
 use std::collections::BTreeMap;
 
-/// Describes users: none.
+/// Describes users.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
-    let body = request.body(DescribeUserScramCredentialsRequest::decode)?;
+    let (body, credentials) =
+        (request.body(DescribeUserScramCredentialsRequest::decode)?, broker.image.clients().credentials.clone());
     let mut asked: BTreeMap<&str, usize> = BTreeMap::new();
     for user in body.users.iter().flatten() {
         *asked.entry(&user.name).or_default() += 1;
     }
+    if asked.is_empty() {
+        asked.extend(credentials.keys().map(|(name, _)| (name.as_str(), 1)));
+    }
     let results = asked.into_iter().map(|(user, times)| {
-        let code = if times == 1 { ErrorCode::ResourceNotFound } else { ErrorCode::DuplicateResource };
-        let error_message = Some(Str::Owned(format!("{user}: {}", code.message())));
+        let own = credentials.range((user.to_owned(), i8::MIN)..=(user.to_owned(), i8::MAX)).filter(|_| times == 1);
+        let credential_infos: Vec<_> = own
+            .map(|((_, mechanism), it)| CredentialInfo { mechanism: *mechanism, iterations: it.iterations })
+            .collect();
+        let code = if times > 1 {
+            Some(ErrorCode::DuplicateResource)
+        } else {
+            credential_infos.is_empty().then_some(ErrorCode::ResourceNotFound)
+        };
+        let error_message = code.map(|code| format!("{user}: {}", code.message()).into());
         DescribeUserScramCredentialsResult {
             user: user.into(),
-            error_code: code.code(),
+            error_code: code.map_or(0, ErrorCode::code),
             error_message,
-            credential_infos: Vec::new(),
+            credential_infos,
         }
     });
     let response =

@@ -3,18 +3,29 @@
 //! Behaviour: a broker hands on a client's request, and gets the answer to it as bytes. NOT_CONTROLLER is said of the envelope, so
 //! that the broker tries again and the client hears nothing of it.
 //!
-//! KIPs: 590. Deviations: the principal is not looked at, since there is no authorizer.
+//! KIPs: 590. Deviations: an envelope without a principal is its sender's own.
 
 use super::Api;
+use crate::connections::client::Identity;
 use crate::request::{Disconnect, Header, Request};
-use crate::{Broker, Chunk, Origin, Store};
+use crate::{Broker, Chunk, Client, Origin, Store};
 use protocol::ErrorCode;
 use protocol::messages::{EnvelopeRequest, EnvelopeResponse};
+use security::acl::ANONYMOUS;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// Of a principal.
+const VERSION: [u8; 2] = [0, 0];
 
 /// Serves the request inside.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(EnvelopeRequest::decode)?;
-    let inner = Request::decode(request.origin, request.client.clone(), S::Chunk::from_vec(body.request_data.to_vec()));
+    let Some(client) = client_of(&body, &request.client) else {
+        answer(broker, request.origin, &request.header, Err(ErrorCode::PrincipalDeserializationFailure));
+        return Ok(());
+    };
+    let inner = Request::decode(request.origin, client, S::Chunk::from_vec(body.request_data.to_vec()));
     let may_be_forwarded = |inner: &Request<_>| {
         matches!(super::cluster_row::<S>(inner.header.key), Api::Change(_) | Api::Quorum | Api::Refused(_))
     };
@@ -29,6 +40,44 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         }
     }
     Ok(())
+}
+
+/// Whose request it is.
+fn client_of(body: &EnvelopeRequest<'_>, sender: &Client) -> Option<Client> {
+    let Some(principal) = &body.request_principal else { return Some(sender.clone()) };
+    let mut rest = principal.strip_prefix(&VERSION)?;
+    let principal = format!("{}:{}", take_text(&mut rest)?, take_text(&mut rest)?);
+    let identity = Identity { principal, by_token: *rest.first()? != 0 };
+    let address = &*body.client_host_address;
+    let ip = <[u8; 4]>::try_from(address).map(IpAddr::from).or(<[u8; 16]>::try_from(address).map(IpAddr::from)).ok()?;
+    Some(Client {
+        peer: (ip, 0).into(),
+        identity: (identity.principal != ANONYMOUS).then(|| Arc::new(identity)),
+        ..sender.clone()
+    })
+}
+
+/// Kafka's DefaultPrincipalData: its version, type, name, whether it came by a token, and no tags.
+pub(crate) fn principal(identity: Option<&Identity>) -> Vec<u8> {
+    let (kind, name) = identity.map_or(ANONYMOUS, |it| &it.principal).split_once(':').unwrap_or_default();
+    let mut bytes = VERSION.to_vec();
+    for text in [kind, name] {
+        let mut len = text.len() + 1;
+        while len >= 0x80 {
+            bytes.push(len as u8 | 0x80);
+            len >>= 7;
+        }
+        bytes.push(len as u8);
+        bytes.extend(text.as_bytes());
+    }
+    bytes.extend([u8::from(identity.is_some_and(|it| it.by_token)), 0]);
+    bytes
+}
+
+fn take_text<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
+    let digits = rest.split_off(..=rest.iter().take(3).position(|byte| *byte < 0x80)?)?;
+    let len = digits.iter().rfold(0, |len, byte| len << 7 | usize::from(byte & 0x7f));
+    str::from_utf8(rest.split_off(..len.checked_sub(1)?)?).ok()
 }
 
 /// Answers with the header and body of the inner answer, or with why there is none.

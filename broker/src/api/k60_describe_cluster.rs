@@ -6,11 +6,12 @@
 //!
 //! KIPs: 700, 919 (endpoint type), 1073 (fenced brokers). Deviations: none known.
 
-use super::rights;
+use crate::access::NOT_ASKED;
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Store};
 use protocol::messages::describe_cluster::{DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse};
 use protocol::{ErrorCode, Str};
+use security::acl::Operation;
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
@@ -25,7 +26,15 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     }
     let body = request.body(DescribeClusterRequest::decode)?;
     let image = broker.image.clone();
+    // A node that joins asks too, and may have only the right of nodes.
+    let access = broker.access(request);
+    let is_denied = is_at_controller
+        && !access.quietly().may_on_cluster(Operation::ClusterAction)
+        && !access.may_on_cluster(Operation::Alter);
     let refused = match body.endpoint_type {
+        _ if is_denied => {
+            Some((ErrorCode::ClusterAuthorizationFailed, "A controller tells this only with ALTER on the cluster"))
+        }
         BROKERS if is_at_controller => {
             Some((ErrorCode::MismatchedEndpointType, "Controllers listen here, not brokers"))
         }
@@ -59,7 +68,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             error_message: Some(message.into()),
             endpoint_type: body.endpoint_type,
             controller_id: -1,
-            cluster_authorized_operations: rights::NOT_ASKED,
+            cluster_authorized_operations: NOT_ASKED,
             ..DescribeClusterResponse::default()
         },
         None => DescribeClusterResponse {
@@ -70,7 +79,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             cluster_id: Str::Borrowed(image.cluster_id().or(settings.cluster_id.as_deref()).unwrap_or_default()),
             controller_id,
             brokers: brokers.collect(),
-            cluster_authorized_operations: rights::asked(body.include_cluster_authorized_operations, rights::CLUSTER),
+            cluster_authorized_operations: broker
+                .access(request)
+                .cluster_operations(body.include_cluster_authorized_operations),
         },
     };
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));

@@ -23,7 +23,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let mut parts = Parts::new();
     for asked in &body.topics {
         parts.topic(Arc::from(&*asked.name), Uuid::ZERO);
-        let topic = broker.topic_by_name(&asked.name);
+        let topic = broker.access(request).topic(&asked.name);
         for &index in &asked.partition_indexes {
             match topic.as_ref().map_err(|code| *code).and_then(|topic| broker.locate(topic, index)) {
                 Err(code) => parts.told(index, Tell::Producers(Err(code))),

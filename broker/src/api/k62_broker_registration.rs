@@ -55,7 +55,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     let mut response = BrokerRegistrationResponse::default();
     match outcome {
         Ok(epoch) => {
-            sessions.touch(plan.image(), body.broker_id, Some(request.origin.conn), planning.now_ms);
+            sessions.touch(plan.image(), body.broker_id, Some(request.origin.conn), planning.now.mono_ms);
             response.broker_epoch = epoch;
         }
         Err(why) => {

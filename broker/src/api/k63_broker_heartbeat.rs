@@ -13,7 +13,7 @@ use protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(BrokerHeartbeatRequest::decode)?;
     let mut plan = planning.controller.plan();
-    let outcome = plan.heartbeat(&mut planning.controller.sessions, &body, request.origin.conn, planning.now_ms);
+    let outcome = plan.heartbeat(&mut planning.controller.sessions, &body, request.origin.conn, planning.now.mono_ms);
     let response =
         outcome.unwrap_or_else(|code| BrokerHeartbeatResponse { error_code: code.code(), ..Default::default() });
     if plan.is_empty() && !response.should_shut_down {

@@ -36,6 +36,7 @@ pub(crate) fn answer<S: Store>(
     request: &Request<S::Chunk>,
     answers: &[TxnAnswer],
 ) -> Result<(), Disconnect> {
+    let access = broker.access(request).quietly();
     let topic = |(topic, partitions): (Arc<str>, _)| TopicData { topic: topic.to_string().into(), partitions };
     let states = ids(request)?.into_iter().zip(answers).map(|(transactional_id, answer)| match answer {
         Ok(Told::Transactions(found)) => {
@@ -48,7 +49,11 @@ pub(crate) fn answer<S: Store>(
                 transaction_start_time_ms: it.started_ms,
                 producer_id: it.producer_id,
                 producer_epoch: it.epoch,
-                topics: by_topic(&it.partitions).into_iter().map(topic).collect(),
+                topics: by_topic(&it.partitions)
+                    .into_iter()
+                    .filter(|(name, _)| access.topic_name(name).is_ok())
+                    .map(topic)
+                    .collect(),
             }
         }
         Ok(_) => unreachable!("an id is described by its transaction"),

@@ -60,6 +60,9 @@ pub(crate) fn answer<S: Store>(
             }
         }
     }
+    response
+        .transaction_states
+        .retain(|it| broker.access(request).quietly().transactional_id(&it.transactional_id).is_ok());
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())
 }

@@ -5,7 +5,7 @@
 //! the request told everything.
 //!
 //! KIPs: 848, 1082 (members choose their ids, version 1), 1263 (assignments at intervals). Deviations: regular expressions are
-//! matched at once, not in the background; racks are stored and told, but assignors ignore them; there are no ACLs. What a member
+//! matched at once, not in the background; racks are stored and told, but assignors ignore them. What a member
 //! says that it owns counts only with its current epoch, so that a late heartbeat gives nothing up. One that has nothing to tell may be
 //! answered later, when it has (`group::hold`).
 
@@ -25,10 +25,17 @@ use std::sync::Arc;
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(ConsumerGroupHeartbeatRequest::decode)?;
     broker.note_heartbeat(request, &body.group_id);
-    if broker.route_group(request, &body.group_id) == Route::Forwarded {
+    if broker.route_group(request, &body.group_id) == Route::Done {
+        return Ok(());
+    }
+    if let Err(code) =
+        body.subscribed_topic_names.iter().flatten().try_for_each(|name| broker.access(request).topic_name(name))
+    {
+        broker.deny(request, code);
         return Ok(());
     }
     let heartbeat = ConsumerHeartbeat {
+        viewer: broker.settings.security.authorizer.is_some().then(|| request.client.clone()),
         version: request.header.version,
         heartbeat_wait: request.client.heartbeat_wait,
         client_id: request.header.client_id.clone().unwrap_or_else(|| Arc::from("")),

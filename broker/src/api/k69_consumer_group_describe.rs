@@ -3,9 +3,9 @@
 //! Behaviour: each group of the new protocol with its epochs, and its members with what they have and what they are to have; a
 //! group that is not there, or is a classic one, is GROUP_ID_NOT_FOUND; the empty name is INVALID_GROUP_ID. Partitions of topics that are gone are left out.
 //!
-//! KIPs: 848, 1099 (type of a member, version 1). Deviations: there are no ACLs, so that every operation is authorized.
+//! KIPs: 848, 1099 (type of a member, version 1). Deviations: none known.
 
-use super::k15_describe_groups::{OPERATIONS, OPERATIONS_OMITTED};
+use crate::access::Access;
 use crate::group::ask::{GroupAnswer, GroupQuestion};
 use crate::group::consumer::describe::DescribedConsumerGroup;
 use crate::group::consumer::member::ConsumerMember;
@@ -19,27 +19,29 @@ use protocol::ErrorCode;
 use protocol::messages::consumer_group_describe::{
     Assignment, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedGroup, Member, TopicPartitions,
 };
+use security::acl::Resource;
 use std::sync::Arc;
 
 /// Describes the groups of one request.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(ConsumerGroupDescribeRequest::decode)?;
-    let operations = if body.include_authorized_operations { OPERATIONS } else { OPERATIONS_OMITTED };
     let asks = body.group_ids.iter().map(|group| {
+        let operations = broker.access(request).operations(body.include_authorized_operations, Resource::Group, group);
         let ask = GroupQuestion::DescribeConsumer { group: GroupId::from(&**group), operations };
         (broker.ask_about_group(group), ask)
     });
     let asks = asks.collect();
-    broker.gather_groups(request.origin, &request.header, asks);
+    broker.gather_groups(request, asks);
     Ok(())
 }
 
 /// Answers once every group was asked about.
 pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, tells: &[GroupAnswer]) {
     let image = Arc::clone(&broker.image);
+    let access = broker.access_of(&gather.client, gather.header.key);
     let groups = tells.iter().filter_map(|tell| match tell {
         GroupAnswer::DescribedConsumer { group, operations, described } => {
-            Some(encode(&image, group, *operations, described))
+            Some(encode(&image, access, group, *operations, described))
         }
         GroupAnswer::Fetched(..)
         | GroupAnswer::Described { .. }
@@ -53,12 +55,27 @@ pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, tel
 
 fn encode<'a>(
     image: &'a MetadataImage,
+    access: Access<'_>,
     id: &'a GroupId,
     operations: i32,
     described: &'a Result<Option<DescribedConsumerGroup>, ErrorCode>,
 ) -> DescribedGroup<'a> {
     let base = DescribedGroup { group_id: id.as_str().into(), ..DescribedGroup::default() };
+    let is_hidden = |of: &PartitionSet| {
+        of.keys().any(|id| matches!(access.topic_by_id(*id), Err(ErrorCode::TopicAuthorizationFailed)))
+    };
     match described {
+        Ok(Some(group))
+            if group.members.iter().any(|(_, member, target)| is_hidden(&member.assigned) || is_hidden(target)) =>
+        {
+            DescribedGroup {
+                error_code: ErrorCode::TopicAuthorizationFailed.code(),
+                error_message: Some(
+                    "The group has described topic(s) that the client is not authorized to describe.".into(),
+                ),
+                ..base
+            }
+        }
         Err(error) => DescribedGroup { error_code: error.code(), ..base },
         Ok(None) if id.as_str().is_empty() => DescribedGroup {
             error_code: ErrorCode::InvalidGroupId.code(),

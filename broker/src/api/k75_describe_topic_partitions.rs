@@ -6,7 +6,7 @@
 //!
 //! KIPs: 966. Deviations: none known.
 
-use super::rights;
+use crate::access::{Access, NOT_ASKED};
 use crate::controller::names;
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::request::{Disconnect, Request};
@@ -25,13 +25,14 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     }
     let body = request.body(DescribeTopicPartitionsRequest::decode)?;
     let image = broker.image.clone();
-    let response = response(&image, &body);
+    let response = response(&image, broker.access(request), &body);
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())
 }
 
 fn response<'a>(
     image: &'a MetadataImage,
+    access: Access<'_>,
     body: &DescribeTopicPartitionsRequest<'a>,
 ) -> DescribeTopicPartitionsResponse<'a> {
     let first = body.cursor.as_ref();
@@ -44,20 +45,28 @@ fn response<'a>(
     let start = first.map_or("", |cursor| &*cursor.topic_name);
     let mut answer = DescribeTopicPartitionsResponse::default();
     for name in names_from(image, body, start) {
-        if room == 0 {
+        if body.topics.is_empty() && access.quietly().topic_name(&name).is_err() {
+            continue;
+        } else if let Err(code) = access.topic_name(&name) {
+            answer.topics.push(failed(code, name));
+            continue;
+        } else if room == 0 {
             answer.next_cursor = Some(Cursor { topic_name: name, partition_index: 0 });
             break;
         }
         let Some(topic) = image.topic(&name) else {
             let known = names::validate(&name).is_ok();
             let code = if known { ErrorCode::UnknownTopicOrPartition } else { ErrorCode::InvalidTopicException };
-            answer.topics.push(failed(code, name));
+            let topic_authorized_operations = access.operations(true, security::acl::Resource::Topic, &name);
+            answer
+                .topics
+                .push(DescribeTopicPartitionsResponseTopic { topic_authorized_operations, ..failed(code, name) });
             continue;
         };
         let skip = if *name == *start { from } else { 0 };
         let end = topic.partitions.len().min(skip.saturating_add(room));
         room -= end.saturating_sub(skip);
-        answer.topics.push(page(image, topic, skip, end));
+        answer.topics.push(page(image, access, topic, skip, end));
         if end < topic.partitions.len() {
             let partition_index = i32::try_from(end).unwrap_or(i32::MAX);
             answer.next_cursor = Some(Cursor { topic_name: name, partition_index });
@@ -86,12 +95,13 @@ fn failed(code: ErrorCode, name: Str<'_>) -> DescribeTopicPartitionsResponseTopi
         topic_id: Uuid::ZERO,
         is_internal: false,
         partitions: Vec::new(),
-        topic_authorized_operations: rights::NOT_ASKED,
+        topic_authorized_operations: NOT_ASKED,
     }
 }
 
 fn page<'a>(
     image: &MetadataImage,
+    access: Access<'_>,
     topic: &'a TopicImage,
     skip: usize,
     end: usize,
@@ -118,6 +128,6 @@ fn page<'a>(
         topic_id: topic.id,
         is_internal: topic.internal,
         partitions: partitions.collect(),
-        topic_authorized_operations: rights::TOPIC,
+        topic_authorized_operations: access.operations(true, security::acl::Resource::Topic, &topic.name),
     }
 }

@@ -14,6 +14,7 @@ pub mod k13_leave_group;
 pub mod k14_sync_group;
 pub mod k15_describe_groups;
 pub mod k16_list_groups;
+pub mod k17_sasl_handshake;
 pub mod k18_api_versions;
 pub mod k19_create_topics;
 pub mod k20_delete_topics;
@@ -25,11 +26,19 @@ pub mod k25_add_offsets_to_txn;
 pub mod k26_end_txn;
 pub mod k27_write_txn_markers;
 pub mod k28_txn_offset_commit;
+pub mod k29_describe_acls;
+pub mod k30_create_acls;
+pub mod k31_delete_acls;
 pub mod k32_describe_configs;
 pub mod k33_alter_configs;
 pub mod k34_alter_replica_log_dirs;
 pub mod k35_describe_log_dirs;
+pub mod k36_sasl_authenticate;
 pub mod k37_create_partitions;
+pub mod k38_create_delegation_token;
+pub mod k39_renew_delegation_token;
+pub mod k40_expire_delegation_token;
+pub mod k41_describe_delegation_token;
 pub mod k42_delete_groups;
 pub mod k43_elect_leaders;
 pub mod k44_incremental_alter_configs;
@@ -37,7 +46,9 @@ pub mod k45_alter_partition_reassignments;
 pub mod k46_list_partition_reassignments;
 pub mod k47_offset_delete;
 pub mod k48_describe_client_quotas;
+pub mod k49_alter_client_quotas;
 pub mod k50_describe_user_scram_credentials;
+pub mod k51_alter_user_scram_credentials;
 pub mod k55_describe_quorum;
 pub mod k56_alter_partition;
 pub mod k57_update_features;
@@ -59,16 +70,18 @@ pub mod k75_describe_topic_partitions;
 
 pub(crate) mod alteration;
 pub(crate) mod answer;
+mod denied;
 pub(crate) mod description;
 pub(crate) mod fetchers;
-pub(crate) mod rights;
+mod mutations;
+mod tokens;
 pub(crate) mod unserved;
 
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Client, Store};
 use protocol::messages::keys::ApiKey;
 use protocol::messages::*;
-use unserved::{AUTHORIZER, DELEGATION_TOKENS, Refused, SASL, as_kafka, each, unserved, whole, without};
+use unserved::{Refused, each, unserved, whole};
 
 /// Serves one request.
 pub(crate) type Handler<S> = fn(&mut Broker<S>, &Request<<S as Store>::Chunk>) -> Result<(), Disconnect>;
@@ -90,13 +103,11 @@ pub(crate) enum Api<S: Store> {
 }
 
 impl<S: Store> Api<S> {
-    /// Whether ApiVersions lists the key. A client takes "listed" for "works", so that only keys that work are, and those
-    /// whose refusal is what Kafka says, too.
+    /// Whether ApiVersions lists the key. A client takes "listed" for "works", so that only keys that work are.
     pub(crate) fn is_advertised(&self) -> bool {
         match self {
             Api::Served(_) | Api::Change(_) | Api::Quorum | Api::AnyVersion(_) => true,
-            Api::Refused(refused) => refused.as_kafka,
-            Api::Foreign => false,
+            Api::Refused(_) | Api::Foreign => false,
         }
     }
 }
@@ -122,7 +133,12 @@ pub(crate) fn cluster_row<S: Store>(key: ApiKey) -> Api<S> {
 fn controller_row<S: Store>(key: ApiKey) -> Api<S> {
     use ApiKey as Key;
     match key {
-        Key::ApiVersions | Key::DescribeConfigs | Key::DescribeCluster => row(key),
+        Key::ApiVersions
+        | Key::SaslHandshake
+        | Key::SaslAuthenticate
+        | Key::DescribeAcls
+        | Key::DescribeConfigs
+        | Key::DescribeCluster => row(key),
         _ if raft::VERSIONS.iter().any(|known| known.key == key) => Api::Quorum,
         Key::AlterPartition => Api::Change(k56_alter_partition::change),
         Key::Envelope => Api::AnyVersion(k58_envelope::handle),
@@ -155,7 +171,7 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::SyncGroup => Api::Served(k14_sync_group::handle),
         Key::DescribeGroups => Api::Served(k15_describe_groups::handle),
         Key::ListGroups => Api::Served(k16_list_groups::handle),
-        Key::SaslHandshake => without(SASL, whole!(SaslHandshakeRequest => SaslHandshakeResponse)),
+        Key::SaslHandshake => Api::Served(k17_sasl_handshake::handle),
         Key::ApiVersions => Api::AnyVersion(k18_api_versions::handle),
         Key::CreateTopics => Api::Change(k19_create_topics::change),
         Key::DeleteTopics => Api::Change(k20_delete_topics::change),
@@ -167,27 +183,19 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::EndTxn => Api::Served(k26_end_txn::handle),
         Key::WriteTxnMarkers => Api::Served(k27_write_txn_markers::handle),
         Key::TxnOffsetCommit => Api::Served(k28_txn_offset_commit::handle),
-        Key::DescribeAcls => as_kafka(AUTHORIZER, whole!(DescribeAclsRequest => DescribeAclsResponse, text)),
-        Key::CreateAcls => as_kafka(AUTHORIZER, each::create_acls),
-        Key::DeleteAcls => as_kafka(AUTHORIZER, each::delete_acls),
+        Key::DescribeAcls => Api::Served(k29_describe_acls::handle),
+        Key::CreateAcls => Api::Change(k30_create_acls::change),
+        Key::DeleteAcls => Api::Change(k31_delete_acls::change),
         Key::DescribeConfigs => Api::Served(k32_describe_configs::handle),
         Key::AlterConfigs => Api::Change(k33_alter_configs::change),
         Key::AlterReplicaLogDirs => Api::Served(k34_alter_replica_log_dirs::handle),
         Key::DescribeLogDirs => Api::Served(k35_describe_log_dirs::handle),
-        Key::SaslAuthenticate => without(SASL, whole!(SaslAuthenticateRequest => SaslAuthenticateResponse, text)),
+        Key::SaslAuthenticate => Api::Served(k36_sasl_authenticate::handle),
         Key::CreatePartitions => Api::Change(k37_create_partitions::change),
-        Key::CreateDelegationToken => {
-            as_kafka(DELEGATION_TOKENS, whole!(CreateDelegationTokenRequest => CreateDelegationTokenResponse))
-        }
-        Key::RenewDelegationToken => {
-            as_kafka(DELEGATION_TOKENS, whole!(RenewDelegationTokenRequest => RenewDelegationTokenResponse))
-        }
-        Key::ExpireDelegationToken => {
-            as_kafka(DELEGATION_TOKENS, whole!(ExpireDelegationTokenRequest => ExpireDelegationTokenResponse))
-        }
-        Key::DescribeDelegationToken => {
-            as_kafka(DELEGATION_TOKENS, whole!(DescribeDelegationTokenRequest => DescribeDelegationTokenResponse))
-        }
+        Key::CreateDelegationToken => Api::Change(k38_create_delegation_token::change),
+        Key::RenewDelegationToken => Api::Change(k39_renew_delegation_token::change),
+        Key::ExpireDelegationToken => Api::Change(k40_expire_delegation_token::change),
+        Key::DescribeDelegationToken => Api::Served(k41_describe_delegation_token::handle),
         Key::DeleteGroups => Api::Served(k42_delete_groups::handle),
         Key::ElectLeaders => Api::Change(k43_elect_leaders::change),
         Key::IncrementalAlterConfigs => Api::Change(k44_incremental_alter_configs::change),
@@ -195,9 +203,9 @@ pub(crate) fn row<S: Store>(key: ApiKey) -> Api<S> {
         Key::ListPartitionReassignments => Api::Change(k46_list_partition_reassignments::change),
         Key::OffsetDelete => Api::Served(k47_offset_delete::handle),
         Key::DescribeClientQuotas => Api::Served(k48_describe_client_quotas::handle),
-        Key::AlterClientQuotas => unserved(each::quotas),
+        Key::AlterClientQuotas => Api::Change(k49_alter_client_quotas::change),
         Key::DescribeUserScramCredentials => Api::Served(k50_describe_user_scram_credentials::handle),
-        Key::AlterUserScramCredentials => unserved(each::scram),
+        Key::AlterUserScramCredentials => Api::Change(k51_alter_user_scram_credentials::change),
         Key::DescribeQuorum => Api::Served(k55_describe_quorum::handle),
         Key::UpdateFeatures => Api::Change(k57_update_features::change),
         Key::DescribeCluster => Api::Served(k60_describe_cluster::handle),

@@ -1,15 +1,19 @@
-//! Requests to other nodes: one connection for each address and lane, made when it is needed, with versions negotiated first. Each
+//! Requests to other nodes: one connection for each address and lane, made when it is needed, with versions negotiated and a login made first. Each
 //! call ends exactly once. Trying again is the caller's business.
 
 use super::{ClusterEffect, Destination, LinkId};
 use crate::io::Timer;
+use crate::limits::RELOGIN_MS_MIN;
+use crate::settings::BrokerSettings;
 use crate::store::Chunk;
 use protocol::client::{Api, InFlight};
 use protocol::messages::ApiVersionsResponse;
 use protocol::messages::api_versions::ApiVersion;
 use protocol::{ApiKey, DecodeError, EncodeError, Reader, VersionRange, Writer};
 use raft::Address;
+use security::sasl::client::{Credentials, Login, Progress};
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::{fmt, io};
 
 /// The operator hears of an address that has failed for so many milliseconds: longer than a restart takes.
@@ -51,6 +55,10 @@ pub(crate) enum Lane {
 }
 
 impl Lane {
+    fn is_to_controllers(self) -> bool {
+        matches!(self, Lane::Elections | Lane::Metadata | Lane::Heartbeats | Lane::Changes | Lane::Forwarding)
+    }
+
     pub(crate) fn is_between_regions(self) -> bool {
         matches!(self, Lane::Observing(_) | Lane::Region | Lane::RegionQuorum | Lane::RegionOffsets)
     }
@@ -119,6 +127,10 @@ struct Link<P> {
     lane: Lane,
     /// The peer's, once it has said them.
     versions: Option<Vec<ApiVersion>>,
+    /// Under way. Nothing else is sent meanwhile.
+    login: Option<Login>,
+    /// When it has to be made again, in monotonic milliseconds.
+    renew_ms: Option<u64>,
     unsent: VecDeque<(Call, P, u64)>,
     sent: VecDeque<(InFlight, P, u64)>,
     correlation_id: i32,
@@ -141,6 +153,8 @@ struct Failing {
 #[derive(Debug)]
 pub(crate) struct Links<P, C> {
     client_id: String,
+    /// At brokers, and at controllers.
+    credentials: [Option<Arc<Credentials>>; 2],
     by_id: BTreeMap<LinkId, Link<P>>,
     next_id: u64,
     failing: BTreeMap<Address, Failing>,
@@ -149,9 +163,10 @@ pub(crate) struct Links<P, C> {
 }
 
 impl<P, C: Chunk> Links<P, C> {
-    pub(crate) fn new(node_id: i32) -> Self {
+    pub(crate) fn new(settings: &BrokerSettings) -> Self {
         Links {
-            client_id: format!("ringlog-{node_id}"),
+            client_id: format!("ringlog-{}", settings.node_id),
+            credentials: [settings.security.broker_login.clone(), settings.security.controller_login.clone()],
             by_id: BTreeMap::new(),
             next_id: 0,
             failing: BTreeMap::new(),
@@ -166,14 +181,15 @@ impl<P, C: Chunk> Links<P, C> {
         let id = known.unwrap_or(LinkId(self.next_id));
         let link = self.by_id.entry(id).or_insert_with(|| {
             self.next_id += 1;
-            let is_controller =
-                matches!(lane, Lane::Elections | Lane::Metadata | Lane::Heartbeats | Lane::Changes | Lane::Forwarding);
+            let is_controller = lane.is_to_controllers();
             self.effects.push_back(ClusterEffect::Connect(id, Destination { address: to.clone(), is_controller }));
             self.effects.extend(HELLO.frame(&self.client_id, |_| Ok(())).map(|frame| ClusterEffect::Send(id, frame)));
             Link {
                 to: to.clone(),
                 lane,
                 versions: None,
+                login: None,
+                renew_ms: None,
                 unsent: VecDeque::new(),
                 sent: VecDeque::new(),
                 correlation_id: 0,
@@ -189,7 +205,9 @@ impl<P, C: Chunk> Links<P, C> {
     }
 
     fn send(&mut self, id: LinkId) {
-        let Some(Link { versions: Some(theirs), unsent, sent, correlation_id, .. }) = self.by_id.get_mut(&id) else {
+        let Some(Link { versions: Some(theirs), login: None, unsent, sent, correlation_id, .. }) =
+            self.by_id.get_mut(&id)
+        else {
             return;
         };
         for (Call { key, versions, encode }, purpose, deadline_ms) in unsent.drain(..) {
@@ -212,6 +230,18 @@ impl<P, C: Chunk> Links<P, C> {
         }
     }
 
+    /// Begins a login where the peer's listener has one. Its answers come behind those that are under way.
+    fn log_in(&mut self, id: LinkId) {
+        let Some(link) = self.by_id.get_mut(&id) else { return };
+        let Some(credentials) = self.credentials[usize::from(link.lane.is_to_controllers())].clone() else {
+            self.failing.remove(&link.to);
+            return self.send(id);
+        };
+        let (login, frame) = Login::begin(credentials);
+        (link.login, link.renew_ms) = (Some(login), None);
+        self.effects.push_back(ClusterEffect::Send(id, frame));
+    }
+
     /// A frame came.
     pub(crate) fn handle_frame(&mut self, id: LinkId, frame: &C, now_ms: u64) {
         let Some(link) = self.by_id.get_mut(&id) else { return };
@@ -220,8 +250,18 @@ impl<P, C: Chunk> Links<P, C> {
             && let Ok(answer) = ApiVersionsResponse::decode(&mut Reader::new(body), HELLO.version)
         {
             link.versions = Some(answer.api_keys);
-            self.failing.remove(&link.to);
-            self.send(id);
+            self.log_in(id);
+        } else if let Some(login) = link.login.as_mut().filter(|_| link.sent.is_empty()) {
+            match login.answered(frame) {
+                Ok(Progress::Send(frame)) => self.effects.push_back(ClusterEffect::Send(id, frame)),
+                Ok(Progress::Done { renew_after_ms }) => {
+                    (link.login, link.renew_ms) =
+                        (None, renew_after_ms.map(|ms| now_ms.saturating_add(ms.max(RELOGIN_MS_MIN))));
+                    self.failing.remove(&link.to);
+                    self.send(id);
+                }
+                Err(why) => self.handle_closed(id, &io::Error::other(format!("the login fails: {why}")), now_ms),
+            }
         } else if let Some(Ok(body)) = link.sent.front().map(|(request, ..)| request.body(frame))
             && let Some((request, purpose, _)) = link.sent.pop_front()
         {
@@ -233,8 +273,8 @@ impl<P, C: Chunk> Links<P, C> {
 
     /// A connection has failed.
     pub(crate) fn handle_closed(&mut self, id: LinkId, error: &io::Error, now_ms: u64) {
-        let Some(Link { to, versions, lane, .. }) = self.by_id.get(&id) else { return };
-        if versions.is_some() {
+        let Some(Link { to, versions, lane, login, .. }) = self.by_id.get(&id) else { return };
+        if versions.is_some() && login.is_none() {
             // It has worked, and may only have been idle. Whether the peer is there, the next one shows.
             return self.close(id, CallError::Broken);
         }
@@ -264,8 +304,10 @@ impl<P, C: Chunk> Links<P, C> {
         self.failing.get(to).filter(|it| it.last_ms >= it.since_ms + WARN_MS)?.fault.as_deref()
     }
 
-    /// Gives up the connections on which an answer is overdue.
+    /// Gives up the connections on which an answer is overdue, and logs in again where a session is about to end.
     pub(crate) fn expire(&mut self, timer: &mut Timer) {
+        let ending = self.by_id.iter().filter(|(_, link)| link.renew_ms.is_some_and(|ms| timer.is_due(ms)));
+        ending.map(|(id, _)| *id).collect::<Vec<_>>().into_iter().for_each(|id| self.log_in(id));
         let late = self.by_id.iter().filter(|(_, link)| {
             link.unsent.iter().map(|it| it.2).chain(link.sent.iter().map(|it| it.2)).any(|ms| timer.is_due(ms))
         });

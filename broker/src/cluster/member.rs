@@ -115,7 +115,7 @@ impl Member {
                 name: listener.name.clone().into(),
                 host: host.into(),
                 port,
-                security_protocol: 0,
+                security_protocol: settings.security.protocol(&listener.name) as i16,
             }
         });
         let features = features::registered().map(|(name, min, max)| broker_registration::Feature {
@@ -226,6 +226,7 @@ impl Member {
         if is_known || image.metadata_version() < features::CONTROLLERS_SINCE {
             return None;
         }
+        let security_protocol = image.settings().security.protocol(&cluster.controller_listener_name) as i16;
         let (name, host) = (cluster.controller_listener_name.clone().into(), at.host.clone().into());
         let features = features::registered().map(|(name, min, max)| controller_registration::Feature {
             name: name.into(),
@@ -236,7 +237,7 @@ impl Member {
             controller_id,
             incarnation_id: self.incarnation,
             zk_migration_ready: false,
-            listeners: vec![controller_registration::Listener { name, host, port: at.port, security_protocol: 0 }],
+            listeners: vec![controller_registration::Listener { name, host, port: at.port, security_protocol }],
             features: features.collect(),
         }))
     }

@@ -1,11 +1,12 @@
 //! What is known of the connections of one shard.
 //!
-//! [`client`] is who asks. [`sessions`] remembers what consumers fetch (KIP-227), [`traffic`] which shard a connection works
+//! [`client`] is who asks, `login` how far it has proven that. [`sessions`] remembers what consumers fetch (KIP-227), [`traffic`] which shard a connection works
 //! for, [`heartbeat_wait`] whether its client waits for news, `follower_wait` whether a follower's fetches do.
 
 pub mod client;
 pub(crate) mod follower_wait;
 pub mod heartbeat_wait;
+pub(crate) mod login;
 pub mod sessions;
 pub mod traffic;
 
@@ -14,8 +15,10 @@ pub use heartbeat_wait::HeartbeatWait;
 pub use traffic::MovedState;
 
 use crate::io::ConnId;
+use crate::serve::throttle::Throttle;
 use follower_wait::FollowerWait;
 use heartbeat_wait::OpenHeartbeat;
+use login::Login;
 use std::collections::BTreeMap;
 use traffic::Traffic;
 
@@ -30,12 +33,21 @@ pub(crate) struct Conn {
     /// Its heartbeat that may be waiting.
     pub(crate) open_heartbeat: Option<OpenHeartbeat>,
     pub(crate) follower_wait: FollowerWait,
+    /// At a listener with SASL, and where the connection is turned away.
+    pub(crate) login: Option<Box<Login>>,
+    /// Once there are quotas.
+    pub(crate) throttle: Option<Box<Throttle>>,
 }
 
 impl Conn {
     pub(crate) fn new(client: Client) -> Conn {
         let (traffic, follower_wait) = (Traffic::default(), FollowerWait::default());
-        Conn { client, traffic, session: None, open_heartbeat: None, follower_wait }
+        Conn { client, traffic, session: None, open_heartbeat: None, follower_wait, login: None, throttle: None }
+    }
+
+    /// Whether its listener asks for no login, or it has one that holds.
+    pub(crate) fn is_served(&self, now: crate::Now) -> bool {
+        self.login.as_ref().is_none_or(|login| login.holds(now.mono_ms))
     }
 }
 
@@ -43,4 +55,15 @@ impl Conn {
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
     pub(crate) by_id: BTreeMap<ConnId, Conn>,
+    /// What happens to them when, in monotonic milliseconds.
+    pub(crate) dues: BTreeMap<(u64, ConnId), Due>,
+}
+
+/// Something that a connection waits for.
+#[derive(Debug)]
+pub(crate) enum Due {
+    /// It is read again.
+    Unmute,
+    /// It ends for this reason, behind the answer to one request if there is such.
+    End(String, Option<(u64, Vec<u8>)>),
 }

@@ -39,6 +39,7 @@ impl Traffic {
 /// What a connection takes along to another shard.
 #[derive(Debug)]
 pub struct MovedState {
+    pub(crate) login: Option<Box<super::login::Login>>,
     pub(crate) client: Client,
     /// Its fetch session, with its id.
     pub(crate) session: Option<(i32, Session)>,

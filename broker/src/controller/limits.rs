@@ -40,3 +40,9 @@ const _: () = assert!(BATCH_BYTES + (1 << 20) < raft::limits::BATCH_BYTES_MAX, "
 
 /// Bytes of a node's registration, which every node keeps: room for a thousand directories, and no text too long for Kafka.
 pub const REGISTRATION_BYTES_MAX: usize = i16::MAX as usize;
+
+/// Most rules, quotas or credentials that one request changes, as in Kafka.
+pub const CHANGES_PER_REQUEST_MAX: usize = 10_000;
+
+/// Most bytes of text in one of them, or in a delegation token: each is a record that every node keeps in memory.
+pub const CLIENT_RECORD_BYTES_MAX: usize = 8 << 10;

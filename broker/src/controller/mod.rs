@@ -110,6 +110,7 @@ impl Controller {
             plan.name_cluster(&mut || self.random.draw());
         }
         plan.lead_own_partitions();
+        plan.add_first_users();
         self.stage(plan);
     }
 

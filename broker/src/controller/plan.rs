@@ -3,6 +3,7 @@
 //! A plan is made on top of an image and sees its own records: the second topic of a request collides with the first.
 
 mod brokers;
+mod clients;
 mod configs;
 mod differences;
 mod features;

@@ -108,6 +108,49 @@ pub(crate) struct OffsetsAnswer {
     pub(crate) error: ErrorCode,
     /// Those that the reader has to ask for again.
     pub(crate) unstable: BTreeSet<TopicPartition>,
+    /// The question has named no topic.
+    pub(crate) is_of_all: bool,
     /// In the order of the question, with the question's partitions.
     pub(crate) topics: Vec<(OffsetsTopic, Vec<Option<Committed>>)>,
+}
+
+impl GroupQuestion {
+    /// The one that it is about.
+    pub(crate) fn group(&self) -> Option<&GroupId> {
+        match self {
+            GroupQuestion::Fetch(OffsetsQuestion { group, .. })
+            | GroupQuestion::Describe { group, .. }
+            | GroupQuestion::DescribeConsumer { group, .. }
+            | GroupQuestion::Delete(group) => Some(group),
+            GroupQuestion::List { .. } => None,
+        }
+    }
+
+    /// Its answer where no coordinator is asked.
+    pub(crate) fn refused(self, code: ErrorCode) -> GroupAnswer {
+        match self {
+            GroupQuestion::Fetch(question) => GroupAnswer::Fetched(question.refused(code)),
+            GroupQuestion::Describe { group, operations } => {
+                GroupAnswer::Described { group, operations, described: Err(code) }
+            }
+            GroupQuestion::DescribeConsumer { group, operations } => {
+                GroupAnswer::DescribedConsumer { group, operations, described: Err(code) }
+            }
+            GroupQuestion::Delete(group) => GroupAnswer::Deleted(group, code),
+            GroupQuestion::List { .. } => GroupAnswer::Listed(Err(code)),
+        }
+    }
+}
+
+impl OffsetsQuestion {
+    /// Its answer without any offset.
+    pub(crate) fn refused(self, error: ErrorCode) -> OffsetsAnswer {
+        let nothing = |topic: OffsetsTopic| {
+            let none = vec![None; topic.partitions.len()];
+            (topic, none)
+        };
+        let (is_of_all, topics) =
+            (self.topics.is_none(), self.topics.unwrap_or_default().into_iter().map(nothing).collect());
+        OffsetsAnswer { group: self.group, error, unstable: BTreeSet::new(), is_of_all, topics }
+    }
 }

@@ -75,6 +75,9 @@ fn changes(before: &MetadataImage, after: &MetadataImage) -> Vec<Record> {
             records.extend(config_changes(&old, &new).map(|(key, value)| record::config(kind, name, key, value)));
         }
     }
+    if before.clients() != after.clients() {
+        records.extend(after.clients().records());
+    }
     if after.next_producer_id() > before.next_producer_id() {
         records.push(record::producer_ids(after.next_producer_id()));
     }

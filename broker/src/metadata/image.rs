@@ -6,9 +6,9 @@
 
 mod apply;
 mod brokers;
+mod clients;
 mod diff;
 mod id;
-mod kept;
 mod members;
 mod records;
 
@@ -25,9 +25,9 @@ use std::sync::Arc;
 
 pub use apply::ApplyError;
 pub use brokers::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, directory_of};
+pub use clients::{Clients, Token, acl_record, credential_record, quota_record};
 pub use diff::{Change, PartitionChange, diff};
 pub use id::{cluster_id, random_uuid};
-pub use kept::Kept;
 pub use members::Members;
 
 /// Identifies one incarnation of a topic.
@@ -100,7 +100,7 @@ pub struct MetadataImage {
     features: Arc<BTreeMap<String, i16>>,
     members: Arc<Members>,
     quorum: Arc<QuorumState>,
-    kept: Arc<Kept>,
+    clients: Clients,
     next_producer_id: i64,
     /// Id and address of the active controller. No record says it: the quorum does.
     controller: Option<Arc<(i32, raft::Address)>>,
@@ -127,7 +127,7 @@ impl MetadataImage {
             features: Arc::default(),
             members: Arc::default(),
             quorum: Arc::default(),
-            kept: Arc::default(),
+            clients: Clients::default(),
             next_producer_id: 0,
             controller: None,
         }
@@ -173,8 +173,8 @@ impl MetadataImage {
     }
 
     /// Quotas, credentials, tokens and access rules.
-    pub fn kept(&self) -> &Kept {
-        &self.kept
+    pub fn clients(&self) -> &Clients {
+        &self.clients
     }
 
     /// The topic of that name.

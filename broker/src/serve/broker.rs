@@ -1,9 +1,11 @@
 //! The machine of one shard: what it holds, and the one place where inputs are told apart. What each request means is in
 //! `api`, how requests are split and gathered in `gather`, what a partition does in `partition`.
 
+use crate::access::Audit;
 use crate::api::{self, Api};
 use crate::connections::Client;
 use crate::connections::heartbeat_wait::Ending;
+use crate::connections::login::Stage;
 use crate::connections::sessions::Sessions;
 use crate::connections::traffic::REQUEST_BYTES;
 use crate::connections::{Conn, Connections, MovedState};
@@ -14,13 +16,14 @@ use crate::partition::ask::TellPart;
 use crate::request::{Disconnect, Request};
 use crate::serve::cluster::Cluster;
 use crate::serve::controller_host::ControllerHost;
-use crate::serve::effects::{Effect, Input};
+use crate::serve::effects::{Control, Effect, Input};
 use crate::serve::gather::Gathers;
 use crate::serve::groups::Groups;
 use crate::serve::leaving::{Forgetting, Leaving};
 use crate::serve::log_dirs::LogDirs;
 use crate::serve::message::Message;
 use crate::serve::transactions::Transactions;
+use crate::serve::users;
 use crate::settings::BrokerSettings;
 use crate::store::{LogId, Store};
 use protocol::large_produce::TopicRef;
@@ -42,6 +45,8 @@ pub struct Broker<S: Store> {
     /// The metadata of the last run is known; what comes after is new.
     pub(crate) has_image: bool,
     pub(crate) connections: Connections,
+    pub(super) users: users::Kept,
+    pub(crate) audit: Audit,
     /// Requests that wait for parts.
     pub(crate) gathers: Gathers<S::Chunk>,
     pub(crate) sessions: Sessions,
@@ -74,6 +79,8 @@ impl<S: Store> Broker<S> {
             image: Arc::new(MetadataImage::new(Arc::clone(&settings))),
             has_image: false,
             connections: Connections::default(),
+            users: users::Kept::new(me.0),
+            audit: Audit::default(),
             gathers: Gathers::new(),
             sessions: Sessions::new(slots.div_ceil(usize::from(shards)), settings.incarnation, me, shards),
             partitions: Partitions::new(store, Arc::clone(&settings)),
@@ -84,7 +91,7 @@ impl<S: Store> Broker<S> {
             transactions: Transactions::new(&settings),
             dirs: LogDirs::default(),
             controller_host: ControllerHost::new(settings.loggers.clone()),
-            cluster: Cluster::new(settings.node_id),
+            cluster: Cluster::new(&settings),
             effects: VecDeque::new(),
             settings,
         }
@@ -107,13 +114,13 @@ impl<S: Store> Broker<S> {
     pub fn handle(&mut self, input: Input<S::Chunk>, now: Now) {
         (self.now, self.partitions.now_ms) = (now, now.mono_ms);
         match input {
-            Input::Opened { conn, client } => {
-                self.connections.by_id.insert(conn, Conn::new(client));
-            }
+            Input::Opened { conn, client } => self.open_connection(conn, client),
             Input::Arrived { conn, state } => self.arrive(conn, state),
             Input::Closed { conn } => {
                 self.end_wait(conn, Ending::Closed);
-                self.connections.by_id.remove(&conn);
+                if let Some(ms) = self.connections.by_id.remove(&conn).and_then(|known| known.login?.deadline_ms) {
+                    self.connections.dues.remove(&(ms, conn));
+                }
                 self.drop_polls(conn);
                 if let Some(controller) = self.controller_host.controller() {
                     controller.sessions.disconnected(conn, now.mono_ms);
@@ -134,6 +141,7 @@ impl<S: Store> Broker<S> {
             Input::DirsMeasured { ticket, volumes } => self.dirs_measured(ticket, volumes),
             Input::Cluster(input) => self.cluster_input(input),
             Input::Stopping => {
+                self.unmute_all();
                 self.end_all_holds();
                 self.store_high_watermarks();
             }
@@ -146,11 +154,14 @@ impl<S: Store> Broker<S> {
     pub fn depart(&mut self, conn: ConnId) -> Option<MovedState> {
         let known = self.connections.by_id.remove(&conn)?;
         let session = known.session.and_then(|id| Some((id, self.sessions.take(id)?)));
-        Some(MovedState { client: known.client, session })
+        Some(MovedState { client: known.client, session, login: known.login })
     }
 
     fn arrive(&mut self, conn: ConnId, state: MovedState) {
-        let mut known = Conn::new(state.client);
+        let mut known = Conn { login: state.login, ..Conn::new(state.client) };
+        if known.login.as_ref().is_some_and(|login| matches!(login.stage, Stage::Refused)) {
+            self.control(conn, Control::End("it was turned away while it moved".to_owned()));
+        }
         if let Some((id, session)) = state.session
             && self.sessions.put(id, session, self.now.mono_ms)
         {
@@ -186,7 +197,9 @@ impl<S: Store> Broker<S> {
         let partitions = Some(self.partitions.next_deadline(self.now));
         let groups = self.groups.coordinator.next_deadline();
         let cluster = self.settings.cluster.as_ref().map(|_| self.cluster.wake_ms);
-        [waits, partitions, groups, self.transactions.next_deadline(), cluster, self.controller_host.deadline()]
+        let connections = self.connections.dues.first_key_value().map(|((ms, _), _)| *ms);
+        let (transactions, changes) = (self.transactions.next_deadline(), self.controller_host.deadline());
+        [waits, partitions, groups, transactions, cluster, changes, connections, self.audit.deadline()]
             .into_iter()
             .flatten()
             .min()
@@ -196,6 +209,8 @@ impl<S: Store> Broker<S> {
         while let Some(id) = self.gathers.late(self.now.mono_ms) {
             self.late(id);
         }
+        self.connections_on_time();
+        self.audit.on_time(self.now.mono_ms);
         self.retry_parked();
         self.expire_producers();
         self.groups_on_time();
@@ -220,28 +235,44 @@ impl<S: Store> Broker<S> {
         &self.image
     }
 
-    /// The log that a large batch for this partition would be appended to, if that is one of this shard which takes
+    /// The log that a connection's large batch for this partition would be appended to, if that is one of this shard which takes
     /// batches as they come, now: there, room may be made for it while it arrives.
-    pub fn place_of(&self, topic: &TopicRef<'_>, partition: i32, batch_bytes: usize) -> Option<LogId> {
-        api::k00_produce::place_of(self, topic, partition, batch_bytes)
+    pub fn place_of(&self, conn: ConnId, topic: &TopicRef<'_>, partition: i32, batch_bytes: usize) -> Option<LogId> {
+        let known = self.connections.by_id.get(&conn).filter(|known| known.is_served(self.now))?;
+        api::k00_produce::place_of(self, &known.client, topic, partition, batch_bytes)
     }
 
     fn frame(&mut self, conn: ConnId, seq: u64, frame: S::Chunk) {
         self.end_wait(conn, Ending::NextRequest);
         let Some(known) = self.connections.by_id.get_mut(&conn) else { return };
-        let client = known.client.clone();
+        let (origin, client, bytes) = (Origin { shard: self.me, conn, seq }, known.client.clone(), frame.len());
+        if !known.is_served(self.now) {
+            return self.frame_without_login(origin, client, frame);
+        }
         if let Some(gather) = known.follower_wait.hurry(seq) {
             self.late(gather);
         }
-        self.serve(Origin { shard: self.me, conn, seq }, client, frame);
+        match Request::decode(origin, client, frame) {
+            Ok(mut request) => {
+                self.throttle(&mut request, bytes);
+                self.serve_request(&request);
+            }
+            Err(refusal) => self.close(origin, &refusal),
+        }
     }
 
     fn split_frame(&mut self, conn: ConnId, seq: u64, frame: S::Chunk, records: S::Chunk) {
         self.end_wait(conn, Ending::NextRequest);
         let Some(known) = self.connections.by_id.get(&conn) else { return };
-        let origin = Origin { shard: self.me, conn, seq };
-        let served = Request::decode(origin, known.client.clone(), frame)
-            .and_then(|request| api::k00_produce::handle_split(self, &request, records));
+        let (origin, client, bytes) =
+            (Origin { shard: self.me, conn, seq }, known.client.clone(), frame.len() + records.len());
+        if !known.is_served(self.now) {
+            return self.frame_without_login(origin, client, frame);
+        }
+        let served = Request::decode(origin, client, frame).and_then(|mut request| {
+            self.throttle(&mut request, bytes);
+            api::k00_produce::handle_split(self, &request, records)
+        });
         if let Err(refusal) = served {
             self.close(origin, &refusal);
         }
@@ -266,7 +297,18 @@ impl<S: Store> Broker<S> {
         let version = request.header.version;
         // The keys that only controllers have are in no table for clients; their decoders know their versions.
         let is_served = request.client.is_at_controller || self.settings.legacy_clients.serves(key, version);
-        match api::of(self, &request.client, key) {
+        let api = api::of(self, &request.client, key);
+        // What goes on to the active controller is authorized there.
+        let is_served_here = match api {
+            Api::Served(_) | Api::AnyVersion(_) => is_served,
+            Api::Quorum => request.client.is_at_controller,
+            Api::Change(_) | Api::Refused(_) | Api::Foreign => false,
+        };
+        if is_served_here && let Err(code) = self.access(request).cluster() {
+            self.deny(request, code);
+            return Ok(());
+        }
+        match api {
             Api::AnyVersion(handle) => handle(self, request),
             Api::Served(handle) if is_served => handle(self, request),
             Api::Change(planner) if is_served => self.change(request, planner),

@@ -5,6 +5,7 @@
 
 use super::metadata_snapshots::MetadataSnapshots;
 use crate::Message;
+use crate::access::Access;
 use crate::api::answer::{Answer, Change, Planner, Planning};
 use crate::api::{k03_metadata, k22_init_producer_id, k44_incremental_alter_configs, k58_envelope};
 use crate::controller::plan::{Rejection, TakeOver, auto_topic};
@@ -240,8 +241,13 @@ impl<S: Store> Broker<S> {
         let Some(controller) = self.controller_host.controller() else {
             return self.answer_without_controller(request, planner, Some(&ErrorCode::NotController.into()));
         };
+        let newest = Arc::clone(controller.newest());
+        let access = Access::new(&newest, &request.client, request.header.key).audited(&self.audit, self.now.mono_ms);
+        if let Err(code) = access.cluster() {
+            return self.answer_without_controller(request, planner, Some(&code.into()));
+        }
         let Change { plan, answer, timeout_ms } =
-            planner(&mut Planning { controller, loggers: &mut loggers, now_ms: self.now.mono_ms }, request)?;
+            planner(&mut Planning { controller, loggers: &mut loggers, access, now: self.now }, request)?;
         let ticket = plan.and_then(|plan| controller.stage(plan));
         self.set_loggers(loggers);
         match timeout_ms {
@@ -258,9 +264,15 @@ impl<S: Store> Broker<S> {
         planner: Planner<S::Chunk>,
         why: Option<&Rejection>,
     ) -> Result<(), Disconnect> {
-        let (controller, mut loggers) =
-            (&mut Controller::new(Arc::clone(&self.image), 1, 0), self.controller_host.loggers.clone());
-        let planning = &mut Planning { controller, loggers: &mut loggers, now_ms: self.now.mono_ms };
+        let (access, mut loggers) = (self.access(request).quietly(), self.controller_host.loggers.clone());
+        // Who has no right to the request learns nothing of what there is.
+        let denial = access.cluster().err().map(Rejection::from);
+        let denial = denial.as_ref().or(why.filter(|why| why.code == ErrorCode::ClusterAuthorizationFailed));
+        let image = denial
+            .map_or_else(|| Arc::clone(&self.image), |_| Arc::new(MetadataImage::new(Arc::clone(&self.settings))));
+        let (controller, why) = (&mut Controller::new(image, 1, 0), why.or(denial));
+        let access = if why.is_none() { self.access(request) } else { access };
+        let planning = &mut Planning { controller, loggers: &mut loggers, access, now: self.now };
         let mut answer = planner(planning, request)?.answer;
         match why {
             Some(why) => answer.fail(why),

@@ -89,6 +89,17 @@ pub enum Input<C: Chunk> {
     Tick,
 }
 
+/// What a connection is told apart from any request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Control {
+    /// While on, it is not read.
+    Mute(bool),
+    /// A longer frame ends it; `None` is `socket.request.max.bytes`.
+    FrameBytesMax(Option<usize>),
+    /// It ends for this reason, behind the answers whose turn has come. Its other requests get none.
+    End(String),
+}
+
 /// One effect on the world.
 #[derive(Debug)]
 pub enum Effect<C: Chunk> {
@@ -116,6 +127,13 @@ pub enum Effect<C: Chunk> {
         seq: u64,
         /// For the log: what the peer did.
         reason: String,
+    },
+    /// Tell a connection something.
+    Control {
+        /// The connection.
+        conn: ConnId,
+        /// What.
+        control: Control,
     },
     /// Another shard does nearly all the work of this connection: it may go there, once its requests are answered.
     Move {

@@ -152,16 +152,6 @@ impl<C> Parts<C> {
 }
 
 impl<S: Store> Broker<S> {
-    /// The topic of that name, as requests before topic ids ask for it.
-    pub(crate) fn topic_by_name(&self, name: &str) -> Result<Arc<TopicImage>, ErrorCode> {
-        self.image.topic(name).cloned().ok_or(ErrorCode::UnknownTopicOrPartition)
-    }
-
-    /// The topic of that id.
-    pub(crate) fn topic_by_id(&self, id: Uuid) -> Result<Arc<TopicImage>, ErrorCode> {
-        self.image.topic_by_id(id).cloned().ok_or(ErrorCode::UnknownTopicId)
-    }
-
     /// Where a partition of `topic` lives.
     pub(crate) fn locate(&self, topic: &TopicImage, index: i32) -> Result<(ShardId, PartitionKey), ErrorCode> {
         topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;

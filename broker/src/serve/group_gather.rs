@@ -9,7 +9,7 @@ use crate::group::offsets::Committed;
 
 use crate::io::{Origin, ShardId};
 use crate::partition::ask::PartTicket;
-use crate::request::Header;
+use crate::request::{Header, Request};
 use crate::serve::effects::Effect;
 use crate::store::Store;
 use crate::{Broker, Message};
@@ -24,22 +24,30 @@ pub(crate) struct GroupGather {
     pub(crate) origin: Origin,
     /// Its header, which tells how the answer is put together.
     pub(crate) header: Header,
+    pub(crate) client: crate::Client,
     slots: Vec<Option<GroupAnswer>>,
 }
 
 impl<S: Store> Broker<S> {
-    /// Asks every group's owner, and answers the request once all have told.
-    pub(crate) fn gather_groups(&mut self, origin: Origin, header: &Header, asks: Vec<(ShardId, GroupQuestion)>) {
+    /// Asks the owner of every group that the client has the right to, and answers the request once all have told.
+    pub(crate) fn gather_groups(&mut self, request: &Request<S::Chunk>, asks: Vec<(ShardId, GroupQuestion)>) {
         let gather = self.groups.next_gather();
         let slots = asks.iter().map(|_| None).collect();
-        let waiting = GroupGather { origin, header: header.clone(), slots };
+        let waiting = GroupGather {
+            origin: request.origin,
+            header: request.header.clone(),
+            client: request.client.clone(),
+            slots,
+        };
         if asks.is_empty() {
             return super::group_answers::gathered(self, &waiting, Vec::new());
         }
         self.groups.gathers.insert(gather, waiting);
         for (slot, (owner, ask)) in (0u32..).zip(asks) {
             let ticket = PartTicket { shard: self.me, gather, slot };
-            if owner == self.me {
+            if let Some(Err(code)) = ask.group().map(|group| self.access(request).group(group.as_str())) {
+                self.tell_group(ticket, ask.refused(code));
+            } else if owner == self.me {
                 self.group_asked(ticket, GroupAsk(ask));
             } else {
                 let msg = Message::GroupAsk { ticket, ask: GroupAsk(ask) };
@@ -75,20 +83,14 @@ impl<S: Store> Broker<S> {
     }
 
     fn fetch_offsets(&self, ask: OffsetsQuestion) -> OffsetsAnswer {
-        let OffsetsQuestion { group, reader, topics, require_stable } = ask;
         let coordinator = &self.groups.coordinator;
-        if let Err(error) = coordinator.check_active(&group).and_then(|()| coordinator.check_reader(&group, reader)) {
-            let nothing = |topic: OffsetsTopic| {
-                let none = vec![None; topic.partitions.len()];
-                (topic, none)
-            };
-            return OffsetsAnswer {
-                group,
-                error,
-                unstable: BTreeSet::new(),
-                topics: topics.unwrap_or_default().into_iter().map(nothing).collect(),
-            };
+        if let Err(error) =
+            coordinator.check_active(&ask.group).and_then(|()| coordinator.check_reader(&ask.group, ask.reader.clone()))
+        {
+            return ask.refused(error);
         }
+        let OffsetsQuestion { group, topics, require_stable, .. } = ask;
+        let is_of_all = topics.is_none();
         let mut unstable = if require_stable { coordinator.unstable_offsets(&group) } else { BTreeSet::new() };
         // Who asks for all is told of those that there are.
         unstable
@@ -104,7 +106,7 @@ impl<S: Store> Broker<S> {
                 .collect(),
             None => by_topic(coordinator.committed_offsets(&group)),
         };
-        OffsetsAnswer { group, error: ErrorCode::None, unstable, topics: found }
+        OffsetsAnswer { group, error: ErrorCode::None, unstable, is_of_all, topics: found }
     }
 
     /// Hands an answer to the shard that gathers.

@@ -77,20 +77,24 @@ impl Groups {
 pub(crate) enum Route {
     /// Here.
     Here,
-    /// It was sent to another shard, which answers.
-    Forwarded,
+    /// It was refused, or sent to another shard, which answers.
+    Done,
 }
 
 impl<S: Store> Broker<S> {
-    /// Sends a request to its group's shard unless that is this one. Without an owner it is served here: the coordinator has
-    /// the right error.
+    /// Refuses a request without the right to its group, and sends another to the group's shard unless that is this one. Without an
+    /// owner it is served here: the coordinator has the right error.
     pub(crate) fn route_group(&mut self, request: &Request<S::Chunk>, group: &str) -> Route {
+        if let Err(code) = self.access(request).group(group) {
+            self.deny(request, code);
+            return Route::Done;
+        }
         let owner = self.ask_about_group(group);
         if owner == self.me {
             return Route::Here;
         }
         self.forward(owner, request);
-        Route::Forwarded
+        Route::Done
     }
 
     /// The shard to be asked about a group: its owner, or this one for the right error.
@@ -218,10 +222,7 @@ impl<S: Store> Broker<S> {
 
 /// An address as Java's `InetAddress.toString` prints it, which is what Kafka tells as the host of a member.
 pub(crate) fn java_host(ip: IpAddr) -> String {
-    match ip.to_canonical() {
-        IpAddr::V4(ip) => format!("/{ip}"),
-        IpAddr::V6(ip) => format!("/{}", ip.segments().map(|segment| format!("{segment:x}")).join(":")),
-    }
+    format!("/{}", crate::access::java_address(ip))
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! answers.
 //!
 //! [`broker`] is the loop's side, [`message`] what shards say to each other, [`gather`] collects the parts of one request.
+//! `login` and `users` find out who a connection is, `throttle` holds it to its quotas.
 //! `partitions` drives the partitions, [`controller_host`] the controller; `coordinators` hosts what [`groups`] and
 //! `transactions` drive, with `markers` and `hanging`. `follow_image` does what newer metadata says. [`cluster`] drives all that speaks to other nodes.
 
@@ -18,9 +19,12 @@ pub(crate) mod groups;
 mod hanging;
 pub(crate) mod leaving;
 pub(crate) mod log_dirs;
+mod login;
 mod markers;
 pub mod message;
 pub(crate) mod metadata_snapshots;
 mod partitions;
 mod respond;
+pub(crate) mod throttle;
 mod transactions;
+mod users;

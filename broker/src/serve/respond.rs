@@ -31,8 +31,8 @@ impl<S: Store> Broker<S> {
         encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
     ) {
         match frame(header, encode) {
-            Ok(pieces) => {
-                let parts = into_parts(pieces, records);
+            Ok(writer) => {
+                let parts = into_parts(writer.finish(), records);
                 self.answer(origin, parts);
             }
             Err(error) => {
@@ -84,16 +84,17 @@ impl<S: Store> Broker<S> {
     }
 }
 
-fn frame(
+pub(super) fn frame(
     header: &Header,
     encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
-) -> Result<Vec<Piece>, EncodeError> {
+) -> Result<Writer, EncodeError> {
     let mut writer = Writer::new();
+    writer.throttle(header.throttle_ms);
     let start = writer.begin_frame();
     ResponseHeader { correlation_id: header.correlation_id }.encode(&mut writer, header.key, header.version)?;
     encode(&mut writer)?;
     writer.end_frame(start)?;
-    Ok(writer.finish())
+    Ok(writer)
 }
 
 fn into_parts<C: Chunk>(pieces: Vec<Piece>, records: &[Vec<C>]) -> Vec<ReplyPart<C>> {

@@ -77,7 +77,7 @@ impl<S: Store> Broker<S> {
         Enlisting { id: Arc::from(id), adds, is_verified }
     }
 
-    /// Has each question answered by its coordinator, a list by every shard, and then the request by its API.
+    /// Has each question that the client has the right to answered by its coordinator, a list by every shard, and then the request by its API.
     pub(crate) fn ask_transactions(
         &mut self,
         request: &Request<S::Chunk>,
@@ -104,10 +104,28 @@ impl<S: Store> Broker<S> {
         if asks.is_empty() {
             return self.transactions_gathered(asker, &[]);
         }
+        let denial = |(_, question): &(ShardId, TxnQuestion)| match (&asker, question) {
+            (Asker::Client(request), TxnQuestion::Request(id, _) | TxnQuestion::Describe(id)) => {
+                let is_of_a_node = request.header.key == ApiKey::AddPartitionsToTxn
+                    && request.header.version >= k24_add_partitions_to_txn::OF_BROKERS_SINCE;
+                if is_of_a_node {
+                    self.access(request).as_node().cluster()
+                } else {
+                    self.access(request).transactional_id(id)
+                }
+                .err()
+            }
+            _ => None,
+        };
+        let denials: Vec<Option<ErrorCode>> = asks.iter().map(denial).collect();
         let gather = self.gathers.next_id();
         self.transactions.gathers.insert(gather, TxnGather { asker, slots: vec![None; asks.len()], open: asks.len() });
         for (slot, (to, question)) in (0..).zip(asks) {
             let (ticket, ask) = (PartTicket { shard: self.me, gather, slot }, TxnAsk(question));
+            if let Some(code) = denials[slot as usize] {
+                self.transaction_told(ticket, TxnTell(Err(code)));
+                continue;
+            }
             if to == self.me {
                 self.transaction_asked(ticket, ask);
             } else {

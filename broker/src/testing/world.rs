@@ -51,6 +51,8 @@ pub struct World {
     pub reconfigured: usize,
     /// The levels that our loggers were given last.
     pub loggers: Loggers,
+    /// What connections were told.
+    pub controls: Vec<(ConnId, crate::Control)>,
     settings: Arc<BrokerSettings>,
     image: Arc<MetadataImage>,
     mail: BTreeMap<(ShardId, ShardId), VecDeque<Message<MemoryChunk>>>,
@@ -86,6 +88,7 @@ impl World {
             flushes: true,
             reconfigured: 0,
             loggers: Loggers::default(),
+            controls: Vec::new(),
             settings,
             image,
             mail: BTreeMap::new(),
@@ -135,10 +138,16 @@ impl World {
 
     /// Opens a connection at a shard.
     pub fn connect(&mut self, shard: usize) -> ConnId {
+        self.connect_with(shard, None)
+    }
+
+    /// The same with a certificate of this subject.
+    pub fn connect_with(&mut self, shard: usize, subject: Option<&str>) -> ConnId {
         let conn = ConnId(self.conns.len() as u64);
         self.conns.insert(conn, (shard, 0));
         let address = SocketAddr::from(([127, 0, 0, 1], 9092));
-        self.brokers[shard].handle(Input::Opened { conn, client: Client::new(address, address) }, self.now);
+        let client = Client::new(address, address).with_subject(subject.map(str::to_owned));
+        self.brokers[shard].handle(Input::Opened { conn, client }, self.now);
         conn
     }
 
@@ -197,6 +206,16 @@ impl World {
                 return;
             }
             self.flush();
+        }
+    }
+
+    /// Goes on until a request has ended, and no further.
+    pub fn run_until_answered(&mut self, conn: ConnId, seq: u64) {
+        while self.outcome(conn, seq).is_none() {
+            if !self.step() {
+                assert!(self.brokers.iter().any(|broker| broker.store().is_dirty()), "nothing is under way");
+                self.flush();
+            }
         }
     }
 
@@ -326,6 +345,7 @@ impl World {
                 }
                 Effect::NoReply { conn, seq } => self.end(conn, seq, Outcome::NoReply),
                 Effect::Close { conn, seq, reason } => self.end(conn, seq, Outcome::Close(reason)),
+                Effect::Control { conn, control } => self.controls.push((conn, control)),
                 Effect::Move { .. } | Effect::Published => {}
                 Effect::Cluster(effect) => unreachable!("a node that is alone wants {effect:?}"),
                 Effect::Reconfigured => self.reconfigured += 1,

@@ -7,6 +7,7 @@ use super::error::{Cause, Error, Unreachable};
 use super::versions::Served;
 use protocol::ErrorCode;
 use protocol::messages::ApiVersionsRequest;
+use security::client::Protection;
 use std::io;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::mpsc;
@@ -16,14 +17,19 @@ use std::time::{Duration, Instant};
 const SOFTWARE: &str = "ringlog-cli";
 
 /// Connects to the first address that leads to a broker. All of them together take no longer than `within`.
-pub(super) fn first(addresses: &[Address], client_id: &str, within: Duration) -> Result<Connection, Unreachable> {
+pub(super) fn first(
+    addresses: &[Address],
+    client_id: &str,
+    protection: &Protection,
+    within: Duration,
+) -> Result<Connection, Unreachable> {
     let end = Instant::now() + within;
     let mut attempts = Vec::new();
     for (index, address) in addresses.iter().enumerate() {
         // What is left is shared, so that one address that swallows packets does not keep the others from being tried.
         let left = end.saturating_duration_since(Instant::now());
         let share = left / u32::try_from(addresses.len() - index).unwrap_or(u32::MAX);
-        match one(address, client_id, share.max(Duration::from_millis(1))) {
+        match one(address, client_id, protection, share.max(Duration::from_millis(1))) {
             Ok(connection) => return Ok(connection),
             Err(cause) => attempts.push((address.clone(), cause)),
         }
@@ -32,10 +38,17 @@ pub(super) fn first(addresses: &[Address], client_id: &str, within: Duration) ->
 }
 
 /// Connects to one address and asks what it serves.
-pub(super) fn one(address: &Address, client_id: &str, within: Duration) -> Result<Connection, Cause> {
+pub(super) fn one(
+    address: &Address,
+    client_id: &str,
+    protection: &Protection,
+    within: Duration,
+) -> Result<Connection, Cause> {
     let end = Instant::now() + within;
     let stream = open(address, end, within)?;
     stream.set_nodelay(true).map_err(Cause::Io)?;
+    stream.set_read_timeout(Some(within)).and_then(|()| stream.set_write_timeout(Some(within))).map_err(Cause::Io)?;
+    let stream = protection.open(stream, &address.host).map_err(|error| cause(error, within))?;
     let connection = Connection::new(stream, address.clone(), client_id);
     introduce(connection, end, within)
 }
@@ -81,6 +94,10 @@ fn cause(error: io::Error, within: Duration) -> Cause {
     match error.kind() {
         io::ErrorKind::ConnectionRefused => Cause::RefusedConnection,
         io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock => Cause::Timeout(within),
+        io::ErrorKind::PermissionDenied if error.raw_os_error().is_none() => Cause::Security(error),
+        io::ErrorKind::UnexpectedEof => Cause::Security(io::Error::other(
+            "it has closed the connection during the login; does its listener speak TLS?",
+        )),
         _ => Cause::Io(error),
     }
 }
@@ -123,7 +140,7 @@ fn stranger(error: Error, within: Duration) -> Cause {
             let is_web = text.contains(&u32::from_be_bytes(*b"HTTP").to_string());
             Cause::NotKafka(if is_web { "it answers as a web server or proxy does".to_owned() } else { text })
         }
-        Error::Lost { cause, .. } => Cause::Io(cause),
+        Error::Lost { cause: error, .. } => cause(error, within),
         Error::Unreadable { cause, .. } => Cause::NotKafka(cause.to_string()),
         other => Cause::NotKafka(other.to_string()),
     }
@@ -157,14 +174,14 @@ mod tests {
     #[test]
     fn a_port_where_nothing_listens() {
         let address = address_of(&TcpListener::bind("127.0.0.1:0").unwrap());
-        assert!(matches!(one(&address, "t", SHORT), Err(Cause::RefusedConnection)));
+        assert!(matches!(one(&address, "t", &Protection::default(), SHORT), Err(Cause::RefusedConnection)));
     }
 
     #[test]
     fn a_listener_that_says_nothing() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let start = Instant::now();
-        assert!(matches!(one(&address_of(&listener), "t", SHORT), Err(Cause::Timeout(_))));
+        assert!(matches!(one(&address_of(&listener), "t", &Protection::default(), SHORT), Err(Cause::Timeout(_))));
         assert!(start.elapsed() < SHORT * 5, "{:?}", start.elapsed());
     }
 
@@ -173,7 +190,7 @@ mod tests {
         for bytes in
             [&b"HTTP/1.1 400 Bad Request\r\n\r\n"[..], b"", b"\x15\x03\x03\x00\x02\x02\x46", b"\0\0\0\x05\0\0\0\0\x07"]
         {
-            let got = one(&says(bytes), "t", SHORT * 10);
+            let got = one(&says(bytes), "t", &Protection::default(), SHORT * 10);
             let Err(Cause::NotKafka(why)) = &got else { panic!("{bytes:?}: {got:?}") };
             assert_eq!(why.contains("web server"), bytes.starts_with(b"HTTP"), "{why}");
         }
@@ -181,7 +198,7 @@ mod tests {
 
     #[test]
     fn a_name_that_leads_nowhere() {
-        let got = one(&Address::new("no-such-host.invalid", 9092), "t", SHORT * 20);
+        let got = one(&Address::new("no-such-host.invalid", 9092), "t", &Protection::default(), SHORT * 20);
         assert!(matches!(got, Err(Cause::Name(_))), "{got:?}");
     }
 
@@ -190,7 +207,7 @@ mod tests {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let refused = address_of(&TcpListener::bind("127.0.0.1:0").unwrap());
         let start = Instant::now();
-        let error = first(&[address_of(&silent), refused], "t", SHORT).unwrap_err();
+        let error = first(&[address_of(&silent), refused], "t", &Protection::default(), SHORT).unwrap_err();
         assert!(
             matches!(error.attempts[0].1, Cause::Timeout(_)) && matches!(error.attempts[1].1, Cause::RefusedConnection)
         );

@@ -5,7 +5,8 @@ use super::address::Address;
 use super::error::Error;
 use super::versions::{Served, spoken};
 use protocol::client::{Answer, AnswerError, Api, InFlight, Incoming};
-use std::io::{self, Read, Write};
+use security::client::Stream;
+use std::io::{self, Read};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
@@ -15,7 +16,7 @@ pub(super) const ANSWER_BYTES_MAX: usize = 256 << 20;
 /// See the module.
 #[derive(Debug)]
 pub struct Connection {
-    stream: TcpStream,
+    stream: Stream,
     address: Address,
     client_id: String,
     served: Served,
@@ -26,7 +27,7 @@ pub struct Connection {
 
 impl Connection {
     /// Takes over a stream on which nothing has been said. Which versions the broker serves is not known yet.
-    pub(super) fn new(stream: TcpStream, address: Address, client_id: &str) -> Self {
+    pub(super) fn new(stream: Stream, address: Address, client_id: &str) -> Self {
         Connection {
             stream,
             address,
@@ -43,7 +44,7 @@ impl Connection {
     }
 
     /// The stream, on which nothing is on its way, the address it leads to, our name and the next request's number.
-    pub(super) fn into_parts(self) -> (TcpStream, Address, String, i32) {
+    pub(super) fn into_parts(self) -> (Stream, Address, String, i32) {
         (self.stream, self.address, self.client_id, self.next)
     }
 
@@ -110,14 +111,19 @@ impl Connection {
         let asked = InFlight { key: Q::KEY, version, correlation_id: self.next };
         let frame = frame(&asked, request, &self.client_id, &self.address)?;
         self.next += 1;
-        let sent = set_write_timeout(&self.stream, end).and_then(|()| self.stream.write_all(&frame));
+        let sent = set_timeouts(&self.stream.socket, end).and_then(|()| {
+            if self.stream.is_expiring() {
+                self.stream.log_in()?;
+            }
+            self.stream.send(frame)
+        });
         sent.map_err(|cause| Error::Lost { address: self.address.clone(), cause })?;
         Ok(asked)
     }
 
     /// The next frame.
-    fn receive(&self, end: Instant) -> io::Result<Vec<u8>> {
-        Incoming::new(ANSWER_BYTES_MAX).read(&mut Timed { stream: &self.stream, end })
+    fn receive(&mut self, end: Instant) -> io::Result<Vec<u8>> {
+        Incoming::new(ANSWER_BYTES_MAX).read(&mut Timed { stream: &mut self.stream, end })
     }
 }
 
@@ -147,18 +153,19 @@ pub(super) fn no_answer<Q: Api>(address: &Address, error: AnswerError) -> Error 
 
 /// A stream that is read until a moment, however many reads that takes.
 struct Timed<'s> {
-    stream: &'s TcpStream,
+    stream: &'s mut Stream,
     end: Instant,
 }
 
 impl Read for Timed<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        self.stream.set_read_timeout(Some(left(self.end)?))?;
+        self.stream.socket.set_read_timeout(Some(left(self.end)?))?;
         self.stream.read(into)
     }
 }
 
-fn set_write_timeout(stream: &TcpStream, end: Instant) -> io::Result<()> {
+fn set_timeouts(stream: &TcpStream, end: Instant) -> io::Result<()> {
+    stream.set_read_timeout(Some(left(end)?))?;
     stream.set_write_timeout(Some(left(end)?))
 }
 

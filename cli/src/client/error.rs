@@ -13,9 +13,9 @@ pub enum Error {
     /// No address of the list led to a broker.
     #[error(transparent)]
     Unreachable(#[from] Unreachable),
-    /// There is no way to brokers over QUIC.
+    /// There is no way to brokers over QUIC, or with the properties of TLS and SASL.
     #[error("{0}")]
-    Quic(Failure),
+    Setup(Failure),
     /// A connection that worked has broken.
     #[error("the connection to {address} broke: {}", why_broken(cause))]
     Lost {
@@ -179,6 +179,9 @@ pub enum Cause {
     /// Connected, but what came is no answer of a Kafka broker.
     #[error("something listens, but it does not speak Kafka's protocol in plaintext ({0})")]
     NotKafka(String),
+    /// TLS or the login.
+    #[error("{0}")]
+    Security(io::Error),
     /// Anything else the kernel says.
     #[error("{0}")]
     Io(io::Error),

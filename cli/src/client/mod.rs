@@ -53,6 +53,7 @@ pub use versions::Served;
 
 use crate::progress::Progress;
 use protocol::ErrorCode;
+use security::client::Protection;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
@@ -60,6 +61,7 @@ use std::time::Duration;
 #[derive(Debug)]
 pub struct Client {
     settings: Settings,
+    protection: Protection,
     /// Open connections by the address they were made to.
     connections: HashMap<Address, Connection>,
     /// The address whose connection answers questions that any broker can answer.
@@ -75,14 +77,15 @@ impl Client {
     /// # Errors
     /// [`Error::Unreachable`] with the cause for every address.
     pub fn connect(mut settings: Settings) -> Result<Client, Error> {
-        match &settings.quic {
-            Some(brokers) => settings.bootstrap = vec![quic::local(brokers, &settings)?],
-            None => settings.check_plaintext().map_err(|error| Error::Quic(error.into()))?,
+        let protection = settings.protection().map_err(|error| Error::Setup(error.into()))?;
+        if let Some(brokers) = &settings.quic {
+            settings.bootstrap = vec![quic::local(brokers, &settings)?];
         }
-        let connection = connect::first(&settings.bootstrap, &settings.client_id, settings.connect_timeout)?;
+        let connection =
+            connect::first(&settings.bootstrap, &settings.client_id, &protection, settings.connect_timeout)?;
         let home = connection.address().clone();
         let connections = HashMap::from([(home.clone(), connection)]);
-        Ok(Client { settings, connections, home, brokers: BTreeMap::new(), endpoints: Endpoints::Brokers })
+        Ok(Client { settings, protection, connections, home, brokers: BTreeMap::new(), endpoints: Endpoints::Brokers })
     }
 
     /// What the client was made with.
@@ -147,7 +150,7 @@ impl Client {
             if self.has_several_brokers() {
                 addresses.extend(self.brokers.values().filter(|known| !bootstrap.contains(known)).cloned());
             }
-            let connection = connect::first(&addresses, client_id, *connect_timeout)?;
+            let connection = connect::first(&addresses, client_id, &self.protection, *connect_timeout)?;
             self.home = connection.address().clone();
             self.connections.insert(self.home.clone(), connection);
         }
@@ -191,7 +194,7 @@ impl Client {
     fn connection(&mut self, address: &Address) -> Result<&mut Connection, Error> {
         if !self.connections.contains_key(address) {
             let Settings { client_id, connect_timeout, .. } = &self.settings;
-            let made = connect::one(address, client_id, *connect_timeout)
+            let made = connect::one(address, client_id, &self.protection, *connect_timeout)
                 .map_err(|cause| unreachable(address.clone(), cause))?;
             self.connections.insert(address.clone(), made);
         }

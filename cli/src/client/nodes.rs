@@ -89,9 +89,11 @@ impl Client {
 
     /// Tries all addresses at once; for each, why no node answers there, if none does.
     pub fn probe(&self, addresses: &[&Address], within: Duration) -> Vec<Option<Cause>> {
-        let name = self.settings.client_id.as_str();
+        let (name, protection) = (self.settings.client_id.as_str(), &self.protection);
         std::thread::scope(|scope| {
-            let begun = addresses.iter().map(|address| scope.spawn(move || connect::one(address, name, within).err()));
+            let begun = addresses
+                .iter()
+                .map(|address| scope.spawn(move || connect::one(address, name, protection, within).err()));
             let begun: Vec<_> = begun.collect();
             begun
                 .into_iter()

@@ -13,17 +13,20 @@ use super::error::Error;
 use super::{Client, connect};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use protocol::client::{Answer, AnswerError, Api, InFlight, Incoming};
+use security::client::Stream;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Write};
 use std::marker::PhantomData;
-use std::net::TcpStream;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::{Duration, Instant};
+
+/// How long a login may take at least.
+const LOGIN: Duration = Duration::from_secs(10);
 
 /// See the module.
 #[derive(Debug)]
 pub struct Pipe<Q> {
-    stream: TcpStream,
+    stream: Stream,
     address: Address,
     client_id: String,
     version: i16,
@@ -33,6 +36,8 @@ pub struct Pipe<Q> {
     sent: usize,
     /// The answer that is coming.
     incoming: Incoming,
+    /// Those that were read to make way for a login.
+    early: VecDeque<Vec<u8>>,
     asked: VecDeque<Asked>,
     /// Until when the broker does not read, because of a quota.
     muted_until: Instant,
@@ -51,7 +56,8 @@ impl Client {
     /// A connection of its own to a broker, for requests of one kind.
     pub fn pipe<Q: Api>(&mut self, broker: i32) -> Result<Pipe<Q>, Error> {
         let address = self.address_of(broker)?;
-        let connection = connect::one(&address, &self.settings.client_id, self.settings.connect_timeout);
+        let connection =
+            connect::one(&address, &self.settings.client_id, &self.protection, self.settings.connect_timeout);
         Pipe::new(connection.map_err(|cause| super::unreachable(address, cause))?)
     }
 }
@@ -61,7 +67,7 @@ impl<Q: Api> Pipe<Q> {
         let version = connection.version_for::<Q>()?;
         let (stream, address, client_id, next) = connection.into_parts();
         let lost = |cause| Error::Lost { address: address.clone(), cause };
-        stream.set_nonblocking(true).map_err(lost)?;
+        stream.socket.set_nonblocking(true).map_err(lost)?;
         Ok(Pipe {
             stream,
             client_id,
@@ -70,6 +76,7 @@ impl<Q: Api> Pipe<Q> {
             out: Vec::new(),
             sent: 0,
             incoming: Incoming::new(ANSWER_BYTES_MAX),
+            early: VecDeque::new(),
             asked: VecDeque::new(),
             muted_until: Instant::now(),
             api: PhantomData,
@@ -90,6 +97,10 @@ impl<Q: Api> Pipe<Q> {
         assert_eq!(R::KEY, Q::KEY, "a pipe is for requests of one kind");
         let asked = self.in_flight(self.next);
         let frame = frame(&asked, request, &self.client_id, &self.address)?;
+        if self.stream.is_expiring() {
+            self.log_in().map_err(|cause| self.lost(cause))?;
+        }
+        let frame = self.stream.seal(frame).map_err(|cause| self.lost(cause))?;
         self.next += 1;
         if self.sent == self.out.len() {
             (self.out, self.sent) = (frame, 0);
@@ -98,6 +109,20 @@ impl<Q: Api> Pipe<Q> {
         }
         self.write()?;
         Ok(asked.correlation_id)
+    }
+
+    /// Waits for all that is on its way, and logs in again.
+    fn log_in(&mut self) -> io::Result<()> {
+        let patience = self.deadline().map(|at| at.saturating_duration_since(Instant::now())).max(Some(LOGIN));
+        self.stream.socket.set_nonblocking(false)?;
+        self.stream.socket.set_read_timeout(patience)?;
+        self.stream.socket.write_all(&self.out[self.sent..])?;
+        self.sent = self.out.len();
+        while self.early.len() < self.asked.len() {
+            self.early.push_back(self.incoming.read(&mut self.stream)?);
+        }
+        self.stream.log_in()?;
+        self.stream.socket.set_nonblocking(true)
     }
 
     /// How many requests have no answer yet.
@@ -145,7 +170,7 @@ impl<Q: Api> Pipe<Q> {
 
     fn write(&mut self) -> Result<(), Error> {
         while self.sent < self.out.len() {
-            match (&self.stream).write(&self.out[self.sent..]) {
+            match (&self.stream.socket).write(&self.out[self.sent..]) {
                 Ok(0) => return Err(self.lost(ErrorKind::WriteZero.into())),
                 Ok(taken) => self.sent += taken,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
@@ -159,7 +184,7 @@ impl<Q: Api> Pipe<Q> {
 
     /// The next answer's frame; `None` if the rest of it is still on its way.
     fn read(&mut self) -> Result<Option<Vec<u8>>, Error> {
-        match self.incoming.read(&mut &self.stream) {
+        match self.early.pop_front().map_or_else(|| self.incoming.read(&mut self.stream), Ok) {
             Ok(frame) => Ok(Some(frame)),
             Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(None),
             Err(error) => Err(self.lost(error)),
@@ -194,10 +219,19 @@ pub fn await_any<'p, Q: Api + 'p>(
 ) -> bool {
     let of_pipe = |pipe: &'p Pipe<Q>| {
         let unsent = if pipe.unsent_bytes() > 0 { PollFlags::POLLOUT } else { PollFlags::empty() };
-        PollFd::new(pipe.stream.as_fd(), PollFlags::POLLIN | unsent)
+        PollFd::new(pipe.stream.socket.as_fd(), PollFlags::POLLIN | unsent)
     };
     let mut all: Vec<PollFd<'_>> = input.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).into_iter().collect();
-    all.extend(pipes.map(of_pipe));
+    let mut within = within;
+    all.extend(
+        pipes
+            .inspect(|pipe| {
+                if pipe.stream.has_unread() || !pipe.early.is_empty() {
+                    within = Duration::ZERO
+                }
+            })
+            .map(of_pipe),
+    );
     // A millisecond is the finest that it takes; less than one must not become a loop that never sleeps.
     let whole = within.as_nanos().div_ceil(1_000_000);
     let timeout = PollTimeout::try_from(whole).unwrap_or(PollTimeout::MAX);

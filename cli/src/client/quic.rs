@@ -81,12 +81,12 @@ pub(super) fn local(list: &str, settings: &Settings) -> Result<Address, Error> {
     let at = gateways.iter().position(|(known, _)| known == list).unwrap_or(gateways.len());
     if at == gateways.len() {
         let missing = || Failure::usage(format!("{list}: this program was built without QUIC"));
-        let start = START.get().ok_or_else(missing).map_err(Error::Quic)?;
+        let start = START.get().ok_or_else(missing).map_err(Error::Setup)?;
         // Its thread inherits that it takes no signals: a command may want to wait for them later.
         let before = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK);
         let started = start(list, settings);
         let _ = before.and_then(|signals| signals.thread_set_mask());
-        gateways.push((list.to_owned(), started.map_err(Error::Quic)?));
+        gateways.push((list.to_owned(), started.map_err(Error::Setup)?));
     }
     let address = gateways[at].1.address();
     Ok(Address::new(address.ip().to_string(), address.port()))

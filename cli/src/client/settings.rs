@@ -5,6 +5,9 @@ use super::address::{self, Address, AddressError};
 use super::quic;
 use crate::progress::Signs;
 use crate::properties::{self, Entry, SyntaxError};
+use security::client::Protection;
+use security::{Keys, Protocol, Secret, SettingError};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -16,8 +19,12 @@ pub struct Settings {
     pub bootstrap: Vec<Address>,
     /// In their place, addresses that are reached over QUIC, as they were given.
     pub quic: Option<String>,
-    /// Properties that ask for TLS, which only QUIC has. The addresses may be given after them.
+    /// `security.protocol`.
+    pub protocol: Option<Protocol>,
+    /// The properties of TLS.
     pub tls: Vec<Entry>,
+    /// Those of SASL.
+    pub sasl: Secret<Vec<Entry>>,
     /// What the broker's logs and quotas call us.
     pub client_id: String,
     /// How long all addresses together may take before we give up.
@@ -33,7 +40,9 @@ impl Default for Settings {
         Settings {
             bootstrap: vec![Address::new("127.0.0.1", address::DEFAULT_PORT)],
             quic: None,
+            protocol: None,
             tls: Vec::new(),
+            sasl: Secret::default(),
             client_id: "ringlog".to_owned(),
             connect_timeout: Duration::from_secs(3),
             request_timeout: Duration::from_secs(30),
@@ -81,16 +90,9 @@ pub enum SettingsError {
         /// What it should look like.
         expected: String,
     },
-    /// Following the rest without this would send in the clear what was meant to be protected.
-    #[error(
-        "{key}={value} asks for security that this client does not have yet; only security.protocol=PLAINTEXT works, and TLS with quic:// addresses"
-    )]
-    Security {
-        /// The key.
-        key: String,
-        /// The value, or stars where it may be a secret.
-        value: String,
-    },
+    /// TLS or SASL cannot be done as the properties say.
+    #[error(transparent)]
+    Security(#[from] SettingError),
 }
 
 impl From<AddressError> for SettingsError {
@@ -152,33 +154,46 @@ impl Settings {
             // The longer of Kafka's two limits in time: a command gives up when the whole call has taken this long.
             "default.api.timeout.ms" => self.request_timeout = self.request_timeout.max(millis(entry)?),
             "socket.connection.setup.timeout.ms" => self.connect_timeout = millis(entry)?,
-            "security.protocol" if entry.value.eq_ignore_ascii_case("PLAINTEXT") => {}
-            "security.protocol" if entry.value.eq_ignore_ascii_case("SSL") => self.tls.push(entry.clone()),
+            "security.protocol" => {
+                let why = || format!("expected one of {}", Protocol::NAMES.join(", "));
+                self.protocol = Some(
+                    Protocol::named(&entry.value).ok_or_else(|| SettingError { key: entry.key.clone(), why: why() })?,
+                );
+            }
             key if key.starts_with("ssl.") => self.tls.push(entry.clone()),
-            key if is_security(key) => return Err(refuse(entry)),
+            key if key.starts_with("sasl.") => self.sasl.0.push(entry.clone()),
             _ => return Ok(false),
         }
         Ok(true)
     }
 
-    /// Fails if TCP would carry in the clear what was meant to be protected.
-    pub(super) fn check_plaintext(&self) -> Result<(), SettingsError> {
-        self.tls.first().map_or(Ok(()), |entry| Err(refuse(entry)))
+    /// What is shown to brokers; blocks. Over QUIC, TLS is the gateway's.
+    pub(super) fn protection(&self) -> Result<Protection, SettingsError> {
+        let entries = self.sasl.0.iter().chain(self.tls.iter().filter(|_| self.quic.is_none()));
+        let protocol = match (self.protocol, entries.clone().next()) {
+            // Going on would send in the clear what was meant to be protected.
+            (None, Some(entry)) => {
+                let why = "it has no effect without security.protocol; set that to SSL, SASL_SSL or SASL_PLAINTEXT"
+                    .to_owned();
+                return Err(SettingError { key: entry.key.clone(), why }.into());
+            }
+            (Some(protocol), _) if self.quic.is_none() => protocol,
+            (Some(protocol), _) if protocol.has_sasl() => Protocol::SaslPlaintext,
+            _ => Protocol::Plaintext,
+        };
+        let mut values: BTreeMap<String, String> =
+            entries.map(|entry| (entry.key.clone(), entry.value.clone())).collect();
+        // librdkafka's name for it.
+        if let Some(path) = values.remove("ssl.ca.location") {
+            values.entry("ssl.truststore.location".to_owned()).or_insert(path);
+        }
+        Ok(Protection::of_client(Keys::new(&values), protocol)?)
     }
 
     /// The request timeout as messages carry it.
     pub fn request_timeout_ms(&self) -> i32 {
         i32::try_from(self.request_timeout.as_millis()).unwrap_or(i32::MAX)
     }
-}
-
-fn is_security(key: &str) -> bool {
-    key == "security.protocol" || key == "security.providers" || key.starts_with("sasl.")
-}
-
-fn refuse(entry: &Entry) -> SettingsError {
-    let value = if entry.key == "security.protocol" { entry.value.clone() } else { "***".to_owned() };
-    SettingsError::Security { key: entry.key.clone(), value }
 }
 
 fn millis(entry: &Entry) -> Result<Duration, SettingsError> {
@@ -213,7 +228,7 @@ mod tests {
     fn applied(text: &str, also_known: &[&str]) -> Result<(Settings, Vec<Entry>, Vec<Notice>), SettingsError> {
         let mut settings = Settings::default();
         let (rest, notices) = settings.apply(properties::parse(text.as_bytes()).unwrap(), also_known)?;
-        settings.check_plaintext()?;
+        settings.protection()?;
         Ok((settings, rest, notices))
     }
 
@@ -237,10 +252,10 @@ mod tests {
     }
 
     #[test]
-    fn security_is_refused_and_secrets_are_not_shown() {
+    fn security_that_cannot_be_had_is_refused_and_secrets_are_not_shown() {
         for text in ["security.protocol=SASL_SSL", "ssl.truststore.location=/t", "sasl.jaas.config=password"] {
             let error = applied(text, &[]).unwrap_err();
-            assert!(matches!(error, SettingsError::Security { .. }), "{text}");
+            assert!(matches!(error, SettingsError::Security(_)), "{text}");
             assert!(!error.to_string().contains("password"), "{error}");
         }
     }

@@ -3,6 +3,7 @@
 use super::join::{self, Past};
 use crate::args::StartArgs;
 use crate::config::{self, Config};
+use crate::first_users;
 use crate::identity::{self, Identity};
 use crate::metadata_log::FOLDER;
 use broker::metadata::batches::NO_TIMESTAMP;
@@ -41,6 +42,9 @@ pub struct Founding {
     /// The first voters, the same for all of them.
     #[arg(short = 'I', long, value_name = "ID@HOST:PORT:DIRECTORY,…")]
     initial_controllers: Option<String>,
+    /// A first user, as SCRAM-SHA-512=[name=admin,password=…]; may be repeated. Without effect once the cluster has a user.
+    #[arg(short = 'S', long, value_name = "CREDENTIAL")]
+    add_scram: Vec<String>,
 }
 
 impl FormatArgs {
@@ -52,6 +56,12 @@ impl FormatArgs {
 }
 
 impl Founding {
+    /// Those of `--add-scram`.
+    pub fn users(&self) -> Result<Vec<first_users::User>, Failure> {
+        let users: Result<_, String> = self.add_scram.iter().map(|text| first_users::parse(text)).collect();
+        users.map_err(|why| Failure::usage(format!("--add-scram: {why}")))
+    }
+
     /// Gives the data folders their cluster. Folders that have one keep it.
     pub fn format(&self, config: &Config, io: &mut Io<'_>) -> Outcome {
         let (data, shown) = (&config.data_dirs[0], config.data_dirs[0].display());
@@ -60,11 +70,13 @@ impl Founding {
                 failed(format!("{shown} has been served by a node alone")).hint("name an empty folder in log.dirs")
             );
         };
+        let users = self.users()?;
         if let Some(stored) = join::stored(&config.data_dirs).map_err(failed)? {
+            first_users::write(data, &users).map_err(|error| failed(format!("{shown}: {error}")))?;
             io.notice(format!("{shown} belongs to cluster {} already, and stays there", stored.cluster_id));
             return Ok(());
         }
-        let (running, past) = join::ask_controllers(cluster).unzip();
+        let (running, past) = join::ask_controllers(cluster, &config.security.to_controllers).unzip();
         if let Some(id) = running.as_ref().filter(|id| self.cluster_id.as_ref().is_some_and(|own| own != *id)) {
             return Err(failed(format!("the controllers of this file run already, as cluster {id}"))
                 .hint("start the node, and it joins them"));
@@ -82,6 +94,7 @@ impl Founding {
         let write = || {
             // Without static voters the operator has said who votes, and adds further ones.
             past.filter(|_| rejoins || !cluster.voters.is_empty()).unwrap_or(Past::Member).mark(data)?;
+            first_users::write(data, &users)?;
             let Some(voters) = &voters else { return Ok(()) };
             let name = SnapshotId { end_offset: 0, epoch: 0 }.file_name();
             fs::create_dir_all(data.join(FOLDER))?;

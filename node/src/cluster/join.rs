@@ -7,13 +7,15 @@ use crate::identity::{self, Identity, IdentityError};
 use crate::metadata_log::released;
 use broker::metadata::features::KRAFT_VERSION;
 use broker::settings::ClusterSettings;
+use protocol::ErrorCode;
 use protocol::client::{Answer, Api, InFlight, Incoming};
 use protocol::messages::{ApiVersionsRequest, DescribeClusterRequest};
-use std::io::Write;
+use security::client::{Protection, Stream};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::path::{Path, PathBuf};
+use std::sync::Once;
 use std::time::Duration;
-use std::{fs, io, thread};
+use std::{fmt, fs, io, thread};
 
 /// In the first data folder of a node of a cluster: the version of its layout and, for [`Past::Joined`], [`JOINED`].
 pub const MEMBER: &str = ".ringlog/member";
@@ -82,7 +84,7 @@ pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past
         file.is_none() && config.is_in_kafkas_place && !cluster.voters.is_empty() && !has_lost_metadata;
     let mut is_told = false;
     while has_lost_metadata || stored(&config.data_dirs)?.is_none() {
-        if let Some((id, past)) = ask_controllers(cluster) {
+        if let Some((id, past)) = ask_controllers(cluster, &config.security.to_controllers) {
             cluster.voters_are_in_log = past == Past::Joined;
             cluster.auto_join |=
                 past == Past::Joined && !config.statics.contains_key("controller.quorum.auto.join.enable");
@@ -125,15 +127,24 @@ pub fn stored(dirs: &[PathBuf]) -> Result<Option<Identity>, IdentityError> {
 }
 
 /// The cluster's id, if a controller says it, and what a folder is that joins now.
-pub fn ask_controllers(cluster: &ClusterSettings) -> Option<(String, Past)> {
+pub fn ask_controllers(cluster: &ClusterSettings, protection: &Protection) -> Option<(String, Past)> {
     let named = cluster.voters.values().chain(&cluster.bootstrap_servers);
-    let addresses = named.filter_map(|at| (at.host.as_str(), at.port).to_socket_addrs().ok()).flatten();
-    addresses.filter_map(ask).max_by_key(|(_, past)| *past == Past::Joined)
+    let addresses = named.flat_map(|at| {
+        (at.host.as_str(), at.port).to_socket_addrs().into_iter().flatten().map(move |address| (at, address))
+    });
+    addresses
+        .filter_map(|(at, address)| ask(address, &at.host, protection))
+        .max_by_key(|(_, past)| *past == Past::Joined)
 }
 
-fn ask(address: SocketAddr) -> Option<(String, Past)> {
-    let mut stream = TcpStream::connect_timeout(&address, PATIENCE).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).ok()?;
+fn ask(address: SocketAddr, host: &str, protection: &Protection) -> Option<(String, Past)> {
+    static TOLD: Once = Once::new();
+    let socket = TcpStream::connect_timeout(&address, PATIENCE).ok()?;
+    socket.set_read_timeout(Some(PATIENCE)).ok()?;
+    let tell = |why: &dyn fmt::Display| {
+        TOLD.call_once(|| tracing::warn!("the controller at {address} cannot be asked: {why}"))
+    };
+    let mut stream = protection.open(socket, host).inspect_err(|error| tell(error)).ok()?;
     let hello = ApiVersionsRequest {
         client_software_name: "ringlog".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
@@ -141,15 +152,16 @@ fn ask(address: SocketAddr) -> Option<(String, Past)> {
     let versions = call(&mut stream, &hello, 3)?;
     let names_voters =
         versions.read().finalized_features.iter().any(|it| it.name == KRAFT_VERSION && it.max_version_level > 0);
-    let id = call(&mut stream, &DescribeClusterRequest { endpoint_type: 2, ..Default::default() }, 1)?
-        .read()
-        .cluster_id
-        .to_string();
+    let described = call(&mut stream, &DescribeClusterRequest { endpoint_type: 2, ..Default::default() }, 1)?;
+    if described.read().error_code == ErrorCode::ClusterAuthorizationFailed.code() {
+        tell(&"this node is not among its super.users");
+    }
+    let id = described.read().cluster_id.to_string();
     super::format::check_id(&id).ok().map(|()| (id, if names_voters { Past::Joined } else { Past::Member }))
 }
 
-fn call<Q: Api>(stream: &mut TcpStream, request: &Q, version: i16) -> Option<Answer<Q>> {
+fn call<Q: Api>(stream: &mut Stream, request: &Q, version: i16) -> Option<Answer<Q>> {
     let sent = InFlight { key: Q::KEY, version, correlation_id: 0 };
-    stream.write_all(&sent.frame("ringlog", |w| request.encode(w, version)).ok()?).ok()?;
+    stream.send(sent.frame("ringlog", |w| request.encode(w, version)).ok()?).ok()?;
     Answer::new(&sent, Incoming::new(1 << 20).read(stream).ok()?).ok()
 }

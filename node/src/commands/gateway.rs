@@ -90,7 +90,7 @@ mod with_quic {
         }
         let mut stores = stores(&client.tls)?;
         if let Some(path) = &args.ca {
-            let trusted = tls::read_pem(path).and_then(|text| Trusted::from_pem(&text));
+            let trusted = tls::read_store(path).and_then(|text| Trusted::from_store(&text, None));
             stores.trusted = Some(trusted.map_err(|why| Failure::usage(format!("--ca {}: {why}", path.display())))?);
         }
         let system = |what| move |error| Failure::failed(format!("cannot {what}: {error}"));

@@ -83,7 +83,6 @@ fn settings(from: &Gathered, past: Past) -> Result<ClusterSettings, ConfigError>
     let id = node_id(from)?.ok_or(ConfigError::Missing { key: "node.id", example: "1" })?;
     let name = words(from, NAMES).first().map(|name| name.to_ascii_uppercase());
     let name = name.ok_or(ConfigError::Missing { key: NAMES, example: "CONTROLLER" })?;
-    listeners::check_plaintext(from, &name)?;
     if !from.transports.tcp {
         return Err(
             from.unfit(NAMES, "the nodes of a cluster find each other over TCP: start with --transport tcp,quic")
@@ -169,7 +168,7 @@ pub(super) fn place_metadata(
 
 /// The listeners for clients and other brokers; none on a node that is only a controller.
 pub(super) fn listeners(from: &Gathered, cluster: &mut ClusterSettings) -> Result<Vec<Listener>, ConfigError> {
-    if let Some(name) = words(from, INTER_BROKER).first() {
+    if let Some(name) = words(from, INTER_BROKER).first().or(words(from, "security.inter.broker.protocol").first()) {
         cluster.inter_broker_listener_name = name.to_ascii_uppercase();
     }
     if !cluster.is_broker {

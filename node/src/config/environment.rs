@@ -97,6 +97,8 @@ pub struct Environment {
     settings: Vec<Variable>,
     /// The variable and its value.
     cluster_id: Option<(&'static str, String)>,
+    /// What `KAFKA_OPTS` gives the JVM as its file of JAAS.
+    jaas_file: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -122,12 +124,23 @@ impl Environment {
         set.sort_by_key(|(name, _)| (strength(name), name.clone()));
         let named = |id: &'static str| set.iter().find(|(name, _)| name == id).map(|(_, value)| (id, value.clone()));
         let cluster_id = CLUSTER_ID.into_iter().find_map(named);
+        let options = named("KAFKA_OPTS").map(|(_, value)| value).unwrap_or_default();
+        let jaas_file = options
+            .split_whitespace()
+            .filter_map(|word| word.strip_prefix("-Djava.security.auth.login.config="))
+            .next_back();
+        let jaas_file =
+            jaas_file.map(|path| path.trim_matches(['"', '\'', '=']).trim_start_matches("file:").to_owned());
         let setting = |(name, value): (String, String)| {
             let is_ours = !OF_TOOLS.contains(&name.as_str()) && !CLUSTER_ID.contains(&name.as_str());
             let key = key(&name).filter(|_| is_ours && !is_of_a_service(&name, &value))?;
             Some(Variable { name, key, value })
         };
-        Self { settings: set.into_iter().filter_map(setting).collect(), cluster_id }
+        Self { settings: set.into_iter().filter_map(setting).collect(), cluster_id, jaas_file }
+    }
+
+    pub(super) fn jaas_file(&self) -> Option<&Path> {
+        self.jaas_file.as_deref().map(Path::new)
     }
 
     /// Whether the variables describe a broker as a file does: what they leave out has Kafka's meaning.

@@ -167,7 +167,10 @@ fn messages_name_the_variable() {
             "KAFKA_NUM_PARTITIONS=zero",
             "KAFKA_NUM_PARTITIONS: num.partitions: expected a whole number from 1 to 2147483647, got `zero`",
         ),
-        ("KAFKA_CFG_LISTENERS=SSL://:9093", "KAFKA_CFG_LISTENERS: listeners=SSL://:9093 is refused: "),
+        (
+            "KAFKA_CFG_AUTHORIZER_CLASS_NAME=a.B",
+            "KAFKA_CFG_AUTHORIZER_CLASS_NAME: authorizer.class.name=a.B is refused: ",
+        ),
         ("KAFKA_ADVERTISED_LISTENERS=kafka", "a list of NAME://HOST:PORT"),
         ("KAFKA_LISTENERS=C://:1\nKAFKA_CONTROLLER_LISTENER_NAMES=C", "a controller alone"),
     ] {

@@ -1,12 +1,12 @@
 //! What `listeners` and its relatives come to: the addresses to open, and what clients are told. They mean what they mean in
 //! Kafka (`SocketServer`, `KafkaConfig`), and so do the keys that files from before Kafka 3.0 have in their place.
 
-use super::tls::Tls;
+use super::protection::Security;
 use super::{ConfigError, Gathered, Notice, Place};
 use crate::listen;
+use security::Protocol;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use transport_quic::tls::ClientAuth;
 
 /// A listener to be opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ const LISTENERS: &str = "listeners";
 const ADVERTISED: &str = "advertised.listeners";
 /// Kafka's port, where no key names one.
 const PORT: u16 = 9092;
-const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
+const PROTOCOLS: [&str; 4] = Protocol::NAMES;
 
 /// The keys of former times, with the one that counts in their place where it is set.
 const FORMER: [(&str, &str); 4] = [
@@ -82,12 +82,23 @@ pub(super) fn from_flag(address: &str) -> Option<String> {
     listener.split(',').all(|word| endpoint(word.trim()).is_some()).then_some(listener)
 }
 
-/// Whether no client can come through TLS or SASL.
+/// Whether nobody can come through TLS or SASL.
 pub(super) fn are_plaintext(from: &Gathered) -> bool {
     let controllers = words(from.value("controller.listener.names").unwrap_or_default());
-    let (Ok(map), Ok((_, served))) = (protocol_map(from), served(from)) else { return false };
-    let mut served = served.iter().filter(|endpoint| !controllers.contains(&endpoint.name));
-    served.all(|endpoint| map.get(&endpoint.name).is_some_and(|protocol| protocol == PROTOCOLS[0]))
+    let Ok((_, served)) = served(from) else { return false };
+    let mut names = served.iter().map(|endpoint| &endpoint.name).chain(&controllers);
+    names.all(|name| matches!(protocol(from, name), Ok(Protocol::Plaintext)))
+}
+
+/// What the listener of that name speaks. One of the controllers that the map leaves out is plaintext.
+pub(super) fn protocol(from: &Gathered, name: &str) -> Result<Protocol, ConfigError> {
+    let is_of_controllers =
+        words(from.value("controller.listener.names").unwrap_or_default()).iter().any(|it| it == name);
+    let known = protocol_map(from)?
+        .get(name)
+        .and_then(|it| Protocol::named(it))
+        .or(is_of_controllers.then_some(Protocol::Plaintext));
+    known.ok_or_else(|| from.unfit(LISTENERS, format!("{name} has no protocol in listener.security.protocol.map")))
 }
 
 /// `NAME://HOST:PORT`, taken apart.
@@ -100,14 +111,14 @@ struct Endpoint {
 
 /// Decides which listeners to open.
 pub(super) fn plan(from: &Gathered) -> Result<Vec<Listener>, ConfigError> {
-    let protocols = protocol_map(from)?;
+    protocol_map(from)?;
     let controllers: Vec<String> = words(from.value("controller.listener.names").unwrap_or_default());
     let (key, endpoints) = served(from)?;
     let advertised = advertised(from, &endpoints)?;
     let mut listeners: Vec<Listener> = Vec::new();
     // No client may come to the listener that controllers have for each other.
     for endpoint in endpoints.iter().filter(|endpoint| !controllers.contains(&endpoint.name)) {
-        check_protocol(from, &protocols, &endpoint.name)?;
+        protocol(from, &endpoint.name)?;
         let listener = opened(from, key, endpoint, &advertised)?;
         if let Some(other) = listeners.iter().find(|other| overlap(other.bind, listener.bind)) {
             let why = format!("{} and {} need different ports", other.name, endpoint.name);
@@ -139,12 +150,6 @@ pub(super) fn of_controller(from: &Gathered) -> Result<Option<Listener>, ConfigE
     opened(from, key, endpoint, &advertised(from, &endpoints)?).map(Some)
 }
 
-/// Refuses a controllers' listener with TLS or SASL. One that the map leaves out is plaintext.
-pub(super) fn check_plaintext(from: &Gathered, name: &str) -> Result<(), ConfigError> {
-    let map = protocol_map(from)?;
-    if map.contains_key(name) { check_protocol(from, &map, name) } else { Ok(()) }
-}
-
 fn opened(from: &Gathered, key: &str, endpoint: &Endpoint, advertised: &[Endpoint]) -> Result<Listener, ConfigError> {
     let bind = bind_address(from, endpoint).map_err(|error| from.unfit(key, error))?;
     let told = advertised.iter().find(|other| other.name == endpoint.name);
@@ -152,9 +157,9 @@ fn opened(from: &Gathered, key: &str, endpoint: &Endpoint, advertised: &[Endpoin
     Ok(Listener { name: endpoint.name.clone(), bind, advertised })
 }
 
-/// Of listeners that let more clients in than the operator may think, or fewer. `tls` is theirs, if they have any.
-pub(super) fn warn(from: &Gathered, listeners: &[Listener], tls: &[Tls], notices: &mut Vec<Notice>) {
-    let has_login = |at: usize| tls.get(at).is_some_and(|tls| matches!(tls.clients, ClientAuth::Required(_)));
+/// Of listeners that let more clients in than the operator may think, or fewer.
+pub(super) fn warn(from: &Gathered, listeners: &[Listener], security: &Security, notices: &mut Vec<Notice>) {
+    let has_login = |at: usize| security.listeners.get(&listeners[at].name).is_some_and(|it| it.has_login());
     if let Some(at) = (0..listeners.len()).find(|at| !listeners[*at].bind.ip().is_loopback() && !has_login(*at)) {
         warn_beyond_loopback(from, &listeners[at], notices);
     }
@@ -229,7 +234,8 @@ fn warn_beyond_loopback(from: &Gathered, open: &Listener, notices: &mut Vec<Noti
         Place::Flag => format!("--listen 127.0.0.1:{port}"),
         place => format!("{}={}://127.0.0.1:{port}", place.spell(LISTENERS), open.name),
     };
-    let lacking = if from.transports.tcp { "login or encryption" } else { "login" };
+    let is_clear = from.transports.tcp && protocol(from, &open.name).is_ok_and(|it| !it.has_tls());
+    let lacking = if is_clear { "login or encryption" } else { "login" };
     let text = format!("{everyone}, without {lacking}; {closed} closes it to other machines");
     notices.push(from.warning(LISTENERS, text));
 }
@@ -267,19 +273,6 @@ fn protocol_map(from: &Gathered) -> Result<BTreeMap<String, String>, ConfigError
         }
     }
     Ok(map)
-}
-
-fn check_protocol(from: &Gathered, map: &BTreeMap<String, String>, name: &str) -> Result<(), ConfigError> {
-    match map.get(name).map(String::as_str) {
-        Some("PLAINTEXT") => Ok(()),
-        Some("SSL") if !from.transports.tcp => Ok(()),
-Some("SSL") => Err(from.refused(LISTENERS, format!("{name} speaks SSL, which is not there yet; going on in plaintext would remove protection. Only --transport quic has TLS"))),
-        Some(protocol) => Err(from.refused(
-            LISTENERS,
-            format!("{name} speaks {protocol}, which is not there yet; going on in plaintext would remove protection"),
-        )),
-        None => Err(from.unfit(LISTENERS, format!("{name} has no protocol in listener.security.protocol.map"))),
-    }
 }
 
 fn endpoints(from: &Gathered, key: &str) -> Result<Vec<Endpoint>, ConfigError> {

@@ -10,6 +10,8 @@ mod expected;
 mod folders;
 pub mod listeners;
 pub mod notice;
+pub mod protection;
+mod providers;
 pub mod tls;
 mod zookeeper;
 pub use cli::properties;
@@ -27,7 +29,7 @@ use crate::cluster::join::Past;
 use crate::listen;
 use broker::config::Values;
 use broker::config::broker::dynamic::{PER_IP_OVERRIDES, per_ip_overrides};
-use broker::config::broker::{self as table, Fate, Standing};
+use broker::config::broker::{self as table, Standing};
 use broker::config::value::decimal;
 use broker::settings::ClusterSettings;
 use listeners::Listener;
@@ -115,6 +117,14 @@ pub enum ConfigError {
         /// What is in its way.
         why: String,
     },
+    /// A key that the others need.
+    #[error("{key} is not set: {why}")]
+    Unset {
+        /// The key.
+        key: String,
+        /// What it is needed for.
+        why: String,
+    },
     /// A setting that must not be ignored and cannot be followed.
     #[error("{place}: {key}={value} is refused: {why}")]
     Refused {
@@ -139,7 +149,7 @@ pub struct Transports {
 }
 
 /// Everything that a start needs to know.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct Config {
     /// `None`: the node is alone.
     pub cluster: Option<ClusterSettings>,
@@ -147,6 +157,8 @@ pub struct Config {
     pub listeners: Vec<Listener>,
     /// Over what.
     pub transports: Transports,
+    /// TLS over TCP, and logins.
+    pub security: protection::Security,
     /// For each listener, where QUIC is served.
     pub tls: Vec<tls::Tls>,
     /// Where the links between nodes run over QUIC.
@@ -241,6 +253,10 @@ impl Config {
             && !from.settings.keys().any(|key| key.starts_with("log.retention."))
             && !args.overrides.iter().any(|word| word.starts_with("log.retention."));
         from.add_overrides(&args.overrides)?;
+        providers::resolve(&mut from)?;
+        if file.is_none() && !listeners::are_plaintext(&from) {
+            providers::of_images(&mut from)?;
+        }
         from.judge(&mut notices)?;
 
         if from.value("log.cleaner.enable").is_some_and(|word| word.eq_ignore_ascii_case("false")) {
@@ -263,11 +279,13 @@ impl Config {
             None => listeners::plan(&from)?,
         };
         let tls = if quic { tls::plan(&from, &listeners, &mut notices)? } else { Vec::new() };
-        listeners::warn(&from, &listeners, &tls, &mut notices);
+        let security = protection::plan(&from, cluster.as_ref(), &listeners, environment.jaas_file(), &mut notices)?;
+        listeners::warn(&from, &listeners, &security, &mut notices);
         Ok(Self {
             link_tls: tls::of_links(&from, cluster.as_ref(), &listeners, &mut notices)?,
             listeners,
             transports,
+            security,
             tls,
             data_dirs,
             cluster,
@@ -395,20 +413,22 @@ impl Gathered {
             };
             let of_tls = table::base(key).filter(|known| known.name.starts_with("ssl."));
             let has_tls = self.transports.quic || (self.has_quic_links() && !key.ends_with("ssl.client.auth"));
+            let is_default =
+                table::find(key).is_some_and(|known| known.default.unwrap_or_default().eq_ignore_ascii_case(value));
             match table::judge(key, value) {
                 Err(refusal) => {
                     let expected = table::find(key).map_or(refusal.allowed, expected::values_of);
                     return Err(self.unexpected(key, expected));
                 }
-                Ok(Standing::Refused(_)) if has_tls && of_tls.is_some() => {
-                    if of_tls.is_some_and(|known| known.fate != Fate::OverQuic) {
-                        tell(
-                            Level::WithoutEffect,
-                            "accepted, without effect: QUIC has TLS 1.3, and reads plain PEM".to_owned(),
-                        );
-                    }
+                Ok(Standing::Refused(_)) if plaintext && has_tls && of_tls.is_some() => {
+                    tell(
+                        Level::WithoutEffect,
+                        "accepted, without effect: QUIC has TLS 1.3 with its own ciphers".to_owned(),
+                    );
                 }
-                Ok(Standing::Refused(_)) if plaintext && is_of_protected_listeners(key) => {
+                Ok(Standing::Used | Standing::Refused(_))
+                    if plaintext && is_of_protected_listeners(key) && !(has_tls && of_tls.is_some()) && !is_default =>
+                {
                     tell(Level::WithoutEffect, "accepted, without effect: every listener is plaintext".to_owned());
                 }
                 Ok(Standing::Refused(why)) => return Err(self.refused(key, why)),
@@ -459,6 +479,9 @@ impl Gathered {
     }
 
     fn unfit(&self, key: &str, why: impl Into<String>) -> ConfigError {
+        if self.value(key).is_none() && is_of_protected_listeners(key) {
+            return ConfigError::Unset { key: key.to_owned(), why: why.into() };
+        }
         let value = shown(key, self.value(key).unwrap_or_default()).to_owned();
         ConfigError::Unfit { place: self.place(key), key: key.to_owned(), value, why: why.into() }
     }

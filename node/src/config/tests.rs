@@ -163,29 +163,35 @@ fn a_bad_value_names_file_line_key_value_and_what_is_expected() {
 #[test]
 fn what_would_remove_protection_or_data_is_refused() {
     for text in [
-        "listeners=SSL://127.0.0.1:9092",
-        "listeners=SASL_SSL://127.0.0.1:9092",
-        "listeners=IN://127.0.0.1:9092\nlistener.security.protocol.map=IN:SASL_PLAINTEXT",
-        "listeners=PLAINTEXT://:9092,SSL://:9093\nssl.keystore.location=/k",
-        "ssl.keystore.location=/k\nlistener.security.protocol.map=PLAINTEXT:SSL",
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "authorizer.class.name=org.example.A",
         "principal.builder.class=org.example.P",
         "remote.log.storage.system.enable=true",
         "create.topic.policy.class.name=org.example.P",
-        "config.providers=file",
-        "security.inter.broker.protocol=SSL",
     ] {
         assert!(matches!(file(text), Err(ConfigError::Refused { .. })), "{text}");
     }
 }
 
 #[test]
+fn protection_that_lacks_something_stops_the_start() {
+    for (text, said) in [
+        ("listeners=SSL://127.0.0.1:9092", "ssl.keystore.location is not set"),
+        ("listeners=SASL_SSL://127.0.0.1:9092", "sasl.enabled.mechanisms"),
+        ("listeners=IN://127.0.0.1:9092\nlistener.security.protocol.map=IN:SASL_PLAINTEXT", "sasl.enabled.mechanisms"),
+        ("listeners=PLAINTEXT://:9092,SSL://:9093\nssl.keystore.location=/k", "ssl.keystore.location=/k"),
+        ("ssl.keystore.location=/k\nlistener.security.protocol.map=PLAINTEXT:SSL", "ssl.keystore.location=/k"),
+    ] {
+        assert!(error(text).contains(said), "{text}: {}", error(text));
+    }
+}
+
+#[test]
 fn no_message_has_a_secret() {
-    for key in ["ssl.keystore.password", "listener.name.in.ssl.key.password", "listener.name.in.plain.sasl.jaas.config"]
-    {
-        let text = format!("listeners=SSL://:9092\n{key}=hunter2");
-        let message = error(&text);
-        assert!(message.contains(&format!("{key}=(secret) is refused")) && !message.contains("hunter2"), "{message}");
+    for key in ["ssl.keystore.key", "listener.name.in.ssl.keystore.key", "listener.name.in.plain.sasl.jaas.config"] {
+        let protocol = if key.contains("jaas") { "SASL_PLAINTEXT" } else { "SSL" };
+        let listener = format!("listeners=IN://:9092\nlistener.security.protocol.map=IN:{protocol}");
+        let message = error(&format!("{listener}\nsasl.enabled.mechanisms=PLAIN\n{key}=hunter2"));
+        assert!(message.contains(&format!("{key}=(secret)")) && !message.contains("hunter2"), "{message}");
     }
 }
 
@@ -378,7 +384,7 @@ fn what_a_member_cannot_do_without_is_named() {
         ("controller.quorum.voters=2@a:2,3@b:2", "set process.roles=broker"),
         ("controller.listener.names=", "has no controller.listener.names"),
         ("listeners=PLAINTEXT://127.0.0.1:1", "add C://:9093"),
-        ("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,C:SSL", "would remove protection"),
+        ("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,C:SSL", "ssl.keystore.location is not set"),
         ("inter.broker.listener.name=INTERNAL", "set inter.broker.listener.name=PLAINTEXT"),
         ("core.endpoints=true", "a node is one broker"),
     ] {

@@ -45,6 +45,9 @@ pub(super) fn of_links(
                        -days 3650 -keyout nodes.pem -out nodes.pem";
             return Err(from.unfit(LINKS, why));
         };
+        identity
+            .check_version()
+            .map_err(|why| from.unfit(&key_of(from, name, "ssl.keystore.location"), why.to_string()))?;
         if let Some(when) = identity.untimely() {
             return Err(from.unfit(LINKS, format!("the certificate of {name} {when}, so no node would take it")));
         }
@@ -104,16 +107,23 @@ pub(super) fn plan(
 fn of_listener(from: &Gathered, listener: &Listener, notices: &mut Vec<Notice>) -> Result<Tls, ConfigError> {
     let key_of = |key: &str| key_of(from, &listener.name, key);
     let Stores { identity, trusted } = stores(from, &listener.name)?;
+    if let Some(Err(why)) = identity.as_ref().map(Identity::check_version) {
+        return Err(from.unfit(&key_of("ssl.keystore.location"), why.to_string()));
+    }
     if let Some(when) = identity.as_ref().and_then(Identity::untimely) {
         let keys = ["ssl.keystore.location", "ssl.keystore.certificate.chain"].map(key_of);
         let text = format!("the certificate {when}; only clients that know it by its fingerprint can connect");
         notices.extend(keys.iter().find(|key| from.is_set(key)).map(|key| from.warning(key, text)));
     }
-    let auth = key_of("ssl.client.auth");
-    let clients = match (from.value(&auth).unwrap_or("none").trim().to_ascii_lowercase().as_str(), trusted) {
+    let (auth, protocol) = (key_of("ssl.client.auth"), super::listeners::protocol(from, &listener.name)?);
+    let is_heeded = !protocol.has_sasl() || auth.starts_with("listener.name.");
+    let clients = match (
+        from.value(&auth).filter(|_| is_heeded).unwrap_or("none").trim().to_ascii_lowercase().as_str(),
+        trusted,
+    ) {
         ("none", _) => ClientAuth::None,
-        ("required", _) if from.transports.tcp => {
-            let why = "the same listener would let every client in over TCP, which has no TLS yet; start with --transport quic";
+        ("required", _) if from.transports.tcp && !protocol.has_tls() => {
+            let why = "the same listener would let every client in over TCP, where it has no TLS; give it the protocol SSL, or start with --transport quic";
             return Err(from.refused(&auth, why));
         }
         ("required", Some(trusted)) => ClientAuth::Required(trusted),

@@ -47,9 +47,6 @@ struct FormatArgs {
     /// Without effect: folders that have an id keep it and are no error.
     #[arg(short = 'g', long)]
     ignore_formatted: bool,
-    /// Refused: there are no users yet.
-    #[arg(short = 'S', long, value_name = "CREDENTIAL")]
-    add_scram: Vec<String>,
     /// Without effect: every folder begins with the same feature levels.
     #[arg(short, long, value_name = "VERSION")]
     release_version: Option<String>,
@@ -82,9 +79,7 @@ fn load(path: &Path) -> Result<Config, Failure> {
 }
 
 fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
-    if !args.add_scram.is_empty() {
-        return Err(Failure::usage("--add-scram: there are no users and passwords yet").hint("leave the option out"));
-    }
+    let users = args.founding.users()?;
     let config = load(&args.config)?;
     if config.cluster.is_some() {
         return args.founding.format(&config, io);
@@ -112,6 +107,8 @@ fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
             }
         }
     }
+    let data = &config.data_dirs[0];
+    crate::first_users::write(data, &users).map_err(|error| failed(format!("{}: {error}", data.display())))?;
     Ok(writeln!(io.out, "Nothing has to be formatted: start the broker.")?)
 }
 

@@ -10,12 +10,13 @@ use broker::cluster::ClusterEffect;
 use broker::{Client, Input, Now};
 use engine::io::{Done, ListenerId, Op, Owner, Token, UdpId};
 use engine::time::Mono;
+use security::tls::config::{Acceptor, Connector};
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use transport::replies::Answer;
-use transport::{Admission, ConnId, Event, Limits, Transport};
+use transport::{Admission, ConnId, Control, Event, Limits, Transport};
 use transport_quic::{QuicTransport, Server};
 use transport_tcp::TcpTransport;
 
@@ -48,7 +49,7 @@ pub struct ControllerQuic {
 
 impl Shard {
     /// Accepts the connections of other nodes at `listener`, and over `quic`. For shard 0.
-    pub fn listen_as_controller(&mut self, listener: ListenerId, quic: Option<ControllerQuic>) {
+    pub fn listen_as_controller(&mut self, listener: ListenerId, tls: Option<Acceptor>, quic: Option<ControllerQuic>) {
         let limits = Limits {
             frame_bytes_max: FRAME_BYTES_MAX,
             budget_bytes: 4 * FRAME_BYTES_MAX,
@@ -58,7 +59,7 @@ impl Shard {
         };
         let admission = Arc::new(Admission::new(CONNECTIONS_MAX, CONNECTIONS_MAX / 2, HashMap::new()));
         let mut transports = Transports { tcp: TcpTransport::new(limits.clone(), Arc::clone(&admission)), quic: None };
-        transports.tcp.listen(listener);
+        transports.tcp.listen_with(listener, tls);
         let refusals = quic.map(|ControllerQuic { server, socket: (socket, address), refusals, seed }| {
             transports.quic.insert(QuicTransport::new(limits, admission, &server, 0, seed)).listen(socket, address);
             refusals
@@ -69,6 +70,11 @@ impl Shard {
     /// Reaches other nodes over QUIC. Before the first turn.
     pub fn link_over(&mut self, quic: QuicLinks) {
         self.dialer.quic = Some(quic);
+    }
+
+    /// Speaks TLS over TCP to brokers, and to controllers, where there is a way for that. Before the first turn.
+    pub fn link_with(&mut self, tls: [Option<Connector>; 2]) {
+        self.dialer.speak(tls);
     }
 
     /// True once the other nodes send clients here; on a node that is alone, once it [is loaded](Shard::is_loaded).
@@ -107,11 +113,9 @@ impl Shard {
                 conn.0 |= CONTROLLER_BIT;
             }
             match event {
-                Event::Opened { conn, peer, local } => {
-                    self.broker.handle(
-                        Input::Opened { conn: broker::ConnId(conn.0), client: Client::at_controller(peer, local) },
-                        now,
-                    );
+                Event::Opened { conn, peer, local, subject } => {
+                    let client = Client::at_controller(peer, local).with_subject(subject);
+                    self.broker.handle(Input::Opened { conn: broker::ConnId(conn.0), client }, now);
                 }
                 event => self.transport_event(event, now),
             }
@@ -120,11 +124,29 @@ impl Shard {
 
     /// Answers a request, at whichever listener it came.
     pub(super) fn answer(&mut self, conn: broker::ConnId, seq: u64, answer: Answer) {
+        let (transport, conn) = self.wire(conn);
+        transport.answer(conn, seq, answer);
+    }
+
+    /// Tells a connection something, at whichever listener it came.
+    pub(super) fn control(&mut self, conn: broker::ConnId, control: broker::Control) {
+        let (transport, conn) = self.wire(conn);
+        transport.control(
+            conn,
+            match control {
+                broker::Control::Mute(on) => Control::Mute(on),
+                broker::Control::FrameBytesMax(max) => Control::FrameBytesMax(max),
+                broker::Control::End(reason) => Control::End(reason),
+            },
+        );
+    }
+
+    fn wire(&mut self, conn: broker::ConnId) -> (&mut dyn Transport, ConnId) {
         let (transports, conn) = match &mut self.controller {
             Some(port) if conn.0 & CONTROLLER_BIT != 0 => (&mut port.transports, ConnId(conn.0 ^ CONTROLLER_BIT)),
             _ => (&mut self.transports, ConnId(conn.0)),
         };
-        transports.of_wire(conn).answer(conn, seq, answer);
+        (transports.of_wire(conn), conn)
     }
 
     /// The controller's ops go under the node's tokens, which keeps them apart from those of the clients' transports.

@@ -54,7 +54,7 @@ impl Shard {
 
     pub(super) fn arrive(&mut self, arrival: Arrival, mono: Mono, now: Now) {
         let Arrival { socket, moving, state } = arrival;
-        let (peer, local) = (moving.peer, moving.local);
+        let (peer, local, is_handshaking) = (moving.peer, moving.local, moving.is_handshaking());
         let socket = match self.io.with_driver(|driver| driver.adopt_conn(socket)) {
             Ok(socket) => socket,
             Err(error) => {
@@ -62,7 +62,7 @@ impl Shard {
                 return tracing::error!(%peer, "a connection was lost between two shards: {error}");
             }
         };
-        if let Some(conn) = self.transports.tcp.adopt(socket, moving, mono) {
+        if let Some(conn) = self.transports.tcp.adopt(socket, moving, mono).filter(|_| !is_handshaking) {
             let conn = broker::ConnId(conn.0);
             let input = match state {
                 Some(state) => Input::Arrived { conn, state },
@@ -83,9 +83,9 @@ impl Shard {
 
     pub(super) fn transport_event(&mut self, event: Event, now: Now) {
         let input = match event {
-            Event::Opened { conn, peer, local } => {
+            Event::Opened { conn, peer, local, subject } => {
                 tracing::debug!(%peer, "connected");
-                Input::Opened { conn: broker::ConnId(conn.0), client: Client::new(peer, local) }
+                Input::Opened { conn: broker::ConnId(conn.0), client: Client::new(peer, local).with_subject(subject) }
             }
             Event::Frame { conn, seq, frame } => {
                 Input::Frame { conn: broker::ConnId(conn.0), seq, frame: Mem::Slice(frame) }
@@ -98,7 +98,14 @@ impl Shard {
             Event::Refused { peer, reason } => return self.note_end("connection refused", peer, &reason),
             Event::AcceptFailed(error) => return self.note_accept(&error),
         };
-        self.broker.handle(input, now);
+        match input {
+            Input::Frame { conn, .. } | Input::SplitFrame { conn, .. } if self.broker.counts_time(conn) => {
+                let begun = self.io.now();
+                self.broker.handle(input, now);
+                self.broker.spent(conn, self.io.now().0.saturating_sub(begun.0));
+            }
+            input => self.broker.handle(input, now),
+        }
     }
 
     /// A peer's mistake is worth a warning, its coming and going is not.
@@ -111,6 +118,7 @@ impl Shard {
             CloseReason::FrameLength { .. }
             | CloseReason::Slow { .. }
             | CloseReason::Requested(_)
+            | CloseReason::Tls(_)
             | CloseReason::TooMany { .. }
             | CloseReason::TooManyFromIp { .. } => true,
         };

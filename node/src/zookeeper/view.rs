@@ -35,7 +35,11 @@ impl View {
             let mode = if controller == Some(settings.node_id) { Mode::Leader } else { Mode::Follower };
             (mode, alive.map(|record| (record.broker_id, registered(record))).collect())
         } else {
-            let endpoints = settings.listeners.iter().map(own_endpoint).collect();
+            let endpoints = settings
+                .listeners
+                .iter()
+                .map(|it| own_endpoint(it, settings.security.protocol(&it.name).name()))
+                .collect();
             (Mode::Standalone, [(settings.node_id, Broker { epoch: 0, endpoints, rack: settings.rack.clone() })].into())
         };
         let configs = |name: &str| Some((name.parse().ok(), public(image.configs(ResourceType::Broker, name)?)));
@@ -94,11 +98,11 @@ fn registered(record: &RegisterBrokerRecord<'_>) -> Broker {
 }
 
 /// A znode is the same for every client, so a listener on all addresses goes by the machine's name, as Kafka's did.
-fn own_endpoint(listener: &ListenerSettings) -> Endpoint {
+fn own_endpoint(listener: &ListenerSettings, security_protocol: &'static str) -> Endpoint {
     let (mut host, port) = listener.endpoint(listener.bind);
     if host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) {
         host =
             std::fs::read_to_string("/proc/sys/kernel/hostname").as_deref().map_or("localhost", str::trim).to_owned();
     }
-    Endpoint { listener: listener.name.clone(), security_protocol: "PLAINTEXT", host, port }
+    Endpoint { listener: listener.name.clone(), security_protocol, host, port }
 }

@@ -23,6 +23,11 @@ fn foreign_bytes_end_their_connection_only() {
     ] {
         let mut peer = broker.client();
         peer.stream.write_all(bytes).expect("it reads");
+        if said.ends_with("TLS") {
+            let mut alert = [0; 7];
+            std::io::Read::read_exact(&mut peer.stream, &mut alert).expect("it is told in its own protocol");
+            assert_eq!(alert[0], 0x15);
+        }
         assert!(peer.is_closed(), "{bytes:?} left the connection open");
         let line = broker.logged(said);
         let address = peer.stream.local_addr().expect("it was connected").to_string();

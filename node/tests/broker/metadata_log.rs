@@ -131,7 +131,11 @@ fn ours_goes_on_behind_kafkas_wherever_its_start_ends() {
     let (ours, image) = ended_anywhere(&of_kafka(), &BrokerSettings::default());
     assert_eq!((ours.home, ours.from > 97, image.quorum().epoch), (DATA.into(), true, 2));
     assert_eq!(names(&image), ["__consumer_offsets", "again", "orders", "plain", "state"]);
-    assert_eq!((image.kept().acl_count(), image.deleted().len()), (1, 0), "what Kafka deleted is not ours to remove");
+    assert_eq!(
+        (image.clients().acls.iter().len(), image.deleted().len()),
+        (1, 0),
+        "what Kafka deleted is not ours to remove"
+    );
 }
 
 #[test]

@@ -26,8 +26,6 @@ fn every_kind_of_refusal_names_file_line_key_value_and_what_is_expected() {
         ("durability=always", "fsync, interval, none"),
         ("compression.type=rar", "gzip"),
         ("listeners=nonsense", "NAME://HOST:PORT"),
-        ("listeners=SSL://127.0.0.1:9092", "refused"),
-        ("listeners=PLAINTEXT://127.0.0.1:9092,SASL_SSL://127.0.0.1:9093", "refused"),
         ("authorizer.class.name=org.example.A", "refused"),
         ("remote.log.storage.system.enable=true", "refused"),
         ("max.connections.per.ip.overrides=here:many", "ADDRESS:NUMBER"),

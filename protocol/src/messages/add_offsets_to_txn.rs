@@ -119,7 +119,7 @@ impl AddOffsetsToTxnResponse {
 impl Wire for AddOffsetsToTxnResponse {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         if flexible {
             s.varint(0);

@@ -182,7 +182,7 @@ impl<'a> AddPartitionsToTxnResponse<'a> {
 impl Wire for AddPartitionsToTxnResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         if version >= 4 {
             s.i16(self.error_code);
         }

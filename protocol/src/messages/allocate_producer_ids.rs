@@ -111,7 +111,7 @@ impl AllocateProducerIdsResponse {
 
 impl Wire for AllocateProducerIdsResponse {
     fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.i64(self.producer_id_start);
         s.i32(self.producer_id_len);

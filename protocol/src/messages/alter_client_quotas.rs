@@ -113,7 +113,7 @@ impl<'a> AlterClientQuotasResponse<'a> {
 impl Wire for AlterClientQuotasResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.length(self.entries.len(), flexible)?;
         for item in &self.entries {
             item.write(s, version)?;

@@ -117,7 +117,7 @@ impl<'a> AlterConfigsResponse<'a> {
 impl Wire for AlterConfigsResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.length(self.responses.len(), flexible)?;
         for item in &self.responses {
             item.write(s, version)?;

@@ -117,7 +117,7 @@ impl AlterPartitionResponse {
 
 impl Wire for AlterPartitionResponse {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.length(self.topics.len(), true)?;
         for item in &self.topics {

@@ -140,7 +140,7 @@ impl<'a> AlterPartitionReassignmentsResponse<'a> {
 
 impl Wire for AlterPartitionReassignmentsResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         if version == 1 {
             s.bool(self.allow_replication_factor_change);
         }

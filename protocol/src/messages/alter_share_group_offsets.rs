@@ -114,7 +114,7 @@ impl<'a> AlterShareGroupOffsetsResponse<'a> {
 
 impl Wire for AlterShareGroupOffsetsResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         match &self.error_message {
             None => s.null_string(true),

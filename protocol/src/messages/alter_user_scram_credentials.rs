@@ -110,7 +110,7 @@ impl<'a> AlterUserScramCredentialsResponse<'a> {
 
 impl Wire for AlterUserScramCredentialsResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.length(self.results.len(), true)?;
         for item in &self.results {
             item.write(s, version)?;

@@ -177,7 +177,7 @@ impl Wire for ApiVersionsResponse<'_> {
             item.write(s, version)?;
         }
         if version >= 1 {
-            s.i32(self.throttle_time_ms);
+            s.throttle_time(self.throttle_time_ms);
         }
 
         if flexible {

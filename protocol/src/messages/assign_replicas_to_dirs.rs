@@ -116,7 +116,7 @@ impl AssignReplicasToDirsResponse {
 
 impl Wire for AssignReplicasToDirsResponse {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.length(self.directories.len(), true)?;
         for item in &self.directories {

@@ -194,7 +194,7 @@ impl BrokerHeartbeatResponse {
 
 impl Wire for BrokerHeartbeatResponse {
     fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.bool(self.is_caught_up);
         s.bool(self.is_fenced);

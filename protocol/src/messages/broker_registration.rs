@@ -187,7 +187,7 @@ impl BrokerRegistrationResponse {
 
 impl Wire for BrokerRegistrationResponse {
     fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.i64(self.broker_epoch);
         s.varint(0);

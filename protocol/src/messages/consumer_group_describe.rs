@@ -105,7 +105,7 @@ impl<'a> ConsumerGroupDescribeResponse<'a> {
 
 impl Wire for ConsumerGroupDescribeResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.length(self.groups.len(), true)?;
         for item in &self.groups {
             item.write(s, version)?;

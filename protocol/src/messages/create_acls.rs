@@ -110,7 +110,7 @@ impl<'a> CreateAclsResponse<'a> {
 impl Wire for CreateAclsResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.length(self.results.len(), flexible)?;
         for item in &self.results {
             item.write(s, version)?;

@@ -208,7 +208,7 @@ impl Wire for CreateDelegationTokenResponse<'_> {
         s.i64(self.max_timestamp_ms);
         s.string(&self.token_id, flexible)?;
         s.bytes(&self.hmac, flexible)?;
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         if flexible {
             s.varint(0);
         }

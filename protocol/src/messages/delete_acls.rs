@@ -111,7 +111,7 @@ impl<'a> DeleteAclsResponse<'a> {
 impl Wire for DeleteAclsResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.length(self.filter_results.len(), flexible)?;
         for item in &self.filter_results {
             item.write(s, version)?;

@@ -109,7 +109,7 @@ impl<'a> DeleteGroupsResponse<'a> {
 impl Wire for DeleteGroupsResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.length(self.results.len(), flexible)?;
         for item in &self.results {
             item.write(s, version)?;

@@ -114,7 +114,7 @@ impl<'a> DeleteRecordsResponse<'a> {
 impl Wire for DeleteRecordsResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.length(self.topics.len(), flexible)?;
         for item in &self.topics {
             item.write(s, version)?;

@@ -134,7 +134,7 @@ impl Wire for DeleteTopicsResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         if version >= 1 {
-            s.i32(self.throttle_time_ms);
+            s.throttle_time(self.throttle_time_ms);
         }
         s.length(self.responses.len(), flexible)?;
         for item in &self.responses {

@@ -185,7 +185,7 @@ impl<'a> DescribeAclsResponse<'a> {
 impl Wire for DescribeAclsResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         match &self.error_message {
             None => s.null_string(flexible),

@@ -125,7 +125,7 @@ impl<'a> DescribeClientQuotasResponse<'a> {
 impl Wire for DescribeClientQuotasResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         match &self.error_message {
             None => s.null_string(flexible),

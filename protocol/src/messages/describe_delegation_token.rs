@@ -132,7 +132,7 @@ impl Wire for DescribeDelegationTokenResponse<'_> {
         for item in &self.tokens {
             item.write(s, version)?;
         }
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         if flexible {
             s.varint(0);
         }

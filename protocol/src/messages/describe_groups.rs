@@ -120,7 +120,7 @@ impl Wire for DescribeGroupsResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 5;
         if version >= 1 {
-            s.i32(self.throttle_time_ms);
+            s.throttle_time(self.throttle_time_ms);
         }
         s.length(self.groups.len(), flexible)?;
         for item in &self.groups {

@@ -127,7 +127,7 @@ impl<'a> DescribeLogDirsResponse<'a> {
 impl Wire for DescribeLogDirsResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         if version >= 3 {
             s.i16(self.error_code);
         }

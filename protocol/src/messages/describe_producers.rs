@@ -99,7 +99,7 @@ impl<'a> DescribeProducersResponse<'a> {
 
 impl Wire for DescribeProducersResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.length(self.topics.len(), true)?;
         for item in &self.topics {
             item.write(s, version)?;

@@ -126,7 +126,7 @@ impl<'a> DescribeTopicPartitionsResponse<'a> {
 
 impl Wire for DescribeTopicPartitionsResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.length(self.topics.len(), true)?;
         for item in &self.topics {
             item.write(s, version)?;

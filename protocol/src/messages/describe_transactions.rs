@@ -99,7 +99,7 @@ impl<'a> DescribeTransactionsResponse<'a> {
 
 impl Wire for DescribeTransactionsResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.length(self.transaction_states.len(), true)?;
         for item in &self.transaction_states {
             item.write(s, version)?;

@@ -137,7 +137,7 @@ impl<'a> ElectLeadersResponse<'a> {
 impl Wire for ElectLeadersResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         if version >= 1 {
             s.i16(self.error_code);
         } else if self.error_code != 0 {

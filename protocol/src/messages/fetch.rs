@@ -278,7 +278,7 @@ impl Wire for FetchResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 12;
         if version >= 1 {
-            s.i32(self.throttle_time_ms);
+            s.throttle_time(self.throttle_time_ms);
         }
         if version >= 7 {
             s.i16(self.error_code);

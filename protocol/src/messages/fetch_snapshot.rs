@@ -149,7 +149,7 @@ impl<'a> FetchSnapshotResponse<'a> {
 
 impl Wire for FetchSnapshotResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.length(self.topics.len(), true)?;
         for item in &self.topics {

@@ -165,7 +165,7 @@ impl Wire for FindCoordinatorResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         if version >= 1 {
-            s.i32(self.throttle_time_ms);
+            s.throttle_time(self.throttle_time_ms);
         }
         if version <= 3 {
             s.i16(self.error_code);

@@ -128,7 +128,7 @@ impl<'a> GetTelemetrySubscriptionsResponse<'a> {
 
 impl Wire for GetTelemetrySubscriptionsResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.uuid(self.client_instance_id);
         s.i32(self.subscription_id);

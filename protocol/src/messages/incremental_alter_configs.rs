@@ -116,7 +116,7 @@ impl<'a> IncrementalAlterConfigsResponse<'a> {
 impl Wire for IncrementalAlterConfigsResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.length(self.responses.len(), flexible)?;
         for item in &self.responses {
             item.write(s, version)?;

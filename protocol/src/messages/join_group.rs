@@ -233,7 +233,7 @@ impl Wire for JoinGroupResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         if version >= 2 {
-            s.i32(self.throttle_time_ms);
+            s.throttle_time(self.throttle_time_ms);
         }
         s.i16(self.error_code);
         s.i32(self.generation_id);

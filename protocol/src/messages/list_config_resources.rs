@@ -107,7 +107,7 @@ impl<'a> ListConfigResourcesResponse<'a> {
 
 impl Wire for ListConfigResourcesResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.length(self.config_resources.len(), true)?;
         for item in &self.config_resources {

@@ -145,7 +145,7 @@ impl<'a> ListTransactionsResponse<'a> {
 
 impl Wire for ListTransactionsResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.length(self.unknown_state_filters.len(), true)?;
         for item in &self.unknown_state_filters {

@@ -204,7 +204,7 @@ impl Wire for MetadataResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 9;
         if version >= 3 {
-            s.i32(self.throttle_time_ms);
+            s.throttle_time(self.throttle_time_ms);
         }
         s.length(self.brokers.len(), flexible)?;
         for item in &self.brokers {

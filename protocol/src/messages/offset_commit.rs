@@ -165,7 +165,7 @@ impl Wire for OffsetCommitResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 8;
         if version >= 3 {
-            s.i32(self.throttle_time_ms);
+            s.throttle_time(self.throttle_time_ms);
         }
         s.length(self.topics.len(), flexible)?;
         for item in &self.topics {

@@ -106,7 +106,7 @@ impl<'a> OffsetDeleteResponse<'a> {
 impl Wire for OffsetDeleteResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i16(self.error_code);
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.length(self.topics.len(), false)?;
         for item in &self.topics {
             item.write(s, version)?;

@@ -188,7 +188,7 @@ impl Wire for OffsetFetchResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         if version >= 3 {
-            s.i32(self.throttle_time_ms);
+            s.throttle_time(self.throttle_time_ms);
         }
         if version <= 7 {
             s.length(self.topics.len(), flexible)?;

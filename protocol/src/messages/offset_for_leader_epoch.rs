@@ -125,7 +125,7 @@ impl Wire for OffsetForLeaderEpochResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         if version >= 2 {
-            s.i32(self.throttle_time_ms);
+            s.throttle_time(self.throttle_time_ms);
         }
         s.length(self.topics.len(), flexible)?;
         for item in &self.topics {

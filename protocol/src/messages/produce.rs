@@ -156,7 +156,7 @@ impl Wire for ProduceResponse<'_> {
             item.write(s, version)?;
         }
         if version >= 1 {
-            s.i32(self.throttle_time_ms);
+            s.throttle_time(self.throttle_time_ms);
         }
         if version < 10 && !self.node_endpoints.is_empty() {
             return Err(EncodeError::FieldNotInVersion { field: "NodeEndpoints", version });

@@ -113,7 +113,7 @@ impl PushTelemetryResponse {
 
 impl Wire for PushTelemetryResponse {
     fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.varint(0);
         Ok(())

@@ -115,7 +115,7 @@ impl Wire for RenewDelegationTokenResponse {
         let flexible = version >= 2;
         s.i16(self.error_code);
         s.i64(self.expiry_timestamp_ms);
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         if flexible {
             s.varint(0);
         }

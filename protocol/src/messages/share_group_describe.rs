@@ -104,7 +104,7 @@ impl<'a> ShareGroupDescribeResponse<'a> {
 
 impl Wire for ShareGroupDescribeResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.length(self.groups.len(), true)?;
         for item in &self.groups {
             item.write(s, version)?;

@@ -149,7 +149,7 @@ impl<'a> ShareGroupHeartbeatResponse<'a> {
 
 impl Wire for ShareGroupHeartbeatResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         match &self.error_message {
             None => s.null_string(true),

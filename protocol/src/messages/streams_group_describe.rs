@@ -103,7 +103,7 @@ impl<'a> StreamsGroupDescribeResponse<'a> {
 
 impl Wire for StreamsGroupDescribeResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.length(self.groups.len(), true)?;
         for item in &self.groups {
             item.write(s, version)?;

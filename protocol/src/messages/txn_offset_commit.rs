@@ -183,7 +183,7 @@ impl<'a> TxnOffsetCommitResponse<'a> {
 impl Wire for TxnOffsetCommitResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.length(self.topics.len(), flexible)?;
         for item in &self.topics {
             item.write(s, version)?;

@@ -105,7 +105,7 @@ impl<'a> UnregisterBrokerResponse<'a> {
 
 impl Wire for UnregisterBrokerResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         match &self.error_message {
             None => s.null_string(true),

@@ -147,7 +147,7 @@ impl<'a> UpdateRaftVoterResponse<'a> {
 
 impl Wire for UpdateRaftVoterResponse<'_> {
     fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
-        s.i32(self.throttle_time_ms);
+        s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.varint(u32::from(self.current_leader != CurrentLeader::default()));
         if self.current_leader != CurrentLeader::default() {

@@ -281,7 +281,7 @@ impl Process {
             self.controller
                 .take()
                 .into_iter()
-                .for_each(|listener| shard.listen_as_controller(listener, self.controller_quic.take()));
+                .for_each(|listener| shard.listen_as_controller(listener, None, self.controller_quic.take()));
             if let Some(dialer) = member.dialer.take() {
                 shard.link_over(QuicLinks::new(
                     member.io.clone(),
@@ -446,7 +446,13 @@ fn settings(setup: &Setup, incarnation: u64) -> ShardSettings {
             is_brief: node::boot::is_brief,
             ..Limits::default()
         },
-        live: Live { admission: Arc::new(Admission::unlimited()), descriptors: usize::MAX, zookeeper: None },
+        live: Live {
+            admission: Arc::new(Admission::unlimited()),
+            descriptors: usize::MAX,
+            zookeeper: None,
+            renewal: None,
+        },
+        security: Default::default(),
         share_connections: true,
         broker: Arc::new(broker),
     }

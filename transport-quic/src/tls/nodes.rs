@@ -1,16 +1,11 @@
 //! TLS between nodes: both sides show a certificate, which the other's trusted ones must have signed, or include.
 
-use super::{Identity, TlsError, Trusted, provider, untimely};
+use super::{Identity, TlsError, Trusted, provider};
 use crate::{ALPN_CLIENT, ALPN_NODE, Greeting, Handshake};
 use quinn_proto::crypto::rustls::{QuicClientConfig, QuicServerConfig};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::pki_types::ServerName;
 use rustls::version::TLS13;
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
+use security::tls::Verifier;
 use std::sync::Arc;
 
 /// What a node shows and believes at one listener, and towards the same listener of others.
@@ -53,21 +48,14 @@ impl NodeTls {
 
     /// Whether a node that believes what this one does would refuse its certificate for the name of `host`.
     pub fn is_misnamed(&self, host: &str) -> bool {
-        let (Some(own), Ok(host)) = (self.identity.chain.first(), ServerName::try_from(host)) else { return false };
-        let is_checked = self.checks_names && !self.trusted.contains(own);
-        is_checked && ParsedCertificate::try_from(own).is_ok_and(|own| verify_server_name(&own, &host).is_err())
+        let (Ok(verifier), Ok(host)) = (self.verifier(true), ServerName::try_from(host)) else { return false };
+        verifier.check_name(self.identity.certificate(), &host).is_err()
     }
 
     fn verifier(&self, is_mandatory: bool) -> Result<Arc<Verifier>, TlsError> {
-        let roots = self.trusted.roots();
-        Ok(Arc::new(Verifier {
-            of_clients: WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider()).build()?,
-            algorithms: provider().signature_verification_algorithms,
-            trusted: self.trusted.clone(),
-            checks_names: self.checks_names,
-            roots,
-            is_mandatory,
-        }))
+        let mut verifier = Verifier::new(&self.trusted)?;
+        (verifier.checks_names, verifier.is_mandatory) = (self.checks_names, is_mandatory);
+        Ok(Arc::new(verifier))
     }
 }
 
@@ -76,120 +64,4 @@ pub(crate) fn is_unproven_node(session: &dyn quinn_proto::crypto::Session) -> bo
     let data =
         session.handshake_data().and_then(|data| data.downcast::<quinn_proto::crypto::rustls::HandshakeData>().ok());
     data.is_some_and(|data| data.protocol.as_deref() == Some(ALPN_NODE)) && session.peer_identity().is_none()
-}
-
-/// Looks at the other side's certificate.
-#[derive(Debug)]
-struct Verifier {
-    trusted: Trusted,
-    roots: Arc<RootCertStore>,
-    of_clients: Arc<dyn ClientCertVerifier>,
-    algorithms: WebPkiSupportedAlgorithms,
-    checks_names: bool,
-    is_mandatory: bool,
-}
-
-impl Verifier {
-    /// A certificate that is trusted itself needs no signer, and may call itself an authority, as those of `openssl req -x509` do.
-    /// Its times have been checked before either is missed.
-    fn judge(&self, certificate: &CertificateDer<'_>, verdict: Result<(), Error>) -> Result<(), Error> {
-        let Err(Error::InvalidCertificate(error)) = verdict else { return verdict };
-        Err(Error::General(match (untimely(&error), &error) {
-            (Some(when), _) => format!("its certificate {when}; renew it, or look at the clocks"),
-            (_, CertificateError::NotValidForNameContext { .. }) => {
-                format!("{error}; name that host in it, or set ssl.endpoint.identification.algorithm to nothing")
-            }
-            (_, CertificateError::InvalidPurposeContext { .. }) => {
-                format!("{error}; a node's must be for servers and for clients")
-            }
-            (_, CertificateError::Other(_) | CertificateError::UnknownIssuer) if self.trusted.contains(certificate) => {
-                return Ok(());
-            }
-            _ => "neither its certificate nor the signer of that is in the ssl.truststore.location of the node that was shown it".to_owned(),
-        }))
-    }
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        chain: &[CertificateDer<'_>],
-        host: &ServerName<'_>,
-        _: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let parsed = ParsedCertificate::try_from(certificate)?;
-        let mut verdict =
-            verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, chain, now, self.algorithms.all);
-        // One that is trusted itself may be that of all nodes.
-        if self.checks_names && !self.trusted.contains(certificate) {
-            verdict = verdict.and_then(|()| verify_server_name(&parsed, host));
-        }
-        self.judge(certificate, verdict).map(|()| ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(Error::General("QUIC has no TLS 1.2".to_owned()))
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
-}
-
-impl ClientCertVerifier for Verifier {
-    fn client_auth_mandatory(&self) -> bool {
-        self.is_mandatory
-    }
-
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &[]
-    }
-
-    fn verify_client_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        chain: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, Error> {
-        let verdict = self.of_clients.verify_client_cert(certificate, chain, now).map(drop);
-        self.judge(certificate, verdict).map(|()| ClientCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        ServerCertVerifier::verify_tls12_signature(self, message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
 }

@@ -2,7 +2,7 @@
 
 use super::{Kind, TcpTransport, slot_in, token};
 use crate::conn::Phase;
-use crate::limits::{STALLED_CHECK_MS, TIMES_KEPT};
+use crate::limits::{HANDSHAKE_MS, STALLED_CHECK_MS, TIMES_KEPT};
 use engine::io::Op;
 use engine::time::Mono;
 use std::cmp::Reverse;
@@ -30,6 +30,9 @@ impl TcpTransport {
     pub(super) fn check_pace(&mut self, id: ConnId, now: Mono) {
         let Some(slot) = self.slot_of(id) else { return };
         let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return };
+        if conn.handshake_until().is_some() {
+            return self.end(slot, CloseReason::Tls(format!("its TLS handshake is not over after {HANDSHAKE_MS} ms")));
+        }
         let Some(begun_at) = conn.wire.pace.begun_at() else {
             conn.is_timed = false;
             return;
@@ -71,17 +74,23 @@ impl TcpTransport {
 
     /// Ends a connection now; answers that were not sent are dropped.
     pub(super) fn end(&mut self, slot: usize, reason: CloseReason) {
-        let Some(conn) = self.conns[slot].as_mut() else { return };
-        match conn.phase {
-            Phase::Open => {
-                self.budget.answered(conn.wire.asked());
-                let (conn, peer) = (conn.id, conn.peer);
-                self.events.push_back(Event::Closed { conn, peer, reason });
-            }
-            Phase::LastWords => {}
-            Phase::Ending | Phase::Closing => return,
+        match self.conns[slot].as_ref().map(|conn| conn.phase) {
+            Some(Phase::Open) => self.report_end(slot, reason, Phase::LastWords),
+            Some(Phase::LastWords | Phase::Alert) => {}
+            Some(Phase::Ending | Phase::Closing) | None => return,
         }
         self.shut_down(slot);
+    }
+
+    /// An open connection is over for the user of the transport, and goes on to `phase`.
+    pub(super) fn report_end(&mut self, slot: usize, reason: CloseReason, phase: Phase) {
+        let Some(conn) = self.conns[slot].as_mut() else { return };
+        conn.phase = phase;
+        self.budget.answered(conn.wire.asked());
+        self.events.push_back(match conn.handshake_until() {
+            Some(_) => Event::Refused { peer: conn.peer, reason },
+            None => Event::Closed { conn: conn.id, peer: conn.peer, reason },
+        });
     }
 
     pub(super) fn shut_down(&mut self, slot: usize) {

@@ -1,7 +1,7 @@
 //! Reading: bytes to frames, and when no more is asked for, because a connection or the shard holds as much as it may.
 
 use super::{Kind, TcpTransport, token};
-use crate::conn::Phase;
+use crate::conn::{Phase, Tls};
 use crate::limits::{HEADS_MAX, SPARSE_MAX};
 use engine::io::{Op, RecvInto};
 use engine::mem::Buf;
@@ -35,19 +35,48 @@ impl TcpTransport {
             (Err(error), _) => Err(CloseReason::Io(error)),
         };
         if let Err(reason) = outcome {
-            self.end(slot, reason);
+            self.end_with_alert(slot, reason);
         }
     }
 
     /// Cuts `buf` into frames. Good frames before a bad length are served first, as if they had come alone.
-    pub(super) fn take_frames(&mut self, slot: usize, buf: Buf, now: Mono) -> Result<(), CloseReason> {
+    pub(super) fn take_frames(&mut self, slot: usize, mut buf: Buf, now: Mono) -> Result<(), CloseReason> {
         let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return Ok(()) };
+        match &mut conn.tls {
+            Some(tls) if tls.handshake_until.is_some() => {
+                tls.unread = buf.as_slice().to_vec();
+                self.handshakes.push_back(conn.id);
+                Ok(())
+            }
+            Some(_) => self.decrypt(slot, buf.as_mut_slice(), now),
+            None => {
+                let is_sparse = buf.len() <= SPARSE_MAX && buf.capacity() > SPARSE_MAX;
+                self.take_in(slot, is_sparse, now, |_, inbound, frames| inbound.received(buf, frames))
+            }
+        }
+    }
+
+    /// Takes in what `cut` makes of a receive, and reports the frames. `is_sparse` where these lie in a buffer many times as large.
+    pub(super) fn take_in(
+        &mut self,
+        slot: usize,
+        is_sparse: bool,
+        now: Mono,
+        cut: impl FnOnce(Option<&mut Tls>, &mut Inbound, &mut Vec<Whole>) -> Result<(), CloseReason>,
+    ) -> Result<(), CloseReason> {
+        let Some(conn) = self.conns[slot].as_mut() else { return Ok(()) };
         let before = conn.wire.cost_bytes();
         conn.moved_at = now;
-        let is_sparse = buf.len() <= SPARSE_MAX && buf.capacity() > SPARSE_MAX;
-        let cut = |inbound: &mut Inbound, frames: &mut Vec<Whole>| inbound.received(buf, frames);
+        let cut = |inbound: &mut Inbound, frames: &mut Vec<Whole>| cut(conn.tls.as_deref_mut(), inbound, frames);
         let (frames, tally) = (&mut self.frames, &mut self.tally);
         let (count, outcome) = conn.wire.arrive(cut, frames, is_sparse, &self.limits, tally, now);
+        if let Some(tls) =
+            conn.tls.as_mut().filter(|tls| tls.handshake_until.is_some() && !tls.session.is_handshaking())
+        {
+            tls.handshake_until = None;
+            let (peer, local, subject) = (conn.peer, conn.local, tls.session.subject());
+            self.events.push_back(Event::Opened { conn: conn.id, peer, local, subject });
+        }
         if conn.wire.inbound.is_begun() && !std::mem::replace(&mut conn.is_timed, true) {
             self.timed.push(Reverse((conn.wire.pace.deadline(), conn.id)));
         }
@@ -82,7 +111,11 @@ impl TcpTransport {
 
     /// Starts the next receive, or lists the connection as paused if only the shard's memory forbids it.
     pub(super) fn read(&mut self, slot: usize) {
-        let Some(conn) = self.conns[slot].as_mut() else { return };
+        let Some(conn) =
+            self.conns[slot].as_mut().filter(|conn| conn.tls.as_ref().is_none_or(|tls| tls.unread.is_empty()))
+        else {
+            return;
+        };
         let confined = self.budget.is_short();
         let allowed = self.budget.may_receive(conn.id, &conn.wire.inbound);
         if !conn.wire.is_within(&self.limits) {
@@ -97,9 +130,13 @@ impl TcpTransport {
         }
         let before = conn.wire.inbound.held_bytes();
         let moved_bytes = conn.wire.inbound.moved_bytes();
-        conn.awaits_head = conn.wire.inbound.expects_large() && self.heads < HEADS_MAX;
+        conn.awaits_head = conn.tls.is_none() && conn.wire.inbound.expects_large() && self.heads < HEADS_MAX;
         self.heads += usize::from(conn.awaits_head);
-        let into = if conn.awaits_head { conn.wire.inbound.target_head() } else { conn.wire.inbound.target(confined) };
+        let into = match conn.tls {
+            Some(_) => RecvInto::Any,
+            None if conn.awaits_head => conn.wire.inbound.target_head(),
+            None => conn.wire.inbound.target(confined),
+        };
         self.tally.moved_bytes += conn.wire.inbound.moved_bytes() - moved_bytes;
         conn.wire.pace.asked(if let RecvInto::Fill(buf) = &into { buf.spare_len() } else { 0 }, self.now);
         self.budget.account(before, conn.wire.inbound.held_bytes());

@@ -6,56 +6,6 @@ use protocol::messages::*;
 use protocol::types::Str;
 use protocol::{DecodeError, EncodeError, Reader, Writer};
 
-pub(crate) fn create_acls(r: &mut Reader<'_>, v: i16, why: &Why) -> Result<RefusalAnswer, DecodeError> {
-    let request = CreateAclsRequest::decode(r, v)?;
-    let result = |_: &_| create_acls::AclCreationResult { error_code: why.code.code(), error_message: why.text() };
-    let results = request.creations.iter().map(result).collect();
-    let answer = CreateAclsResponse { results, ..Default::default() };
-    Ok(boxed(move |w, version| answer.encode(w, version)))
-}
-
-pub(crate) fn delete_acls(r: &mut Reader<'_>, v: i16, why: &Why) -> Result<RefusalAnswer, DecodeError> {
-    let request = DeleteAclsRequest::decode(r, v)?;
-    let result = |_: &_| delete_acls::DeleteAclsFilterResult {
-        error_code: why.code.code(),
-        error_message: why.text(),
-        ..Default::default()
-    };
-    let filter_results = request.filters.iter().map(result).collect();
-    let answer = DeleteAclsResponse { filter_results, ..Default::default() };
-    Ok(boxed(move |w, version| answer.encode(w, version)))
-}
-
-pub(crate) fn quotas(r: &mut Reader<'_>, v: i16, why: &Why) -> Result<RefusalAnswer, DecodeError> {
-    use alter_client_quotas::{AnsweredEntry, EntityData};
-    let request = AlterClientQuotasRequest::decode(r, v)?;
-    let entity = |entity: &EntityData<'_>| EntityData {
-        entity_type: owned(&entity.entity_type),
-        entity_name: entity.entity_name.as_ref().map(owned),
-    };
-    let entries = request.entries.iter().map(|entry| AnsweredEntry {
-        error_code: why.code.code(),
-        error_message: why.text(),
-        entity: entry.entity.iter().map(entity).collect(),
-    });
-    let answer = AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() };
-    Ok(boxed(move |w, version| answer.encode(w, version)))
-}
-
-pub(crate) fn scram(r: &mut Reader<'_>, v: i16, why: &Why) -> Result<RefusalAnswer, DecodeError> {
-    use alter_user_scram_credentials::AlterUserScramCredentialsResult;
-    let request = AlterUserScramCredentialsRequest::decode(r, v)?;
-    let deleted = request.deletions.iter().map(|deletion| &deletion.name);
-    let names = deleted.chain(request.upsertions.iter().map(|upsertion| &upsertion.name));
-    let results = names.map(|user| AlterUserScramCredentialsResult {
-        user: owned(user),
-        error_code: why.code.code(),
-        error_message: why.text(),
-    });
-    let answer = AlterUserScramCredentialsResponse { results: results.collect(), ..Default::default() };
-    Ok(boxed(move |w, version| answer.encode(w, version)))
-}
-
 pub(crate) fn share_groups(r: &mut Reader<'_>, v: i16, why: &Why) -> Result<RefusalAnswer, DecodeError> {
     let request = ShareGroupDescribeRequest::decode(r, v)?;
     let groups = request.group_ids.iter().map(|id| share_group_describe::DescribedGroup {

@@ -1,7 +1,7 @@
 //! Keys that Kafka 4.3.1 has and this broker does not serve: each is refused in its own answer, so that a client which asks
 //! without looking at ApiVersions learns what is missing instead of losing its connection.
 //!
-//! Which keys those are, and with which code, is said in the [table](super::row). Answers that carry one code are written by
+//! Which keys those are is said in the [table](super::row). Answers that carry one code are written by
 //! `whole!`, those that carry one for each thing asked about are in [`each`].
 
 pub(super) mod each;
@@ -21,36 +21,12 @@ type Refuse = fn(&mut Reader<'_>, i16, &Why) -> Result<RefusalAnswer, DecodeErro
 
 /// How a key is refused.
 pub(crate) struct Refused {
-    code: ErrorCode,
-    /// What the broker does not have; the API itself where it is none.
-    missing: Option<&'static str>,
     refuse: Refuse,
-    /// It is word for word what a Kafka without an authorizer and delegation tokens says. Clients expect it: MirrorMaker goes
-    /// on without ACLs when it is told that security is off, and logs an error when it cannot even ask.
-    pub(super) as_kafka: bool,
-}
-
-/// The code that Kafka has for a broker without a feature, and the feature's name.
-type Feature = (ErrorCode, &'static str);
-
-pub(super) const SASL: Feature = (ErrorCode::IllegalSaslState, "SASL");
-pub(super) const AUTHORIZER: Feature = (ErrorCode::SecurityDisabled, "an authorizer");
-/// The code is what Kafka says first on a listener without authentication.
-pub(super) const DELEGATION_TOKENS: Feature = (ErrorCode::DelegationTokenRequestNotAllowed, "delegation tokens");
-
-/// Refused as by a Kafka without this feature, in so many words.
-pub(super) fn as_kafka<S: Store>((code, missing): Feature, refuse: Refuse) -> Api<S> {
-    Api::Refused(Refused { code, missing: Some(missing), refuse, as_kafka: true })
-}
-
-/// Refused with the code that Kafka has for a broker without this feature.
-pub(super) fn without<S: Store>((code, missing): Feature, refuse: Refuse) -> Api<S> {
-    Api::Refused(Refused { code, missing: Some(missing), refuse, as_kafka: false })
 }
 
 /// Refused with UNSUPPORTED_VERSION.
 pub(super) fn unserved<S: Store>(refuse: Refuse) -> Api<S> {
-    Api::Refused(Refused { code: ErrorCode::UnsupportedVersion, missing: None, refuse, as_kafka: false })
+    Api::Refused(Refused { refuse })
 }
 
 /// What a refusal says.
@@ -63,6 +39,10 @@ pub(crate) struct Why {
 }
 
 impl Why {
+    fn of(api: &str) -> Why {
+        Why { code: ErrorCode::UnsupportedVersion, message: format!("this broker does not have {api}") }
+    }
+
     /// The message as a field of an answer.
     pub(super) fn text(&self) -> Option<Str<'static>> {
         Some(Str::Owned(self.message.clone()))
@@ -100,15 +80,11 @@ impl Refused {
         if !supported(key).is_some_and(|range| range.contains(version)) {
             return Err(Disconnect::Version { key, version });
         }
-        let why = self.why(key.name());
+        let why = Why::of(key.name());
         let answer = request.body(|reader, version| (self.refuse)(reader, version, &why))?;
         tracing::debug!(api = key.name(), version, peer = %request.client.peer, "not served; refused");
         broker.respond(request.origin, &request.header, answer);
         Ok(())
-    }
-
-    fn why(&self, api: &str) -> Why {
-        Why { code: self.code, message: format!("this broker does not have {}", self.missing.unwrap_or(api)) }
     }
 }
 
@@ -117,7 +93,7 @@ mod tests {
     use super::*;
     use crate::api::row;
     use crate::testing::Memory;
-    use protocol::messages::keys::{ApiKey, VERSIONS};
+    use protocol::messages::keys::VERSIONS;
 
     /// Every key that clients may send is either served or refused in its own words, in every version.
     #[test]
@@ -132,26 +108,13 @@ mod tests {
             for version in known.min..=known.max {
                 // A count of nothing is 0 in the classic encoding and 1 in the compact one, so that a row of one of them
                 // is a request of any kind.
-                let why = refused.why(name);
+                let why = Why::of(name);
                 let zeros = (refused.refuse)(&mut Reader::new(&[0; 256]), version, &why);
                 let answer = zeros.or_else(|_| (refused.refuse)(&mut Reader::new(&[1; 256]), version, &why));
                 let answer = answer.unwrap_or_else(|e| panic!("{name} v{version}: {e}"));
                 let mut w = Writer::new();
                 answer(&mut w, version).unwrap_or_else(|e| panic!("{name} v{version}: {e}"));
             }
-        }
-    }
-
-    #[test]
-    fn the_codes_are_those_of_a_broker_without_the_feature() {
-        for (key, code) in [
-            (ApiKey::SaslHandshake, ErrorCode::IllegalSaslState),
-            (ApiKey::CreateAcls, ErrorCode::SecurityDisabled),
-            (ApiKey::RenewDelegationToken, ErrorCode::DelegationTokenRequestNotAllowed),
-            (ApiKey::ShareFetch, ErrorCode::UnsupportedVersion),
-        ] {
-            let Api::Refused(refused) = row::<Memory>(key) else { panic!("{} is refused", key.name()) };
-            assert_eq!(refused.code, code, "{}", key.name());
         }
     }
 }

@@ -4,7 +4,7 @@
 //! A name that nobody knows is stored, as in Kafka, where plug-ins have keys of their own: tools may count on it. It is shown like a
 //! secret.
 
-use super::{BrokerKey, Scope, Standing, base, find, judge};
+use super::{BrokerKey, Scope, Standing, base, find, is_of_protection, judge};
 use crate::config::layers::Values;
 use crate::config::value::InvalidValue;
 use std::net::IpAddr;
@@ -34,7 +34,8 @@ pub fn validate(values: &Values, whose: Whose) -> Result<(), InvalidValue> {
         "These security configs can be dynamically updated only per-listener using the listener prefix",
     )?;
     if whose == Whose::All {
-        let of_one = known.filter(|key| key.scope == Scope::Broker);
+        let of_stores = values.keys().filter(|name| is_of_stores(name)).filter_map(|name| base(name));
+        let of_one = known.chain(of_stores).filter(|key| key.scope == Scope::Broker);
         refuse_all(of_one, "Cannot update these configs at default cluster level, broker id must be specified")?;
     }
     values.iter().try_for_each(|(name, value)| validate_one(name, value))?;
@@ -70,10 +71,24 @@ fn validate_one(name: &str, value: &str) -> Result<(), InvalidValue> {
         Standing::Refused(why) => refused(why),
         Standing::Notice(why) if find(name).is_none() && base(name).is_some() => refused(why),
         Standing::Unknown | Standing::Historic(_) => Ok(()),
+        Standing::Used if is_of_stores(name) => Ok(()),
+        Standing::Used
+            if base(name).is_some_and(|key| is_of_protection(key.name)) || name.starts_with("config.providers") =>
+        {
+            refused("it is read when the broker starts")
+        }
         Standing::Used if AT_START.contains(&name) => refused("it is read when the broker starts"),
         Standing::Used if name == PER_IP_OVERRIDES => per_ip_overrides(value).map(drop),
         Standing::Used | Standing::Notice(_) => Ok(()),
     }
+}
+
+/// Whether a name says where one listener's certificates are, or opens them.
+pub fn is_of_stores(name: &str) -> bool {
+    let is_store = |key: &BrokerKey| {
+        ["ssl.keystore.", "ssl.truststore.", "ssl.key.password"].iter().any(|it| key.name.starts_with(it))
+    };
+    name.starts_with("listener.name.") && base(name).is_some_and(is_store)
 }
 
 /// The key of [`per_ip_overrides`].
@@ -125,7 +140,9 @@ mod tests {
         check(One, &[("ssl.keystore.location", "/k")], Err(of_listeners));
         let listeners = "Configuration listeners cannot be changed at run time: it is read when the broker starts";
         check(One, &[("listeners", "PLAINTEXT://:9")], Err(listeners));
-        assert!(validate_one("listener.name.out.ssl.keystore.location", "/k").is_err());
+        assert!(validate_one("listener.name.out.ssl.keystore.location", "/k").is_ok());
+        assert!(validate_one("listener.name.out.plain.sasl.jaas.config", "JndiLoginModule required;").is_err());
+        assert!(validate_one("listener.name.out.sasl.oauthbearer.jwks.endpoint.url", "file:/k").is_err());
         assert!(validate_one("sasl.jaas.config", "x").is_err());
         assert!(validate_one("listener.name.out.max.connections", "5").is_err(), "nobody would act on it");
         assert!(validate_one(PER_IP_OVERRIDES, "127.0.0.1:5, [::1]:6").is_ok());

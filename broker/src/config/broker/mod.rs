@@ -31,8 +31,8 @@ pub enum Scope {
 pub enum Fate {
     /// It has an effect.
     Used,
-    /// It has an effect on listeners over QUIC. Elsewhere it is as [`Fate::Refused`].
-    OverQuic,
+    /// It names a class of Java. What these of Kafka's do is built in; any other stops the start.
+    BuiltIn(&'static [&'static str]),
     /// It is taken and has no effect; the text says why that is fine.
     Notice(&'static str),
     /// Any value but the default stops the start; the text says what would be lost.
@@ -64,7 +64,8 @@ impl BrokerKey {
         let about = self.about;
         match self.fate {
             Fate::Used => about.to_owned(),
-            Fate::OverQuic => format!("{about} For listeners over QUIC only."),
+            Fate::BuiltIn([]) => format!("{about} None is taken: {}.", why::NO_CLASS),
+            Fate::BuiltIn(classes) => format!("{about} Only Kafka's own is taken: {}.", classes.join(", ")),
             Fate::Notice(why) => format!("{about} Without effect here: {why}."),
             Fate::Refused(why) => format!("{about} Only the default is taken: {why}."),
         }
@@ -167,7 +168,9 @@ pub enum Standing {
 
 /// Judges one setting. An error: the value is not one that the key takes.
 pub fn judge(name: &str, value: &str) -> Result<Standing, InvalidValue> {
-    let Some(key) = find(name) else { return Ok(judge_others(name)) };
+    let Some(key) = find(name).or_else(|| base(name).filter(|key| is_of_protection(key.name))) else {
+        return Ok(judge_others(name));
+    };
     let value = value.trim();
     let free = matches!(key.kind, Kind::String | Kind::List | Kind::Class | Kind::Password);
     if free && value.is_empty() && key.default.unwrap_or_default().is_empty() {
@@ -177,22 +180,31 @@ pub fn judge(name: &str, value: &str) -> Result<Standing, InvalidValue> {
     Ok(match key.fate {
         Fate::Used => Standing::Used,
         Fate::Notice(why) => Standing::Notice(why),
-        Fate::Refused(_) | Fate::OverQuic if key.default.is_some_and(|default| value.eq_ignore_ascii_case(default)) => {
-            Standing::Used
-        }
-        Fate::Refused(_) if key.kind == Kind::String && value.starts_with("SASL_") => Standing::Refused(why::NO_SASL),
+        Fate::BuiltIn(classes) if classes.contains(&value) => Standing::Used,
+        Fate::BuiltIn(_) => Standing::Refused(why::NO_CLASS),
+        Fate::Refused(_) if key.default.is_some_and(|default| value.eq_ignore_ascii_case(default)) => Standing::Used,
         Fate::Refused(why) => Standing::Refused(why),
-        Fate::OverQuic => Standing::Refused(why::NO_TLS),
     })
+}
+
+/// Whether a key is about TLS or SASL, so that each listener may have its own.
+pub fn is_of_protection(key: &str) -> bool {
+    key.starts_with("ssl.")
+        || key.starts_with("sasl.")
+        || ["connections.max.reauth.ms", "principal.builder.class"].contains(&key)
 }
 
 /// Names outside the table: families of names, and what Kafka had before 4.0.
 fn judge_others(name: &str) -> Standing {
     let of_listener = name.strip_prefix("listener.name.").unwrap_or_default();
-    if of_listener.contains("ssl.") || name.starts_with("ssl.") {
-        Standing::Refused(why::NO_TLS)
-    } else if of_listener.contains("sasl.") || name.starts_with("sasl.") {
-        Standing::Refused(why::NO_SASL)
+    if of_listener.contains("ssl.")
+        || of_listener.contains("sasl.")
+        || name.starts_with("ssl.")
+        || name.starts_with("sasl.")
+    {
+        Standing::Refused(why::NO_SUCH_PROTECTION)
+    } else if name.starts_with("config.providers.") {
+        Standing::Used
     } else if !of_listener.is_empty() {
         Standing::Notice("settings of a single listener have no effect yet")
     } else if name.starts_with("rsm.config.") || name.starts_with("rlmm.config.") {

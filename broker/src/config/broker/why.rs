@@ -7,30 +7,32 @@ pub(super) const COMPACTION: &str =
 pub(super) const CONTROLLED: &str = "a stopping node always hands over what it can";
 pub(super) const EARLY: &str = "all listeners open together, once the node can answer";
 pub(super) const HELD: &str = "a request waits at the coordinator until the transaction before it is complete";
+pub(super) const JAVA_TLS: &str = "it is for Java's TLS";
+pub(super) const KERBEROS: &str = "GSSAPI is not spoken here";
 pub(super) const METADATA: &str = "the metadata log has its own sizes";
 pub(super) const METRICS: &str = "metrics are built in and need no Java classes";
 pub(super) const NEW_GROUPS: &str = "the classic and the consumer protocol are always there, and clients choose";
-pub(super) const NO_ACL: &str = "authorization is not there yet, and going on without it would let anyone do anything";
+pub(super) const NO_ASSERTIONS: &str = "nodes get their tokens by a client id and a secret, or from a file";
+pub(super) const NO_CLASS: &str =
+    "classes of Java cannot run here, and going on without this one would change who gets in or may do what";
 pub(super) const NO_POLICY: &str =
     "policies in Java classes cannot run here, and going on without one would allow what it forbids";
-pub(super) const NO_PROVIDERS: &str = "configuration providers are not there yet; put the values into the file";
-pub(super) const NO_SASL: &str = "SASL is not there yet, and going on without it would let anyone in";
+pub(super) const NO_SUCH_PROTECTION: &str =
+    "there is no such setting of TLS or SASL, and going on without it might remove protection";
 pub(super) const NO_TIER: &str =
     "tiered storage is not there yet, and going on without it would keep or delete the wrong data";
-pub(super) const NO_TLS: &str = "TLS is not there yet, and going on without it would expose data";
 pub(super) const OFFSETS: &str = "offsets are written through the same log as everything else";
+pub(super) const OWN_LOGINS: &str = "a node fetches its token when three quarters of the last one's life are over";
 pub(super) const PEERS: &str = "nodes use their own sizes and times for this";
-pub(super) const OTHER_TOKENS: &str = "takes effect with delegation tokens";
 pub(super) const PURGATORY: &str = "waiting requests are kept without purgatories";
 pub(super) const QUORUM: &str = "the controllers use their own sizes and times for this";
-pub(super) const QUOTAS: &str = "takes effect with quotas";
-pub(super) const RATE: &str = "connections are accepted as fast as they come";
 pub(super) const RECOVERY: &str = "checkpoints and recovery follow the engine's own rhythm";
+pub(super) const SCOPES: &str = "access is decided by the subject alone";
 pub(super) const SHARE: &str = "takes effect with share groups";
+pub(super) const STEADY: &str = "replicas are copied at a steady rate, without a window";
 pub(super) const STREAMS: &str = "takes effect with streams groups";
+pub(super) const SWEEP: &str = "expired tokens are removed when one is made";
 pub(super) const SYSTEM: &str = "left to the system, which tunes it by itself";
 pub(super) const THREADS: &str = "every core runs one shard, so there are no thread pools to size";
 pub(super) const TIERED: &str = "takes effect with tiered storage";
 pub(super) const UNSTABLE: &str = "only stable versions are served";
-pub(super) const WITH_ACL: &str = "has no effect without an authorizer";
-pub(super) const WITH_SASL: &str = "has no effect without SASL";

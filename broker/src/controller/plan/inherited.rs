@@ -7,6 +7,7 @@ use crate::config::resource::ResourceType;
 use crate::config::{Layers, Values, client_metrics, group, topic};
 use crate::metadata::MetadataImage;
 use crate::metadata::record::{self, Record};
+use crate::settings::BrokerSettings;
 use std::collections::BTreeMap;
 
 /// Settings that have no effect here, with the number of topics or other owners that had them.
@@ -105,26 +106,13 @@ pub(crate) fn passed_over(kafka: &MetadataImage, image: &MetadataImage) -> Vec<R
     found
 }
 
-/// What is in Kafka's metadata and not in force here: one sentence each, which says what that means.
-pub(super) fn not_in_force(kafka: &MetadataImage) -> Vec<String> {
-    let mut said = Vec::new();
-    if let count @ 1.. = kafka.kept().acl_count() {
-        said.push(format!(
-            "Kafka's metadata has access rules (ACLs: {count}), and they are not in force here: every client that reaches this \
-             broker may read, write and delete everything"
-        ));
-    }
-    if let count @ 1.. = kafka.kept().quota_count() {
-        said.push(format!(
-            "Kafka's metadata has quotas of clients ({count}), and they are not in force here: no client is slowed down"
-        ));
-    }
-    let logins = kafka.kept().login_count();
-    if logins > 0 {
-        said.push(format!(
-            "Kafka's metadata has SCRAM credentials or delegation tokens ({logins}), and they are not in force here: clients \
-             connect without a password, and those that insist on one cannot"
-        ));
-    }
-    said
+/// What is in Kafka's metadata and not in force here, and what that means.
+pub(super) fn not_in_force(kafka: &MetadataImage, settings: &BrokerSettings) -> Option<String> {
+    let count = kafka.clients().acls.iter().len();
+    (count > 0 && settings.security.authorizer.is_none()).then(|| {
+        format!(
+            "Kafka's metadata has access rules (ACLs: {count}), and they are not in force here: without authorizer.class.name \
+             every client that reaches this broker may read, write and delete everything"
+        )
+    })
 }

@@ -167,7 +167,7 @@ impl Plan {
         }
     }
 
-    /// Settings of brokers, groups and subscriptions, and the producer ids that were given out.
+    /// Settings of brokers, groups and subscriptions, what is known of clients, and the producer ids that were given out.
     fn inherit_cluster(&mut self, kafka: &MetadataImage, dropped: &mut Dropped) {
         let none = Values::new();
         let node = self.image.settings().node_id;
@@ -182,6 +182,7 @@ impl Plan {
             let values = inherited::of_client_metrics(kafka, name, dropped);
             self.push_configs(ResourceType::ClientMetrics, name, &none, &values);
         }
+        kafka.clients().records().for_each(|record| self.push(record));
         if kafka.next_producer_id() > 0 {
             producer_ids::pass(self, kafka.next_producer_id() - 1);
         }
@@ -194,9 +195,9 @@ fn has_replica(topic: &TopicImage, node: i32) -> bool {
 
 /// What there is to say of a take-over once it is on its way into the log.
 #[derive(Debug)]
-pub(crate) struct Report<'a> {
+pub(crate) struct Report {
     account: Account,
-    kafka: Option<&'a MetadataImage>,
+    not_in_force: Option<String>,
     differences: BTreeMap<Difference, Vec<String>>,
     /// Commands that make the settings of Kafka's brokers.
     of_brokers: Vec<String>,
@@ -207,7 +208,7 @@ impl Plan {
     /// Makes topics of `found` that the metadata does not know, with the settings that they had, and gives internal topics the
     /// policy that they must have. Names that are taken are left alone. `producer_id` is the highest in any log: ids that are
     /// in use must not be given out again.
-    pub(crate) fn take_over_all<'a>(&mut self, found: &'a TakeOver, producer_id: Option<i64>) -> Report<'a> {
+    pub(crate) fn take_over_all(&mut self, found: &TakeOver, producer_id: Option<i64>) -> Report {
         let kafka = found.kafka.as_deref().filter(|_| !found.was_told);
         let differences = kafka.map(|kafka| differences::all(&self.image, kafka)).unwrap_or_default();
         let of_brokers = kafka.filter(|_| !self.is_first()).map(|kafka| differences::of_brokers(&self.image, kafka));
@@ -224,7 +225,8 @@ impl Plan {
             producer_ids::pass(self, used);
         }
         let mended = self.mend_internal_topics();
-        Report { account, kafka, differences, of_brokers: of_brokers.unwrap_or_default(), mended }
+        let not_in_force = kafka.and_then(|kafka| inherited::not_in_force(kafka, self.image.settings()));
+        Report { account, not_in_force, differences, of_brokers: of_brokers.unwrap_or_default(), mended }
     }
 }
 
@@ -241,7 +243,7 @@ pub fn first_image(known: MetadataImage, found: &TakeOver, random: &mut impl FnM
     plan.image
 }
 
-impl Report<'_> {
+impl Report {
     /// Tells the operator, and returns the ids of the topics that are served from now on.
     pub(crate) fn tell(self) -> Vec<Uuid> {
         for name in &self.mended {
@@ -257,7 +259,7 @@ impl Report<'_> {
                 self.of_brokers.join(" && ")
             );
         }
-        self.kafka.map(inherited::not_in_force).unwrap_or_default().iter().for_each(|text| tracing::warn!("{text}"));
+        self.not_in_force.iter().for_each(|text| tracing::warn!("{text}"));
         self.account.taken
     }
 }

@@ -35,6 +35,8 @@ pub(crate) struct ConsumerHeartbeat {
     pub(crate) client_id: Arc<str>,
     /// The peer's address, as Java prints it.
     pub(crate) client_host: Arc<str>,
+    /// Whose rights a pattern is matched with, where there is an authorizer.
+    pub(crate) viewer: Option<crate::Client>,
     /// Which group.
     pub(crate) group: GroupId,
     /// Chosen by the member; in version 0 empty for one that wants to be told.
@@ -179,6 +181,7 @@ impl ConsumerHeartbeat {
             instance: self.instance.clone(),
             client_id: self.client_id.clone(),
             client_host: self.client_host.clone(),
+            viewer: None,
             names: None,
             regex: None,
             owned: None,
@@ -238,6 +241,7 @@ impl Coordinator {
         ConsumerGroup::check_epoch(member, request.epoch, request.owned.as_ref())?;
         state.check_pattern(request)?;
         let mut turn = Turn::new(&mut self.fx, id);
+        state.viewer.clone_from(&request.viewer);
         let reply = state.heartbeat(&mut turn, request);
         let records = turn.records;
         let is_news = !records.is_empty() || reply.epoch != request.epoch || reply.assignment.is_some();
@@ -269,6 +273,7 @@ impl Coordinator {
             Place::Of(old) => entry.state.replace(&mut turn, &old, &request.member),
             Place::Own => entry.state.come_back(&request.member),
         }
+        entry.state.viewer.clone_from(&request.viewer);
         let reply = entry.state.heartbeat(&mut turn, request);
         records.append(&mut turn.records);
         let held = Held { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) };

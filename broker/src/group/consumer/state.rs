@@ -44,6 +44,8 @@ pub(crate) struct ConsumerGroup {
     pub(crate) names: HashMap<Arc<str>, usize>,
     /// What the members' patterns match. Invariant: exactly the patterns of members.
     pub(crate) patterns: BTreeMap<Arc<str>, Resolved>,
+    /// The member that was heard last. As in Kafka, patterns match only the topics that it may describe.
+    pub(crate) viewer: Option<crate::Client>,
     /// The change of topics up to which the subscriptions were looked at.
     pub(crate) topics_seen: u64,
     /// When the patterns were last matched, in monotonic milliseconds.

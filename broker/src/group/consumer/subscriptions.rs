@@ -5,9 +5,10 @@ use super::member::ConsumerMember;
 use super::pattern::Pattern;
 use super::records;
 use super::state::{ConsumerGroup, Turn};
+use crate::access::Access;
 use crate::group::limits::PATTERN_REFRESH_MS_MIN;
 use crate::metadata::{MetadataImage, TopicImage};
-use protocol::Uuid;
+use protocol::{ApiKey, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -58,8 +59,12 @@ impl ConsumerGroup {
             return;
         };
         let image = &turn.fx.image;
-        let topics: BTreeSet<Arc<str>> =
-            image.topics().map(|topic| &topic.name).filter(|name| pattern.matches(name)).cloned().collect();
+        let access = self.viewer.as_ref().map(|client| Access::new(image, client, ApiKey::ConsumerGroupHeartbeat));
+        if access.is_none() && image.settings().security.authorizer.is_some() {
+            return;
+        }
+        let is_wanted = |name: &&Arc<str>| pattern.matches(name) && access.is_none_or(|it| it.topic_name(name).is_ok());
+        let topics: BTreeSet<Arc<str>> = image.topics().map(|topic| &topic.name).filter(is_wanted).cloned().collect();
         let resolved =
             Resolved { topics: Arc::new(topics), version: image.version(), matched_wall_ms: turn.fx.now.wall_ms };
         let known = self.patterns.get(text).filter(|known| known.matched_wall_ms > 0);

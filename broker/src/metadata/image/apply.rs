@@ -98,7 +98,7 @@ impl MetadataImage {
             | UserScramCredential(_)
             | RemoveUserScramCredential(_)
             | DelegationToken(_)
-            | RemoveDelegationToken(_) => Arc::make_mut(&mut self.kept).note(record),
+            | RemoveDelegationToken(_) => self.clients.apply(record),
             Note(note) => {
                 self.cluster_id = Some(Arc::from(note.cluster_id.as_str()));
                 self.deleted = Arc::new(note.deleted_topics.iter().copied().collect());

@@ -32,7 +32,7 @@ impl MetadataImage {
         if self.next_producer_id > 0 {
             records.push(record::producer_ids(self.next_producer_id));
         }
-        records.extend(self.kept.records());
+        records.extend(self.clients.records());
         records
     }
 

@@ -4,7 +4,7 @@
 //! then asked where its log ends, and the answer waits until this node has applied that much.
 
 use super::{NO_CONTROLLER, Purpose};
-use crate::api::{self, Api, k03_metadata};
+use crate::api::{self, Api, k03_metadata, k58_envelope};
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::controller::plan::{Layout, Rejection, auto_topic, internal_defaults};
 use crate::io::{ReplyPart, Timer};
@@ -12,6 +12,9 @@ use crate::limits::{CONTROLLER_RETRY_MS, CONTROLLER_WAIT_MS, FORWARDED_MAX};
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Chunk, Store};
 use protocol::client::InFlight;
+use protocol::messages::alter_user_scram_credentials::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, ScramCredentialUpsertion,
+};
 use protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::describe_quorum::{PartitionData, TopicData};
 use protocol::messages::{
@@ -19,11 +22,14 @@ use protocol::messages::{
     EnvelopeResponse,
 };
 use protocol::{ApiKey, ErrorCode, Reader};
+use security::sasl::scram::Hash;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Kafka's DefaultPrincipalData in version 0: User, ANONYMOUS, no token.
-const ANONYMOUS: &[u8] = b"\0\0\x05User\x0aANONYMOUS\0\0";
+/// How this node adds the first users.
+const ADD_USERS: InFlight = InFlight { key: ApiKey::AlterUserScramCredentials, version: 0, correlation_id: 0 };
+/// Milliseconds between two attempts at that.
+const ADD_USERS_MS: u64 = 5_000;
 /// How this node asks for topics itself; every controller has the version.
 const CREATE_TOPICS: InFlight = InFlight { key: ApiKey::CreateTopics, version: 7, correlation_id: 0 };
 
@@ -34,6 +40,8 @@ enum Asker<C> {
     Client(Request<C>),
     /// This node, for topics that it needs or that a Metadata request names.
     Topics(Option<Request<C>>),
+    /// This node, for the users that it was formatted with.
+    FirstUsers,
 }
 
 #[derive(Debug)]
@@ -61,11 +69,13 @@ struct Forward<C> {
 pub(super) struct Forwards<C> {
     by_id: BTreeMap<u64, Forward<C>>,
     next_id: u64,
+    /// When the first users are sent next; never, once the metadata has had a user.
+    first_users_ms: u64,
 }
 
 impl<C> Forwards<C> {
     pub(super) fn new() -> Self {
-        Forwards { by_id: BTreeMap::new(), next_id: 0 }
+        Forwards { by_id: BTreeMap::new(), next_id: 0, first_users_ms: 0 }
     }
 }
 
@@ -133,7 +143,43 @@ impl<S: Store> Broker<S> {
         self.cluster.wake_ms = 0;
     }
 
+    /// Whether this node was formatted with users, and the metadata has never been seen with one.
+    pub(super) fn lacks_first_users(&self) -> bool {
+        let has_some =
+            !self.settings.security.first_users.is_empty() && self.cluster.forwards.first_users_ms != u64::MAX;
+        has_some && self.image.clients().credentials.is_empty()
+    }
+
+    /// The node that was formatted need not become the controller, so it asks as a client would.
+    fn send_first_users(&mut self, timer: &mut Timer) {
+        if !self.lacks_first_users() {
+            self.cluster.forwards.first_users_ms = u64::MAX;
+            return;
+        }
+        let has_caught_up = self.image.is_alive(self.settings.node_id) || self.controller_host.controller.is_some();
+        if self.cluster.seat.is_none() || !has_caught_up || !timer.is_due(self.cluster.forwards.first_users_ms) {
+            return;
+        }
+        self.cluster.forwards.first_users_ms = timer.after(ADD_USERS_MS);
+        // A request may name a user once, so each mechanism has its own.
+        for hash in [Hash::Sha256, Hash::Sha512] {
+            let users = self.settings.security.first_users.iter().filter(|(_, salted)| salted.hash == hash);
+            let upsertions = users.map(|(name, it)| ScramCredentialUpsertion {
+                name: name.into(),
+                mechanism: hash as i8,
+                iterations: it.iterations,
+                salt: (&it.salt).into(),
+                salted_password: (&it.password.0).into(),
+            });
+            let request = AlterUserScramCredentialsRequest { deletions: Vec::new(), upsertions: upsertions.collect() };
+            if let Ok(mut frame) = ADD_USERS.frame("ringlog", |w| request.encode(w, ADD_USERS.version)) {
+                self.begin_forward(S::Chunk::from_vec(frame.split_off(size_of::<u32>())), Asker::FirstUsers);
+            }
+        }
+    }
+
     pub(super) fn drive_forwards(&mut self, timer: &mut Timer) {
+        self.send_first_users(timer);
         let applied = self.cluster.seat.as_ref().map_or(0, |seat| seat.standing.applied());
         let ended = self.cluster.forwards.by_id.extract_if(.., |_, forward| match forward.step {
             Step::Sent => false,
@@ -152,17 +198,21 @@ impl<S: Store> Broker<S> {
                 continue;
             }
             forward.step = Step::Sent;
-            let host = match &forward.asker {
-                Asker::Client(request) | Asker::Topics(Some(request)) => request.client.peer.ip().to_canonical(),
-                Asker::Topics(None) => Ipv4Addr::LOCALHOST.into(),
+            let client = match &forward.asker {
+                Asker::Client(request) | Asker::Topics(Some(request)) => Some(&request.client),
+                Asker::Topics(None) | Asker::FirstUsers => None,
             };
+            let host = client.map_or(Ipv4Addr::LOCALHOST.into(), |client| client.peer.ip().to_canonical());
+            // Kafka's controllers insist on a principal, and only an authorizer looks at it.
+            let is_named = client.is_some() || self.settings.security.authorizer.is_none();
             let host = match host {
                 IpAddr::V4(ip) => ip.octets().to_vec(),
                 IpAddr::V6(ip) => ip.octets().to_vec(),
             };
             let envelope = EnvelopeRequest {
                 request_data: forward.request.to_vec().into(),
-                request_principal: Some(ANONYMOUS.into()),
+                request_principal: is_named
+                    .then(|| k58_envelope::principal(client.and_then(|it| it.identity.as_deref())).into()),
                 client_host_address: host.into(),
             };
             let deadline_ms = timer.now_ms + u64::from(self.settings.request_timeout_ms.unsigned_abs());
@@ -212,6 +262,20 @@ impl<S: Store> Broker<S> {
                 return self.answer(request.origin, vec![ReplyPart::Bytes(frame)]);
             }
             (Asker::Client(request), Err(why)) => (self.refuse(&request, &why), request),
+            (Asker::FirstUsers, answer) => {
+                let body = answer.as_ref().ok().and_then(|answer| ADD_USERS.body(answer).ok()).unwrap_or_default();
+                let results = AlterUserScramCredentialsResponse::decode(&mut Reader::new(body), ADD_USERS.version)
+                    .unwrap_or_default()
+                    .results;
+                for refused in results.iter().filter(|it| it.error_code != 0) {
+                    let why = refused.error_message.as_deref().unwrap_or_default();
+                    tracing::warn!(
+                        "user {} of --add-scram cannot be added: {why}; is this node among super.users?",
+                        refused.user
+                    );
+                }
+                return;
+            }
             (Asker::Topics(metadata), answer) => {
                 self.note_refused_topics(&answer.unwrap_or_default());
                 let Some(request) = metadata else { return };
@@ -239,7 +303,7 @@ impl<S: Store> Broker<S> {
     }
 
     /// Answers a request that no controller has served.
-    fn refuse(&mut self, request: &Request<S::Chunk>, why: &Rejection) -> Result<(), Disconnect> {
+    pub(crate) fn refuse(&mut self, request: &Request<S::Chunk>, why: &Rejection) -> Result<(), Disconnect> {
         if let Api::Change(planner) = api::cluster_row::<S>(request.header.key) {
             return self.answer_without_controller(request, planner, Some(why));
         }

@@ -73,9 +73,9 @@ pub(crate) struct Cluster<C> {
 }
 
 impl<C: Chunk> Cluster<C> {
-    pub(super) fn new(node_id: i32) -> Self {
+    pub(super) fn new(settings: &crate::BrokerSettings) -> Self {
         Cluster {
-            links: Links::new(node_id),
+            links: Links::new(settings),
             found: FoundMetadata::default(),
             seat: None,
             forwards: forward::Forwards::new(),
@@ -97,11 +97,10 @@ impl<S: Store> Broker<S> {
     /// Whether the other nodes send clients here, or never will.
     pub fn has_joined(&self) -> bool {
         self.is_ready()
-            && self
-                .settings
-                .cluster
-                .as_ref()
-                .is_none_or(|cluster| !cluster.is_broker || self.image.is_alive(self.settings.node_id))
+            && !(self.image.is_alone() && self.lacks_first_users())
+            && self.settings.cluster.as_ref().is_none_or(|cluster| {
+                !cluster.is_broker || (self.image.is_alive(self.settings.node_id) && !self.lacks_first_users())
+            })
     }
 
     /// How the replica of a partition stands, if this shard has one.

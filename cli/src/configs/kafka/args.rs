@@ -5,7 +5,7 @@ use super::super::resource::{Change, Kind, Resource};
 use crate::client::read_file;
 use crate::failure::{Failure, Outcome};
 use crate::options::KafkaArgs;
-use clap::Args;
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use std::path::PathBuf;
 
 /// The options of `kafka-configs`.
@@ -35,15 +35,11 @@ pub struct ConfigsArgs {
     /// With --alter: settings to take back.
     #[arg(long, value_name = "NAME,…", value_delimiter = ',', allow_hyphen_values = true)]
     pub(super) delete_config: Vec<String>,
-    /// topics, brokers, broker-loggers, client-metrics or groups.
+    /// topics, brokers, broker-loggers, client-metrics, groups, users, clients or ips; users and clients may stand together.
     #[arg(long, value_name = "TYPE", help_heading = "Entities", allow_hyphen_values = true)]
     pub(super) entity_type: Vec<String>,
-    /// The name that goes with --entity-type.
-    #[arg(long, value_name = "NAME", help_heading = "Entities", allow_hyphen_values = true)]
-    pub(super) entity_name: Vec<String>,
-    /// The defaults of all entities of the type; brokers have them.
-    #[arg(long, help_heading = "Entities")]
-    pub(super) entity_default: bool,
+    #[command(flatten)]
+    pub(super) names: EntityNames,
     /// A topic.
     #[arg(long, value_name = "NAME", help_heading = "Entities", allow_hyphen_values = true)]
     pub(super) topic: Option<String>,
@@ -62,23 +58,66 @@ pub struct ConfigsArgs {
     /// A group.
     #[arg(long, value_name = "NAME", help_heading = "Entities", allow_hyphen_values = true)]
     pub(super) group: Option<String>,
-    #[arg(long, hide = true, allow_hyphen_values = true)]
+    /// The quotas of one client id.
+    #[arg(long, value_name = "NAME", help_heading = "Entities", allow_hyphen_values = true)]
     pub(super) client: Option<String>,
-    #[arg(long, hide = true)]
+    /// The quotas of each client id without its own.
+    #[arg(long, help_heading = "Entities")]
     pub(super) client_defaults: bool,
-    #[arg(long, hide = true, allow_hyphen_values = true)]
+    /// The quotas and SCRAM credentials of one user.
+    #[arg(long, value_name = "NAME", help_heading = "Entities", allow_hyphen_values = true)]
     pub(super) user: Option<String>,
-    #[arg(long, hide = true)]
+    /// The quotas of each user without its own.
+    #[arg(long, help_heading = "Entities")]
     pub(super) user_defaults: bool,
-    #[arg(long, hide = true, allow_hyphen_values = true)]
+    /// The quotas of one address.
+    #[arg(long, value_name = "NAME", help_heading = "Entities", allow_hyphen_values = true)]
     pub(super) ip: Option<String>,
-    #[arg(long, hide = true)]
+    /// The quotas of each address without its own.
+    #[arg(long, help_heading = "Entities")]
     pub(super) ip_defaults: bool,
     /// Accepted for old scripts; nothing asks.
     #[arg(long, hide = true)]
     pub(super) force: bool,
     #[arg(long, hide = true, allow_hyphen_values = true)]
     pub(super) zk_tls_config_file: Option<String>,
+}
+
+/// `--entity-name` and, as an empty name, `--entity-default`, in the order of the command line: that pairs them with their types.
+#[derive(Clone, Debug, Default)]
+pub(super) struct EntityNames(Vec<String>);
+
+impl Args for EntityNames {
+    fn augment_args(command: Command) -> Command {
+        let arg = |name| Arg::new(name).long(name).action(ArgAction::Append).help_heading("Entities");
+        let name = arg("entity-name")
+            .value_name("NAME")
+            .allow_hyphen_values(true)
+            .help("The name that goes with --entity-type");
+        let default = arg("entity-default")
+            .num_args(0)
+            .default_missing_value("")
+            .help("The defaults of all brokers, users, clients or ips");
+        command.args([name, default])
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for EntityNames {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let given =
+            |id| matches.indices_of(id).into_iter().flatten().zip(matches.get_many::<String>(id).into_iter().flatten());
+        let by_place: std::collections::BTreeMap<usize, &String> =
+            given("entity-name").chain(given("entity-default")).collect();
+        Ok(EntityNames(by_place.into_values().cloned().collect()))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|names| *self = names)
+    }
 }
 
 /// What the options name: a kind, and one of it or all.
@@ -90,10 +129,32 @@ pub(super) struct Entity {
 }
 
 impl ConfigsArgs {
-    /// The one entity that is meant. Users, clients and ips have quotas and credentials, which are another thing.
+    /// The types with their names, if users, clients or ips are meant: those have quotas and credentials in place of settings.
+    pub(super) fn clients(&self) -> Result<Option<Vec<super::clients::Part>>, Failure> {
+        let mut names = self.names.0.iter().cloned();
+        let long = self.entity_type.iter().map(|kind| (kind.as_str(), names.next()));
+        let given: Vec<_> = long.chain(self.short_forms().into_iter().map(|(kind, name)| (kind, Some(name)))).collect();
+        let kind = |plural: &str| {
+            [("users", "user"), ("clients", "client-id"), ("ips", "ip")]
+                .into_iter()
+                .find(|it| it.0 == plural)
+                .map(|it| it.1)
+        };
+        let mut parts: Vec<_> = given.iter().filter_map(|(plural, name)| Some((kind(plural)?, name.clone()))).collect();
+        parts.sort_by(|one, other| other.0.cmp(one.0));
+        match parts[..] {
+            [] => Ok(None),
+            [_] | [("user", _), ("client-id", _)] if parts.len() == given.len() && names.next().is_none() => {
+                Ok(Some(parts))
+            }
+            _ => Err(Failure::usage("only users and clients may stand together, each with one name")),
+        }
+    }
+
+    /// The one entity that is meant.
     pub(super) fn entity(&self) -> Result<Entity, Failure> {
         let short = self.short_forms();
-        let is_long = !self.entity_type.is_empty() || !self.entity_name.is_empty() || self.entity_default;
+        let is_long = !self.entity_type.is_empty() || !self.names.0.is_empty();
         if is_long && !short.is_empty() {
             return Err(Failure::usage(
                 "--entity-type, --entity-name and --entity-default do not go with --topic, --broker and the like",
@@ -139,10 +200,9 @@ impl ConfigsArgs {
             [kind] => kind_named(kind)?,
             [first, second, ..] => return Err(two_kinds(first, second)),
         };
-        let name = match (self.entity_name.as_slice(), self.entity_default) {
-            ([], false) => None,
-            ([], true) => Some(String::new()),
-            ([name], false) => Some(name.clone()),
+        let name = match self.names.0.as_slice() {
+            [] => None,
+            [name] => Some(name.clone()),
             _ => return Err(Failure::usage("one of --entity-name and --entity-default goes with an --entity-type")),
         };
         Ok(Entity { kind, name })
@@ -174,6 +234,11 @@ impl ConfigsArgs {
         let name = entity.name.filter(|name| !name.is_empty() || entity.kind == Kind::Brokers);
         let missing = || Failure::usage(format!("--alter of {} needs a name", entity.kind.plural()));
         let resource = Resource::new(entity.kind, name.ok_or_else(missing)?);
+        Ok((resource, self.asked()?))
+    }
+
+    /// What is to change.
+    pub(super) fn asked(&self) -> Result<Vec<Change>, Failure> {
         let add = match (&self.add_config, &self.add_config_file) {
             (Some(_), Some(_)) => return Err(Failure::usage("--add-config and --add-config-file do not go together")),
             (Some(list), None) => {
@@ -188,7 +253,7 @@ impl ConfigsArgs {
         if changes.is_empty() {
             return Err(Failure::usage("--alter needs --add-config, --add-config-file or --delete-config"));
         }
-        Ok((resource, changes))
+        Ok(changes)
     }
 }
 
@@ -197,19 +262,12 @@ fn kind_named(name: &str) -> Result<Kind, Failure> {
     if let Some(kind) = kinds.into_iter().find(|kind| kind.plural() == name) {
         return Ok(kind);
     }
-    if matches!(name, "users" | "clients" | "ips") {
-        let words = format!("{name}: quotas and SCRAM credentials are not supported (UNSUPPORTED_VERSION)");
-        return Err(
-            Failure::failed(words).hint("topics, brokers, broker-loggers, client-metrics and groups have settings")
-        );
-    }
-    let known = kinds.map(Kind::plural);
+    let known = [&kinds.map(Kind::plural)[..], &["users", "clients", "ips"]].concat();
     Err(Failure::usage(format!("--entity-type {name}: expected one of {}", known.join(", "))).did_you_mean(name, known))
 }
 
 fn two_kinds(first: &str, second: &str) -> Failure {
     match kind_named(first).and_then(|_| kind_named(second)) {
-        // Users and clients may stand together in Kafka; they are refused for what they are.
         Err(failure) => failure,
         Ok(_) => Failure::usage(format!("{first} and {second}: one kind of entity at a time")),
     }
@@ -280,17 +338,19 @@ mod tests {
     }
 
     #[test]
-    fn quotas_are_refused_for_what_they_are() {
-        for line in
-            ["--user u", "--entity-type users --entity-type clients", "--ip-defaults", "--client-defaults --user u"]
-        {
-            let failure = args(line).entity().expect_err(line);
-            assert!(
-                failure.message.contains("quotas and SCRAM credentials are not supported"),
-                "{line}: {}",
-                failure.message
-            );
+    fn names_of_users_and_clients_go_with_their_types_in_order() {
+        let (user, client) =
+            (|name: &str| ("user", Some(name.to_owned())), |name: &str| ("client-id", Some(name.to_owned())));
+        for (line, expect) in [
+            ("--entity-type users --entity-default --entity-type clients --entity-name c", vec![user(""), client("c")]),
+            ("--entity-type clients --entity-name c --entity-type users --entity-default", vec![user(""), client("c")]),
+            ("--entity-type users --entity-default --entity-type clients --entity-default", vec![user(""), client("")]),
+            ("--client-defaults --user u", vec![user("u"), client("")]),
+            ("--entity-type ips", vec![("ip", None)]),
+        ] {
+            assert_eq!(args(line).clients().expect(line), Some(expect), "{line}");
         }
+        assert!(args("--user u --ip 10.0.0.1").clients().is_err() && args("--user u --topic t").clients().is_err());
     }
 
     #[test]

@@ -1,9 +1,10 @@
 //! `kafka-configs`: Kafka 4.3.1's options and standard output.
 //!
 //! Deviations, all of them outside standard output: `--help` ends with 0, a wrong command line with 2, something that is not
-//! there with 5; no stack traces. Quotas and SCRAM credentials (users, clients, ips) are refused.
+//! there with 5; no stack traces.
 
 mod args;
+mod clients;
 
 pub use args::ConfigsArgs;
 
@@ -26,6 +27,9 @@ pub fn run(args: &ConfigsArgs, io: &mut Io<'_>) -> Outcome {
     }
     if args.describe == args.alter {
         return Err(Failure::usage("exactly one of --describe and --alter is needed"));
+    }
+    if let Some(parts) = args.clients()? {
+        return clients::run(args, &parts, io);
     }
     let entity = args.entity()?;
     if args.describe {

@@ -12,6 +12,7 @@ use broker::Input;
 use broker::cluster::{ClusterInput, Destination, LinkId};
 use engine::shard::Io;
 use engine::time::Mono;
+use security::tls::config::Connector;
 use std::io;
 use std::net::IpAddr;
 use std::sync::mpsc::{self, TryRecvError};
@@ -37,6 +38,12 @@ impl Dialer {
     /// One that speaks TCP.
     pub fn new(io: Io, inbox: Inbox) -> Dialer {
         Dialer { io, inbox, tcp: TcpLinks::default(), quic: None }
+    }
+
+    /// Speaks TLS over TCP to brokers, and to controllers, where there is a way for that.
+    pub fn speak(&mut self, tls: [Option<Connector>; 2]) {
+        self.quic.iter_mut().for_each(|quic| quic.questions.tls.clone_from(&tls));
+        self.tcp.tls = tls;
     }
 
     /// Opens a link.
@@ -77,7 +84,7 @@ impl Dialer {
 
     fn connect_tcp(&mut self, id: LinkId, to: Destination) {
         let inbox = self.inbox.clone();
-        self.tcp.connect(&self.io, id, to.address, move |heard| {
+        self.tcp.connect(&self.io, id, to, move |heard| {
             let input = heard.map_or_else(
                 |error| ClusterInput::Closed(id, error),
                 |frame| ClusterInput::Frame(id, Mem::Slice(frame)),

@@ -83,7 +83,7 @@ pub struct QuicLinks {
     line_count: u64,
     line_of: BTreeMap<LinkId, u64>,
     /// Numbered as their lines.
-    questions: TcpLinks,
+    pub(super) questions: TcpLinks,
     findings: Rc<RefCell<VecDeque<(u64, Finding)>>>,
     /// Peers of which the operator knows that they are linked by TCP.
     without_quic: BTreeSet<Address>,
@@ -243,7 +243,7 @@ impl QuicLinks {
                 attempt.word = Word::Asked;
                 let (findings, id) = (Rc::clone(&self.findings), LinkId(number));
                 let tell = move |heard| findings.borrow_mut().push_back((number, Finding::Answer(heard)));
-                self.questions.connect(&self.io, id, to.address.clone(), tell);
+                self.questions.connect(&self.io, id, to.clone(), tell);
                 return question().into_iter().for_each(|frame| self.questions.send(id, frame));
             }
             _ if !has_failed => return,

@@ -1,11 +1,14 @@
-//! Links over TCP. Each has a task that receives and, while there is something to send, one that sends.
+//! Links over TCP, with or without TLS. Each has a task that receives and, while there is something to send, one that sends.
 
 use super::{CONNECT_MS, FRAME_BYTES_MAX, resolve};
-use broker::cluster::LinkId;
+use broker::cluster::{Destination, LinkId};
 use engine::io::{ConnId, Op, RecvInto};
 use engine::mem::{Buf, Slice};
 use engine::shard::Io;
+use protocol::client::Incoming;
 use raft::Address;
+use security::tls::config::Connector;
+use security::tls::session::ClientSession;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
@@ -16,12 +19,16 @@ use std::rc::{Rc, Weak};
 #[derive(Default)]
 pub(super) struct TcpLinks {
     links: BTreeMap<LinkId, Weak<Link>>,
+    /// Towards brokers, and towards controllers.
+    pub(super) tls: [Option<Connector>; 2],
 }
 
 /// Held by its tasks; the socket is closed when the last one has ended.
 struct Link {
     io: Io,
     conn: Cell<Option<ConnId>>,
+    /// There before `conn` is, where the link has it.
+    tls: RefCell<Option<ClientSession>>,
     unsent: RefCell<Vec<Slice>>,
     is_sending: Cell<bool>,
     is_closed: Cell<bool>,
@@ -35,17 +42,19 @@ impl Drop for Link {
 
 impl TcpLinks {
     /// Opens a connection; its frames and its end are told.
-    pub(super) fn connect(&mut self, io: &Io, id: LinkId, to: Address, tell: impl Fn(io::Result<Slice>) + 'static) {
+    pub(super) fn connect(&mut self, io: &Io, id: LinkId, to: Destination, tell: impl Fn(io::Result<Slice>) + 'static) {
         let link = Rc::new(Link {
             io: io.clone(),
             conn: Cell::default(),
+            tls: RefCell::default(),
             unsent: RefCell::default(),
             is_sending: Cell::default(),
             is_closed: Cell::default(),
         });
         self.links.insert(id, Rc::downgrade(&link));
+        let tls = self.tls[usize::from(to.is_controller)].clone();
         io.spawn(async move {
-            if let Err(error) = link.run(&to, |frame| tell(Ok(frame))).await {
+            if let Err(error) = link.run(&to.address, tls, |frame| tell(Ok(frame))).await {
                 tell(Err(error));
             }
         });
@@ -70,10 +79,46 @@ impl TcpLinks {
 }
 
 impl Link {
-    async fn run(self: &Rc<Self>, to: &Address, take: impl Fn(Slice)) -> io::Result<()> {
+    async fn run(self: &Rc<Self>, to: &Address, tls: Option<Connector>, take: impl Fn(Slice)) -> io::Result<()> {
         let conn = connect(&self.io, to).await?;
+        let session = tls.as_ref().map(|tls| tls.begin(&to.host)).transpose();
+        self.tls.replace(session.inspect_err(|_| self.io.detach(Op::CloseConn { conn })).map_err(io::Error::other)?);
         self.conn.set(Some(conn));
         self.flush();
+        if tls.is_some() { self.decrypt(conn, take).await } else { self.cut(conn, take).await }
+    }
+
+    /// Takes frames out of the records of TLS.
+    async fn decrypt(self: &Rc<Self>, conn: ConnId, take: impl Fn(Slice)) -> io::Result<()> {
+        let mut incoming = Incoming::new(FRAME_BYTES_MAX);
+        while !self.is_closed.get() {
+            let (mut records, mut cut) = (self.receive(conn, RecvInto::Any).await?, Ok(()));
+            let frames = |mut plain: &[u8]| {
+                while cut.is_ok() && !plain.is_empty() {
+                    cut = incoming.take(&mut plain).map(|frame| frame.into_iter().for_each(|frame| take(frame.into())));
+                }
+            };
+            self.tls
+                .borrow_mut()
+                .as_mut()
+                .map_or(Ok(()), |tls| tls.receive(records.as_mut_slice(), frames))
+                .map_err(io::Error::other)?;
+            cut.map_err(io::Error::other)?;
+            self.flush();
+        }
+        Ok(())
+    }
+
+    /// What is to be sent now; with TLS no frame is before the handshake is over.
+    fn next_send(&self) -> io::Result<Vec<Slice>> {
+        let Some(tls) = &mut *self.tls.borrow_mut() else { return Ok(self.unsent.take()) };
+        let frames = if tls.is_handshaking() { Vec::new() } else { self.unsent.take() };
+        let sealed = tls.seal(&Vec::from_iter(frames.iter().map(|frame| &frame[..]))).map_err(io::Error::other)?;
+        Ok(if sealed.is_empty() { Vec::new() } else { vec![sealed.into()] })
+    }
+
+    /// Takes frames out of plaintext, where they lie.
+    async fn cut(&self, conn: ConnId, take: impl Fn(Slice)) -> io::Result<()> {
         let mut rest = Slice::empty();
         while !self.is_closed.get() {
             let wanted = 4 + rest.first_chunk().map_or(0, |length| u32::from_be_bytes(*length) as usize);
@@ -112,8 +157,13 @@ impl Link {
         let Some(conn) = self.conn.get().filter(|_| !self.is_sending.replace(true)) else { return };
         let link = Rc::clone(self);
         self.io.spawn(async move {
-            while !link.is_closed.get() && !link.unsent.borrow().is_empty() {
-                if link.io.call(Op::Send { conn, bufs: link.unsent.take() }).await.result.is_err() {
+            while !link.is_closed.get() {
+                let sent = match link.next_send() {
+                    Ok(bufs) if bufs.is_empty() => break,
+                    Ok(bufs) => link.io.call(Op::Send { conn, bufs }).await.result,
+                    Err(error) => Err(error),
+                };
+                if sent.is_err() {
                     // The task that receives says so, and nothing is sent any more.
                     link.io.call(Op::Shutdown { conn }).await;
                     return;

@@ -9,11 +9,11 @@
 //!
 //! Once `cluster.properties` is there nothing is formatted again: a voter that lost its data must not pass for a founder.
 
-use super::{ClusterStartArgs, at, process};
+use super::{ClusterStartArgs, at, process, secure};
 use crate::args::StartArgs;
 use crate::config::Config;
 use crate::config::tls::LINKS;
-use crate::{data_dir, identity};
+use crate::{data_dir, first_users, identity};
 use cli::client::address::DEFAULT_PORT;
 use cli::client::{Address, read_file};
 use cli::failure::{Failure, Outcome};
@@ -21,6 +21,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, Write};
 use std::net::{IpAddr, TcpListener};
 use std::ops::{Range, RangeInclusive};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use transport_quic::tls;
 
@@ -98,6 +99,9 @@ impl Layout {
         let layout = if is_new { Layout::new(dir, args)? } else { Layout::stored(dir, args)? };
         let (mut files, pem) = (Vec::new(), layout.dir.join(NODES_PEM));
         let mut needs_pem = false;
+        if args.secure && !is_new && layout.client_file().is_none() {
+            return Err(at(&layout.dir)("this cluster was made without --secure").hint("choose another --data-dir"));
+        }
         for node in layout.ids().map(|id| layout.node(id)) {
             let text = match is_new || !node.properties.exists() {
                 true => layout.properties(node.id),
@@ -112,7 +116,7 @@ impl Layout {
             let checked = if has_no_key { with(&text, LINKS, "tcp") } else { text.clone() };
             Config::from_parts(&StartArgs::default(), Some((&node.properties, checked.as_bytes())))
                 .map_err(|error| Failure::failed(error.to_string()))?;
-            if has_no_key {
+            if has_no_key && !args.secure {
                 let keys = ["ssl.keystore.location", "ssl.truststore.location"];
                 (text, needs_pem) =
                     (keys.iter().fold(text, |text, key| with(&text, key, &pem.to_string_lossy())), true);
@@ -120,6 +124,19 @@ impl Layout {
             files.push((node.properties, text));
         }
         let lock = layout.lock()?;
+        if args.secure && is_new {
+            let secured = secure::make(&layout.dir, &pem, &layout.first.host)?;
+            let settings = secured.settings.iter().filter(|(key, _)| args.overrides.iter().all(|(own, _)| own != key));
+            for (_, text) in &mut files {
+                *text = settings
+                    .clone()
+                    .fold(text.replace("=PLAINTEXT://", "=SASL_SSL://"), |text, (key, value)| with(&text, key, value));
+            }
+            layout
+                .ids()
+                .map(|id| layout.node(id).data)
+                .try_for_each(|data| first_users::write(&data, &secured.users).map_err(at(&data)))?;
+        }
         if needs_pem && !pem.exists() {
             let made = tls::self_signed(&["localhost".to_owned()]).map_err(at(&pem))?;
             identity::replace_with_mode(&pem, made.as_bytes(), 0o600).map_err(at(&pem))?;
@@ -131,6 +148,11 @@ impl Layout {
                 .map_err(at(&record))?;
         }
         Ok((layout, lock))
+    }
+
+    /// What clients need, if the cluster was made with `--secure`.
+    pub(super) fn client_file(&self) -> Option<PathBuf> {
+        Some(self.dir.join(secure::CLIENT)).filter(|path| path.exists())
     }
 
     pub(super) fn ids(&self) -> RangeInclusive<u16> {
@@ -300,7 +322,13 @@ fn with(text: &str, key: &str, value: &str) -> String {
 fn replace(path: &Path, text: &str) -> io::Result<()> {
     let (folder, new) = (path.with_file_name(""), path.with_extension("new"));
     fs::create_dir_all(&folder)?;
-    let mut file = File::create(&new)?;
+    // It may have passwords.
+    let mut file = File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(if text.contains("password") { 0o600 } else { 0o666 })
+        .open(&new)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
     fs::rename(new, path)?;

@@ -3,6 +3,7 @@
 
 mod layout;
 mod process;
+mod secure;
 
 use crate::sys::{Signal, Signals};
 use clap::{Args, Subcommand};
@@ -51,6 +52,9 @@ pub struct ClusterStartArgs {
     /// [default: 127.0.0.1:9092, or what DIR has].
     #[arg(long, value_name = "HOST:PORT", value_parser = layout::address)]
     listen: Option<cli::client::Address>,
+    /// With TLS by an authority of its own, logins by SCRAM, access rules and a user `admin`; prints what clients need.
+    #[arg(long)]
+    secure: bool,
     /// One property for the file of every node, where it stays; may be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = layout::property)]
     overrides: Vec<(String, String)>,
@@ -124,7 +128,13 @@ fn announce(layout: &Layout, nodes: &[Process], io: &mut Io<'_>) -> Outcome {
         writeln!(io.out, "node {id}: {}, process {pid}, log {}", layout.reached_at(id), node.files.log.display())?;
     }
     let all = layout.ids().map(|id| layout.reached_at(id).to_string()).collect::<Vec<_>>().join(",");
-    writeln!(io.out, "`ringlog cluster status -b {all}` shows how they are; Ctrl-C stops them")?;
+    let mut login = String::new();
+    if let Some(path) = layout.client_file() {
+        let text = std::fs::read_to_string(&path).map_err(at(&path))?;
+        writeln!(io.out, "clients need what is in {}:\n\n{text}", path.display())?;
+        login = format!(" --command-config {}", path.display());
+    }
+    writeln!(io.out, "`ringlog cluster status -b {all}{login}` shows how they are; Ctrl-C stops them")?;
     writeln!(io.out, "ready: Kafka clients can connect to {all} ({})", counted(nodes.len() as u64, "node"))?;
     Ok(io.out.flush()?)
 }

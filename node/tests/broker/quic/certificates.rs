@@ -101,8 +101,8 @@ fn what_cannot_be_followed_stops_the_start() {
     let files = folder();
     let keystore = |name, bytes: &[u8]| format!("ssl.keystore.location={}", write(files.path(), name, bytes));
     for (transport, setting, complaint) in [
-        ("quic", keystore("a.jks", &[0xFE, 0xED, 0xFE, 0xED]), "a.jks: it is JKS"),
-        ("quic", keystore("a.p12", &[0x30, 0x82, 1, 1]), "openssl pkcs12"),
+        ("quic", keystore("a.jks", &[0xFE, 0xED, 0xFE, 0xED]), "a.jks: it needs ssl.keystore.password"),
+        ("quic", keystore("a.p12", &[0x30, 0x82, 1, 1]), "a.p12: it is damaged"),
         ("quic", keystore("a.pem", b""), "no certificate in it"),
         ("quic", "ssl.keystore.key=hunter2".to_owned(), "ssl.keystore.key=(secret): it needs"),
         ("quic", "ssl.client.auth=required".to_owned(), "ssl.truststore.location"),
@@ -128,9 +128,9 @@ fn the_key_that_a_start_makes_is_private_and_never_replaced() {
 }
 
 #[test]
-fn a_command_that_was_told_to_use_tls_sends_nothing_over_tcp() {
+fn a_command_that_was_told_to_use_tls_does_not_go_on_without() {
     let data = folder();
     let broker = Broker::start(data.path(), &[]);
     let said = reach(&broker.address.to_string(), "security.protocol=SSL").unwrap_err();
-    assert!(said.contains("security.protocol=SSL asks for security"), "{said}");
+    assert!(said.contains("it speaks no TLS"), "{said}");
 }

@@ -62,9 +62,9 @@ impl Row {
         self.becomes(Fate::Used, about)
     }
 
-    /// It has an effect on listeners over QUIC.
-    const fn over_quic(self, about: &'static str) -> BrokerKey {
-        self.becomes(Fate::OverQuic, about)
+    /// It may name these classes, whose work is built in.
+    const fn built_in(self, classes: &'static [&'static str], about: &'static str) -> BrokerKey {
+        self.becomes(Fate::BuiltIn(classes), about)
     }
 
     /// It is taken and has no effect, for this reason.

@@ -3,7 +3,7 @@
 use super::{BrokerKey, boolean, int, list, long, string};
 use crate::config::LegacyClients;
 use crate::config::broker::Scope::{Broker, Cluster, Fixed};
-use crate::config::broker::why::{BUFFERS, EARLY, PURGATORY, RATE, SYSTEM, THREADS};
+use crate::config::broker::why::{BUFFERS, EARLY, PURGATORY, SYSTEM, THREADS};
 use crate::config::value::Rule::{Any, Min, OneOf};
 
 pub(super) const KEYS: &[BrokerKey] = &[
@@ -42,8 +42,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     )
     .used("Which protocol each listener name speaks."),
     list("listeners", Some("PLAINTEXT://:9092"), Any, Broker).used("Addresses to listen on, as NAME://HOST:PORT."),
-    int("max.connection.creation.rate", Some("2147483647"), Min(0), Cluster)
-        .unused(RATE, "Most new connections a second."),
+    int("max.connection.creation.rate", Some("2147483647"), Min(0), Cluster).used("Most new connections a second."),
     int("max.connections", Some("2147483647"), Min(0), Cluster).used("Most connections at a time."),
     int("max.connections.per.ip", Some("2147483647"), Min(0), Cluster)
         .used("Most connections of one address at a time."),

@@ -2,7 +2,7 @@
 
 use super::{BrokerKey, boolean, class, int, list, long, string};
 use crate::config::broker::Scope::{Cluster, Fixed};
-use crate::config::broker::why::{NO_POLICY, NO_PROVIDERS, THREADS, UNSTABLE};
+use crate::config::broker::why::{NO_POLICY, THREADS, UNSTABLE};
 use crate::config::value::Rule::{Any, AnyOf, Min};
 
 pub(super) const KEYS: &[BrokerKey] = &[
@@ -13,7 +13,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("broker.id", Some("-1"), Any, Fixed).used("The older name of node.id."),
     string("broker.rack", None, Any, Fixed).used("Where this broker stands; clients use it to prefer near replicas."),
     list("config.providers", Some(""), Any, Cluster)
-        .refused(NO_PROVIDERS, "Names of places that values of this file are to be fetched from."),
+        .used("Names of places that values of this file are to be fetched from."),
     class("create.topic.policy.class.name", None, Any, Fixed)
         .refused(NO_POLICY, "Class that may forbid the making of a topic."),
     int("default.replication.factor", Some("1"), Any, Fixed).used("Replicas of a topic whose maker did not say."),

@@ -1,12 +1,16 @@
-//! Kafka's `ssl.keystore.*` and `ssl.truststore.*`, which mean the same to a broker and to a client. Both stores are PEM, in a file or
-//! in the value itself (KIP-651). What a file is, its bytes say: `ssl.keystore.type` need not.
+//! Kafka's `ssl.keystore.*` and `ssl.truststore.*`, which mean the same to a broker and to a client. A store is a file, or PEM in the
+//! value itself (KIP-651). What a file is, its bytes say: `ssl.keystore.type` need not.
 
-use super::{Identity, TlsError, Trusted};
+use super::{Identity, TlsError, Trusted, jks, pem, pkcs12};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::io::Read;
 
 const KEYSTORE: &str = "ssl.keystore.location";
 const KEY: &str = "ssl.keystore.key";
 const CHAIN: &str = "ssl.keystore.certificate.chain";
+const STORE_PASSWORD: &str = "ssl.keystore.password";
+pub(super) const KEY_PASSWORD: &str = "ssl.key.password";
+const TRUST_PASSWORD: &str = "ssl.truststore.password";
 const TRUSTSTORE: &str = "ssl.truststore.location";
 const CERTIFICATES: &str = "ssl.truststore.certificates";
 
@@ -32,19 +36,77 @@ pub struct StoreError {
     pub why: TlsError,
 }
 
+/// What is in a file.
+#[derive(Debug, Default)]
+pub(super) struct Contents {
+    /// Each with its chain, or why it cannot be opened.
+    pub(super) keys: Vec<Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), TlsError>>,
+    /// Those that are believed, if it is a trust store.
+    pub(super) certificates: Vec<CertificateDer<'static>>,
+}
+
+impl Contents {
+    /// By its first bytes. `password` comes with the name of its key.
+    fn of(
+        bytes: &[u8],
+        password: (&'static str, Option<&str>),
+        key_password: Option<&str>,
+    ) -> Result<Contents, TlsError> {
+        match bytes {
+            _ if bytes.starts_with(&jks::MAGIC) => jks::read(bytes, password, key_password),
+            [0xCE, 0xCE, 0xCE, 0xCE, ..] => Err(TlsError::Jceks),
+            [0x30, 0x82, _, _, 0x30, ..] => {
+                Ok(Contents { keys: Vec::new(), certificates: vec![bytes.to_vec().into()] })
+            }
+            [0x30, 0x80..=0x83, ..] => pkcs12::read(bytes, password),
+            _ => {
+                let certificates = pem::certificates(bytes)?;
+                let key = pem::key(bytes, key_password).map(|key| (certificates.clone(), key));
+                Ok(Contents { keys: vec![key], certificates })
+            }
+        }
+    }
+}
+
+impl Identity {
+    /// The first key of a file's `bytes` that can be used. Its password is the store's, unless it has its own.
+    pub fn from_store(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -> Result<Identity, TlsError> {
+        let key_password = key_password.or(password);
+        if bytes.starts_with(&jks::MAGIC) && key_password.is_none() {
+            return Err(TlsError::Without(STORE_PASSWORD));
+        }
+        let keys = Contents::of(bytes, (STORE_PASSWORD, password), key_password)?.keys.into_iter();
+        keys.map(|key| key.and_then(|(chain, key)| Identity::new(chain, key)))
+            .reduce(Result::or)
+            .ok_or(TlsError::NoKey)?
+    }
+}
+
+impl Trusted {
+    /// The certificates of a file's `bytes`.
+    pub fn from_store(bytes: &[u8], password: Option<&str>) -> Result<Trusted, TlsError> {
+        Trusted::new(Contents::of(bytes, (TRUST_PASSWORD, password), None)?.certificates)
+    }
+}
+
 impl Stores {
-    /// Reads what `value_of` names; an empty value names nothing.
+    /// The keys that name files.
+    pub const FILES: [&str; 2] = [KEYSTORE, TRUSTSTORE];
+
+    /// Reads what `value_of` names; an empty value names nothing. It blocks.
     pub fn read<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Result<Stores, StoreError> {
         let value = |key| value_of(key).map(str::trim).filter(|value| !value.is_empty());
         let of = |key| move |why| StoreError { key, why };
         let identity = match (value(KEYSTORE), value(CHAIN), value(KEY)) {
             (None, None, None) => None,
             (Some(path), None, None) => {
-                Some(read_pem(path).and_then(|text| Identity::from_pem(&text, &text)).map_err(of(KEYSTORE))?)
+                let open = |bytes: Vec<u8>| Identity::from_store(&bytes, value(STORE_PASSWORD), value(KEY_PASSWORD));
+                Some(read_store(path).and_then(open).map_err(of(KEYSTORE))?)
             }
             (None, Some(chain), Some(key)) => {
-                super::certificates(chain.as_bytes()).map_err(of(CHAIN))?;
-                Some(Identity::from_pem(chain.as_bytes(), key.as_bytes()).map_err(of(KEY))?)
+                let chain = pem::certificates(chain.as_bytes()).map_err(of(CHAIN))?;
+                let key = pem::key(key.as_bytes(), value(KEY_PASSWORD));
+                Some(key.and_then(|key| Identity::new(chain, key)).map_err(of(KEY))?)
             }
             (Some(_), _, Some(_)) => return Err(of(KEYSTORE)(TlsError::Twice(KEY))),
             (Some(_), Some(_), _) => return Err(of(KEYSTORE)(TlsError::Twice(CHAIN))),
@@ -54,7 +116,8 @@ impl Stores {
         let trusted = match (value(TRUSTSTORE), value(CERTIFICATES)) {
             (None, None) => None,
             (Some(path), None) => {
-                Some(read_pem(path).and_then(|text| Trusted::from_pem(&text)).map_err(of(TRUSTSTORE))?)
+                let open = |bytes: Vec<u8>| Trusted::from_store(&bytes, value(TRUST_PASSWORD));
+                Some(read_store(path).and_then(open).map_err(of(TRUSTSTORE))?)
             }
             (None, Some(text)) => Some(Trusted::from_pem(text.as_bytes()).map_err(of(CERTIFICATES))?),
             (Some(_), Some(_)) => return Err(of(TRUSTSTORE)(TlsError::Twice(CERTIFICATES))),
@@ -63,15 +126,11 @@ impl Stores {
     }
 }
 
-/// The bytes of a file, unless they are of a format that is known not to be PEM.
-pub fn read_pem(path: impl AsRef<std::path::Path>) -> Result<Vec<u8>, TlsError> {
+/// The bytes of a file; blocks.
+pub fn read_store(path: impl AsRef<std::path::Path>) -> Result<Vec<u8>, TlsError> {
     let mut bytes = Vec::new();
     std::fs::File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
-    match bytes[..] {
-        [0xFE, 0xED, 0xFE, 0xED, ..] => Err(TlsError::Jks),
-        [0x30, 0x80..=0x83, ..] => Err(TlsError::Der),
-        _ => Ok(bytes),
-    }
+    Ok(bytes)
 }
 
 #[cfg(test)]

@@ -1,0 +1,103 @@
+//! The audit log, in the words of Kafka's `kafka.authorizer.logger`: refusals at INFO, permissions at DEBUG. A client that is refused
+//! tries again a hundred times a second, so a line is written once in ten seconds, with a count.
+
+use super::java_address;
+use protocol::ApiKey;
+use security::acl::{Asker, Operation, Resource, Verdict};
+use security::printable;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+/// For so many milliseconds a line is not written again.
+const QUIET_MS: u64 = 10_000;
+/// Most different lines of a shard in that time.
+const LINES_MAX: usize = 1_000;
+
+/// One shard's.
+#[derive(Debug, Default)]
+pub(crate) struct Audit(RefCell<Lately>);
+
+#[derive(Debug, Default)]
+struct Lately {
+    until_ms: u64,
+    /// How often each line was left out.
+    lines: BTreeMap<String, u64>,
+    /// Refusals for whose lines there was no room.
+    dropped: u64,
+}
+
+/// What was asked.
+#[derive(Clone, Copy)]
+pub(super) struct Question<'a> {
+    pub(super) asker: Asker<'a>,
+    pub(super) key: ApiKey,
+    pub(super) operation: Operation,
+    pub(super) resource: Resource,
+    pub(super) name: &'a str,
+}
+
+impl Audit {
+    pub(super) fn note(&self, question: Question<'_>, verdict: Verdict<'_>, now_ms: u64) {
+        if verdict.allows() {
+            return tracing::debug!("{}", line(question, verdict));
+        }
+        self.on_time(now_ms);
+        let (lately, line) = (&mut *self.0.borrow_mut(), line(question, verdict));
+        if lately.lines.is_empty() {
+            lately.until_ms = now_ms + QUIET_MS;
+        }
+        let is_full = lately.lines.len() >= LINES_MAX;
+        match lately.lines.get_mut(&line) {
+            Some(count) => *count += 1,
+            None if is_full => lately.dropped += 1,
+            None => {
+                tracing::info!("{line}");
+                lately.lines.insert(line, 0);
+            }
+        }
+    }
+
+    /// When counts are due, in monotonic milliseconds.
+    pub(crate) fn deadline(&self) -> Option<u64> {
+        Some(self.0.borrow()).filter(|lately| !lately.lines.is_empty()).map(|lately| lately.until_ms)
+    }
+
+    /// Writes the counts that are due.
+    pub(crate) fn on_time(&self, now_ms: u64) {
+        if self.deadline().is_some_and(|ms| ms <= now_ms) {
+            let Lately { lines, dropped, .. } = self.0.take();
+            lines
+                .iter()
+                .filter(|(_, count)| **count > 0)
+                .for_each(|(line, count)| tracing::info!("{line} ({count} more times)"));
+            if dropped > 0 {
+                tracing::warn!("{dropped} more requests were denied, of which nothing was logged");
+            }
+        }
+    }
+}
+
+fn line(Question { asker, key, operation, resource, name }: Question<'_>, verdict: Verdict<'_>) -> String {
+    let rule = match verdict {
+        Verdict::Rule(acl) => format!(
+            "MatchingAcl(acl=StandardAcl[resourceType={}, resourceName={}, patternType={}, principal={}, host={}, operation={}, permissionType={}])",
+            acl.resource,
+            printable(&acl.name),
+            acl.pattern,
+            printable(&acl.principal),
+            printable(&acl.host),
+            acl.operation,
+            acl.permission
+        ),
+        other => format!("{other:?}"),
+    };
+    format!(
+        "Principal = {} is {} operation = {operation} from host = {} on resource = {}:LITERAL:{} for request = {} with resourceRefCount = 1 based on rule {rule}",
+        printable(asker.principal),
+        if verdict.allows() { "Allowed" } else { "Denied" },
+        java_address(asker.host),
+        resource.title(),
+        printable(name),
+        key.name(),
+    )
+}

@@ -1,0 +1,117 @@
+//! The answers to requests that are refused as a whole for want of a right. Those that the controller plans are
+//! [`Answer::fail`](super::answer::Answer::fail)'s; what is refused in part is its handler's.
+
+use crate::request::{Disconnect, Request};
+use crate::{Broker, Store};
+use protocol::messages::*;
+use protocol::{ApiKey, ErrorCode};
+
+impl<S: Store> Broker<S> {
+    /// Answers a request with `code`, wherever its answer has room for one.
+    pub(crate) fn deny(&mut self, request: &Request<S::Chunk>, code: ErrorCode) {
+        if let Err(refusal) = answer(self, request, code) {
+            self.close(request.origin, &refusal);
+        }
+    }
+}
+
+fn answer<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>, code: ErrorCode) -> Result<(), Disconnect> {
+    let (error_code, error_message, version) = (code.code(), Some(code.message().into()), request.header.version);
+    macro_rules! send {
+        ($response:ident { $($field:ident $(: $value:expr)?),* }) => {{
+            #[allow(clippy::needless_update, reason = "some answers have no other field")]
+            let response = $response { $($field $(: $value)?,)* ..Default::default() };
+            broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
+        }};
+    }
+    match request.header.key {
+        ApiKey::JoinGroup => {
+            send!(JoinGroupResponse { error_code, protocol_name: (version < 7).then(Default::default) })
+        }
+        ApiKey::Heartbeat => send!(HeartbeatResponse { error_code }),
+        ApiKey::LeaveGroup => send!(LeaveGroupResponse { error_code }),
+        ApiKey::SyncGroup => send!(SyncGroupResponse { error_code }),
+        ApiKey::OffsetDelete => send!(OffsetDeleteResponse { error_code }),
+        ApiKey::ConsumerGroupHeartbeat => send!(ConsumerGroupHeartbeatResponse { error_code, error_message }),
+        ApiKey::DescribeAcls => send!(DescribeAclsResponse { error_code, error_message }),
+        ApiKey::DescribeLogDirs => send!(DescribeLogDirsResponse { error_code }),
+        ApiKey::DescribeClientQuotas => {
+            send!(DescribeClientQuotasResponse { error_code, error_message, entries: None })
+        }
+        ApiKey::ListConfigResources => send!(ListConfigResourcesResponse { error_code }),
+        ApiKey::Envelope => send!(EnvelopeResponse { error_code }),
+        ApiKey::DescribeUserScramCredentials => {
+            let users = request.body(DescribeUserScramCredentialsRequest::decode)?.users.into_iter().flatten();
+            let results = users.map(|_| describe_user_scram_credentials::DescribeUserScramCredentialsResult {
+                user: "".into(),
+                error_code,
+                error_message: Some(code.message().into()),
+                credential_infos: Vec::new(),
+            });
+            send!(DescribeUserScramCredentialsResponse { error_code, error_message, results: results.collect() });
+        }
+        ApiKey::OffsetCommit => {
+            use offset_commit::{OffsetCommitResponsePartition as Partition, OffsetCommitResponseTopic as Topic};
+            let topics = request.body(OffsetCommitRequest::decode)?.topics.into_iter().map(|topic| Topic {
+                partitions: topic
+                    .partitions
+                    .iter()
+                    .map(|it| Partition { partition_index: it.partition_index, error_code })
+                    .collect(),
+                name: topic.name,
+                topic_id: topic.topic_id,
+            });
+            send!(OffsetCommitResponse { topics: topics.collect() });
+        }
+        ApiKey::TxnOffsetCommit => {
+            use txn_offset_commit::{
+                TxnOffsetCommitResponsePartition as Partition, TxnOffsetCommitResponseTopic as Topic,
+            };
+            let topics = request.body(TxnOffsetCommitRequest::decode)?.topics.into_iter().map(|topic| Topic {
+                partitions: topic
+                    .partitions
+                    .iter()
+                    .map(|it| Partition { partition_index: it.partition_index, error_code })
+                    .collect(),
+                name: topic.name,
+            });
+            send!(TxnOffsetCommitResponse { topics: topics.collect() });
+        }
+        ApiKey::AlterReplicaLogDirs => {
+            use alter_replica_log_dirs::{
+                AlterReplicaLogDirPartitionResult as Partition, AlterReplicaLogDirTopicResult as Topic,
+            };
+            let topics = request.body(AlterReplicaLogDirsRequest::decode)?.dirs.into_iter().flat_map(|dir| dir.topics);
+            let results = topics.map(|topic| Topic {
+                partitions: topic
+                    .partitions
+                    .iter()
+                    .map(|&partition_index| Partition { partition_index, error_code })
+                    .collect(),
+                topic_name: topic.name,
+            });
+            send!(AlterReplicaLogDirsResponse { results: results.collect() });
+        }
+        ApiKey::WriteTxnMarkers => {
+            use write_txn_markers::{
+                WritableTxnMarkerPartitionResult as Partition, WritableTxnMarkerResult,
+                WritableTxnMarkerTopicResult as Topic,
+            };
+            let markers = request.body(WriteTxnMarkersRequest::decode)?.markers.into_iter().map(|marker| {
+                let topics = marker.topics.into_iter().map(|topic| Topic {
+                    partitions: topic
+                        .partition_indexes
+                        .iter()
+                        .map(|&partition_index| Partition { partition_index, error_code })
+                        .collect(),
+                    name: topic.name,
+                });
+                WritableTxnMarkerResult { producer_id: marker.producer_id, topics: topics.collect() }
+            });
+            send!(WriteTxnMarkersResponse { markers: markers.collect() });
+        }
+        key if raft::VERSIONS.iter().any(|known| known.key == key) => broker.refuse(request, &code.into())?,
+        key => return Err(Disconnect::Denied(key)),
+    }
+    Ok(())
+}

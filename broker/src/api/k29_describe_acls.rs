@@ -1,0 +1,75 @@
+//! DescribeAcls, key 29, versions 1 to 3.
+//!
+//! Behaviour: the rules that match a filter, by resource. SECURITY_DISABLED without an authorizer.
+//!
+//! KIPs: 140, 290 (prefixes), 373 (users). Deviations: the rules come in order.
+
+use crate::controller::plan::Rejection;
+use crate::metadata::MetadataImage;
+use crate::request::{Disconnect, Request};
+use crate::{Broker, Store};
+use protocol::ErrorCode;
+use protocol::messages::describe_acls::{
+    AclDescription, DescribeAclsRequest, DescribeAclsResource, DescribeAclsResponse,
+};
+use security::acl::{Acl, Filter, Operation, Pattern, Permission, Resource};
+
+/// Describes rules.
+pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+    let (body, image) = (request.body(DescribeAclsRequest::decode)?, broker.image.clone());
+    let filter = Filter {
+        resource: Resource::of(body.resource_type_filter),
+        name: body.resource_name_filter.as_deref(),
+        pattern: Pattern::of(body.pattern_type_filter),
+        principal: body.principal_filter.as_deref(),
+        host: body.host_filter.as_deref(),
+        operation: Operation::of(body.operation),
+        permission: Permission::of(body.permission_type),
+    };
+    let mut response = DescribeAclsResponse::default();
+    match check_authorizer(&image).and_then(|()| check_filter(&filter)) {
+        Err(why) => (response.error_code, response.error_message) = (why.code.code(), Some(why.message.into())),
+        Ok(()) => {
+            let mut found: Vec<&Acl> =
+                image.clients().acls.iter().map(|(_, acl)| acl).filter(|acl| filter.matches(acl)).collect();
+            found.sort_unstable();
+            let groups = found.chunk_by(|one, other| {
+                (one.resource, &one.name, one.pattern) == (other.resource, &other.name, other.pattern)
+            });
+            response.resources = groups.map(resource).collect();
+        }
+    }
+    broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
+    Ok(())
+}
+
+fn resource<'a>(rules: &[&'a Acl]) -> DescribeAclsResource<'a> {
+    let entry = |acl: &&'a Acl| AclDescription {
+        principal: (&acl.principal).into(),
+        host: (&acl.host).into(),
+        operation: acl.operation as i8,
+        permission_type: acl.permission as i8,
+    };
+    let Acl { resource, name, pattern, .. } = rules[0];
+    DescribeAclsResource {
+        resource_type: *resource as i8,
+        resource_name: name.into(),
+        pattern_type: *pattern as i8,
+        acls: rules.iter().map(entry).collect(),
+    }
+}
+
+pub(super) fn check_authorizer(image: &MetadataImage) -> Result<(), Rejection> {
+    let none = || Rejection::new(ErrorCode::SecurityDisabled, "this broker does not have an authorizer");
+    image.settings().security.authorizer.as_ref().map(drop).ok_or_else(none)
+}
+
+pub(super) fn check_filter(filter: &Filter<'_>) -> Result<(), Rejection> {
+    let is_unknown =
+        [filter.resource as i8, filter.pattern as i8, filter.operation as i8, filter.permission as i8].contains(&0);
+    if is_unknown {
+        Err(Rejection::new(ErrorCode::InvalidRequest, "The filter has an UNKNOWN element"))
+    } else {
+        Ok(())
+    }
+}

@@ -1,0 +1,58 @@
+//! CreateAcls, key 30, versions 1 to 3.
+//!
+//! Behaviour: each rule is added or refused by itself; one that is there is a success. The answer leaves once every shard decides by them.
+//!
+//! KIPs: 140, 290, 373, 801. Deviations: a rule has at most 8 KiB. Hosts are compared as addresses, so `::1` matches.
+
+use super::answer::{Change, Planning, error_of};
+use super::k29_describe_acls::check_authorizer;
+use crate::controller::plan::Rejection;
+use crate::request::{Disconnect, Request};
+use crate::store::Chunk;
+use protocol::ErrorCode;
+use protocol::messages::create_acls::{AclCreation, AclCreationResult, CreateAclsRequest, CreateAclsResponse};
+use security::acl::{Acl, CLUSTER, Operation, Pattern, Permission, Resource};
+
+/// Adds rules.
+pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
+    let (body, mut plan) = (request.body(CreateAclsRequest::decode)?, planning.controller.plan());
+    let results = body.creations.iter().map(|creation| {
+        let acl = check_authorizer(plan.image()).and_then(|()| checked(creation));
+        let (error_code, error_message) =
+            error_of(acl.and_then(|acl| plan.create_acl(&acl, planning.controller.random())));
+        AclCreationResult { error_code, error_message }
+    });
+    let response = CreateAclsResponse { throttle_time_ms: 0, results: results.collect() };
+    Ok(Change::of(plan, response))
+}
+
+fn checked(creation: &AclCreation<'_>) -> Result<Acl, Rejection> {
+    let acl = Acl {
+        resource: Resource::of(creation.resource_type),
+        name: creation.resource_name.to_string(),
+        pattern: Pattern::of(creation.resource_pattern_type),
+        principal: creation.principal.to_string(),
+        host: creation.host.to_string(),
+        operation: Operation::of(creation.operation),
+        permission: Permission::of(creation.permission_type),
+    };
+    let why = match acl {
+        Acl { resource: Resource::Unknown | Resource::Any, .. } => format!("Invalid resourceType {}", acl.resource),
+        Acl { pattern: Pattern::Unknown | Pattern::Any | Pattern::Match, .. } => {
+            format!("Invalid patternType {}", acl.pattern)
+        }
+        Acl { operation: Operation::Unknown | Operation::Any, .. } => format!("Invalid operation {}", acl.operation),
+        Acl { permission: Permission::Unknown | Permission::Any, .. } => {
+            format!("Invalid permissionType {}", acl.permission)
+        }
+        Acl { resource: Resource::Cluster, .. } if acl.name != CLUSTER => {
+            format!("The only valid name for the CLUSTER resource is {CLUSTER}")
+        }
+        _ if acl.name.is_empty() => "Invalid empty resource name".to_owned(),
+        _ if !acl.principal.contains(':') => {
+            format!("Could not parse principal from `{}`: expected User:NAME", security::printable(&acl.principal))
+        }
+        _ => return Ok(acl),
+    };
+    Err(Rejection::new(ErrorCode::InvalidRequest, why))
+}

@@ -1,0 +1,65 @@
+//! DeleteAcls, key 31, versions 1 to 3.
+//!
+//! Behaviour: all filters look at the same rules, and each answers those that it matches. More than 10,000 are INVALID_REQUEST, and
+//! none goes. The answer leaves once no shard decides by them any more.
+//!
+//! KIPs: 140, 290, 373, 801. Deviations: a rule that several filters match counts once for each.
+
+use super::answer::{Answer, Change, Planning, error_of};
+use super::k29_describe_acls::{check_authorizer, check_filter};
+use crate::controller::limits::CHANGES_PER_REQUEST_MAX;
+use crate::controller::plan::Rejection;
+use crate::request::{Disconnect, Request};
+use crate::store::Chunk;
+use protocol::ErrorCode;
+use protocol::messages::delete_acls::{
+    DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsRequest, DeleteAclsResponse,
+};
+use security::acl::{Acl, Filter, Operation, Pattern, Permission, Resource};
+use std::collections::BTreeSet;
+
+/// Removes rules.
+pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
+    let (body, mut plan) = (request.body(DeleteAclsRequest::decode)?, planning.controller.plan());
+    let (image, mut ids) = (planning.controller.newest(), Vec::new());
+    let results = body.filters.iter().map(|asked| {
+        let filter = Filter {
+            resource: Resource::of(asked.resource_type_filter),
+            name: asked.resource_name_filter.as_deref(),
+            pattern: Pattern::of(asked.pattern_type_filter),
+            principal: asked.principal_filter.as_deref(),
+            host: asked.host_filter.as_deref(),
+            operation: Operation::of(asked.operation),
+            permission: Permission::of(asked.permission_type),
+        };
+        let (error_code, error_message) = error_of(check_authorizer(image).and_then(|()| check_filter(&filter)));
+        let room = if error_code == 0 { (CHANGES_PER_REQUEST_MAX + 1).saturating_sub(ids.len()) } else { 0 };
+        let found = image.clients().acls.iter().filter(|(_, acl)| filter.matches(acl)).take(room);
+        let matching_acls = found.inspect(|(id, _)| ids.push(*id)).map(|(_, acl)| matching(acl)).collect();
+        DeleteAclsFilterResult { error_code, error_message, matching_acls }
+    });
+    let mut answer = Answer::from(DeleteAclsResponse { throttle_time_ms: 0, filter_results: results.collect() });
+    let deleted = match ids.len() {
+        ..=CHANGES_PER_REQUEST_MAX => plan.delete_acls(BTreeSet::from_iter(ids).into_iter()),
+        _ => Err(Rejection::new(
+            ErrorCode::InvalidRequest,
+            format!("Cannot remove more than {CHANGES_PER_REQUEST_MAX} acls in a single delete operation."),
+        )),
+    };
+    deleted.unwrap_or_else(|why| answer.fail(&why));
+    Ok(Change::of(plan, answer))
+}
+
+fn matching(acl: &Acl) -> DeleteAclsMatchingAcl<'static> {
+    DeleteAclsMatchingAcl {
+        error_code: 0,
+        error_message: None,
+        resource_type: acl.resource as i8,
+        resource_name: acl.name.clone().into(),
+        pattern_type: acl.pattern as i8,
+        principal: acl.principal.clone().into(),
+        host: acl.host.clone().into(),
+        operation: acl.operation as i8,
+        permission_type: acl.permission as i8,
+    }
+}

@@ -1,0 +1,173 @@
+//! Quotas of clients: which one holds, and how long somebody has to wait who has used more.
+//!
+//! A [`Meter`] is one number, the time up to which its allowance is used, so all shards share it without a lock and a client gains nothing by
+//! more connections. After silence a client may use the window's worth at once, as in Kafka.
+
+use crate::connections::Client;
+use crate::metadata::MetadataImage;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// Whom a quota is for: names by type, where `None` is the default.
+pub type Entity = BTreeMap<String, Option<String>>;
+/// Values by key. No entity is without one.
+pub type Quotas = BTreeMap<Entity, BTreeMap<String, f64>>;
+
+pub(crate) const USER: &str = "user";
+pub(crate) const CLIENT_ID: &str = "client-id";
+pub(crate) const IP: &str = "ip";
+
+/// What is counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    /// Bytes of Produce requests.
+    Produce,
+    /// Bytes of records that are fetched.
+    Fetch,
+    /// Hundredths of a second that a shard works on requests.
+    Request,
+    /// Partitions that are made or deleted.
+    Mutation,
+    /// Connections from one address.
+    Connection,
+}
+
+impl Kind {
+    pub(crate) const ALL: [Kind; 5] = [Kind::Produce, Kind::Fetch, Kind::Request, Kind::Mutation, Kind::Connection];
+
+    /// Kafka's name for how much of it there may be in a second.
+    pub(crate) fn key(self) -> &'static str {
+        [
+            "producer_byte_rate",
+            "consumer_byte_rate",
+            "request_percentage",
+            "controller_mutation_rate",
+            "connection_creation_rate",
+        ][self as usize]
+    }
+}
+
+/// Who shares a meter: a user, or an address; and a client id.
+type Sharers = (Kind, Option<String>, Option<String>);
+
+/// Also by the bits of the rate: a quota that is raised leaves no debt of the old one.
+type ByQuota = BTreeMap<(Sharers, u64), Arc<Meter>>;
+
+/// Up to when an allowance is used, in monotonic nanoseconds.
+#[derive(Debug)]
+struct Meter(AtomicI64);
+
+/// The meters of a node. The lock is taken when a connection learns of its quota, not for a request.
+#[derive(Debug)]
+pub(crate) struct Meters {
+    /// With the number at which those are dropped that nobody needs.
+    all: Mutex<(ByQuota, usize)>,
+    /// Samples and the length of each, in milliseconds.
+    window: (i64, i64),
+    mutation_window: (i64, i64),
+}
+
+/// A quota, with the meter of those who share it.
+#[derive(Clone, Debug)]
+pub(crate) struct Allowance {
+    meter: Arc<Meter>,
+    per_second: f64,
+    /// How much time can be saved up, in nanoseconds.
+    burst_ns: i64,
+}
+
+impl Meters {
+    pub(crate) fn new(window: (i64, i64), mutation_window: (i64, i64)) -> Meters {
+        Meters { all: Mutex::default(), window, mutation_window }
+    }
+
+    /// The length of a sample, which is the longest delay for time and for connections.
+    pub(crate) fn sample_ms(&self) -> u64 {
+        self.window.1.unsigned_abs()
+    }
+
+    fn allowance(&self, sharers: Sharers, per_second: f64, now_ms: u64) -> Allowance {
+        let burst_ms = match (sharers.0, self.window, self.mutation_window) {
+            (Kind::Mutation, _, (count, ms)) => count.saturating_mul(ms),
+            (_, (count, ms), _) => (count - 1).max(1).saturating_mul(ms),
+        };
+        let burst_ns = burst_ms.saturating_mul(1_000_000);
+        let (meters, sweep_at) = &mut *self.all.lock().unwrap_or_else(PoisonError::into_inner);
+        if meters.len() >= *sweep_at {
+            let is_rested = |meter: &Meter| meter.0.load(Ordering::Relaxed) < nanos(now_ms).saturating_sub(burst_ns);
+            meters.retain(|_, meter| Arc::strong_count(meter) > 1 || !is_rested(meter));
+            *sweep_at = 2 * meters.len() + 1_024;
+        }
+        let meter = Arc::clone(
+            meters.entry((sharers, per_second.to_bits())).or_insert_with(|| Arc::new(Meter(AtomicI64::new(i64::MIN)))),
+        );
+        Allowance { meter, per_second, burst_ns }
+    }
+}
+
+impl Allowance {
+    /// The first that is set of: the user's with this client id, with any, alone; the same of the default user; the client id's, the default's.
+    pub(crate) fn of_client(
+        image: &MetadataImage,
+        kind: Kind,
+        client: &Client,
+        id: Option<&str>,
+        now_ms: u64,
+    ) -> Option<Allowance> {
+        let quotas = Some(&image.clients().quotas).filter(|all| !all.is_empty())?;
+        let (user, id) = (client.principal().split_once(':').map_or("", |(_, name)| name), id.unwrap_or_default());
+        let choices = |name| [Some(Some(name)), Some(None), None];
+        let mut pairs = choices(user).into_iter().flat_map(|user| choices(id).map(|id| (user, id)));
+        pairs.find_map(|(of_user, of_id): (Option<Option<&str>>, _)| {
+            let parts = [(USER, of_user), (CLIENT_ID, of_id)].into_iter();
+            let entity: Entity =
+                parts.filter_map(|(kind, name)| Some((kind.to_owned(), name?.map(str::to_owned)))).collect();
+            let per_second = *quotas.get(&entity)?.get(kind.key())?;
+            let sharers = (kind, of_user.map(|_| user.to_owned()), of_id.map(|_| id.to_owned()));
+            Some(image.settings().security.meters.allowance(sharers, per_second, now_ms))
+        })
+    }
+
+    /// For the connections from an address.
+    pub(crate) fn of_address(image: &MetadataImage, ip: IpAddr, now_ms: u64) -> Option<Allowance> {
+        let quotas = Some(&image.clients().quotas).filter(|all| !all.is_empty())?;
+        let names = [Some(ip.to_canonical().to_string()), Some(crate::access::java_address(ip)), None];
+        let of = |name: &Option<String>| {
+            quotas.get(&Entity::from([(IP.to_owned(), name.clone())]))?.get(Kind::Connection.key())
+        };
+        let per_second = *names.iter().find_map(of)?;
+        Some(image.settings().security.meters.allowance((Kind::Connection, names[0].clone(), None), per_second, now_ms))
+    }
+
+    /// For all connections to the node.
+    pub(crate) fn of_node(image: &MetadataImage, now_ms: u64) -> Option<Allowance> {
+        let layers = image.layers();
+        let text = [layers.broker, layers.cluster, layers.statics]
+            .into_iter()
+            .find_map(|it| it.get("max.connection.creation.rate"))?;
+        Some(image.settings().security.meters.allowance(
+            (Kind::Connection, None, None),
+            text.trim().parse().ok()?,
+            now_ms,
+        ))
+    }
+
+    /// Counts `amount`, which may be negative to give something back. Returns the milliseconds until the quota is kept again.
+    pub(crate) fn charge(&self, amount: f64, now_ms: u64) -> u64 {
+        let (cost_ns, now_ns) = ((amount * 1e9 / self.per_second) as i64, nanos(now_ms));
+        let after = |used_ns: i64| used_ns.max(now_ns.saturating_sub(self.burst_ns)).saturating_add(cost_ns);
+        let before = self.meter.0.update(Ordering::Relaxed, Ordering::Relaxed, after);
+        after(before).saturating_sub(now_ns).max(0).unsigned_abs() / 1_000_000
+    }
+
+    /// What can be saved up.
+    pub(crate) fn burst(&self) -> f64 {
+        self.per_second * self.burst_ns as f64 / 1e9
+    }
+}
+
+fn nanos(ms: u64) -> i64 {
+    i64::try_from(ms).unwrap_or(i64::MAX).saturating_mul(1_000_000)
+}

@@ -1,0 +1,172 @@
+//! Holding connections to their [quotas](crate::quota). A request is served and told its delay at once; then the connection is not read for that
+//! long (KIP-219).
+
+use super::effects::Control;
+use crate::connections::Due;
+use crate::connections::login::Stage;
+use crate::quota::{Allowance, Kind, Quotas};
+use crate::request::Request;
+use crate::{Broker, ConnId, Store};
+use protocol::ApiKey;
+use std::sync::Arc;
+
+/// The quotas of one connection, as of its last request.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Throttle {
+    /// What they were found in, and for.
+    quotas: Arc<Quotas>,
+    client_id: Option<Arc<str>>,
+    produce: Option<Allowance>,
+    fetch: Option<Allowance>,
+    request: Option<Allowance>,
+    /// The present request is another node's, whose time is not counted.
+    is_exempt: bool,
+    /// In monotonic milliseconds.
+    muted_until_ms: Option<u64>,
+}
+
+impl<S: Store> Broker<S> {
+    /// Counts a request of so many bytes that a connection of this shard has brought, and notes the delay in it.
+    pub(super) fn throttle(&mut self, request: &mut Request<S::Chunk>, bytes: usize) {
+        let (image, now_ms) = (&self.image, self.now.mono_ms);
+        if image.clients().quotas.is_empty() || request.client.is_at_controller {
+            return;
+        }
+        let Some(conn) = self.connections.by_id.get_mut(&request.origin.conn) else { return };
+        let (throttle, id) = (conn.throttle.get_or_insert_default(), &request.header.client_id);
+        if !Arc::ptr_eq(&throttle.quotas, &image.clients().quotas) || throttle.client_id != *id {
+            let of = |kind| Allowance::of_client(image, kind, &conn.client, id.as_deref(), now_ms);
+            (throttle.produce, throttle.fetch, throttle.request) =
+                (of(Kind::Produce), of(Kind::Fetch), of(Kind::Request));
+            (throttle.quotas, throttle.client_id) = (Arc::clone(&image.clients().quotas), id.clone());
+        }
+        throttle.is_exempt = throttle.request.is_none() || is_exempt(request);
+        let for_bytes = throttle
+            .produce
+            .as_ref()
+            .filter(|_| request.header.key == ApiKey::Produce)
+            .map(|it| it.charge(bytes as f64, now_ms));
+        let for_time = throttle.request.as_ref().filter(|_| !throttle.is_exempt).map(|it| it.charge(0.0, now_ms));
+        let delay_ms = for_bytes.max(for_time.map(|ms| ms.min(self.settings.security.meters.sample_ms()))).unwrap_or(0);
+        request.header.throttle_ms = self.mute(request.origin.conn, delay_ms);
+        request.client.throttle_ms = request.header.throttle_ms;
+    }
+
+    fn throttle_of(&self, conn: ConnId) -> Option<&Throttle> {
+        Some(&self.image.clients().quotas).filter(|all| !all.is_empty())?;
+        self.connections.by_id.get(&conn)?.throttle.as_deref()
+    }
+
+    /// The most that one answer to a consumer should have, so that it is not followed by minutes of silence.
+    pub(crate) fn fetch_bytes_max(&self, conn: ConnId) -> usize {
+        self.throttle_of(conn).and_then(|it| it.fetch.as_ref()).map_or(usize::MAX, |it| it.burst() as usize)
+    }
+
+    /// Counts records that a consumer gets; the delay that it is to be told, in milliseconds.
+    pub(crate) fn throttle_fetch(&mut self, conn: ConnId, bytes: impl FnOnce() -> usize) -> i32 {
+        let allowance = self.throttle_of(conn).and_then(|it| it.fetch.as_ref());
+        let delay_ms = allowance.map_or(0, |it| it.charge(bytes() as f64, self.now.mono_ms));
+        self.mute(conn, delay_ms)
+    }
+
+    /// Whether the time for this connection's requests is counted, so that its host should tell of it by [`Broker::spent`].
+    pub fn counts_time(&self, conn: ConnId) -> bool {
+        self.throttle_of(conn).is_some_and(|it| it.request.is_some())
+    }
+
+    /// The connection's last request has taken so many nanoseconds of this shard.
+    pub fn spent(&mut self, conn: ConnId, nanos: u64) {
+        if let Some(Throttle { request: Some(allowance), is_exempt: false, .. }) = self.throttle_of(conn) {
+            allowance.charge(nanos as f64 / 1e7, self.now.mono_ms);
+        }
+    }
+
+    /// Holds back a new connection, or turns it away, where there have been too many. Nodes pass the limit for all.
+    pub(super) fn limit_connection_rate(&mut self, conn: ConnId, is_of_nodes: bool) {
+        let Some(client) = self.connections.by_id.get(&conn).map(|it| &it.client).filter(|it| !it.is_at_controller)
+        else {
+            return;
+        };
+        let (now_ms, longest_ms) = (self.now.mono_ms, self.settings.security.meters.sample_ms());
+        let mut delay_ms = 0;
+        if let Some(allowance) = Allowance::of_address(&self.image, client.peer.ip(), now_ms) {
+            delay_ms = allowance.charge(1.0, now_ms);
+            if delay_ms > longest_ms {
+                allowance.charge(-1.0, now_ms);
+                return self.turn_away(
+                    conn,
+                    longest_ms,
+                    "its address is beyond its connection_creation_rate".to_owned(),
+                    None,
+                );
+            }
+        }
+        if let Some(allowance) = Allowance::of_node(&self.image, now_ms).filter(|_| !is_of_nodes) {
+            delay_ms = delay_ms.max(allowance.charge(1.0, now_ms));
+            if delay_ms > crate::limits::LOGIN_MS / 2 {
+                allowance.charge(-1.0, now_ms);
+                return self.turn_away(
+                    conn,
+                    longest_ms,
+                    "too many wait for max.connection.creation.rate".to_owned(),
+                    None,
+                );
+            }
+        }
+        self.mute(conn, delay_ms);
+    }
+
+    /// Reads nothing of a connection for so long; the same as an answer says it.
+    fn mute(&mut self, conn: ConnId, delay_ms: u64) -> i32 {
+        let Some(known) = (delay_ms > 0).then(|| self.connections.by_id.get_mut(&conn)).flatten() else { return 0 };
+        let delay_ms = i32::try_from(delay_ms).unwrap_or(i32::MAX);
+        let (muted, until_ms) =
+            (&mut known.throttle.get_or_insert_default().muted_until_ms, self.now.mono_ms + delay_ms as u64);
+        let was_muted = muted.is_some();
+        *muted = (*muted).max(Some(until_ms));
+        if !was_muted {
+            self.connections.dues.entry((until_ms, conn)).or_insert(Due::Unmute);
+            self.control(conn, Control::Mute(true));
+        }
+        delay_ms
+    }
+
+    /// Reads a connection again, unless its delay has grown meanwhile.
+    pub(super) fn unmute(&mut self, conn: ConnId) {
+        let Some(known) = self.connections.by_id.get_mut(&conn) else { return };
+        let Some(throttle) = &mut known.throttle else { return };
+        if let Some(ms) = throttle.muted_until_ms.filter(|ms| *ms > self.now.mono_ms) {
+            self.connections.dues.entry((ms, conn)).or_insert(Due::Unmute);
+        } else if known.login.as_ref().is_none_or(|login| !matches!(login.stage, Stage::Refused)) {
+            throttle.muted_until_ms = None;
+            self.control(conn, Control::Mute(false));
+        }
+    }
+
+    /// A stop waits for no quota.
+    pub(super) fn unmute_all(&mut self) {
+        let is_muted = |throttle: &mut Option<Box<Throttle>>| {
+            throttle.as_mut().is_some_and(|it| it.muted_until_ms.take().is_some())
+        };
+        let muted: Vec<ConnId> = self
+            .connections
+            .by_id
+            .iter_mut()
+            .filter_map(|(id, conn)| is_muted(&mut conn.throttle).then_some(*id))
+            .collect();
+        muted.into_iter().for_each(|conn| self.unmute(conn));
+    }
+}
+
+/// What nodes ask each other is not held up. An authorizer keeps others from asking that.
+fn is_exempt<C: crate::Chunk>(request: &Request<C>) -> bool {
+    use protocol::messages::FetchRequest;
+    match request.header.key {
+        ApiKey::WriteTxnMarkers | ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => true,
+        ApiKey::AddPartitionsToTxn => request.header.version >= crate::api::k24_add_partitions_to_txn::OF_BROKERS_SINCE,
+        ApiKey::Fetch => request
+            .body(FetchRequest::decode)
+            .is_ok_and(|it| crate::api::fetchers::is_of_a_node(&it, request.header.version)),
+        _ => false,
+    }
+}

@@ -1,0 +1,81 @@
+//! Whom SCRAM knows: the users and delegation tokens of the metadata.
+
+use crate::Now;
+use crate::metadata::MetadataImage;
+use security::sasl::scram::{Credential, Hash, ITERATIONS, Salted, WORD_LEN};
+use security::sasl::server::{Proven, Users};
+use security::{Secret, derive, word};
+use std::collections::BTreeMap;
+
+/// What a shard keeps from one login to the next.
+#[derive(Debug)]
+pub(crate) struct Kept {
+    /// No other shard, and no other nonce of this one, has the same.
+    nonce: (u16, u64),
+    /// Of the tokens that were shown here. The first login with each costs the shard about a millisecond.
+    tokens: BTreeMap<(String, Hash), Credential>,
+}
+
+impl Kept {
+    pub(super) fn new(shard: u16) -> Kept {
+        Kept { nonce: (shard, 0), tokens: BTreeMap::new() }
+    }
+}
+
+/// See the module.
+pub(super) struct KnownUsers<'a> {
+    pub(super) image: &'a MetadataImage,
+    pub(super) kept: &'a mut Kept,
+    pub(super) is_at_controller: bool,
+    pub(super) now: Now,
+}
+
+impl KnownUsers<'_> {
+    fn user(&self, name: &str, hash: Hash) -> Option<(Credential, Proven)> {
+        let own = self.image.settings().security.node_user.as_ref();
+        let own = own.filter(|(user, salted)| self.is_at_controller && (&**user, salted.hash) == (name, hash));
+        let known = self.image.clients().credentials.get(&(name.to_owned(), hash as i8)).cloned();
+        let credential = known.or_else(|| own.map(|(_, salted)| salted.credential()))?;
+        Some((credential, Proven { name: name.to_owned(), expires_ms: None, by_token: false }))
+    }
+
+    fn token(&mut self, id: &str, hash: Hash, salt: &[u8]) -> Option<(Credential, Proven)> {
+        let (settings, tokens) = (self.image.settings().security.tokens.as_ref()?, &self.image.clients().tokens);
+        let token = tokens.get(id).filter(|token| self.now.wall_ms < token.expiration_timestamp)?;
+        if self.kept.tokens.len() > 4 * tokens.len() {
+            self.kept.tokens.retain(|(id, _), _| tokens.contains_key(id));
+        }
+        let made = || Salted::of_token(hash, &settings.hmac(id), salt.to_vec()).credential();
+        let credential = self.kept.tokens.entry((id.to_owned(), hash)).or_insert_with(made).clone();
+        let name = token.owner.strip_prefix("User:")?.to_owned();
+        Some((credential, Proven { name, expires_ms: Some(token.expiration_timestamp), by_token: true }))
+    }
+}
+
+impl Users for KnownUsers<'_> {
+    fn find(&mut self, name: &str, hash: Hash, is_token: bool) -> (Credential, Option<Proven>) {
+        // Made for known names too, so that both take as long.
+        let invented =
+            derive(&self.image.settings().security.secret.0, format!("salt {} {name}", hash as i8).as_bytes());
+        let salt = word(&invented, WORD_LEN).into_bytes();
+        match if is_token { self.token(name, hash, &salt) } else { self.user(name, hash) } {
+            Some((credential, proven)) => (credential, Some(proven)),
+            None => {
+                let key = Secret(vec![0; hash.size_bytes()]);
+                (Credential { salt, iterations: *ITERATIONS.start(), stored_key: key.clone(), server_key: key }, None)
+            }
+        }
+    }
+
+    fn nonce(&mut self) -> String {
+        self.kept.nonce.1 += 1;
+        let settings = self.image.settings();
+        word(
+            &derive(
+                &settings.security.secret.0,
+                format!("nonce {} {:?}", settings.incarnation, self.kept.nonce).as_bytes(),
+            ),
+            WORD_LEN,
+        )
+    }
+}

@@ -1,0 +1,288 @@
+//! Logins, rules and quotas on several shards, whose messages a seed orders. What Kafka answers to each API is compared by
+//! node/tests/clients/test_rights.py.
+#![expect(clippy::unwrap_used, reason = "a mistake of a test ends the test")]
+
+use broker::access::Rights;
+use broker::controller::random::Random;
+use broker::settings::SecuritySettings;
+use broker::testing::{self as calls, Call, Outcome, World};
+use broker::{BrokerSettings, ConnId, Control};
+use protocol::client::{Answer, Api, InFlight};
+use protocol::messages::alter_client_quotas::{EntityData, EntryData, OpData};
+use protocol::messages::create_acls::AclCreation;
+use protocol::messages::create_topics::CreatableTopic;
+use protocol::messages::delete_acls::DeleteAclsFilter;
+use protocol::messages::keys::VERSIONS;
+use protocol::messages::*;
+use protocol::{ApiKey, ErrorCode, Uuid};
+use security::acl::{Operation, Pattern, Permission, Resource};
+use security::{Keys, ListenerSecurity, Protocol};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+const SESSION_MS: u64 = 5_000;
+
+fn world(seed: u64) -> World {
+    let users =
+        r#"org.apache.kafka.common.security.plain.PlainLoginModule required user_admin="admin" user_alice="alice";"#;
+    let statics = BTreeMap::from(
+        [
+            ("sasl.enabled.mechanisms", "PLAIN"),
+            ("listener.name.plaintext.plain.sasl.jaas.config", users),
+            ("connections.max.reauth.ms", &SESSION_MS.to_string()),
+            ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+            ("super.users", "User:admin"),
+        ]
+        .map(|(key, value)| (key.to_owned(), value.to_owned())),
+    );
+    let listener = ListenerSecurity::read(
+        Keys::of_listener(&statics, "PLAINTEXT"),
+        Protocol::SaslPlaintext,
+        false,
+        None,
+        &mut Vec::new(),
+    );
+    let mut security = SecuritySettings::new(&statics);
+    security.listeners.insert("PLAINTEXT".to_owned(), Arc::new(listener.unwrap()));
+    let mut world = World::with(3, seed, BrokerSettings { security, ..BrokerSettings::default() });
+    world.restart_from_metadata(3);
+    world
+}
+
+fn frame<Q: Api>(request: &Q) -> Vec<u8> {
+    Call::new(Q::KEY, Q::VERSIONS.max).frame(|w, version| request.encode(w, version))
+}
+
+fn ask<Q: Api>(world: &mut World, conn: ConnId, request: &Q) -> Answer<Q> {
+    let Outcome::Reply(answer) = world.ask(conn, frame(request)) else { panic!("{:?} has no answer", Q::KEY) };
+    Answer::new(&InFlight { key: Q::KEY, version: Q::VERSIONS.max, correlation_id: 77 }, answer).unwrap()
+}
+
+fn proof(user: &str) -> SaslAuthenticateRequest<'static> {
+    SaslAuthenticateRequest { auth_bytes: format!("\0{user}\0{user}").into_bytes().into() }
+}
+
+fn log_in(world: &mut World, conn: ConnId, user: &str) -> ConnId {
+    assert_eq!(ask(world, conn, &SaslHandshakeRequest { mechanism: "PLAIN".into() }).read().error_code, 0);
+    assert_eq!(ask(world, conn, &proof(user)).read().session_lifetime_ms, SESSION_MS as i64);
+    conn
+}
+
+fn session(world: &mut World, shard: usize, user: &str) -> ConnId {
+    let conn = world.connect(shard);
+    log_in(world, conn, user)
+}
+
+fn create(world: &mut World, conn: ConnId, name: &str, num_partitions: i32) -> (i16, i32) {
+    let topics =
+        vec![CreatableTopic { name: name.into(), num_partitions, replication_factor: 1, ..Default::default() }];
+    let answer = ask(world, conn, &CreateTopicsRequest { topics, ..Default::default() });
+    (answer.read().topics[0].error_code, answer.read().throttle_time_ms)
+}
+
+fn has_ended(world: &mut World, conn: ConnId) -> bool {
+    world.advance(0);
+    world.controls.iter().any(|(to, control)| *to == conn && matches!(control, Control::End(_)))
+}
+
+#[test]
+fn nothing_is_served_after_a_session_has_ended_or_a_rule_was_withdrawn() {
+    let mut seen = BTreeMap::new();
+    for seed in 0..20 {
+        let (mut world, mut random) = (world(seed), Random::new(seed));
+        let mut draw = |below: u128| (random.draw() % below) as usize;
+        let admin = session(&mut world, 0, "admin");
+        create(&mut world, admin, "t", 3);
+        let (mut is_allowed, mut sessions) = (false, Vec::new());
+        for _ in 0..60 {
+            let (resource, pattern, operation) =
+                (Resource::Topic as i8, Pattern::Literal as i8, Operation::Write as i8);
+            match draw(8) {
+                0 => sessions.push((session(&mut world, draw(3), "alice"), world.now.mono_ms)),
+                1 => world.advance(draw(3_000) as u64),
+                2 if draw(4) == 0 => {
+                    world.restart_from_metadata(3);
+                    world.controls.clear();
+                    sessions.clear();
+                }
+                2 | 3 => {
+                    let (admin, permission_type) = (session(&mut world, draw(3), "admin"), Permission::Allow as i8);
+                    let rule = AclCreation {
+                        resource_type: resource,
+                        resource_name: "t".into(),
+                        resource_pattern_type: pattern,
+                        principal: "User:alice".into(),
+                        host: "*".into(),
+                        operation,
+                        permission_type,
+                    };
+                    let all = DeleteAclsFilter {
+                        resource_type_filter: resource,
+                        resource_name_filter: None,
+                        pattern_type_filter: pattern,
+                        principal_filter: None,
+                        host_filter: None,
+                        operation,
+                        permission_type,
+                    };
+                    is_allowed = !is_allowed;
+                    let request = if is_allowed {
+                        frame(&CreateAclsRequest { creations: vec![rule] })
+                    } else {
+                        frame(&DeleteAclsRequest { filters: vec![all] })
+                    };
+                    // No further than the answer: what is still under way then must not matter.
+                    let seq = world.send(admin, request);
+                    world.run_until_answered(admin, seq);
+                }
+                _ if sessions.is_empty() => {}
+                _ => {
+                    let (conn, since_ms) = sessions[draw(sessions.len() as u128)];
+                    let seq = world.send(
+                        conn,
+                        calls::produce_frame(9, 1, &[("t", Uuid::ZERO, draw(3) as i32, &calls::records(1, &["v"]))]),
+                    );
+                    world.run();
+                    let code = world.outcome(conn, seq).map(|outcome| calls::produced(outcome, 9)[0].code);
+                    let expect = if is_allowed { ErrorCode::None } else { ErrorCode::TopicAuthorizationFailed };
+                    assert_eq!(code, (world.now.mono_ms < since_ms + SESSION_MS).then_some(expect), "seed {seed}");
+                    assert_eq!(has_ended(&mut world, conn), code.is_none(), "seed {seed}");
+                    *seen.entry(code.map(ErrorCode::code)).or_insert(0) += 1;
+                }
+            }
+        }
+    }
+    assert!(seen.len() == 3 && seen.values().all(|count| *count > 10), "{seen:?}");
+}
+
+#[test]
+fn before_a_login_only_its_own_requests_are_answered_and_not_for_long() {
+    let mut world = world(1);
+    for row in VERSIONS
+        .iter()
+        .filter(|it| ![ApiKey::ApiVersions, ApiKey::SaslHandshake, ApiKey::SaslAuthenticate].contains(&it.key))
+    {
+        let conn = world.connect(1);
+        let seq = world.send(conn, [Call::new(row.key, row.min).frame(|_, _| Ok(())), vec![0; 64]].concat());
+        assert!(has_ended(&mut world, conn) && world.outcome(conn, seq).is_none(), "{:?}", row.key);
+    }
+    let silent = world.connect(0);
+    world.advance(broker::limits::LOGIN_MS - 1);
+    assert!(!has_ended(&mut world, silent));
+    world.advance(1);
+    assert!(has_ended(&mut world, silent));
+}
+
+#[test]
+fn a_second_login_is_the_same_users() {
+    let mut world = world(1);
+    let conn = session(&mut world, 0, "alice");
+    world.advance(SESSION_MS + 1);
+    log_in(&mut world, conn, "alice");
+    let again = SaslHandshakeRequest { mechanism: "PLAIN".into() };
+    assert_eq!(
+        ask(&mut world, conn, &again).read().error_code,
+        ErrorCode::IllegalSaslState.code(),
+        "not twice in a second"
+    );
+    world.advance(1_000);
+    ask(&mut world, conn, &again);
+    let seq = world.send(conn, frame(&proof("admin")));
+    world.advance(99);
+    assert!(world.outcome(conn, seq).is_none());
+    world.advance(1);
+    let Some(Outcome::Reply(answer)) = world.outcome(conn, seq) else { panic!("it is told") };
+    assert!(String::from_utf8_lossy(answer).contains("from User.alice: User.admin") && has_ended(&mut world, conn));
+}
+
+fn set_quota(world: &mut World, entity: &[(&str, Option<&str>)], key: &str, value: f64) {
+    let admin = session(world, 0, "admin");
+    let entity =
+        entity.iter().map(|(kind, name)| EntityData { entity_type: (*kind).into(), entity_name: name.map(Into::into) });
+    let entries =
+        vec![EntryData { entity: entity.collect(), ops: vec![OpData { key: key.into(), value, remove: false }] }];
+    assert_eq!(
+        ask(world, admin, &AlterClientQuotasRequest { entries, validate_only: false }).read().entries[0].error_code,
+        0
+    );
+}
+
+#[test]
+fn the_most_specific_quota_counts_for_all_shards_together() {
+    let mut world = world(1);
+    let request = calls::produce_frame(13, 1, &[("", Uuid([1; 16]), 0, &[0; 50_000])]);
+    let (admin, test, user, client) =
+        (("user", Some("admin")), ("client-id", Some("test")), ("user", None), ("client-id", None));
+    let entities: [&[_]; 8] =
+        [&[client], &[test], &[user], &[user, client], &[user, test], &[admin], &[admin, client], &[admin, test]];
+    for (rate, entity) in (1_000..).step_by(100).zip(entities) {
+        set_quota(&mut world, entity, "producer_byte_rate", f64::from(rate));
+        for shard in 0..3 {
+            let conn = session(&mut world, shard, "admin");
+            let Outcome::Reply(answer) = world.ask(conn, request.clone()) else { panic!("it is answered") };
+            let answer = Answer::<ProduceRequest<'_>>::new(
+                &InFlight { key: ApiKey::Produce, version: 13, correlation_id: 77 },
+                answer,
+            )
+            .unwrap();
+            let expect_ms = (shard + 1) as i32 * request.len() as i32 * 1_000 / rate - 10_000;
+            assert!((answer.read().throttle_time_ms - expect_ms).abs() <= 1, "{entity:?}");
+            assert_eq!(world.controls.last(), Some(&(conn, Control::Mute(true))));
+        }
+    }
+    world.controls.clear();
+    world.advance(200_000);
+    assert_eq!(world.controls.iter().filter(|(_, control)| *control == Control::Mute(false)).count(), 24);
+}
+
+#[test]
+fn time_partitions_and_connections_have_quotas_too() {
+    let mut world = world(1);
+    set_quota(&mut world, &[("user", None)], "controller_mutation_rate", 1.0);
+    set_quota(&mut world, &[("user", None)], "request_percentage", 1.0);
+    let conn = session(&mut world, 1, "admin");
+    assert_eq!([create(&mut world, conn, "a", 13), create(&mut world, conn, "b", 1)], [(0, 0), (89, 2_000)]);
+    world.advance(2_000);
+    assert_eq!(create(&mut world, conn, "b", 1), (0, 0));
+    world.brokers[1].spent(conn, 103_000_000);
+    assert_eq!(ask(&mut world, conn, &MetadataRequest::default()).read().throttle_time_ms, 300);
+
+    set_quota(&mut world, &[("ip", None)], "connection_creation_rate", 1.0);
+    let conns: Vec<ConnId> = (0..15).map(|n| world.connect(n % 3)).collect();
+    world.advance(1_000);
+    assert_eq!(conns.into_iter().filter(|conn| has_ended(&mut world, *conn)).count(), 4);
+}
+
+#[test]
+fn the_page_of_rights_is_the_table() {
+    let mut page = "# What each request needs\n\nThe rights that [access rules](security.md#access-rules) have to give, from the table that the broker decides by.\n\n\
+                    | request | cluster | topic | group | transactional id | also |\n|---|---|---|---|---|---|\n"
+        .to_owned();
+    let mut world = World::new(1, 1);
+    let conn = world.connect(0);
+    for served in ask(
+        &mut world,
+        conn,
+        &ApiVersionsRequest { client_software_name: "a".into(), client_software_version: "1".into() },
+    )
+    .read()
+    .api_keys
+    {
+        let key = ApiKey::try_from(served.api_key).unwrap();
+        let Rights { cluster, instead, topic, group, transactional_id, also } = Rights::of(key);
+        let any = |all: &[Operation]| Vec::from_iter(all.iter().map(|it| it.name())).join(" or ");
+        let or_cluster = if cluster.is_empty() && !instead.is_empty() {
+            format!(", or {} on the cluster", any(instead))
+        } else {
+            String::new()
+        };
+        let [topic, group, id] = [topic, group, transactional_id].map(|it| any(it.as_slice()));
+        page += &format!("| {} | {} | {topic}{or_cluster} | {group} | {id} | {also} |\n", key.name(), any(cluster));
+    }
+    page += "\nWhat only nodes ask each other needs CLUSTER_ACTION on the cluster.\n";
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/security-rights.md");
+    if std::env::var_os("RINGLOG_WRITE_DOCS").is_some() {
+        std::fs::write(path, &page).unwrap();
+    }
+    assert!(std::fs::read_to_string(path).unwrap() == page, "run this test with RINGLOG_WRITE_DOCS=1");
+}

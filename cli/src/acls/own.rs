@@ -1,0 +1,201 @@
+//! `ringlog acls`: `allow alice consumer --topic orders --group billing`.
+
+use super::rules::{self, ALL, ResourceArgs};
+use crate::client::{Client, Error, Topics};
+use crate::failure::{Failure, Outcome};
+use crate::io::Io;
+use crate::options::{ClusterArgs, Output, print_json};
+use crate::progress::counted;
+use crate::table::Table;
+use clap::{Args, Subcommand};
+use protocol::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use security::acl::{Acl, Filter, Operation, Pattern, Permission, Resource};
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+/// `ringlog acls`.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = crate::exit::EXIT_CODES)]
+pub struct AclsArgs {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum Action {
+    /// Print all rules, or those that count for a user or for some resources.
+    List {
+        #[command(flatten)]
+        brokers: ClusterArgs,
+        /// Whose rules, with those for everybody.
+        #[arg(value_parser = principal)]
+        user: Option<String>,
+        #[command(flatten)]
+        resources: ResourceArgs,
+        /// How to print it.
+        #[arg(short, long, value_enum, default_value_t)]
+        output: Output,
+    },
+    /// Let a user do something.
+    Allow(RuleArgs),
+    /// Keep a user from doing something, whatever another rule allows.
+    Deny(RuleArgs),
+    /// Remove the rules that `allow` or `deny` makes of the same words.
+    Remove(RuleArgs),
+}
+
+#[derive(Clone, Debug, Args)]
+struct RuleArgs {
+    #[command(flatten)]
+    brokers: ClusterArgs,
+    /// A name, User:NAME, or '*' for everybody.
+    #[arg(value_parser = principal)]
+    user: String,
+    /// producer, consumer, all, or some of read, write, create, delete, alter, describe, describe-configs, alter-configs, …
+    #[arg(value_name = "OPERATION,…", value_delimiter = ',', num_args = 1, required = true)]
+    operations: Vec<String>,
+    #[command(flatten)]
+    resources: ResourceArgs,
+    /// The names are beginnings of names.
+    #[arg(long)]
+    prefixed: bool,
+    /// Only for clients at this address.
+    #[arg(long, value_name = "ADDRESS")]
+    host: Option<IpAddr>,
+}
+
+fn principal(text: &str) -> Result<String, std::convert::Infallible> {
+    Ok(format!("User:{}", text.strip_prefix("User:").unwrap_or(text)))
+}
+
+/// Does what was asked.
+pub fn run(args: &AclsArgs, io: &mut Io<'_>) -> Outcome {
+    match &args.action {
+        Action::List { brokers, user, resources, output } => {
+            let mut all = rules::list(&mut brokers.connect(io)?, ALL)?;
+            let named = resources.named();
+            all.retain(|acl| {
+                named.is_empty() || named.iter().any(|(resource, name)| counting_for(*resource, name).matches(acl))
+            });
+            all.retain(|acl| {
+                user.as_deref().is_none_or(|user| [user, security::acl::EVERYBODY].contains(&&*acl.principal))
+            });
+            print(&all, *output, io)
+        }
+        Action::Allow(args) => add(args, Permission::Allow, io),
+        Action::Deny(args) => add(args, Permission::Deny, io),
+        Action::Remove(args) => {
+            let unwanted = args.rules(Permission::Any)?;
+            match rules::remove(&mut args.brokers.connect(io)?, unwanted.iter().map(rules::exactly))? {
+                0 => Err(Failure::not_found("there is no such rule").hint("ringlog acls list prints them")),
+                count => Ok(writeln!(io.out, "Removed {}.", counted(count as u64, "rule"))?),
+            }
+        }
+    }
+}
+
+fn counting_for(resource: Resource, name: &str) -> Filter<'_> {
+    Filter { resource, name: Some(name), pattern: Pattern::Match, ..ALL }
+}
+
+impl RuleArgs {
+    fn rules(&self, permission: Permission) -> Result<Vec<Acl>, Failure> {
+        let mut all = BTreeSet::new();
+        for (resource, name) in self.resources.named() {
+            let mut operations: Vec<Operation> = Vec::new();
+            for word in &self.operations {
+                match word.as_str() {
+                    "producer" => operations.extend(rules::of_producer(resource)),
+                    "consumer" => operations.extend(rules::of_consumer(resource)),
+                    word => operations.push(
+                        rules::operation(word)
+                            .map_err(|why| Failure::usage(format!("{word}: {why}, producer or consumer")))?,
+                    ),
+                }
+            }
+            operations
+                .first()
+                .ok_or_else(|| Failure::usage(format!("{} says nothing of a {resource}", self.operations.join(","))))?;
+            let pattern =
+                if self.prefixed && resource != Resource::Cluster { Pattern::Prefixed } else { Pattern::Literal };
+            for operation in operations {
+                rules::check_operation(resource, operation)?;
+                let host = self.host.map_or_else(|| "*".to_owned(), |host| host.to_string());
+                all.insert(Acl {
+                    resource,
+                    name: name.to_owned(),
+                    pattern,
+                    principal: self.user.clone(),
+                    host,
+                    operation,
+                    permission,
+                });
+            }
+        }
+        all.first().ok_or_else(|| {
+            Failure::usage("a resource is missing").hint("add --topic NAME, --group NAME, --cluster, …")
+        })?;
+        Ok(all.into_iter().collect())
+    }
+}
+
+fn add(args: &RuleArgs, permission: Permission, io: &mut Io<'_>) -> Outcome {
+    let (wanted, mut client) = (args.rules(permission)?, args.brokers.connect(io)?);
+    let known = rules::list(&mut client, ALL)?;
+    let is_open = is_open_without_rules(&mut client).unwrap_or(false);
+    rules::add(&mut client, &wanted)?;
+    for (resource, name) in args.resources.named() {
+        if is_open && !known.iter().any(|acl| counting_for(resource, name).matches(acl)) {
+            io.notice(format!("this is the first rule on {resource} {name}: all others who used it by allow.everyone.if.no.acl.found lose it"));
+        } else if name.len() > 1 && name.contains('*') {
+            io.notice(format!("the * in {name} stands for itself; --prefixed takes the beginning of names"));
+        }
+    }
+    print(&wanted, Output::Table, io)
+}
+
+fn is_open_without_rules(client: &mut Client) -> Result<bool, Error> {
+    const BROKER: i8 = 4;
+    let id = client.metadata(Topics::None)?.controller;
+    let configuration_keys = Some(vec!["allow.everyone.if.no.acl.found".into()]);
+    let resources = vec![DescribeConfigsResource {
+        resource_type: BROKER,
+        resource_name: id.to_string().into(),
+        configuration_keys,
+    }];
+    let answer = client.broker(id, &DescribeConfigsRequest { resources, ..Default::default() })?;
+    Ok(answer
+        .read()
+        .results
+        .iter()
+        .flat_map(|it| &it.configs)
+        .any(|it| it.value.as_deref().is_some_and(|it| it.eq_ignore_ascii_case("true"))))
+}
+
+fn print(rules: &[Acl], output: Output, io: &mut Io<'_>) -> Outcome {
+    const HEADS: [&str; 7] = ["PERMISSION", "PRINCIPAL", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST"];
+    let rows = rules.iter().map(|it| {
+        [
+            it.permission.name(),
+            &it.principal,
+            it.operation.name(),
+            it.resource.name(),
+            &it.name,
+            it.pattern.name(),
+            &it.host,
+        ]
+        .map(str::to_owned)
+    });
+    if output == Output::Json {
+        let object =
+            |row: [String; 7]| HEADS.map(str::to_ascii_lowercase).into_iter().zip(row).collect::<serde_json::Value>();
+        return print_json(
+            io,
+            &json!({ "schema": "ringlog.acls.list/1", "acls": rows.map(object).collect::<Vec<_>>() }),
+        );
+    }
+    let mut table = Table::new(&HEADS);
+    rows.for_each(|row| table.row(row.into()));
+    Ok(table.print(io.out)?)
+}

@@ -1,0 +1,70 @@
+//! `cluster start --secure`: an authority, a certificate for the nodes, and a first user.
+//!
+//! ```text
+//! DIR/ca.pem              the authority's certificate; its key is kept nowhere
+//! DIR/nodes.pem           key and certificate of all nodes
+//! DIR/client.properties   what a client needs to come in as `admin`
+//! ```
+
+use super::at;
+use crate::first_users::{self, User};
+use crate::identity::replace_with_mode;
+use cli::failure::Failure;
+use security::tls::authority::Authority;
+use std::path::Path;
+
+pub(super) const CLIENT: &str = "client.properties";
+const MECHANISM: &str = "SCRAM-SHA-512";
+
+/// What the nodes are given.
+pub(super) struct Secured {
+    /// For their files.
+    pub(super) settings: Vec<(&'static str, String)>,
+    pub(super) users: Vec<User>,
+}
+
+/// Writes the files for a cluster whose brokers are reached at `host`.
+pub(super) fn make(dir: &Path, pem: &Path, host: &str) -> Result<Secured, Failure> {
+    let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let hosts = ["localhost", "127.0.0.1", "::1", host, machine.trim()].into_iter().filter(|host| !host.is_empty());
+    let authority = Authority::new("Ringlog local authority").map_err(at(dir))?;
+    let own = authority.issue("node", &hosts.map(str::to_owned).collect::<Vec<_>>()).map_err(at(dir))?;
+    let [admin, node] = [(); 2].map(|()| security::word(&security::random::<24>(), 24));
+    let login = |name: &str, password: &str| {
+        format!(
+            "org.apache.kafka.common.security.scram.ScramLoginModule required username=\"{name}\" password=\"{password}\";"
+        )
+    };
+    let ca = dir.join("ca.pem");
+    let trusted = ca.to_string_lossy().into_owned();
+    let client = format!(
+        "security.protocol=SASL_SSL\nsasl.mechanism={MECHANISM}\nsasl.jaas.config={}\nssl.truststore.type=PEM\nssl.truststore.location={}\n",
+        login("admin", &admin),
+        trusted.replace('\\', "\\\\")
+    );
+    for (path, text, mode) in
+        [(&*ca, &authority.certificate, 0o644), (pem, &own, 0o600), (&dir.join(CLIENT), &client, 0o600)]
+    {
+        replace_with_mode(path, text.as_bytes(), mode).map_err(at(path))?;
+    }
+    let user =
+        |(name, password): (&str, &str)| first_users::parse(&format!("{MECHANISM}=[name={name},password={password}]"));
+    let users =
+        [("admin", &*admin), ("node", &node)].into_iter().map(user).collect::<Result<_, _>>().map_err(at(dir))?;
+    let settings = [
+        ("listener.security.protocol.map", "SASL_SSL:SASL_SSL,CONTROLLER:SSL"),
+        ("inter.broker.listener.name", "SASL_SSL"),
+        ("ssl.keystore.type", "PEM"),
+        ("ssl.keystore.location", &pem.to_string_lossy()),
+        ("ssl.truststore.type", "PEM"),
+        ("ssl.truststore.location", &trusted),
+        ("listener.name.controller.ssl.client.auth", "required"),
+        ("sasl.enabled.mechanisms", MECHANISM),
+        ("sasl.mechanism.inter.broker.protocol", MECHANISM),
+        ("listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config", &login("node", &node)),
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("super.users", "User:admin;User:node;User:CN=node"),
+    ]
+    .map(|(key, value)| (key, value.to_owned()));
+    Ok(Secured { settings: settings.into(), users })
+}

@@ -1,0 +1,158 @@
+//! What the `ssl.*` and `sasl.*` keys come to over TCP: for each listener, and for this node as a client of the others. QUIC's are
+//! [`tls`](super::tls)'.
+
+use super::listeners::{self, Listener};
+use super::{ConfigError, Gathered, Notice};
+use broker::config::Values;
+use broker::settings::{ClusterSettings, SecuritySettings};
+use security::acl::ANONYMOUS;
+use security::client::Protection;
+use security::listener::Certificates;
+use security::sasl::Mechanism;
+use security::sasl::client::Credentials;
+use security::tls::Stores;
+use security::tls::config::{Acceptor, Connector};
+use security::{Keys, ListenerSecurity, SettingError};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+const SUPER_USERS: &str = "super.users";
+const AUTHORIZER: &str = "authorizer.class.name";
+
+/// See the module.
+#[derive(Clone, Debug, Default)]
+pub struct Security {
+    /// By name.
+    pub listeners: BTreeMap<String, Arc<ListenerSecurity>>,
+    /// Those that have TLS over TCP.
+    pub certified: Vec<Certified>,
+    /// What this node shows to other brokers.
+    pub to_brokers: Protection,
+    /// What it shows to controllers.
+    pub to_controllers: Protection,
+}
+
+/// TLS of one listener.
+#[derive(Clone, Debug)]
+pub struct Certified {
+    /// The listener's.
+    pub name: String,
+    /// What its settings name.
+    pub stores: Stores,
+    /// What its clients show.
+    pub certificates: Certificates,
+    /// Where this node listens there.
+    pub acceptor: Option<Acceptor>,
+    /// Where it reaches other nodes there.
+    pub connector: Option<Connector>,
+}
+
+impl Security {
+    /// How the listener of that name shakes hands over TCP.
+    pub fn acceptor(&self, name: &str) -> Option<Acceptor> {
+        self.certified.iter().find(|it| it.name == name)?.acceptor.clone()
+    }
+
+    /// Tells the broker.
+    pub fn fill(&self, settings: &mut SecuritySettings) {
+        settings.listeners.clone_from(&self.listeners);
+        (settings.broker_login, settings.controller_login) =
+            (self.to_brokers.login.clone(), self.to_controllers.login.clone());
+        settings.node_user = self.to_controllers.login.as_ref().and_then(|login| login.as_user());
+    }
+}
+
+/// Reads all of it. `jaas` is the file that the JVM would have been given.
+pub(super) fn plan(
+    from: &Gathered,
+    cluster: Option<&ClusterSettings>,
+    served: &[Listener],
+    jaas: Option<&Path>,
+    notices: &mut Vec<Notice>,
+) -> Result<Security, ConfigError> {
+    let values: Values = from.settings.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect();
+    let (mut security, mut warnings) = (Security::default(), Vec::new());
+    let controllers = cluster.map(|it| (it.controller_listener_name.as_str(), it.controller.is_some()));
+    for (name, listens) in served.iter().map(|it| (it.name.as_str(), true)).chain(controllers) {
+        let (keys, protocol) = (Keys::of_listener(&values, name), listeners::protocol(from, name)?);
+        let is_of_controllers = controllers.is_some_and(|(own, _)| own == name);
+        let mechanism = match cluster {
+            _ if is_of_controllers => Some("sasl.mechanism.controller.protocol"),
+            Some(cluster) if cluster.inter_broker_listener_name == name => Some("sasl.mechanism.inter.broker.protocol"),
+            _ => None,
+        };
+        let read_jaas = |path: &Path| {
+            let unreadable =
+                |error| ConfigError::Read { path: path.to_owned(), error, hint: "KAFKA_OPTS names it".to_owned() };
+            std::fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).map_err(unreadable)
+        };
+        let jaas = jaas.filter(|_| protocol.has_sasl()).map(read_jaas).transpose()?;
+        let mut read = || -> Result<(), SettingError> {
+            let has_tls = protocol.has_tls() || (from.transports.quic && !is_of_controllers);
+            let listener = match listens {
+                true => ListenerSecurity::read(keys, protocol, has_tls, jaas.as_deref(), &mut warnings)?,
+                false => ListenerSecurity { protocol, ..ListenerSecurity::default() },
+            };
+            let mut shown = Protection::default();
+            if protocol.has_tls() && from.transports.tcp {
+                let (stores, certificates) = (Stores::of(keys)?, listener.certificates);
+                let acceptor =
+                    listens.then(|| Acceptor::read(keys, &stores, certificates, &mut warnings)).transpose()?;
+                shown.tls = mechanism.map(|_| Connector::with(keys, &stores)).transpose()?;
+                warnings.extend(mechanism.filter(|_| listens).and_then(|_| stores.check_mutual(keys).err()));
+                security.certified.push(Certified {
+                    name: name.to_owned(),
+                    stores,
+                    certificates,
+                    acceptor,
+                    connector: shown.tls.clone(),
+                });
+            } else if !has_tls && listener.offers.iter().any(|it| !matches!(it.mechanism(), Mechanism::Scram(_))) {
+                warnings.push(keys.error(
+                    "sasl.enabled.mechanisms",
+                    format!("{name} has no TLS, so whoever listens in learns passwords and tokens"),
+                ));
+            }
+            if let Some(key) = mechanism {
+                shown.login = protocol
+                    .has_sasl()
+                    .then(|| Credentials::of_node(keys, key, jaas.as_deref()))
+                    .transpose()?
+                    .map(Arc::new);
+                *if is_of_controllers { &mut security.to_controllers } else { &mut security.to_brokers } = shown;
+            }
+            security.listeners.insert(name.to_owned(), Arc::new(listener));
+            Ok(())
+        };
+        read().map_err(|SettingError { key, why }| from.unfit(&key, why))?;
+    }
+    warnings.dedup();
+    notices.extend(warnings.into_iter().map(|SettingError { key, why }| from.warning(&key, why)));
+    warn_of_access(from, &SecuritySettings::new(&values), &security, notices);
+    Ok(security)
+}
+
+/// Of rules that do not do what their operator thinks.
+fn warn_of_access(from: &Gathered, settings: &SecuritySettings, security: &Security, notices: &mut Vec<Notice>) {
+    let Some(authorizer) = &settings.authorizer else { return };
+    let mut warn = |key, text: String| notices.push(from.warning(key, text));
+    let open = security.listeners.iter().filter(|(_, listener)| !listener.has_login()).map(|(name, _)| name.as_str());
+    let open = open.collect::<Vec<_>>().join(", ");
+    if authorizer.super_users.contains(ANONYMOUS) && !open.is_empty() {
+        warn(
+            SUPER_USERS,
+            format!("whoever reaches {open} is {ANONYMOUS} and may do everything, whatever the rules say"),
+        );
+    }
+    for user in &authorizer.super_users {
+        if !user.starts_with("User:") || user.matches("User:").count() > 1 {
+            warn(SUPER_USERS, format!("no client is `{user}`; expected User:NAME;User:NAME"));
+        } else if user.contains("=") && user.contains(", ") && !user.contains("\\, ") {
+            warn(SUPER_USERS, format!("no client is `{user}`: a subject has no blank behind its commas"));
+        }
+    }
+    if from.value(AUTHORIZER).is_some_and(|class| class.starts_with("kafka.")) {
+        warn(AUTHORIZER, "rules that were kept in ZooKeeper are not here; add them with kafka-acls".to_owned());
+    }
+}

@@ -1,0 +1,96 @@
+//! Values that stand elsewhere: `${file:PATH:KEY}`, `${dir:PATH:FILE}` and `${env:NAME}` by `config.providers` (KIP-297), and the files of
+//! secrets that Kafka's images know. They are read once, at the start, and never for a value that a client sets.
+
+use super::{ConfigError, Gathered, properties};
+use std::fs;
+use std::path::Path;
+
+const PROVIDERS: &str = "config.providers";
+const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
+/// Where the images look for the files that their variables name.
+const SECRETS: &str = "/etc/kafka/secrets";
+
+/// Puts the values in. What cannot be found stops the start: in Kafka the text would stay, and become the password.
+pub(super) fn resolve(from: &mut Gathered) -> Result<(), ConfigError> {
+    let keys: Vec<String> = from.settings.keys().filter(|_| from.is_set(PROVIDERS)).cloned().collect();
+    for key in keys {
+        let (mut rest, mut value) = (from.value(&key).unwrap_or_default(), String::new());
+        while let Some((before, behind)) = rest.split_once("${")
+            && let Some((inner, behind)) = behind.split_once('}')
+        {
+            value += before;
+            match inner.split_once(':') {
+                Some((provider, what)) => {
+                    value += &look_up(from, provider, what).map_err(|why| from.unfit(&key, why))?
+                }
+                None => value += &format!("${{{inner}}}"),
+            }
+            rest = behind;
+        }
+        value += rest;
+        from.settings.entry(key).and_modify(|(old, _)| *old = value);
+    }
+    Ok(())
+}
+
+fn look_up(from: &Gathered, provider: &str, what: &str) -> Result<String, String> {
+    let own = |key: &str| from.value(&format!("{PROVIDERS}.{provider}.{key}"));
+    let is_listed = from.value(PROVIDERS).unwrap_or_default().split(',').any(|name| name.trim() == provider);
+    let class = own("class")
+        .filter(|_| is_listed)
+        .ok_or_else(|| format!("`{provider}` is not in {PROVIDERS}, or has no {PROVIDERS}.{provider}.class"))?;
+    let (path, key) = what.split_once(':').unwrap_or(("", what));
+    let read = |path: &Path| {
+        let real = path.canonicalize().map_err(|error| format!("{}: {error}", path.display()))?;
+        let is_below =
+            |allowed: &str| Path::new(allowed.trim()).canonicalize().is_ok_and(|allowed| real.starts_with(allowed));
+        match own("param.allowed.paths") {
+            Some(allowed) if !allowed.split(',').any(is_below) => {
+                Err(format!("{} is not among the provider's allowed.paths", path.display()))
+            }
+            _ => fs::read(&real).map_err(|error| format!("{}: {error}", path.display())),
+        }
+    };
+    match class.strip_prefix(PACKAGE) {
+        Some("FileConfigProvider") => {
+            let entries = properties::parse(&read(Path::new(path))?)
+                .map_err(|error| format!("{path}:{}: it is no file of properties", error.line))?;
+            entries
+                .into_iter()
+                .rfind(|entry| entry.key == key)
+                .map(|entry| entry.value)
+                .ok_or_else(|| format!("{path} has no {key}"))
+        }
+        // Whoever writes a secret with `echo` leaves the end of a line behind it.
+        Some("DirectoryConfigProvider") => {
+            Ok(String::from_utf8_lossy(&read(&Path::new(path).join(key))?).trim_end().to_owned())
+        }
+        Some("EnvVarConfigProvider") => {
+            let allowed = regex::Regex::new(&format!("^(?:{})$", own("param.allowlist.pattern").unwrap_or(".*")));
+            match allowed.map_err(|_| "the provider's allowlist.pattern is no regular expression")?.is_match(key) {
+                true => std::env::var(key).map_err(|_| format!("the variable {key} is not set")),
+                false => Err(format!("{key} does not match the provider's allowlist.pattern")),
+            }
+        }
+        _ => Err(format!(
+            "{class} cannot run here; there are FileConfigProvider, DirectoryConfigProvider and EnvVarConfigProvider of {PACKAGE}*"
+        )),
+    }
+}
+
+/// `KAFKA_SSL_KEYSTORE_FILENAME`, `KAFKA_SSL_KEY_CREDENTIALS` and their like become the settings that the images make of them.
+pub(super) fn of_images(from: &mut Gathered) -> Result<(), ConfigError> {
+    for store in ["ssl.keystore", "ssl.truststore", "ssl.key"] {
+        if let Some((name, place)) = from.settings.remove(&format!("{store}.filename")) {
+            from.settings.insert(format!("{store}.location"), (format!("{SECRETS}/{name}"), place));
+        }
+        let key = format!("{store}.credentials");
+        if let Some(path) = from.value(&key).map(|name| Path::new(SECRETS).join(name)) {
+            let password =
+                fs::read_to_string(&path).map_err(|error| from.unfit(&key, format!("{}: {error}", path.display())))?;
+            from.settings.insert(format!("{store}.password"), (password.trim_end().to_owned(), from.place(&key)));
+            from.settings.remove(&key);
+        }
+    }
+    Ok(())
+}

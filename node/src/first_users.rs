@@ -1,0 +1,51 @@
+//! The users of `format --add-scram`. They wait in a file of the data folder until the metadata has a user, as Kafka's do in its
+//! bootstrap.checkpoint; then the file goes, so that a user who is deleted never comes back.
+
+use crate::identity;
+use security::sasl::Mechanism;
+use security::sasl::scram::Salted;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+/// A line for each, as `--add-scram` takes it, without the password.
+const FILE: &str = ".ringlog/first-users";
+
+/// A name and its credential.
+pub type User = (String, Salted);
+
+/// Reads `MECHANISM=[name=…,password=…]`. The error does not repeat the text.
+pub fn parse(text: &str) -> Result<User, String> {
+    let (mechanism, rest) = text.split_once('=').unwrap_or_default();
+    let Some(Mechanism::Scram(hash)) = Mechanism::named(mechanism.trim()) else {
+        return Err("expected SCRAM-SHA-256=[name=…,password=…], or the same with SCRAM-SHA-512".to_owned());
+    };
+    let (name, salted) = Salted::parse(hash, rest)?;
+    Ok((name.filter(|name| !name.is_empty() && !name.contains('\n')).ok_or("expected name=… in the brackets")?, salted))
+}
+
+/// Keeps them in a data folder, if there are any.
+pub fn write(data: &Path, users: &[User]) -> io::Result<()> {
+    let line =
+        |(name, salted): &User| format!("{}=[name={name},{}]\n", Mechanism::Scram(salted.hash).name(), salted.words());
+    let path = data.join(FILE);
+    if users.is_empty() {
+        return Ok(());
+    }
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    identity::replace_with_mode(&path, users.iter().map(line).collect::<String>().as_bytes(), 0o600)
+}
+
+/// Those that any of the data folders has.
+pub fn read(dirs: &[PathBuf]) -> io::Result<Vec<User>> {
+    let Some(path) = dirs.iter().map(|dir| dir.join(FILE)).find(|path| path.exists()) else { return Ok(Vec::new()) };
+    let users: Result<Vec<User>, String> = fs::read_to_string(&path)?.lines().map(parse).collect();
+    users.map_err(|why| io::Error::other(format!("{}: {why}; remove it, and format again", path.display())))
+}
+
+/// They are not needed any more.
+pub fn forget(dirs: &[PathBuf]) {
+    for path in dirs.iter().map(|dir| dir.join(FILE)).filter(|path| path.exists()) {
+        fs::remove_file(&path)
+            .unwrap_or_else(|error| tracing::warn!("{} has secrets and cannot be removed: {error}", path.display()));
+    }
+}

@@ -1,0 +1,299 @@
+//! Access control lists: the rules, and what Kafka's StandardAuthorizer decides by them.
+
+#[cfg(test)]
+mod oracle;
+mod words;
+
+pub use words::{Operation, Pattern, Permission, Resource};
+
+use protocol::Uuid;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// The name of the one resource of its type.
+pub const CLUSTER: &str = "kafka-cluster";
+/// As a literal name or a host: every one.
+pub const WILDCARD: &str = "*";
+/// As a principal: every one.
+pub const EVERYBODY: &str = "User:*";
+/// Who has not said who it is.
+pub const ANONYMOUS: &str = "User:ANONYMOUS";
+
+/// One rule.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "the fields are Kafka's")]
+pub struct Acl {
+    pub resource: Resource,
+    pub name: String,
+    pub pattern: Pattern,
+    pub principal: String,
+    pub host: String,
+    pub operation: Operation,
+    pub permission: Permission,
+}
+
+/// Which rules are meant. `None` and `Any` stand for all.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the fields are those of a rule")]
+pub struct Filter<'a> {
+    pub resource: Resource,
+    pub name: Option<&'a str>,
+    pub pattern: Pattern,
+    pub principal: Option<&'a str>,
+    pub host: Option<&'a str>,
+    pub operation: Operation,
+    pub permission: Permission,
+}
+
+/// Who asks.
+#[derive(Clone, Copy, Debug)]
+pub struct Asker<'a> {
+    /// As `User:name`.
+    pub principal: &'a str,
+    /// Where from.
+    pub host: IpAddr,
+}
+
+/// What has decided.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict<'a> {
+    /// `super.users`.
+    SuperUser,
+    /// This rule.
+    Rule(&'a Acl),
+    /// No rule is about the resource, and `allow.everyone.if.no.acl.found` is on.
+    DefaultAllow,
+    /// Nothing allows it.
+    DefaultDeny,
+}
+
+/// The settings of an authorizer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Authorizer {
+    /// `super.users`.
+    pub super_users: BTreeSet<String>,
+    /// `allow.everyone.if.no.acl.found`.
+    pub allows_without_rule: bool,
+}
+
+/// All rules. A decision looks only at those of its resource and its principal, however many others there are.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Acls {
+    by_id: BTreeMap<Uuid, Arc<Acl>>,
+    by_resource: BTreeMap<Resource, Names>,
+}
+
+/// The rules of one type of resource. No map in here has an empty value.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Names {
+    literal: HashMap<String, ByPrincipal>,
+    /// By the length of the prefix.
+    prefixed: BTreeMap<usize, HashMap<String, ByPrincipal>>,
+}
+
+type ByPrincipal = BTreeMap<String, Vec<Arc<Acl>>>;
+
+impl Acl {
+    /// Its resource, as Kafka prints it.
+    pub fn pattern_text(&self) -> String {
+        format!("ResourcePattern(resourceType={}, name={}, patternType={})", self.resource, self.name, self.pattern)
+    }
+
+    /// The rest of it, as Kafka prints it.
+    pub fn entry_text(&self) -> String {
+        let Acl { principal, host, operation, permission, .. } = self;
+        format!("(principal={principal}, host={host}, operation={operation}, permissionType={permission})")
+    }
+
+    /// Kafka compares text, so that `::1` never matches there.
+    fn is_from(&self, host: IpAddr) -> bool {
+        self.host == WILDCARD || self.host.parse::<IpAddr>().is_ok_and(|own| own.to_canonical() == host.to_canonical())
+    }
+
+    /// Who may change a thing may look at it; who may not change it may still.
+    fn speaks_of(&self, asked: Operation) -> bool {
+        use Operation::*;
+        let is_implied = matches!(
+            (asked, self.operation),
+            (Describe, Read | Write | Delete | Alter) | (DescribeConfigs, AlterConfigs)
+        );
+        [All, asked].contains(&self.operation) || (is_implied && self.permission == Permission::Allow)
+    }
+
+    fn covers(&self, name: &str) -> bool {
+        match self.pattern {
+            Pattern::Prefixed => name.starts_with(&self.name),
+            _ => [name, WILDCARD].contains(&&*self.name),
+        }
+    }
+}
+
+impl Filter<'_> {
+    /// Whether it means `acl`.
+    pub fn matches(&self, acl: &Acl) -> bool {
+        let is_named = match self.pattern {
+            Pattern::Match => self.name.is_none_or(|name| acl.covers(name)),
+            pattern => [Pattern::Any, acl.pattern].contains(&pattern) && self.name.is_none_or(|name| name == acl.name),
+        };
+        is_named
+            && [Resource::Any, acl.resource].contains(&self.resource)
+            && self.principal.is_none_or(|principal| principal == acl.principal)
+            && self.host.is_none_or(|host| host == acl.host)
+            && [Operation::Any, acl.operation].contains(&self.operation)
+            && [Permission::Any, acl.permission].contains(&self.permission)
+    }
+}
+
+impl Verdict<'_> {
+    /// Whether it may be done.
+    pub fn allows(self) -> bool {
+        match self {
+            Verdict::SuperUser | Verdict::DefaultAllow => true,
+            Verdict::Rule(acl) => acl.permission == Permission::Allow,
+            Verdict::DefaultDeny => false,
+        }
+    }
+}
+
+impl Acls {
+    /// All of them, by id.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (Uuid, &Acl)> {
+        self.by_id.iter().map(|(id, acl)| (*id, &**acl))
+    }
+
+    /// Whether this very rule is there.
+    pub fn contains(&self, acl: &Acl) -> bool {
+        self.about(acl.resource, &acl.name)
+            .filter_map(|all| all.get(&acl.principal))
+            .flatten()
+            .any(|known| **known == *acl)
+    }
+
+    /// Whether a rule has this id.
+    pub fn has_id(&self, id: Uuid) -> bool {
+        self.by_id.contains_key(&id)
+    }
+
+    /// Adds one.
+    pub fn insert(&mut self, id: Uuid, acl: Acl) {
+        self.remove(id);
+        let acl = Arc::new(acl);
+        let names = self.by_resource.entry(acl.resource).or_default().of(&acl);
+        names.entry(acl.name.clone()).or_default().entry(acl.principal.clone()).or_default().push(Arc::clone(&acl));
+        self.by_id.insert(id, acl);
+    }
+
+    /// Removes one, if it is there.
+    pub fn remove(&mut self, id: Uuid) {
+        let Some(acl) = self.by_id.remove(&id) else { return };
+        let of_type = self.by_resource.entry(acl.resource).or_default();
+        let names = of_type.of(&acl);
+        let principals = names.entry(acl.name.clone()).or_default();
+        let rules = principals.entry(acl.principal.clone()).or_default();
+        rules.retain(|other| !Arc::ptr_eq(other, &acl));
+        if rules.is_empty() && principals.remove(&acl.principal).is_some() && principals.is_empty() {
+            names.remove(&acl.name);
+        }
+        of_type.prefixed.retain(|_, names| !names.is_empty());
+        self.by_resource.retain(|_, names| !names.literal.is_empty() || !names.prefixed.is_empty());
+    }
+
+    /// The rules that touch a resource, whoever they are for.
+    fn about<'a>(&'a self, resource: Resource, name: &str) -> impl Iterator<Item = &'a ByPrincipal> {
+        self.by_resource.get(&resource).into_iter().flat_map(move |names| {
+            let prefixed = names.prefixed.range(..=name.len()).filter_map(|(len, names)| names.get(name.get(..*len)?));
+            names.literal.get(name).into_iter().chain(prefixed).chain(names.literal.get(WILDCARD))
+        })
+    }
+}
+
+impl Names {
+    fn of(&mut self, acl: &Acl) -> &mut HashMap<String, ByPrincipal> {
+        if acl.pattern == Pattern::Prefixed {
+            self.prefixed.entry(acl.name.len()).or_default()
+        } else {
+            &mut self.literal
+        }
+    }
+}
+
+impl Authorizer {
+    /// Whether `asker` may do this to that resource. A rule that denies wins over all that allow.
+    pub fn decide<'a>(
+        &self,
+        acls: &'a Acls,
+        asker: Asker<'_>,
+        operation: Operation,
+        resource: Resource,
+        name: &str,
+    ) -> Verdict<'a> {
+        if self.super_users.contains(asker.principal) {
+            return Verdict::SuperUser;
+        }
+        let mut verdict = if self.allows_without_rule { Verdict::DefaultAllow } else { Verdict::DefaultDeny };
+        for rules in acls.about(resource, name) {
+            if verdict == Verdict::DefaultAllow {
+                verdict = Verdict::DefaultDeny;
+            }
+            for acl in [asker.principal, EVERYBODY].into_iter().filter_map(|principal| rules.get(principal)).flatten() {
+                if acl.speaks_of(operation) && acl.is_from(asker.host) {
+                    verdict = Verdict::Rule(acl);
+                    if !verdict.allows() {
+                        return verdict;
+                    }
+                }
+            }
+        }
+        verdict
+    }
+
+    /// Whether there is any name at all for which `asker` may do this.
+    pub fn allows_on_any(&self, acls: &Acls, asker: Asker<'_>, operation: Operation, resource: Resource) -> bool {
+        // Kafka asks about this very name, to learn of super users and of the default.
+        if self.decide(acls, asker, operation, resource, "hardcode").allows() {
+            return true;
+        }
+        let applies = |acl: &&Acl| {
+            acl.resource == resource
+                && [asker.principal, EVERYBODY].contains(&&*acl.principal)
+                && [Operation::All, operation].contains(&acl.operation)
+                && acl.is_from(asker.host)
+        };
+        let (allowing, denying): (Vec<&Acl>, Vec<&Acl>) =
+            acls.iter().map(|(_, acl)| acl).filter(applies).partition(|acl| acl.permission == Permission::Allow);
+        let is_wildcard = |acl: &Acl| acl.pattern == Pattern::Literal && acl.name == WILDCARD;
+        let swallows = |denial: &Acl, allowed: &Acl| match denial.pattern {
+            _ if is_wildcard(denial) || is_wildcard(allowed) => is_wildcard(denial),
+            Pattern::Prefixed => allowed.name.starts_with(&denial.name),
+            _ => allowed.pattern == Pattern::Literal && allowed.name == denial.name,
+        };
+        allowing.iter().any(|allowed| !denying.iter().any(|denial| swallows(denial, allowed)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rule(permission: Permission, pattern: Pattern, name: &str, principal: &str) -> Acl {
+        let (name, principal, host) = (name.to_owned(), principal.to_owned(), WILDCARD.to_owned());
+        Acl { resource: Resource::Topic, name, pattern, principal, host, operation: Operation::Read, permission }
+    }
+
+    #[test]
+    fn a_denial_wins_and_one_rule_ends_the_default_until_it_goes() {
+        let authorizer = Authorizer { allows_without_rule: true, ..Authorizer::default() };
+        let asker = Asker { principal: "User:a", host: [127, 0, 0, 1].into() };
+        let may =
+            |acls: &Acls, operation, name| authorizer.decide(acls, asker, operation, Resource::Topic, name).allows();
+        let mut acls = Acls::default();
+        acls.insert(Uuid([1; 16]), rule(Permission::Allow, Pattern::Literal, "abc", "User:a"));
+        acls.insert(Uuid([2; 16]), rule(Permission::Deny, Pattern::Prefixed, "a", EVERYBODY));
+        acls.insert(Uuid([3; 16]), rule(Permission::Allow, Pattern::Literal, "x", "User:b"));
+        assert_eq!(["abc", "x", "é"].map(|name| may(&acls, Operation::Read, name)), [false, false, true]);
+        assert!(may(&acls, Operation::Describe, "abc"), "who may not read may still look");
+        (1..=3).for_each(|id| acls.remove(Uuid([id; 16])));
+        assert!(acls == Acls::default() && may(&acls, Operation::Read, "x"));
+    }
+}

@@ -1,0 +1,114 @@
+//! What a listener asks of its clients, as far as a broker has to know it. Its certificates are [`tls::config`](crate::tls::config)'s.
+
+use crate::sasl::server::Offer;
+use crate::settings::{Keys, SettingError};
+use crate::tls::MappingRules;
+
+const CLIENT_AUTH: &str = "ssl.client.auth";
+const RULES: &str = "ssl.principal.mapping.rules";
+
+/// Kafka's security protocols, with their numbers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(missing_docs, reason = "they are named as in Kafka's settings")]
+pub enum Protocol {
+    #[default]
+    Plaintext = 0,
+    Ssl = 1,
+    SaslPlaintext = 2,
+    SaslSsl = 3,
+}
+
+impl Protocol {
+    /// Their names, by number.
+    pub const NAMES: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
+
+    /// By its name, in any case.
+    pub fn named(name: &str) -> Option<Protocol> {
+        let all = [Protocol::Plaintext, Protocol::Ssl, Protocol::SaslPlaintext, Protocol::SaslSsl];
+        all.into_iter().find(|it| it.name().eq_ignore_ascii_case(name.trim()))
+    }
+
+    /// Its name.
+    pub fn name(self) -> &'static str {
+        Protocol::NAMES[self as usize]
+    }
+
+    /// Whether it encrypts.
+    pub fn has_tls(self) -> bool {
+        matches!(self, Protocol::Ssl | Protocol::SaslSsl)
+    }
+
+    /// Whether its clients log in.
+    pub fn has_sasl(self) -> bool {
+        matches!(self, Protocol::SaslPlaintext | Protocol::SaslSsl)
+    }
+}
+
+/// Whether clients show a certificate.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Certificates {
+    /// They are not asked.
+    #[default]
+    None,
+    /// They may.
+    Requested,
+    /// They must.
+    Required,
+}
+
+impl Certificates {
+    /// By `ssl.client.auth`. As in Kafka, a listener with SASL heeds only its own form of the key.
+    pub fn read(keys: Keys<'_>, protocol: Protocol) -> Result<Certificates, SettingError> {
+        let is_heeded = !protocol.has_sasl() || keys.name(CLIENT_AUTH) != CLIENT_AUTH;
+        match keys.get(CLIENT_AUTH).filter(|_| is_heeded).unwrap_or("none").to_ascii_lowercase().as_str() {
+            "none" => Ok(Certificates::None),
+            "requested" => Ok(Certificates::Requested),
+            "required" => Ok(Certificates::Required),
+            _ => Err(keys.error(CLIENT_AUTH, "expected required, requested or none")),
+        }
+    }
+}
+
+/// See the module.
+#[derive(Clone, Debug, Default)]
+pub struct ListenerSecurity {
+    /// What it speaks.
+    pub protocol: Protocol,
+    /// What its clients show.
+    pub certificates: Certificates,
+    /// What makes a user of a certificate's subject.
+    pub rules: MappingRules,
+    /// The mechanisms of SASL; at least one if the protocol has that.
+    pub offers: Vec<Offer>,
+}
+
+impl ListenerSecurity {
+    /// Reads a listener's settings; blocks. `has_tls` where its protocol or its transport has. `jaas_file` is the text of the file that
+    /// the JVM would have been given. What is followed in part is added to `warnings`.
+    pub fn read(
+        keys: Keys<'_>,
+        protocol: Protocol,
+        has_tls: bool,
+        jaas_file: Option<&str>,
+        warnings: &mut Vec<SettingError>,
+    ) -> Result<ListenerSecurity, SettingError> {
+        let mut listener = ListenerSecurity { protocol, ..ListenerSecurity::default() };
+        if has_tls {
+            listener.certificates = Certificates::read(keys, protocol)?;
+            listener.rules = keys.get(RULES).unwrap_or("DEFAULT").parse().map_err(|why| keys.error(RULES, why))?;
+        }
+        if has_tls && protocol.has_sasl() && listener.certificates != Certificates::read(keys, Protocol::Ssl)? {
+            let why = format!("as in Kafka, a listener with SASL does not heed it; set {}", keys.own(CLIENT_AUTH));
+            warnings.push(keys.error(CLIENT_AUTH, why));
+        }
+        if protocol.has_sasl() {
+            listener.offers = Offer::read_all(keys, jaas_file, warnings)?;
+        }
+        Ok(listener)
+    }
+
+    /// Whether every client has to prove who it is.
+    pub fn has_login(&self) -> bool {
+        self.protocol.has_sasl() || self.certificates == Certificates::Required
+    }
+}

@@ -1,0 +1,217 @@
+//! A client's side of a login, as frames of Kafka's protocol: for the command line and for the links between nodes.
+
+use super::bearer::TokenSource;
+use super::jaas::{self, Options};
+use super::scram::{Challenge, First, Hash, ITERATIONS, Salted, WORD_LEN};
+use super::{Mechanism, SPOKEN};
+use crate::settings::{Keys, SettingError};
+use crate::{Secret, is_same, printable};
+use protocol::client::{Api, InFlight};
+use protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use protocol::{ErrorCode, Reader};
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// Of both requests; Kafka has them since 2.2.
+const VERSION: i16 = 1;
+/// Java's client keeps numbers like this one for logins, too.
+const CORRELATION_ID: i32 = i32::MAX;
+const NONSENSE: &str = "its answer to the login is not Kafka's protocol; does the listener speak TLS?";
+
+/// Who a client says that it is.
+#[derive(Debug)]
+pub struct Credentials(Proof);
+
+#[derive(Debug)]
+enum Proof {
+    Plain {
+        user: String,
+        password: Secret<String>,
+    },
+    /// With the result of the slow step, which the next connection needs again.
+    Scram {
+        hash: Hash,
+        user: String,
+        password: Secret<String>,
+        is_token: bool,
+        salted: Mutex<Option<Salted>>,
+    },
+    Bearer(TokenSource),
+}
+
+impl Credentials {
+    /// By a client's `sasl.mechanism` and `sasl.jaas.config`, or librdkafka's `sasl.username` and `sasl.password`.
+    pub fn of_client(keys: Keys<'_>) -> Result<Credentials, SettingError> {
+        let mechanism = keys.get("sasl.mechanism").or(keys.get("sasl.mechanisms")).and_then(Mechanism::named);
+        let mechanism = mechanism.ok_or_else(|| keys.error("sasl.mechanism", SPOKEN))?;
+        let plain = ["username", "password"]
+            .into_iter()
+            .filter_map(|it| Some((it.to_owned(), keys.get(&format!("sasl.{it}"))?.to_owned())));
+        let options = jaas::of_line(keys, jaas::KEY, mechanism)?.unwrap_or_else(|| plain.collect());
+        Credentials::new(keys, mechanism, &options, jaas::KEY)
+    }
+
+    /// Those that a node shows at the listener of other nodes, by its own settings of that listener and the mechanism in `key`.
+    pub fn of_node(keys: Keys<'_>, key: &str, jaas_file: Option<&str>) -> Result<Credentials, SettingError> {
+        let mechanism = keys.get(key).and_then(Mechanism::named).ok_or_else(|| keys.error(key, SPOKEN))?;
+        let options = jaas::of_listener(keys, mechanism, jaas_file)?.unwrap_or_default();
+        Credentials::new(
+            keys,
+            mechanism,
+            &options,
+            &keys.own(&format!("{}.{}", mechanism.name().to_ascii_lowercase(), jaas::KEY)),
+        )
+    }
+
+    fn new(keys: Keys<'_>, mechanism: Mechanism, options: &Options, key: &str) -> Result<Credentials, SettingError> {
+        let login = || {
+            let why = format!("expected {} required username=\"…\" password=\"…\";", mechanism.module());
+            let both = options.get("username").zip(options.get("password"));
+            both.map(|(user, password)| (user.clone(), Secret(password.clone()))).ok_or_else(|| keys.error(key, why))
+        };
+        let is_token = options.get("tokenauth").is_some_and(|word| word.eq_ignore_ascii_case("true"));
+        Ok(Credentials(match mechanism {
+            Mechanism::Plain => login().map(|(user, password)| Proof::Plain { user, password })?,
+            Mechanism::Scram(hash) => login().map(|(user, password)| Proof::Scram {
+                hash,
+                user,
+                password,
+                is_token,
+                salted: Mutex::default(),
+            })?,
+            Mechanism::Bearer => Proof::Bearer(TokenSource::read(keys, options)?),
+        }))
+    }
+
+    /// What it speaks.
+    pub fn mechanism(&self) -> Mechanism {
+        match self.0 {
+            Proof::Plain { .. } => Mechanism::Plain,
+            Proof::Scram { hash, .. } => Mechanism::Scram(hash),
+            Proof::Bearer(_) => Mechanism::Bearer,
+        }
+    }
+
+    /// The user of SCRAM that it is, as a server would keep it; slow.
+    pub fn as_user(&self) -> Option<(String, Salted)> {
+        let Proof::Scram { hash, user, password, is_token: false, .. } = &self.0 else { return None };
+        let salt = crate::word(&crate::random::<WORD_LEN>(), WORD_LEN).into_bytes();
+        Some((user.clone(), Salted::new(*hash, password.0.as_bytes(), salt, *ITERATIONS.start())))
+    }
+
+    /// Fetches a token, if it has them and one is due; blocks.
+    pub fn refresh(&self) -> Result<(), String> {
+        if let Proof::Bearer(source) = &self.0 { source.refresh() } else { Ok(()) }
+    }
+}
+
+/// What follows from an answer.
+#[derive(Debug)]
+pub enum Progress {
+    /// This frame, with its length.
+    Send(Vec<u8>),
+    /// The login holds.
+    Done {
+        /// After so many milliseconds it has to be made again.
+        renew_after_ms: Option<u64>,
+    },
+}
+
+/// One login under way: each frame that it gives has one answer.
+#[derive(Debug)]
+pub struct Login {
+    credentials: Arc<Credentials>,
+    awaits: Awaits,
+}
+
+#[derive(Debug)]
+enum Awaits {
+    Handshake,
+    Challenge(First),
+    /// This very message.
+    End(Secret<String>),
+}
+
+impl Login {
+    /// With its first frame.
+    pub fn begin(credentials: Arc<Credentials>) -> (Login, Vec<u8>) {
+        let first = frame(&SaslHandshakeRequest { mechanism: credentials.mechanism().name().into() });
+        (Login { credentials, awaits: Awaits::Handshake }, first)
+    }
+
+    /// Takes an answer's frame, without its length. The error is for the operator.
+    pub fn answered(&mut self, answer: &[u8]) -> Result<Progress, String> {
+        let (awaits, message) = match (&self.awaits, &self.credentials.0) {
+            (Awaits::Handshake, proof) => {
+                let (answer, name) = (read::<SaslHandshakeRequest<'_>>(answer)?, self.credentials.mechanism().name());
+                if answer.error_code == ErrorCode::UnsupportedSaslMechanism.code() {
+                    return Err(format!("it does not offer {name}, but {}", printable(&answer.mechanisms.join(", "))));
+                } else if answer.error_code != 0 {
+                    return Err("it asks for no login: the listener's protocol is without SASL".to_owned());
+                }
+                match proof {
+                    Proof::Plain { user, password } => {
+                        (Awaits::End(Secret::default()), format!("\0{user}\0{}", password.0))
+                    }
+                    Proof::Bearer(source) => (
+                        Awaits::End(Secret::default()),
+                        format!("n,,\x01auth=Bearer {}\x01{}\x01", source.token(), source.extensions),
+                    ),
+                    Proof::Scram { user, is_token, .. } => {
+                        let first = First::new(user, *is_token);
+                        let message = first.header.clone() + &first.bare;
+                        (Awaits::Challenge(first), message)
+                    }
+                }
+            }
+            (Awaits::Challenge(first), Proof::Scram { hash, password, salted, .. }) => {
+                let (text, _) = message(answer)?;
+                let challenge = Challenge::parse(&text)
+                    .filter(|it| it.nonce.starts_with(&first.nonce) && ITERATIONS.contains(&it.iterations));
+                let challenge = challenge.ok_or("its challenge is not one of SCRAM with 4096 to 16384 iterations")?;
+                let mut salted = salted.lock().unwrap_or_else(PoisonError::into_inner);
+                salted.take_if(|known| (&known.salt, known.iterations) != (&challenge.salt, challenge.iterations));
+                let salt = || Salted::new(*hash, password.0.as_bytes(), challenge.salt.clone(), challenge.iterations);
+                let (last, signature) = salted.get_or_insert_with(salt).prove(first, &challenge);
+                (Awaits::End(Secret(signature)), last)
+            }
+            (Awaits::End(expected), proof) => {
+                let (text, lifetime_ms) = message(answer)?;
+                return match proof {
+                    _ if is_same(text.as_bytes(), expected.0.as_bytes()) => Ok(Progress::Done {
+                        renew_after_ms: u64::try_from(lifetime_ms).ok().filter(|ms| *ms > 0).map(|ms| ms - ms / 5),
+                    }),
+                    Proof::Bearer(_) => {
+                        Err(format!("it refuses the token, and its log says why: {}", printable(&text)))
+                    }
+                    _ => Err("it cannot prove that it knows this user".to_owned()),
+                };
+            }
+            (Awaits::Challenge(_), _) => unreachable!("only SCRAM has a challenge"),
+        };
+        self.awaits = awaits;
+        Ok(Progress::Send(frame(&SaslAuthenticateRequest { auth_bytes: message.as_bytes().into() })))
+    }
+}
+
+fn in_flight<Q: Api>() -> InFlight {
+    InFlight { key: Q::KEY, version: VERSION, correlation_id: CORRELATION_ID }
+}
+
+fn frame<Q: Api>(request: &Q) -> Vec<u8> {
+    let frame = in_flight::<Q>().frame("ringlog", |w| request.encode(w, VERSION));
+    frame.unwrap_or_else(|error| unreachable!("the version has both requests, whose one field fits: {error}"))
+}
+
+fn read<Q: Api>(frame: &[u8]) -> Result<Q::Response<'_>, &'static str> {
+    let body = in_flight::<Q>().body(frame).map_err(|_| NONSENSE)?;
+    Q::decode_response(&mut Reader::new(body), VERSION).map_err(|_| NONSENSE)
+}
+
+/// The server's message, and the session's lifetime.
+fn message(frame: &[u8]) -> Result<(String, i64), String> {
+    let answer = read::<SaslAuthenticateRequest<'_>>(frame)?;
+    if answer.error_code != 0 {
+        return Err(printable(answer.error_message.as_deref().unwrap_or("it refuses the login")));
+    }
+    Ok((String::from_utf8_lossy(&answer.auth_bytes).into_owned(), answer.session_lifetime_ms))
+}

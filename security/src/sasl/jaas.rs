@@ -1,0 +1,221 @@
+//! JAAS, in which Kafka's users are written: `CLASS required key="value" …;` as a setting, or in sections `NAME { … };` of a file.
+//! The words are those of Java's `StreamTokenizer`. A class is a name to be recognised, and never run. Errors quote no value.
+
+use super::Mechanism;
+use super::scram::Hash;
+use crate::Secret;
+use crate::settings::{Keys, SettingError};
+use std::collections::BTreeMap;
+
+/// The key of a line.
+pub const KEY: &str = "sasl.jaas.config";
+const KERBEROS: &str = "com.sun.security.auth.module.Krb5LoginModule";
+
+/// What a module is given.
+pub type Options = BTreeMap<String, String>;
+
+/// One class with its options.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Module {
+    class: String,
+    options: Secret<Options>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Token {
+    Word(String),
+    Sign(char),
+}
+
+/// The words of a text, each with the byte where it begins.
+struct Words<'a> {
+    text: &'a str,
+    tokens: std::iter::Peekable<std::vec::IntoIter<(usize, Token)>>,
+}
+
+/// The modules of a setting.
+pub fn line(text: &str) -> Result<Vec<Module>, String> {
+    let (mut words, mut modules) = (Words::of(text)?, Vec::new());
+    while words.tokens.peek().is_some() {
+        modules.push(words.module()?);
+    }
+    Ok(modules)
+}
+
+/// The modules of a file, by section.
+pub fn sections(text: &str) -> Result<BTreeMap<String, Vec<Module>>, String> {
+    let (mut words, mut sections) = (Words::of(text)?, BTreeMap::new());
+    while words.tokens.peek().is_some() {
+        let (name, mut modules) = (words.word("the name of a section")?, Vec::new());
+        words.sign('{')?;
+        while !words.skip('}') {
+            modules.push(words.module()?);
+        }
+        words.sign(';')?;
+        sections.insert(name, modules);
+    }
+    Ok(sections)
+}
+
+/// What the module of `mechanism` is given at a listener, if anything says: the listener's own line, or else the `file`.
+pub(super) fn of_listener(
+    keys: Keys<'_>,
+    mechanism: Mechanism,
+    file: Option<&str>,
+) -> Result<Option<Options>, SettingError> {
+    let key = keys.own(&format!("{}.{KEY}", mechanism.name().to_ascii_lowercase()));
+    let Some(file) = file.filter(|_| keys.get(&key).is_none()) else { return of_line(keys, &key, mechanism) };
+    let wrong = |why| SettingError { key: "java.security.auth.login.config".to_owned(), why };
+    let mut sections = sections(file).map_err(wrong)?;
+    let own = keys.own("KafkaServer").replacen("listener.name.", "", 1);
+    let modules = sections.remove(&own).or_else(|| sections.remove("KafkaServer")).unwrap_or_default();
+    options(modules, mechanism).map_err(wrong)
+}
+
+/// The same by the line in `key`.
+pub(super) fn of_line(keys: Keys<'_>, key: &str, mechanism: Mechanism) -> Result<Option<Options>, SettingError> {
+    let Some(text) = keys.get(key) else { return Ok(None) };
+    let modules = line(text).map_err(|why| keys.error(key, why))?;
+    // As in Kafka, the class of a line need not be that of its mechanism.
+    let first = modules.first().map(|module| module.options.0.clone());
+    Ok(options(modules, mechanism).map_err(|why| keys.error(key, why))?.or(first))
+}
+
+fn options(modules: Vec<Module>, mechanism: Mechanism) -> Result<Option<Options>, String> {
+    let known = [Mechanism::Plain, Mechanism::Scram(Hash::Sha256), Mechanism::Bearer].map(Mechanism::module);
+    if modules.iter().any(|module| !known.contains(&module.class.as_str()) && module.class != KERBEROS) {
+        return Err(format!(
+            "it names a class that is none of Kafka's, and no class runs here; expected {}",
+            mechanism.module()
+        ));
+    }
+    Ok(modules.into_iter().find(|module| module.class == mechanism.module()).map(|module| module.options.0))
+}
+
+impl<'a> Words<'a> {
+    fn of(text: &'a str) -> Result<Self, String> {
+        let (mut letters, mut tokens) = (text.char_indices().peekable(), Vec::new());
+        let is_of_word = |c: char| c.is_ascii_alphanumeric() || ".-_$".contains(c) || c >= '\u{a0}';
+        while let Some((at, letter)) = letters.next() {
+            let token = match letter {
+                _ if letter <= ' ' || letter == '\u{feff}' => continue,
+                // One slash begins a comment, too.
+                '/' => {
+                    let (end, skipped) = if text[at..].starts_with("/*") { ("*/", 2) } else { ("\n", 1) };
+                    let behind =
+                        text[at + skipped..].find(end).map_or(text.len(), |len| at + skipped + len + end.len());
+                    while letters.next_if(|(at, _)| *at < behind).is_some() {}
+                    continue;
+                }
+                '"' | '\'' => {
+                    let mut word = String::new();
+                    loop {
+                        match letters.next().map(|(_, next)| next) {
+                            Some('\\') => word.extend(escaped(&mut letters)),
+                            Some(next) if next == letter => break Token::Word(word),
+                            Some('\n' | '\r') | None => {
+                                return Err(format!("{}: a quote is not closed", place(text, at)));
+                            }
+                            Some(next) => word.push(next),
+                        }
+                    }
+                }
+                _ if is_of_word(letter) => {
+                    let rest =
+                        std::iter::from_fn(|| letters.next_if(|(_, next)| is_of_word(*next)).map(|(_, next)| next));
+                    Token::Word(std::iter::once(letter).chain(rest).collect())
+                }
+                _ => Token::Sign(letter),
+            };
+            tokens.push((at, token));
+        }
+        Ok(Words { text, tokens: tokens.into_iter().peekable() })
+    }
+
+    fn module(&mut self) -> Result<Module, String> {
+        let (class, mut options) = (self.word("the name of a class")?, Options::new());
+        let is_flag = |word: &str| {
+            ["required", "requisite", "sufficient", "optional"].iter().any(|it| it.eq_ignore_ascii_case(word))
+        };
+        if self.tokens.next_if(|(_, token)| matches!(token, Token::Word(word) if is_flag(word))).is_none() {
+            return Err(self.expected("`required` behind the class"));
+        }
+        while !self.skip(';') {
+            let key = self.word("KEY=\"VALUE\", or the `;` that ends it")?;
+            self.sign('=')?;
+            options.insert(key, self.word("a value in quotes")?);
+        }
+        Ok(Module { class, options: Secret(options) })
+    }
+
+    fn word(&mut self, what: &str) -> Result<String, String> {
+        match self.tokens.next_if(|(_, token)| matches!(token, Token::Word(_))) {
+            Some((_, Token::Word(word))) => Ok(word),
+            _ => Err(self.expected(what)),
+        }
+    }
+
+    fn skip(&mut self, sign: char) -> bool {
+        self.tokens.next_if(|(_, token)| *token == Token::Sign(sign)).is_some()
+    }
+
+    fn sign(&mut self, sign: char) -> Result<(), String> {
+        if self.skip(sign) { Ok(()) } else { Err(self.expected(&format!("`{sign}`"))) }
+    }
+
+    fn expected(&mut self, what: &str) -> String {
+        format!("{}: expected {what}", place(self.text, self.tokens.peek().map_or(self.text.len(), |(at, _)| *at)))
+    }
+}
+
+/// What stands behind a backslash.
+fn escaped(letters: &mut std::iter::Peekable<std::str::CharIndices<'_>>) -> Option<char> {
+    let (_, letter) = letters.next()?;
+    let Some(mut code) = letter.to_digit(8) else {
+        let known = "abfnrtv".find(letter).map(|at| ['\x07', '\x08', '\x0c', '\n', '\r', '\t', '\x0b'][at]);
+        return Some(known.unwrap_or(letter));
+    };
+    for _ in 0..if letter <= '3' { 2 } else { 1 } {
+        code = letters
+            .next_if(|(_, next)| next.is_digit(8))
+            .and_then(|(_, next)| next.to_digit(8))
+            .map_or(code, |digit| code * 8 + digit);
+    }
+    char::from_u32(code)
+}
+
+fn place(text: &str, at: usize) -> String {
+    let line = text[..at].rsplit('\n').next().unwrap_or_default();
+    format!("line {}, column {}", text[..at].matches('\n').count() + 1, line.chars().count() + 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn words_are_javas() {
+        let modules =
+            line("a.B Required /* x */ one=\"1\\t\\\"\\101\" user_a-b='ä' bare=x.y; / all this\n C optional;").unwrap();
+        let options: Vec<(&str, &str)> = modules[0].options.0.iter().map(|(key, value)| (&**key, &**value)).collect();
+        assert_eq!(options, [("bare", "x.y"), ("one", "1\t\"A"), ("user_a-b", "ä")]);
+        assert_eq!(modules[1].class, "C");
+        let file = sections("KafkaServer {\n A required;\n B required x=\"1\";\n};\nClient { C required; };").unwrap();
+        assert_eq!((file["KafkaServer"].len(), file["Client"].len()), (2, 1));
+    }
+
+    #[test]
+    fn a_mistake_has_its_place_and_tells_no_secret() {
+        for (text, said) in [
+            ("A required password=\"secret\"", "line 1, column 29: expected KEY=\"VALUE\", or the `;`"),
+            ("A password=\"secret\";", "column 3: expected `required`"),
+            ("A required\n password=\"secret;", "line 2, column 11: a quote is not closed"),
+            ("A required password=secret@x;", "column 27"),
+        ] {
+            let error = line(text).unwrap_err();
+            assert!(error.contains(said) && !error.contains("secret"), "{error}");
+        }
+        let jndi = line("com.sun.security.auth.module.JndiLoginModule required;").unwrap();
+        assert!(options(jndi, Mechanism::Plain).unwrap_err().contains("no class runs here"));
+    }
+}

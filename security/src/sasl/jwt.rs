@@ -1,0 +1,266 @@
+//! Tokens of OAuth: whether one was signed by a key of the provider's, and what it says. There is no way to take one without a signature.
+//!
+//! A login never waits for the provider. [`Validator::refresh`] fetches its keys, on a thread that may block.
+
+use crate::http::Endpoint;
+use crate::settings::{Keys, SettingError};
+use crate::tls::Stores;
+use aws_lc_rs::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde_json::Value;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError, RwLock};
+use std::time::{Duration, Instant};
+
+const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
+const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
+/// Tokens with keys that nobody knows make no more fetches than one in this time, however many different ones there are.
+const MISS_PAUSE: Duration = Duration::from_secs(10);
+/// A file is read so often.
+const FILE_PAUSE: Duration = Duration::from_secs(1);
+
+/// What a good token says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Claims {
+    /// Whose it is.
+    pub subject: String,
+    /// When it ends, in milliseconds since the epoch.
+    pub expires_ms: i64,
+}
+
+/// Why a token is not taken.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Invalid {
+    /// For the log; the client hears less.
+    Token(&'static str),
+    /// No key has been fetched yet: the fault is not the client's.
+    NoKeys,
+}
+
+/// Checks the tokens of one listener.
+#[derive(Debug)]
+pub struct Validator {
+    endpoint: Endpoint,
+    /// JSON Web Keys.
+    keys: RwLock<Vec<Value>>,
+    /// A token has named a key that is not among them.
+    has_missed: AtomicBool,
+    schedule: Mutex<Schedule>,
+    audiences: Vec<String>,
+    issuer: Option<String>,
+    skew_ms: i64,
+    subject_claim: String,
+}
+
+/// When keys are fetched.
+#[derive(Debug)]
+struct Schedule {
+    every: Duration,
+    /// The shortest and the longest pause after a failure.
+    backoff: (Duration, Duration),
+    /// When they last were, and the pause since then.
+    last: Option<(Instant, Duration)>,
+    failures: u32,
+}
+
+impl Validator {
+    /// By a listener's settings, without keys yet. The `ssl.*` among the `options` of its JAAS say whom the provider is believed by.
+    pub(super) fn read(
+        keys: Keys<'_>,
+        options: Keys<'_>,
+        warnings: &mut Vec<SettingError>,
+    ) -> Result<Validator, SettingError> {
+        let none = "OAUTHBEARER needs the provider's keys here: tokens without a signature are never taken";
+        let url = keys.get(URL).ok_or_else(|| keys.error(URL, none))?;
+        let endpoint = Endpoint::new(url, Stores::of(options)?.trusted).map_err(|why| keys.error(URL, why))?;
+        let pause = |key: &str, default| {
+            keys.number(&format!("sasl.oauthbearer.jwks.endpoint.{key}"), default).map(Duration::from_millis)
+        };
+        let every = if endpoint.path().is_some() { FILE_PAUSE } else { pause("refresh.ms", 3_600_000)? };
+        let backoff = (pause("retry.backoff.ms", 100)?, pause("retry.backoff.max.ms", 10_000)?);
+        if keys.get(AUDIENCE).is_none() || keys.get(ISSUER).is_none() {
+            warnings.push(keys.error(
+                URL,
+                format!("without {AUDIENCE} and {ISSUER}, tokens that were meant for others may be taken"),
+            ));
+        }
+        Ok(Validator {
+            endpoint,
+            keys: RwLock::default(),
+            has_missed: AtomicBool::new(false),
+            schedule: Mutex::new(Schedule { every, backoff, last: None, failures: 0 }),
+            audiences: keys.list(AUDIENCE).into_iter().map(str::to_owned).collect(),
+            issuer: keys.get(ISSUER).map(str::to_owned),
+            skew_ms: i64::from(keys.number("sasl.oauthbearer.clock.skew.seconds", 30_i32)?) * 1_000,
+            subject_claim: keys.get("sasl.oauthbearer.sub.claim.name").unwrap_or("sub").to_owned(),
+        })
+    }
+
+    /// Fetches the keys if that is due; blocks. After a failure, of which only the first in a row is told, the old ones stay.
+    pub fn refresh(&self) -> Result<(), String> {
+        let mut schedule = self.schedule.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_wanted = |at: Instant| at.elapsed() >= MISS_PAUSE && self.has_missed.load(Ordering::Relaxed);
+        if schedule.last.is_some_and(|(at, pause)| at.elapsed() < pause && !is_wanted(at)) {
+            return Ok(());
+        }
+        self.has_missed.store(false, Ordering::Relaxed);
+        let fetched = self.endpoint.get().and_then(|bytes| self.take_keys(&bytes));
+        schedule.failures = if fetched.is_ok() { 0 } else { schedule.failures + 1 };
+        let (least, most) = schedule.backoff;
+        let pause = if fetched.is_ok() {
+            schedule.every
+        } else {
+            least.saturating_mul(1 << (schedule.failures - 1).min(20)).min(most)
+        };
+        schedule.last = Some((Instant::now(), pause));
+        fetched.or_else(|why| if schedule.failures == 1 { Err(format!("{URL}: {why}")) } else { Ok(()) })
+    }
+
+    /// These keys count from now on, if there is one among them.
+    pub fn take_keys(&self, json: &[u8]) -> Result<(), String> {
+        let set: Value = serde_json::from_slice(json).map_err(|error| format!("it is no JSON: {error}"))?;
+        let all = set["keys"].as_array().into_iter().flatten();
+        let keys: Vec<Value> = all.filter(|key| key["use"].as_str().is_none_or(|it| it == "sig")).cloned().collect();
+        keys.first().ok_or("it has no key for signatures; expected {\"keys\": […]}")?;
+        *self.keys.write().unwrap_or_else(PoisonError::into_inner) = keys;
+        Ok(())
+    }
+
+    /// What `token` says, if it holds at `now_ms` since the epoch.
+    pub fn validate(&self, token: &str, now_ms: i64) -> Result<Claims, Invalid> {
+        let parts = || {
+            let (signed, signature) = token.rsplit_once('.')?;
+            Some((signed, decode(signature)?, part(token, 0)?)).filter(|_| signed.matches('.').count() == 1)
+        };
+        let (signed, signature, header) = parts().ok_or(Invalid::Token("it is no JSON Web Token"))?;
+        let keys = self.keys.read().unwrap_or_else(PoisonError::into_inner);
+        keys.first().ok_or(Invalid::NoKeys)?;
+        let mut named = keys.iter().filter(|key| header["kid"].is_null() || key["kid"] == header["kid"]).peekable();
+        if named.peek().is_none() {
+            self.has_missed.store(true, Ordering::Relaxed);
+            return Err(Invalid::Token("its key is not one of the provider's"));
+        }
+        let check = |holds: bool, why| if holds { Ok(()) } else { Err(Invalid::Token(why)) };
+        let algorithm = header["alg"].as_str().unwrap_or_default();
+        check(
+            named.any(|key| verify(key, algorithm, signed.as_bytes(), &signature).is_some()),
+            "its signature is wrong",
+        )?;
+        check(header["crit"].is_null(), "it has extensions that must be understood")?;
+        let claims = part(token, 1).ok_or(Invalid::Token("its claims are no JSON"))?;
+        let expires_ms = time_ms(&claims["exp"]).ok_or(Invalid::Token("it has no exp"))?;
+        check(expires_ms.saturating_add(self.skew_ms) > now_ms, "it has expired")?;
+        check(time_ms(&claims["iat"]).is_some(), "it has no iat")?;
+        check(
+            time_ms(&claims["nbf"]).is_none_or(|ms| ms <= now_ms.saturating_add(self.skew_ms)),
+            "it is not valid yet",
+        )?;
+        check(self.issuer.as_ref().is_none_or(|issuer| claims["iss"] == **issuer), "it has another issuer")?;
+        let audiences = claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
+        let is_ours = audiences.iter().any(|named| self.audiences.iter().any(|own| named == own));
+        check(
+            is_ours || (self.audiences.is_empty() && claims["aud"].is_null()),
+            "its audience is not in sasl.oauthbearer.expected.audience",
+        )?;
+        let subject = claims[&self.subject_claim].as_str().map(str::trim).filter(|name| !name.is_empty());
+        Ok(Claims { subject: subject.ok_or(Invalid::Token("it names no subject"))?.to_owned(), expires_ms })
+    }
+}
+
+/// When a token says that it ends, in milliseconds since the epoch. For its owner, who need not check it.
+pub(super) fn expires_ms(token: &str) -> Option<i64> {
+    time_ms(&part(token, 1)?["exp"])
+}
+
+fn time_ms(seconds: &Value) -> Option<i64> {
+    seconds.as_f64().map(|seconds| (seconds * 1e3) as i64)
+}
+
+fn decode(text: &str) -> Option<Vec<u8>> {
+    URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()
+}
+
+fn part(token: &str, index: usize) -> Option<Value> {
+    serde_json::from_slice(&decode(token.split('.').nth(index)?)?).ok()
+}
+
+/// `none` and HMAC, whose secret would be the public key, are not among the algorithms.
+fn verify(key: &Value, algorithm: &str, signed: &[u8], signature: &[u8]) -> Option<()> {
+    let field = |name: &str| decode(key[name].as_str()?);
+    let rsa = |parameters| {
+        // Java writes a zero before a number whose highest bit is set.
+        let n: Vec<u8> = field("n")?.into_iter().skip_while(|byte| *byte == 0).collect();
+        RsaPublicKeyComponents { n, e: field("e")? }.verify(parameters, signed, signature).ok()
+    };
+    let point = || Some([vec![4], field("x")?, field("y")?].concat());
+    let curve = |algorithm, public: Vec<u8>| UnparsedPublicKey::new(algorithm, public).verify(signed, signature).ok();
+    match (key["kty"].as_str()?, algorithm) {
+        _ if key["alg"].as_str().is_some_and(|only| only != algorithm) => None,
+        ("RSA", "RS256") => rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
+        ("RSA", "RS384") => rsa(&signature::RSA_PKCS1_2048_8192_SHA384),
+        ("RSA", "RS512") => rsa(&signature::RSA_PKCS1_2048_8192_SHA512),
+        ("RSA", "PS256") => rsa(&signature::RSA_PSS_2048_8192_SHA256),
+        ("RSA", "PS384") => rsa(&signature::RSA_PSS_2048_8192_SHA384),
+        ("RSA", "PS512") => rsa(&signature::RSA_PSS_2048_8192_SHA512),
+        ("EC", "ES256") => {
+            curve(&signature::ECDSA_P256_SHA256_FIXED as &dyn signature::VerificationAlgorithm, point()?)
+        }
+        ("EC", "ES384") => curve(&signature::ECDSA_P384_SHA384_FIXED, point()?),
+        ("EC", "ES512") => curve(&signature::ECDSA_P521_SHA512_FIXED, point()?),
+        ("OKP", "EdDSA") => curve(&signature::ED25519, field("x")?),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
+    use serde_json::json;
+    use std::collections::BTreeMap;
+
+    #[test]
+    fn only_a_signed_token_for_us_and_for_now_is_taken() {
+        let values = [(URL, "file:/none"), (AUDIENCE, "kafka,other"), (ISSUER, "idp")];
+        let values = BTreeMap::from(values.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        let validator = Validator::read(Keys::new(&values), Keys::new(&values), &mut Vec::new()).unwrap();
+        let (key, encode) = (Ed25519KeyPair::generate().unwrap(), |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes));
+        let token = |header: Value, changes: Value| {
+            let mut claims = json!({ "sub": "alice", "iat": 900, "exp": 1_000, "iss": "idp", "aud": ["x", "kafka"] });
+            changes.as_object().unwrap().iter().for_each(|(name, value)| claims[name] = value.clone());
+            let signed = [header, claims].map(|part| encode(part.to_string().as_bytes())).join(".");
+            format!("{signed}.{}", encode(key.sign(signed.as_bytes()).as_ref()))
+        };
+        let header = json!({ "alg": "EdDSA", "kid": "one" });
+        let good = token(header.clone(), json!({}));
+        assert_eq!(validator.validate(&good, 0), Err(Invalid::NoKeys));
+        let set = json!({ "keys": [{ "kty": "OKP", "kid": "one", "x": encode(key.public_key().as_ref()) }] });
+        validator.take_keys(set.to_string().as_bytes()).unwrap();
+        assert!(validator.refresh().is_err() && validator.take_keys(b"{}").is_err(), "and the old key stays");
+        assert_eq!(
+            validator.validate(&good, 1_029_000),
+            Ok(Claims { subject: "alice".to_owned(), expires_ms: 1_000_000 })
+        );
+        for (token, said) in [
+            (token(header.clone(), json!({ "exp": 900 })), "expired"),
+            (token(header.clone(), json!({ "nbf": 990 })), "not valid yet"),
+            (token(header.clone(), json!({ "aud": "x" })), "audience"),
+            (token(header.clone(), json!({ "aud": null })), "audience"),
+            (token(header.clone(), json!({ "iss": "other" })), "issuer"),
+            (token(header.clone(), json!({ "sub": " " })), "no subject"),
+            (token(header, json!({ "exp": null })), "no exp"),
+            (token(json!({ "alg": "none" }), json!({})), "signature"),
+            (token(json!({ "alg": "HS256", "kid": "one" }), json!({})), "signature"),
+            (token(json!({ "alg": "EdDSA", "kid": "two" }), json!({})), "its key"),
+            (good[..=good.rfind('.').unwrap()].to_owned(), "signature"),
+            (good.replacen('.', ".e30.", 1), "no JSON Web Token"),
+        ] {
+            assert!(
+                matches!(validator.validate(&token, 950_000), Err(Invalid::Token(why)) if why.contains(said)),
+                "{said}"
+            );
+        }
+    }
+}

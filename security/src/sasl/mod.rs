@@ -1,0 +1,53 @@
+//! SASL: PLAIN, SCRAM and OAUTHBEARER. [`server`] and [`client`] are the two sides, without I/O; [`jaas`] reads what configures them.
+
+pub mod client;
+pub mod jaas;
+pub mod jwt;
+pub mod scram;
+pub mod server;
+
+mod bearer;
+
+use scram::Hash;
+
+/// The mechanisms that are spoken here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mechanism {
+    /// RFC 4616.
+    Plain,
+    /// RFC 5802 and 7677.
+    Scram(Hash),
+    /// RFC 7628.
+    Bearer,
+}
+
+/// What is said of a mechanism that is none of them.
+const SPOKEN: &str =
+    "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER are spoken here, GSSAPI (Kafka's default) is not";
+
+impl Mechanism {
+    /// By its name.
+    pub fn named(name: &str) -> Option<Mechanism> {
+        let all = [Mechanism::Plain, Mechanism::Scram(Hash::Sha256), Mechanism::Scram(Hash::Sha512), Mechanism::Bearer];
+        all.into_iter().find(|it| it.name().eq_ignore_ascii_case(name))
+    }
+
+    /// Its name.
+    pub fn name(self) -> &'static str {
+        match self {
+            Mechanism::Plain => "PLAIN",
+            Mechanism::Scram(Hash::Sha256) => "SCRAM-SHA-256",
+            Mechanism::Scram(Hash::Sha512) => "SCRAM-SHA-512",
+            Mechanism::Bearer => "OAUTHBEARER",
+        }
+    }
+
+    /// The class by which a line of JAAS is known to be about it.
+    fn module(self) -> &'static str {
+        match self {
+            Mechanism::Plain => "org.apache.kafka.common.security.plain.PlainLoginModule",
+            Mechanism::Scram(_) => "org.apache.kafka.common.security.scram.ScramLoginModule",
+            Mechanism::Bearer => "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! A server's side of a login: messages in, messages out. The requests around them, and where users are kept, are the broker's.
+
+use super::jaas::{self, Options};
+use super::jwt::{Invalid, Validator};
+use super::scram::{self, Credential, First, Hash};
+use super::{Mechanism, SPOKEN};
+use crate::settings::{Keys, SettingError};
+use crate::{Secret, is_same, printable};
+use std::sync::Arc;
+
+const MECHANISMS: &str = "sasl.enabled.mechanisms";
+const REAUTH: &str = "connections.max.reauth.ms";
+const OTHER_USER: &str = "Authentication failed: Client requested an authorization id that is different from username";
+/// Longest first message of SCRAM, which is kept until the second, in bytes.
+const FIRST_BYTES_MAX: usize = 4 << 10;
+
+/// A mechanism at a listener.
+#[derive(Clone, Debug)]
+pub struct Offer {
+    /// What a login is checked by.
+    pub check: Check,
+    /// Longest life of a session, in milliseconds.
+    pub reauth_ms: Option<u64>,
+}
+
+/// What a login is checked by.
+#[derive(Clone, Debug)]
+pub enum Check {
+    /// Passwords by user.
+    Plain(Secret<Options>),
+    /// The broker's [`Users`].
+    Scram(Hash),
+    /// The provider's keys.
+    Bearer(Arc<Validator>),
+}
+
+/// Who has logged in.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Proven {
+    /// The user's name.
+    pub name: String,
+    /// When the proof ends, in milliseconds since the epoch.
+    pub expires_ms: Option<i64>,
+    /// It was a delegation token.
+    pub by_token: bool,
+}
+
+/// What a server needs of its broker.
+pub trait Users {
+    /// The credential of a user or of a delegation token, and who it stands for. For a name that has none: one that no password fits and
+    /// that is the same each time, so that nobody learns which names there are.
+    fn find(&mut self, name: &str, hash: Hash, is_token: bool) -> (Credential, Option<Proven>);
+    /// Letters that nobody can foresee.
+    fn nonce(&mut self) -> String;
+}
+
+/// Why a login fails.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    /// What the client is told in Kafka's words; `None` for the mechanism's general sentence.
+    pub told: Option<String>,
+    /// For the log.
+    pub why: String,
+}
+
+/// Where a login stands.
+#[derive(Clone, Debug, Default)]
+pub struct Exchange(Stage);
+
+#[derive(Clone, Debug, Default)]
+enum Stage {
+    #[default]
+    First,
+    Challenged(Box<(First, String)>),
+    /// OAUTHBEARER tells its failure in a message, which the client confirms.
+    Failed(Refusal),
+}
+
+/// What follows from a client's message.
+#[derive(Debug)]
+pub enum Step {
+    /// This message, and the client's next one goes here.
+    Challenge(Vec<u8>, Exchange),
+    /// This message ends it well.
+    Proven(Vec<u8>, Proven),
+    /// The client is to blame.
+    Refused(Refusal),
+    /// The server cannot tell yet. A client that is told nothing tries again.
+    Unready,
+}
+
+impl Offer {
+    /// Those of a listener; at least one.
+    pub(crate) fn read_all(
+        keys: Keys<'_>,
+        jaas_file: Option<&str>,
+        warnings: &mut Vec<SettingError>,
+    ) -> Result<Vec<Offer>, SettingError> {
+        let (asked, mut offers) = (keys.list(MECHANISMS), Vec::new());
+        for mechanism in asked.iter().filter_map(|name| Mechanism::named(name)) {
+            let own = |key: &str| keys.own(&format!("{}.{key}", mechanism.name().to_ascii_lowercase()));
+            let options = jaas::of_listener(keys, mechanism, jaas_file)?.unwrap_or_default();
+            let check = match mechanism {
+                Mechanism::Scram(hash) => Check::Scram(hash),
+                Mechanism::Bearer => Check::Bearer(Arc::new(Validator::read(keys, Keys::new(&options), warnings)?)),
+                Mechanism::Plain => {
+                    let users = options
+                        .into_iter()
+                        .filter_map(|(key, value)| Some((key.strip_prefix("user_")?.to_owned(), value)));
+                    let users: Options = users.collect();
+                    if users.is_empty() {
+                        let why = format!(
+                            "PLAIN has no user; expected {} required user_NAME=\"PASSWORD\";",
+                            mechanism.module()
+                        );
+                        return Err(keys.error(&own(jaas::KEY), why));
+                    }
+                    Check::Plain(Secret(users))
+                }
+            };
+            let reauth_ms: i64 = keys.number(&own(REAUTH), keys.number(REAUTH, 0)?)?;
+            offers.push(Offer { check, reauth_ms: u64::try_from(reauth_ms).ok().filter(|ms| *ms > 0) });
+        }
+        if offers.is_empty() {
+            return Err(
+                keys.error(MECHANISMS, format!("a listener with SASL needs one, such as SCRAM-SHA-512: {SPOKEN}"))
+            );
+        } else if offers.len() < asked.len() {
+            warnings.push(keys.error(MECHANISMS, format!("some are left out: {SPOKEN}")));
+        }
+        Ok(offers)
+    }
+
+    /// What it is.
+    pub fn mechanism(&self) -> Mechanism {
+        match self.check {
+            Check::Plain(_) => Mechanism::Plain,
+            Check::Scram(hash) => Mechanism::Scram(hash),
+            Check::Bearer(_) => Mechanism::Bearer,
+        }
+    }
+}
+
+impl Exchange {
+    /// Why it has failed, if it has and the client is yet to confirm that. Many never do.
+    pub fn failure(&self) -> Option<&str> {
+        if let Stage::Failed(refusal) = &self.0 { Some(&refusal.why) } else { None }
+    }
+
+    /// Takes a client's message at `now_ms` since the epoch.
+    pub fn step(self, offer: &Offer, message: &[u8], now_ms: i64, users: &mut dyn Users) -> Step {
+        let Ok(message) = str::from_utf8(message) else { return refused(None, "its message is not UTF-8") };
+        match (self.0, &offer.check) {
+            (Stage::Failed(refusal), _) => Step::Refused(refusal),
+            (_, Check::Plain(passwords)) => plain(message, &passwords.0),
+            (_, Check::Bearer(validator)) => bearer(message, validator, now_ms),
+            (Stage::First, Check::Scram(hash)) => {
+                let first = First::parse(message).filter(|_| message.len() <= FIRST_BYTES_MAX);
+                let Some(first) = first else { return refused(None, "its first message is not one of SCRAM") };
+                if first.acts_as.as_ref().is_some_and(|other| *other != first.user) {
+                    return refused(Some(OTHER_USER), "it wants to act as another user");
+                }
+                let challenge = users.find(&first.user, *hash, first.is_token).0.challenge(&first, &users.nonce());
+                Step::Challenge(
+                    challenge.clone().into_bytes(),
+                    Exchange(Stage::Challenged(Box::new((first, challenge)))),
+                )
+            }
+            // It is looked up again: a user that was deleted meanwhile does not come in.
+            (Stage::Challenged(said), Check::Scram(hash)) => {
+                let ((first, challenge), name) = (&*said, printable(&said.0.user));
+                let (credential, proven) = users.find(&first.user, *hash, first.is_token);
+                match (credential.verify(*hash, first, challenge, message), proven) {
+                    (Some(signature), Some(proven)) => Step::Proven(signature.into_bytes(), proven),
+                    (None, Some(_)) => refused(None, &format!("the password of {name} is wrong")),
+                    (_, None) => refused(None, &format!("{name} has no credential of this mechanism")),
+                }
+            }
+        }
+    }
+}
+
+fn refused(told: Option<&str>, why: &str) -> Step {
+    Step::Refused(Refusal { told: told.map(str::to_owned), why: why.to_owned() })
+}
+
+fn plain(message: &str, passwords: &Options) -> Step {
+    let tokens: Vec<&str> = message.splitn(4, '\0').collect();
+    let told = match tokens[..] {
+        [_, "", _] => "Authentication failed: username not specified".to_owned(),
+        [_, _, ""] => "Authentication failed: password not specified".to_owned(),
+        [acts_as, user, password] => {
+            let known = passwords.get(user);
+            if !is_same(password.as_bytes(), known.map_or("", String::as_str).as_bytes()) {
+                let (name, told) = (printable(user), "Authentication failed: Invalid username or password");
+                let why = if known.is_some() {
+                    format!("the password of {name} is wrong")
+                } else {
+                    format!("there is no user {name}")
+                };
+                return refused(Some(told), &why);
+            } else if acts_as.is_empty() || acts_as == user {
+                return Step::Proven(Vec::new(), Proven { name: user.to_owned(), expires_ms: None, by_token: false });
+            }
+            OTHER_USER.to_owned()
+        }
+        _ => format!("Invalid SASL/PLAIN response: expected 3 tokens, got {}", tokens.len()),
+    };
+    refused(Some(&told), &told)
+}
+
+/// `n,[a=user],^Aauth=Bearer TOKEN^A[key=value^A]…^A`; extensions are passed over.
+fn bearer(message: &str, validator: &Validator, now_ms: i64) -> Step {
+    let parts = || {
+        let (acts_as, pairs) = message.strip_prefix("n,")?.split_once(",\x01")?;
+        let (scheme, token) = pairs.split('\x01').find_map(|pair| pair.strip_prefix("auth="))?.split_once(' ')?;
+        let acts_as = if acts_as.is_empty() { None } else { Some(scram::unescape(acts_as.strip_prefix("a=")?)?) };
+        scheme.eq_ignore_ascii_case("bearer").then_some((acts_as, token.trim()))
+    };
+    let Some((acts_as, token)) = parts() else { return refused(None, "its message is not one of OAUTHBEARER") };
+    match validator.validate(token, now_ms) {
+        Ok(claims) if acts_as.is_some_and(|other| other != claims.subject) => {
+            refused(Some(OTHER_USER), "it wants to act as another user")
+        }
+        Ok(claims) => Step::Proven(
+            Vec::new(),
+            Proven { name: claims.subject, expires_ms: Some(claims.expires_ms), by_token: false },
+        ),
+        Err(Invalid::NoKeys) => Step::Unready,
+        Err(Invalid::Token(why)) => {
+            let status = r#"{"status":"invalid_token"}"#;
+            let refusal = Refusal { told: Some(status.to_owned()), why: format!("its token is refused: {why}") };
+            Step::Challenge(status.into(), Exchange(Stage::Failed(refusal)))
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! What a certificate says: whom it is for, and when.
+
+use aws_lc_rs::digest;
+use rustls::CertificateError;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use std::collections::BTreeSet;
+use std::fmt::Write;
+use std::net::IpAddr;
+use std::time::Duration;
+use x509_parser::der_parser::asn1_rs::{Tag, ToDer};
+use x509_parser::prelude::{AttributeTypeAndValue, FromDer, GeneralName, X509Certificate, X509Name, X509Version};
+
+/// The parts that RFC 2253 has a word for.
+const KEYWORDS: [(&str, &str); 9] = [
+    ("2.5.4.3", "CN"),
+    ("2.5.4.6", "C"),
+    ("2.5.4.7", "L"),
+    ("2.5.4.8", "ST"),
+    ("2.5.4.9", "STREET"),
+    ("2.5.4.10", "O"),
+    ("2.5.4.11", "OU"),
+    ("0.9.2342.19200300.100.1.1", "UID"),
+    ("0.9.2342.19200300.100.1.25", "DC"),
+];
+
+pub(super) fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
+    X509Certificate::from_der(certificate).ok().map(|(_, parsed)| parsed)
+}
+
+pub(super) fn is_version_1(certificate: &CertificateDer<'_>) -> bool {
+    parse(certificate).is_some_and(|parsed| parsed.version() == X509Version::V1)
+}
+
+/// What a certificate's fingerprint is made of.
+pub fn sha256(certificate: &CertificateDer<'_>) -> [u8; 32] {
+    let mut bytes = [0; 32];
+    bytes.copy_from_slice(digest::digest(&digest::SHA256, certificate).as_ref());
+    bytes
+}
+
+/// Whom it is for, letter by letter as Java's `X500Principal.getName()` says it: access rules compare this text.
+pub fn subject(certificate: &CertificateDer<'_>) -> Option<String> {
+    parse(certificate).map(|parsed| name(parsed.subject()))
+}
+
+pub(super) fn name(name: &X509Name<'_>) -> String {
+    let mut parts: Vec<String> = name.iter().map(|set| set.iter().map(part).collect::<Vec<_>>().join("+")).collect();
+    parts.reverse();
+    parts.join(",")
+}
+
+fn part(part: &AttributeTypeAndValue<'_>) -> String {
+    let (number, value) = (part.attr_type().to_id_string(), part.attr_value());
+    let keyword = KEYWORDS.iter().find(|(known, _)| *known == number).map(|(_, keyword)| *keyword);
+    let text = match value.tag() {
+        Tag::Utf8String | Tag::PrintableString | Tag::Ia5String | Tag::GeneralString => {
+            Some(String::from_utf8_lossy(value.data).into_owned())
+        }
+        Tag::T61String => Some(value.data.iter().map(|byte| char::from(*byte)).collect()),
+        Tag::BmpString => {
+            let units: Vec<u16> = value.data.as_chunks().0.iter().map(|pair| u16::from_be_bytes(*pair)).collect();
+            Some(String::from_utf16_lossy(&units))
+        }
+        _ => None,
+    };
+    let mut out = format!("{}=", keyword.unwrap_or(&number));
+    let Some(text) = text.filter(|_| keyword.is_some()) else {
+        out.push('#');
+        value.to_der_vec().unwrap_or_default().iter().for_each(|byte| _ = write!(out, "{byte:02x}"));
+        return out;
+    };
+    let blanks = [' ', '\r'];
+    let inner = text.len() - text.trim_start_matches(blanks).len()..text.trim_end_matches(blanks).len();
+    for (at, letter) in text.char_indices() {
+        match letter {
+            '\0' => out.push_str("\\00"),
+            _ if ",=+<>#;\"\\".contains(letter) || !inner.contains(&at) => out.extend(['\\', letter]),
+            _ => out.push(letter),
+        }
+    }
+    out
+}
+
+/// The names and addresses among its alternative names.
+pub(super) fn hosts(certificate: &X509Certificate<'_>) -> BTreeSet<String> {
+    let host = |name: &GeneralName<'_>| match *name {
+        GeneralName::DNSName(name) => Some(name.to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+            v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok().map(|ip| ip.to_string())
+        }
+        _ => None,
+    };
+    let names = certificate.subject_alternative_name().ok().flatten();
+    names.iter().flat_map(|names| &names.value.general_names).filter_map(host).collect()
+}
+
+/// Whether its common name is that of `host`. Java goes by that where no alternative name is a host's name.
+pub(super) fn has_common_name(certificate: &X509Certificate<'_>, host: &str) -> bool {
+    let Some(name) = certificate.subject().iter_common_name().last().and_then(|name| name.as_str().ok()) else {
+        return false;
+    };
+    let is_named = match (name.strip_prefix("*."), host.split_once('.')) {
+        (Some(domain), Some((_, rest))) => domain.eq_ignore_ascii_case(rest),
+        _ => name.eq_ignore_ascii_case(host),
+    };
+    is_named && hosts(certificate).iter().all(|name| name.parse::<IpAddr>().is_ok())
+}
+
+pub(super) fn check_times(certificate: &X509Certificate<'_>, time: UnixTime) -> Result<(), CertificateError> {
+    let valid = certificate.validity();
+    let [not_before, not_after] = [valid.not_before, valid.not_after]
+        .map(|at| UnixTime::since_unix_epoch(Duration::from_secs(at.timestamp().max(0).cast_unsigned())));
+    match time {
+        _ if not_after < not_before => Err(CertificateError::Expired),
+        _ if time < not_before => Err(CertificateError::NotValidYetContext { time, not_before }),
+        _ if time > not_after => Err(CertificateError::ExpiredContext { time, not_after }),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,178 @@
+//! How each side of a connection over TCP shakes hands. Both can be replaced while they are in use: connections that are open keep theirs.
+
+use super::session::{ClientSession, ServerSession};
+use super::{Identity, StoreError, Stores, Trusted, Verifier, provider};
+use crate::listener::Certificates;
+use crate::settings::{Keys, SettingError};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoServerSessionStorage, UnbufferedServerConnection};
+use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion, version};
+use std::sync::{Arc, PoisonError, RwLock};
+
+const KEYSTORE: &str = "ssl.keystore.location";
+const TRUSTSTORE: &str = "ssl.truststore.location";
+const PROTOCOLS: &str = "ssl.enabled.protocols";
+const SUITES: &str = "ssl.cipher.suites";
+const NAME_CHECK: &str = "ssl.endpoint.identification.algorithm";
+
+/// A value that another thread may replace. It is looked at once for each connection.
+#[derive(Debug)]
+pub struct Renewable<T>(Arc<RwLock<Arc<T>>>);
+
+/// A listener's side.
+pub type Acceptor = Renewable<ServerConfig>;
+/// A client's side.
+pub type Connector = Renewable<ClientConfig>;
+
+impl<T> Clone for Renewable<T> {
+    fn clone(&self) -> Self {
+        Renewable(Arc::clone(&self.0))
+    }
+}
+
+impl<T> Renewable<T> {
+    pub(crate) fn new(value: T) -> Self {
+        Renewable(Arc::new(RwLock::new(Arc::new(value))))
+    }
+
+    pub(crate) fn current(&self) -> Arc<T> {
+        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// All clones are as `other` from now on.
+    pub fn renew(&self, other: &Self) {
+        let new = other.current();
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = new;
+    }
+}
+
+impl Stores {
+    /// Those that `keys` name; blocks.
+    pub fn of(keys: Keys<'_>) -> Result<Stores, SettingError> {
+        Stores::read(|key| keys.get(key)).map_err(|StoreError { key, why }| keys.error(key, why))
+    }
+
+    /// Fails unless a node with these stores would believe one that has the same.
+    pub fn check_mutual(&self, keys: Keys<'_>) -> Result<(), SettingError> {
+        let (Some(own), Some(trusted)) = (&self.identity, &self.trusted) else { return Ok(()) };
+        let verifier = Verifier::new(trusted).map_err(|why| keys.error(TRUSTSTORE, why))?;
+        match verifier.verify_client_cert(own.certificate(), own.signers(), UnixTime::now()) {
+            // One that is only for servers may do: whether nodes show it as clients, `ssl.client.auth` says.
+            Err(rustls::Error::General(why)) if !why.contains("for servers and for clients") => {
+                Err(keys.error(KEYSTORE, format!("the other nodes would not take it: {why}")))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Acceptor {
+    /// By a listener's settings and the `stores` that they name. What is followed in part is added to `warnings`.
+    pub fn read(
+        keys: Keys<'_>,
+        stores: &Stores,
+        certificates: Certificates,
+        warnings: &mut Vec<SettingError>,
+    ) -> Result<Acceptor, SettingError> {
+        let none = "a listener with TLS needs a key and a certificate: name a file of JKS, PKCS12 or PEM";
+        let identity = stores.identity.as_ref().ok_or_else(|| keys.error(KEYSTORE, none))?;
+        let (provider, versions) = choose(keys, warnings)?;
+        let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions);
+        let builder = builder.map_err(|_| keys.error(SUITES, format!("none of them goes with {PROTOCOLS}")))?;
+        let builder = match (certificates, &stores.trusted) {
+            (Certificates::None, _) => builder.with_no_client_auth(),
+            // Java would believe the public authorities, and so let everybody in.
+            (_, None) => {
+                let why = format!("nothing says who signs the certificates of clients; name a file in {TRUSTSTORE}");
+                return Err(keys.error("ssl.client.auth", why));
+            }
+            (_, Some(trusted)) => {
+                let mut verifier = Verifier::new(trusted).map_err(|why| keys.error(TRUSTSTORE, why))?;
+                (verifier.is_mandatory, verifier.names_authorities) = (certificates == Certificates::Required, true);
+                builder.with_client_cert_verifier(Arc::new(verifier))
+            }
+        };
+        let mut config = builder.with_cert_resolver(identity.resolver().map_err(|why| keys.error(KEYSTORE, why))?);
+        // A session that is resumed shows no certificate. So none is where they count, and the keys of tickets are this value's alone.
+        (config.session_storage, config.send_tls13_tickets) = (Arc::new(NoServerSessionStorage {}), 1);
+        if certificates == Certificates::None {
+            config.ticketer = rustls::crypto::aws_lc_rs::Ticketer::new().map_err(|why| keys.error(KEYSTORE, why))?;
+        }
+        Ok(Acceptor::new(config))
+    }
+
+    /// For a connection that was accepted.
+    pub fn begin(&self) -> ServerSession {
+        let connection = UnbufferedServerConnection::new(self.current());
+        ServerSession::new(
+            connection.unwrap_or_else(|_| unreachable!("only a size of fragments can be wrong, and none is set")),
+        )
+    }
+}
+
+impl Connector {
+    /// By a client's settings; blocks.
+    pub fn read(keys: Keys<'_>) -> Result<Connector, SettingError> {
+        Connector::with(keys, &Stores::of(keys)?)
+    }
+
+    /// The same with the `stores` that they name. Without a trust store the system's authorities are believed.
+    pub fn with(keys: Keys<'_>, stores: &Stores) -> Result<Connector, SettingError> {
+        let trusted = stores.trusted.clone().map_or_else(Trusted::of_system, Ok);
+        let mut verifier = trusted.and_then(|it| Verifier::new(&it)).map_err(|why| keys.error(TRUSTSTORE, why))?;
+        verifier.checks_names = keys.raw(NAME_CHECK) != Some("");
+        let (provider, versions) = choose(keys, &mut Vec::new())?;
+        let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions);
+        let builder = builder.map_err(|_| keys.error(SUITES, format!("none of them goes with {PROTOCOLS}")))?;
+        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+        let mut config = match stores.identity.as_ref().map(Identity::resolver) {
+            None => builder.with_no_client_auth(),
+            Some(own) => builder.with_client_cert_resolver(own.map_err(|why| keys.error(KEYSTORE, why))?),
+        };
+        // One that is resumed shows no certificate, so an expired one would go unnoticed.
+        config.resumption = rustls::client::Resumption::disabled();
+        Ok(Connector::new(config))
+    }
+
+    /// For a connection to `host`.
+    pub fn begin(&self, host: &str) -> Result<ClientSession, String> {
+        let name =
+            ServerName::try_from(host.to_owned()).map_err(|_| format!("no certificate can be for the name {host}"))?;
+        let connection = rustls::client::UnbufferedClientConnection::new(self.current(), name);
+        connection.map(ClientSession::new).map_err(|error| error.to_string())
+    }
+}
+
+type Versions = Vec<&'static SupportedProtocolVersion>;
+
+/// The suites and versions that are asked for and that there are.
+fn choose(keys: Keys<'_>, warnings: &mut Vec<SettingError>) -> Result<(Arc<CryptoProvider>, Versions), SettingError> {
+    let mut provider = Arc::unwrap_or_clone(provider());
+    let name = |suite: &SupportedCipherSuite| suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_");
+    let suites = provider.cipher_suites.iter().map(|suite| (name(suite), *suite)).collect();
+    provider.cipher_suites = chosen(keys, SUITES, suites, warnings)?;
+    let versions = vec![("TLSv1.3".to_owned(), &version::TLS13), ("TLSv1.2".to_owned(), &version::TLS12)];
+    Ok((Arc::new(provider), chosen(keys, PROTOCOLS, versions, warnings)?))
+}
+
+fn chosen<T>(
+    keys: Keys<'_>,
+    key: &str,
+    all: Vec<(String, T)>,
+    warnings: &mut Vec<SettingError>,
+) -> Result<Vec<T>, SettingError> {
+    let (asked, names) = (keys.list(key), Vec::from_iter(all.iter().map(|(name, _)| name.as_str())));
+    let unknown: Vec<&str> = asked.iter().copied().filter(|name| !names.contains(name)).collect();
+    if !unknown.is_empty() && unknown == asked {
+        return Err(keys.error(key, format!("none of them is spoken here; these are: {}", names.join(", "))));
+    } else if !unknown.is_empty() {
+        warnings.push(keys.error(key, format!("left out, as outdated or unknown: {}", unknown.join(", "))));
+    }
+    Ok(all
+        .into_iter()
+        .filter(|(name, _)| asked.is_empty() || asked.contains(&name.as_str()))
+        .map(|(_, it)| it)
+        .collect())
+}

@@ -1,0 +1,68 @@
+//! Why a store cannot be used, in words that say what to do.
+
+use rustls::pki_types::pem;
+
+/// See the module.
+#[derive(Debug, thiserror::Error)]
+pub enum TlsError {
+    /// Its file.
+    #[error("it cannot be read: {0}")]
+    File(#[from] std::io::Error),
+    /// Java's other store.
+    #[error(
+        "it is JCEKS; convert it with `keytool -importkeystore -srcstoretype JCEKS -srckeystore FILE -destkeystore FILE.p12`"
+    )]
+    Jceks,
+    /// A store that its password does not open.
+    #[error("{0} does not open it: the password is wrong, or the file damaged")]
+    Password(&'static str),
+    /// What OpenSSL makes where it is given no extension.
+    #[error(
+        "its certificate is no valid X.509 of version 3; `openssl x509 -req` makes one if -extfile names a file with subjectAltName=DNS:HOST"
+    )]
+    NotVersion3,
+    /// Another key says the same.
+    #[error("{0} is set too; keep one of them")]
+    Twice(&'static str),
+    /// Another key must come with it.
+    #[error("it needs {0} beside it")]
+    Without(&'static str),
+    /// The key is that of another certificate.
+    #[error(
+        "the private key is not that of the first certificate; the own certificate comes first, then those that signed it"
+    )]
+    Mismatch,
+    /// There is no certificate in it.
+    #[error(
+        "there is no certificate in it; expected are JKS, PKCS12, or lines from -----BEGIN CERTIFICATE----- to -----END CERTIFICATE-----"
+    )]
+    NoCertificate,
+    /// There is no key in it.
+    #[error(
+        "there is no private key in it; expected are a key store, or lines from -----BEGIN PRIVATE KEY----- to -----END PRIVATE KEY-----"
+    )]
+    NoKey,
+    /// The key is encrypted in a way of OpenSSL's past.
+    #[error(
+        "its private key is encrypted in a way that is not read; convert it with `openssl pkcs8 -topk8 -v2 aes256 -in KEY -out NEW`"
+    )]
+    OldEncryption,
+    /// What stands between the lines is damaged.
+    #[error("it is damaged: {0}")]
+    Pem(pem::Error),
+    /// A binary store is.
+    #[error("it is damaged, or of a kind that is not read: {0}")]
+    Damaged(String),
+    /// The machine believes nobody.
+    #[error("this system has no list of authorities; install ca-certificates, or set ssl.truststore.location")]
+    NoAuthorities,
+    /// The certificate or the key is refused.
+    #[error("it cannot be used: {0}")]
+    Rejected(#[from] rustls::Error),
+    /// The certificates that clients' are to come from cannot be used.
+    #[error("clients cannot be verified by it: {0}")]
+    Roots(#[from] rustls::server::VerifierBuilderError),
+    /// No certificate could be made.
+    #[error("no certificate can be made: {0}")]
+    Made(#[from] rcgen::Error),
+}

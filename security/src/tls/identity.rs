@@ -1,0 +1,169 @@
+//! What a side shows, and whom it believes.
+
+use super::certificate::{self, parse, sha256};
+use super::{TlsError, pem, provider};
+use aws_lc_rs::hmac;
+use rustls::RootCertStore;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// A certificate chain and the key that belongs to it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Identity {
+    /// Never empty.
+    chain: Vec<CertificateDer<'static>>,
+    key: Arc<PrivateKeyDer<'static>>,
+}
+
+impl Identity {
+    /// The own certificate comes first in `chain`.
+    pub fn new(chain: Vec<CertificateDer<'static>>, key: PrivateKeyDer<'static>) -> Result<Identity, TlsError> {
+        let own = parse(chain.first().ok_or(TlsError::NoCertificate)?).ok_or(TlsError::NotVersion3)?;
+        let signer = provider().key_provider.load_private_key(key.clone_key())?;
+        if signer.public_key().is_some_and(|public| *public != *own.public_key().raw) {
+            return Err(TlsError::Mismatch);
+        }
+        Ok(Identity { chain, key: Arc::new(key) })
+    }
+
+    /// From PEM without a password; both may be the same text.
+    pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Identity, TlsError> {
+        Identity::new(pem::certificates(chain)?, pem::key(key, None)?)
+    }
+
+    /// Chain and key, as rustls takes them.
+    pub fn into_parts(self) -> (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>) {
+        (self.chain, self.key.clone_key())
+    }
+
+    /// The same in a form that may be of version 1, as those of many guides to Kafka are.
+    pub(super) fn resolver(&self) -> Result<Arc<SingleCertAndKey>, TlsError> {
+        let signer = provider().key_provider.load_private_key(self.key.clone_key())?;
+        Ok(Arc::new(CertifiedKey::new(self.chain.clone(), signer).into()))
+    }
+
+    /// The own certificate.
+    pub fn certificate(&self) -> &CertificateDer<'static> {
+        &self.chain[0]
+    }
+
+    /// Those that have signed it.
+    pub(super) fn signers(&self) -> &[CertificateDer<'static>] {
+        &self.chain[1..]
+    }
+
+    /// Fails unless the certificate is of version 3, which QUIC's clients insist on.
+    pub fn check_version(&self) -> Result<(), TlsError> {
+        if certificate::is_version_1(self.certificate()) { Err(TlsError::NotVersion3) } else { Ok(()) }
+    }
+
+    /// Of the own certificate, as clients take it: `sha256:` and 64 hexadecimal digits.
+    pub fn fingerprint(&self) -> String {
+        format!("sha256:{}", sha256(self.certificate()).map(|byte| format!("{byte:02x}")).concat())
+    }
+
+    /// Bytes that only the owner of the key can know, others for each `purpose`.
+    pub fn secret(&self, purpose: &str) -> Vec<u8> {
+        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, self.key.secret_der()), purpose.as_bytes()).as_ref().to_vec()
+    }
+
+    /// As [`untimely`](super::untimely), of the own certificate now.
+    pub fn untimely(&self) -> Option<String> {
+        super::untimely(&certificate::check_times(&parse(self.certificate())?, UnixTime::now()).err()?)
+    }
+
+    /// Whole days until it expires.
+    pub fn days_left(&self) -> i64 {
+        let end = parse(self.certificate()).map_or(0, |own| own.validity().not_after.timestamp());
+        (end - UnixTime::now().as_secs().cast_signed()).div_euclid(86_400)
+    }
+
+    /// Whom it is for.
+    pub fn subject(&self) -> String {
+        certificate::subject(self.certificate()).unwrap_or_default()
+    }
+
+    /// The hosts that it is for.
+    pub fn hosts(&self) -> BTreeSet<String> {
+        parse(self.certificate()).map(|own| certificate::hosts(&own)).unwrap_or_default()
+    }
+}
+
+/// Certificates that the other side's must come from; at least one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Trusted(Arc<[CertificateDer<'static>]>);
+
+impl Trusted {
+    pub(super) fn new(all: Vec<CertificateDer<'static>>) -> Result<Trusted, TlsError> {
+        all.first().ok_or(TlsError::NoCertificate)?;
+        all.iter().try_for_each(|one| RootCertStore::empty().add(one.clone()))?;
+        Ok(Trusted(all.into()))
+    }
+
+    /// From PEM.
+    pub fn from_pem(text: &[u8]) -> Result<Trusted, TlsError> {
+        Trusted::new(pem::certificates(text)?)
+    }
+
+    /// The authorities of this machine; blocks.
+    pub fn of_system() -> Result<Trusted, TlsError> {
+        let all = rustls_native_certs::load_native_certs().certs;
+        if all.is_empty() { Err(TlsError::NoAuthorities) } else { Ok(Trusted(all.into())) }
+    }
+
+    /// As rustls takes them.
+    pub fn roots(&self) -> Arc<RootCertStore> {
+        let mut store = RootCertStore::empty();
+        store.add_parsable_certificates(self.0.iter().cloned());
+        Arc::new(store)
+    }
+
+    /// Whether this very certificate is among them.
+    pub fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
+        self.0.iter().any(|one| one == certificate)
+    }
+
+    pub(crate) fn certificates(&self) -> &[CertificateDer<'static>] {
+        &self.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn made() -> String {
+        crate::tls::self_signed(&["localhost".to_owned()]).expect("a name that is one")
+    }
+
+    #[test]
+    fn a_fingerprint_tells_certificates_apart() {
+        let of =
+            |text: &str| Identity::from_pem(text.as_bytes(), text.as_bytes()).expect("both are in it").fingerprint();
+        let text = made();
+        let fingerprint = of(&text);
+        let digits = fingerprint.strip_prefix("sha256:").expect("it says how it was made");
+        assert!(digits.len() == 64 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()), "{fingerprint}");
+        assert!(fingerprint == of(&text) && fingerprint != of(&made()));
+    }
+
+    #[test]
+    fn what_lacks_is_named() {
+        let text = made();
+        let at = text.find("-----BEGIN CERTIFICATE").expect("it has one");
+        let (key, chain) = text.split_at(at);
+        let (encrypted, other) = (key.replace("PRIVATE", "ENCRYPTED PRIVATE"), made());
+        for (chain, key, said) in [
+            (key, key, "no certificate in it"),
+            (chain, chain, "no private key in it"),
+            (chain, &encrypted, "needs ssl.key.password"),
+            (&chain[..chain.len() - 30], key, "damaged"),
+            (chain, &other, "not that of the first certificate"),
+        ] {
+            let error = Identity::from_pem(chain.as_bytes(), key.as_bytes()).expect_err(said).to_string();
+            assert!(error.contains(said), "{error}");
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Certificates and keys as text.
+
+use super::TlsError;
+use super::stores::KEY_PASSWORD;
+use pkcs8::EncryptedPrivateKeyInfoRef;
+use rustls::pki_types::pem::{self, PemObject};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+const ENCRYPTED: &str = "ENCRYPTED PRIVATE KEY-----";
+
+pub(super) fn certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(in_lines(text).as_bytes()).collect();
+    let found = found.map_err(TlsError::Pem)?;
+    if found.is_empty() { Err(TlsError::NoCertificate) } else { Ok(found) }
+}
+
+/// The first key, which `password` opens if it is encrypted.
+pub(super) fn key(text: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, TlsError> {
+    let text = in_lines(text);
+    if text.contains("4,ENCRYPTED") {
+        return Err(TlsError::OldEncryption);
+    }
+    let key = PrivateKeyDer::from_pem_slice(text.replace(ENCRYPTED, "PRIVATE KEY-----").as_bytes());
+    let key = key.map_err(|error| match error {
+        pem::Error::NoItemsFound => TlsError::NoKey,
+        error => TlsError::Pem(error),
+    })?;
+    if !text.contains(ENCRYPTED) {
+        return Ok(key);
+    }
+    let password = password.ok_or(TlsError::Without(KEY_PASSWORD))?;
+    let sealed = EncryptedPrivateKeyInfoRef::try_from(key.secret_der()).map_err(|_| TlsError::OldEncryption)?;
+    let plain = sealed.decrypt(password).map_err(|error| match error {
+        pkcs8::Error::EncryptedPrivateKey(pkcs8::pkcs5::Error::NoPbes1CryptSupport) => TlsError::OldEncryption,
+        _ => TlsError::Password(KEY_PASSWORD),
+    })?;
+    Ok(PrivateKeyDer::Pkcs8(plain.as_bytes().to_vec().into()))
+}
+
+/// PEM with its markers on lines of their own. Continued lines of a properties file lose their ends, a variable has `\n` in two
+/// letters, and in UTF-16 every other byte is zero.
+fn in_lines(text: &[u8]) -> String {
+    let text = String::from_utf8_lossy(text).replace('\0', "").replace("\\n", "\n");
+    let line = |part: &str| match part.starts_with("BEGIN ") || part.starts_with("END ") {
+        true => format!("-----{part}-----\n"),
+        false => part.split_whitespace().chain(["\n"]).collect(),
+    };
+    text.split("-----").map(line).collect()
+}

@@ -1,0 +1,83 @@
+//! TLS between a socket and its wire. A handshake costs as much as hundreds of requests, so a turn works on one: however many clients
+//! come at once, those that are there are served in between.
+
+use super::TcpTransport;
+use crate::conn::{Conn, Phase};
+use crate::limits::{SEAL_BYTES_SOFT, SEND_PIECES_MAX, SPARSE_MAX};
+use engine::mem::Slice;
+use engine::time::Mono;
+use security::tls::session::SessionError;
+use transport::{CloseReason, Sniffed};
+
+/// The fatal alert `protocol_version`. A client that speaks TLS to a plaintext port then says so, and does not try for ever.
+const NO_TLS_HERE: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 70];
+
+impl TcpTransport {
+    /// Goes on with the handshake that has waited longest.
+    pub(super) fn next_handshake(&mut self, now: Mono) {
+        while let Some(id) = self.handshakes.pop_front() {
+            let Some(slot) = self.slot_of(id) else { continue };
+            let open = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open);
+            let Some(mut bytes) = open.and_then(|conn| Some(std::mem::take(&mut conn.tls.as_mut()?.unread))) else {
+                continue;
+            };
+            if let Err(reason) = self.decrypt(slot, &mut bytes, now) {
+                self.end_with_alert(slot, reason);
+            }
+            return self.mark(slot);
+        }
+    }
+
+    /// Cuts frames out of what `records` say.
+    pub(super) fn decrypt(&mut self, slot: usize, records: &mut [u8], now: Mono) -> Result<(), CloseReason> {
+        self.take_in(slot, records.len() <= SPARSE_MAX, now, |tls, inbound, frames| {
+            let (Some(tls), mut cut) = (tls, Ok(())) else { return Ok(()) };
+            let take = |plain: &[u8]| {
+                if cut.is_ok() {
+                    cut = inbound.push(plain, frames);
+                }
+            };
+            tls.session.receive(records, take).map_err(reason)?;
+            cut.and_then(|()| if tls.session.has_ended() { Err(inbound.at_end()) } else { Ok(()) })
+        })
+    }
+
+    /// Ends a connection for what it has sent; where that is about TLS, the peer is told.
+    pub(super) fn end_with_alert(&mut self, slot: usize, reason: CloseReason) {
+        let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else {
+            return self.end(slot, reason);
+        };
+        conn.alert = match (&reason, &mut conn.tls) {
+            (CloseReason::Tls(_), Some(tls)) => tls.session.last_words(),
+            (CloseReason::FrameLength { guess: Sniffed::Tls, .. }, None) if conn.wire.is_answered() => {
+                NO_TLS_HERE.to_vec()
+            }
+            _ => Vec::new(),
+        };
+        if conn.alert.is_empty() || conn.send_pending {
+            return self.end(slot, reason);
+        }
+        self.report_end(slot, reason, Phase::Alert);
+        self.mark(slot);
+    }
+}
+
+/// What a connection with TLS sends next; empty when nothing is due.
+pub(super) fn seal(conn: &mut Conn) -> Result<Vec<Slice>, CloseReason> {
+    let parts = conn.wire.next_send(SEND_PIECES_MAX, SEAL_BYTES_SOFT);
+    let Some(tls) = conn.tls.as_mut().filter(|tls| !parts.is_empty() || tls.session.has_words()) else {
+        return Ok(Vec::new());
+    };
+    conn.sending_bytes = parts.iter().map(|part| part.len()).sum();
+    let parts: Vec<&[u8]> = parts.iter().map(|part| &part[..]).collect();
+    Ok(vec![Slice::from(tls.session.seal(&parts).map_err(reason)?)])
+}
+
+fn reason(error: SessionError) -> CloseReason {
+    CloseReason::Tls(match error {
+        SessionError::NotTls => {
+            "this listener speaks TLS, and the peer does not; give it security.protocol=SSL or SASL_SSL".to_owned()
+        }
+        error => error.to_string(),
+    })
+}

@@ -52,7 +52,8 @@ def pytest_terminal_summary(terminalreporter, exitstatus, config):
 
 #: Files whose tests take longest, which begin first: else everybody waits for them in the end.
 LONGEST = ["test_fire", "test_their_suites", "test_exactly_once", "test_cluster_kafka", "test_cluster", "test_regions",
-           "test_offsets", "test_heartbeats", "test_connect", "test_streams", "test_cli_golden", "test_consumer_protocol"]
+           "test_security", "test_rights", "test_offsets", "test_heartbeats",
+           "test_connect", "test_streams", "test_cli_golden", "test_consumer_protocol"]
 
 
 def pytest_collection_modifyitems(config, items):

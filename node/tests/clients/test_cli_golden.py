@@ -355,9 +355,10 @@ def test_a_file_of_client_properties(target, topics, tmp_path):
     assert run("client.id=me\nrequest.timeout.ms=9000\nsecurity.protocol=PLAINTEXT\nbootstrap.servers=127.0.0.1:1\n") == Ran(0, listed, "")
     noticed = run("client.idd=me\n")
     assert noticed.code == 0 and noticed.out == listed and "client.idd has no effect here; did you mean client.id?" in noticed.err
-    for text in ("security.protocol=SASL_SSL", "sasl.jaas.config=secret", "ssl.truststore.location=/t"):
+    for text, key in (("security.protocol=SASL_SSL", "sasl.mechanism"), ("security.protocol=SSL\nssl.truststore.location=/t", "/t"),
+                      ("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=secret", "sasl.jaas.config")):
         refused = run(text)
-        assert refused.code == 2 and refused.out == "" and "security" in refused.err and "secret" not in refused.err, refused
+        assert refused.code == 2 and refused.out == "" and key in refused.err and "secret" not in refused.err, refused
     assert ours("kafka-topics", "--list", "--bootstrap-server", target.address, "--command-config", tmp_path / "none").code == 2
 
 
@@ -561,6 +562,5 @@ def test_kafka_configs_refuses(host, target, args):
 
 
 @pytest.mark.parametrize("args", [["--user", "u"], ["--entity-type", "clients"], ["--ip-defaults"], ["--entity-type", "users", "--entity-type", "clients"]])
-def test_quotas_are_refused_clearly(target, args):
-    our = ours("kafka-configs", "--describe", *args, "--bootstrap-server", target.address)
-    assert our.code == 1 and "quotas and SCRAM credentials are not supported" in our.err, our
+def test_nobody_has_a_quota_at_first(host, target, args):
+    both(host, target, "kafka-configs", "--describe", *args)

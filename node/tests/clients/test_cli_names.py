@@ -151,7 +151,7 @@ def test_dump_log_finds_the_first_bad_batch(dumped_segment, tmp_path):
 
 def test_every_other_tool_has_a_sentence(bin_folder):
     """Every name that Kafka 4.3.1 has in its `bin` is known."""
-    elsewhere = """connect-distributed connect-mirror-maker connect-plugin-path connect-standalone kafka-acls
+    elsewhere = """connect-distributed connect-mirror-maker connect-plugin-path connect-standalone
         kafka-client-metrics kafka-console-share-consumer kafka-consumer-perf-test kafka-delegation-tokens kafka-e2e-latency
         kafka-groups kafka-jmx kafka-metadata-shell kafka-producer-perf-test
         kafka-replica-verification kafka-run-class kafka-share-consumer-perf-test kafka-share-groups
@@ -161,5 +161,5 @@ def test_every_other_tool_has_a_sentence(bin_folder):
         said = ours(name, "--list", code=2).err
         assert re.fullmatch(rf"error: {name} (is not part of Ringlog; Kafka's own works with it|needs .*, which Ringlog does not have yet).*\n", said), said
         assert (bin_folder / f"{name}.sh").is_file()
-    assert ours("kafka-acls.sh", "--help").out.decode().startswith("kafka-acls needs authorization")
-    assert run(bin_folder / "kafka-acls.sh", "--list", code=2).stderr == ours("kafka-acls", "--list", code=2).err
+    assert ours("kafka-share-groups.sh", "--help").out.decode().startswith("kafka-share-groups needs ")
+    assert run(bin_folder / "kafka-share-groups.sh", "--list", code=2).stderr == ours("kafka-share-groups", "--list", code=2).err

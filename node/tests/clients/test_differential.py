@@ -22,8 +22,6 @@ DELIBERATE = [
     (r"unregister the broker itself", "Kafka takes a running broker out of the metadata, and no partition has a leader until it is started again"),
     (r"describe features", "only what is served: no share or streams groups, eligible leader replicas"),
     (r"versions of (ADD_RAFT_VOTER|REMOVE_RAFT_VOTER)", "the quorum is one node"),
-    (r"versions of (ALTER_USER_SCRAM_CREDENTIALS|SASL_.*)", "there are no users"),
-    (r"versions of ALTER_CLIENT_QUOTAS", "there are no quotas"),
     (r"describe a (share|streams) group of nobody \[nobody\]|versions of .*SHARE_.*|versions of STREAMS_GROUP_.*",
      "share and streams groups are not served"),
 ]

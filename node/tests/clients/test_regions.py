@@ -1,6 +1,7 @@
 """A second cluster follows the first over QUIC: the same records, offsets and groups' offsets; promotion, and the way back."""
 import contextlib
 import json
+import time
 
 import pytest
 import transactors
@@ -212,8 +213,10 @@ def test_a_follower_says_why_it_cannot_copy_and_is_not_promoted_with_nothing(tmp
     with Region(tmp_path, "first", 1, **over_quic(tmp_path / "other")) as first, Region(tmp_path, "second", 1) as second:
         first.start(), second.start()
         assert b"certificate" in second.region("add", "--from", first.all, code=1).out
+        refusals = first[1].said().count("connection refused")
         assert "never reached the other one" in second.region("promote", code=1).err
-        assert first[1].said().count("connection refused") < 50
+        time.sleep(1)
+        assert first[1].said().count("connection refused") < refusals + 8, "the follower tries more seldom by now"
 
         first[1].kill()
         first[1].data = tmp_path / "stranger"

@@ -1,0 +1,277 @@
+"""TLS, SASL and quotas with real clients, and what a stranger or a mistake meets. Who may do what is test_rights.py."""
+import asyncio
+import base64
+import json
+import os
+import re
+import shutil
+import socket
+import ssl
+import struct
+import subprocess
+import time
+
+import pytest
+import raw
+import servers
+from aiokafka import AIOKafkaProducer
+from aiokafka.abc import AbstractTokenProvider
+from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from ours import Running, command, ours, wait_for
+from secured import PASSWORD, Secured, issue
+from test_their_suites import FRANZ_GO
+
+pytestmark = pytest.mark.ours
+
+
+@pytest.fixture(scope="module")
+def secured(tmp_path_factory):
+    broker = Secured(tmp_path_factory.mktemp("secured"))
+    yield broker
+    broker.stop()
+    broker.provider.shutdown()
+    assert "s3cret" not in broker.said() and "eyJ" not in broker.said(), "a password or a token is in the log"
+
+
+def librdkafka(way, **more):
+    settings = {"bootstrap.servers": way["address"], "security.protocol": way["protocol"], "log_level": 0, **more}
+    settings |= {"ssl.ca.location": way["ca"]} if way["ca"] else {}
+    settings |= {"ssl.certificate.location": way["certificate"], "ssl.key.location": way["certificate"]} if way["certificate"] else {}
+    settings |= {"sasl.mechanism": way["mechanism"], "sasl.username": "alice", "sasl.password": way["password"]} if way["mechanism"] else {}
+    return settings | ({"oauth_cb": lambda _: (way["token"], time.time() + 600)} if way["token"] else {})
+
+
+def context(way):
+    made = ssl.create_default_context(cafile=way["ca"])
+    if way["certificate"]:
+        made.load_cert_chain(way["certificate"])
+    return made
+
+
+def says_ok_to_all(secured, line, **options):
+    ways = secured.ways()
+    done = subprocess.run(line, input=json.dumps(ways), capture_output=True, text=True, timeout=280, check=False, **options)
+    assert done.stdout.split() == ["ok"] * len(ways), (ways[min(len(done.stdout.split()), len(ways) - 1)], done.stderr[-3000:])
+
+
+def test_java_in_every_way_and_by_delegation_tokens(secured, tmp_path):
+    files = map(secured.file, secured.ways())
+    says_ok_to_all(secured, servers.java_command("Logins", "secure", *files, classes=[servers.compiled(tmp_path, "Logins")]))
+
+
+def test_kafkajs_in_every_way(secured):
+    says_ok_to_all(secured, ["node", servers.HERE / "logins.js"], env=dict(os.environ, NODE_PATH=str(servers.CACHE / "npm" / "node_modules")))
+
+
+def test_franz_go_in_every_way(secured, tmp_path):
+    shutil.copy(servers.HERE / "logins.go", tmp_path)
+    (tmp_path / "go.mod").write_text(f"module logins\nrequire {FRANZ_GO.replace('@', ' ')}\n")
+    fetched = subprocess.run(["go", "mod", "download", FRANZ_GO], cwd=tmp_path, capture_output=True, text=True, timeout=300, check=False)
+    if fetched.returncode:
+        pytest.skip(f"it needs Go 1.26 and a module proxy: {fetched.stderr[-300:]}")
+    says_ok_to_all(secured, ["go", "run", "-mod=mod", "."], cwd=tmp_path)
+
+
+def test_librdkafka_aiokafka_and_our_commands_in_every_way(secured):
+    async def by_aiokafka(way):
+        class Token(AbstractTokenProvider):
+            async def token(self):
+                return way["token"]
+
+        async with AIOKafkaProducer(bootstrap_servers=way["address"], security_protocol=way["protocol"], ssl_context=way["ca"] and context(way),
+                                    sasl_mechanism=way["mechanism"] or "PLAIN", sasl_plain_username="alice", sasl_plain_password=PASSWORD,
+                                    sasl_oauth_token_provider=Token()) as producer:
+            return (await producer.send_and_wait("secure", b"aio")).offset
+
+    for way in secured.ways():
+        first, large, errors = asyncio.run(by_aiokafka(way)), os.urandom(300_000).hex().encode(), []
+        producer = Producer(librdkafka(way))
+        producer.produce("secure", large, on_delivery=lambda error, _, errors=errors: errors.append(error))
+        assert (producer.flush(30), errors) == (0, [None]), way
+        secured.ours(way, "produce", "secure", stdin=b"ours\n")
+        read = secured.ours(way, "kafka-console-consumer", "--topic", "secure", "--partition", 0, "--offset", first, "--max-messages", 3)
+        assert read.out.split() == [b"aio", large, b"ours"], way
+
+
+def test_who_comes_the_wrong_way_is_told_and_so_is_the_operator(secured):
+    stranger, nameless = issue(secured.home, "stranger", "/O=Org/CN=Alice", authority="other"), issue(secured.home, "nameless", "/CN=x")
+    for way, told, logged in [
+        (secured.way("SASLOLD", "SCRAM-SHA-256", password="wrong"), "invalid credentials with SASL mechanism SCRAM-SHA-256", "the password of alice is wrong"),
+        (secured.way("SASLOLD", "PLAIN", password="wrong"), "Invalid username or password", "PLAIN: the password of alice is wrong"),
+        (secured.way("SASLOLD", protocol="SSL"), "asks for a login", "give the client security.protocol=SASL_SSL"),
+        (secured.way("OPEN", "PLAIN", protocol="SASL_SSL"), "it asks for no login", ""),
+        (secured.way("OPEN", protocol="PLAINTEXT", ca=None), "may want TLS", "this listener speaks TLS, and the peer does not"),
+        (secured.way("CLEAR", protocol="SSL", ca=str(secured.home / "ca.pem")), "it speaks no TLS", "the peer speaks TLS"),
+        (secured.way("NEW", certificate=None), "it asks for a certificate", "it shows no certificate"),
+        (secured.way("OLD", certificate=str(stranger)), "refuses the handshake", "ssl.truststore.location"),
+        (secured.way("NEW", certificate=str(nameless)), "closed", "none of ssl.principal.mapping.rules applies to CN=x"),
+        (secured.way("OPEN", ca=str(secured.home / "other.pem")), "ssl.truststore.location", ""),
+    ]:
+        ran = secured.ours(way, "topics", "list", code=None)
+        assert ran.code and told in ran.err, (way, ran.err)
+        wait_for(lambda logged=logged: logged in secured.said(), seconds=5)
+        time.sleep(0.1)
+
+
+def test_a_refusal_is_in_the_audit_log_once(secured):
+    errors = []
+    producer = Producer(librdkafka(secured.way("NEW")))
+    producer.produce("foreign", b"x", on_delivery=lambda error, _: errors.append(error.code()))
+    assert (producer.flush(30), errors) == (0, [KafkaError.TOPIC_AUTHORIZATION_FAILED])
+    for _ in range(20):
+        producer.list_topics("foreign", 10)
+    line = ("Principal = User:alice is Denied operation = DESCRIBE from host = 127.0.0.1 on resource = Topic:LITERAL:foreign "
+            "for request = Metadata with resourceRefCount = 1 based on rule DefaultDeny\n")
+    assert 1 <= wait_for(lambda: secured.said().count(line)) <= 2
+    assert b"foreign" not in secured.admin("topics", "list").out
+
+
+def log_in(secured, mechanism, *messages):
+    """The socket, and code and message of each answer."""
+    sock, answers = socket.create_connection(("127.0.0.1", secured.ports["CLEAR"]), 30), []
+    send(sock, 17, 1, raw.string(mechanism))
+    for message in messages:
+        answer = send(sock, 36, 1, struct.pack(">i", len(message)) + message.encode())
+        answers.append((answer.take("h"), answer.string() or answer.data[answer.at + 4:-8].decode()))
+    return sock, answers
+
+
+def send(sock, key, version, body):
+    frame = struct.pack(">hhih", key, version, 7, -1) + body
+    sock.sendall(struct.pack(">i", len(frame)) + frame)
+    return raw.Reader(raw.receive(sock, struct.unpack(">i", raw.receive(sock, 4))[0])[4:])
+
+
+def test_tokens_that_are_not_the_providers_and_keys_that_rotate(secured):
+    def comes_in(token):
+        sock, [answer] = log_in(secured, "OAUTHBEARER", f"n,,\x01auth=Bearer {token}\x01\x01")
+        sock.close()
+        return answer == (0, "")
+
+    provider = secured.provider
+    good, other = provider.token(), provider.token(sub="admin")
+    assert comes_in(good)
+    for token in [provider.token({"alg": "none"}).rsplit(".", 1)[0] + ".", provider.token({"alg": "HS256"}), provider.token(aud="other"),
+                  provider.token(iss="other"), provider.token(exp=int(time.time()) - 60), f"{other.rsplit('.', 1)[0]}.{good.rsplit('.', 1)[1]}", "x"]:
+        assert not comes_in(token), token
+    fetches = provider.fetches
+    assert not any(comes_in(provider.token({"kid": f"random{n}"})) for n in range(20))
+    provider.rotate("second")
+    rotated = provider.token()
+    wait_for(lambda: comes_in(rotated), seconds=70, every=0.5)
+    assert not comes_in(good) and provider.fetches <= fetches + 3
+
+
+def test_names_cannot_be_probed_and_nobody_acts_as_another(secured):
+    def scram(user, header="n,,"):
+        sock, answers = log_in(secured, "SCRAM-SHA-256", f"{header}n={user},r=abc", *(["c=biws,r=abc,p=AAAA"] if header == "n,," else []))
+        sock.close()
+        return answers
+
+    known, unknown, again = scram("alice"), scram("nobody"), scram("nobody")
+    assert known[1] == unknown[1] and known[1][0] == 58 and len(known[0][1]) == len(unknown[0][1])
+    assert unknown[0][1].split(",")[1] == again[0][1].split(",")[1], "the salt stays"
+    assert scram("alice", "n,a=admin,")[0][0] == 58
+    begun = time.monotonic()
+    sock, [(code, _)] = log_in(secured, "PLAIN", f"admin\0alice\0{PASSWORD}")
+    assert code == 58 and time.monotonic() - begun >= 0.099 and sock.recv(1) == b""
+    with socket.create_connection(("127.0.0.1", secured.ports["CLEAR"]), 30) as sock:
+        sock.sendall(struct.pack(">i", 600_000))
+        assert sock.recv(1) == b"", "a large frame is for who has logged in"
+
+
+def test_sessions_end_and_clients_log_in_again_under_load(secured):
+    silent, _ = log_in(secured, "PLAIN", f"\0alice\0{PASSWORD}")
+    way, errors, offsets = secured.way("CLEAR", "SCRAM-SHA-512"), [], []
+    reader = Running(command("consume", "secure", "--bootstrap-server", way["address"], "--command-config", secured.file(way)))
+    producer, end = Producer(librdkafka(way, error_cb=errors.append)), time.monotonic() + 4.5
+    try:
+        while time.monotonic() < end:
+            producer.produce("secure", b"again", on_delivery=lambda error, record: offsets.append(error or record.offset()))
+            producer.poll(0.005)
+        producer.produce("secure", b"last")
+        assert producer.flush(30) == 0 and offsets == list(range(offsets[0], offsets[0] + len(offsets)))
+        wait_for(lambda: "last" in reader.lines)
+    finally:
+        reader.stop()
+    with pytest.raises(AssertionError, match="closed"):
+        send(silent, 3, 1, raw.array([]))
+    assert secured.said().count("User:alice has logged in") > 5 and "its session has ended" in secured.said()
+
+
+def test_renewed_certificates_count_without_a_restart(secured):
+    way = secured.way("NEW")
+
+    def connect():
+        return context(way).wrap_socket(socket.create_connection(("127.0.0.1", secured.ports["NEW"]), 30), server_hostname="127.0.0.1")
+
+    def serial():
+        with connect() as sock:
+            return sock.getpeercert()["serialNumber"]
+
+    with connect() as old:
+        first = serial()
+        for subject, hosts, why in [("/CN=other", "IP:127.0.0.1", "it is for CN=other, not CN=broker"), ("/CN=broker", "DNS:x", "does not name 127.0.0.1")]:
+            issue(secured.home, "broker", subject, hosts)
+            wait_for(lambda why=why: why in secured.said())
+            assert serial() == first
+        issue(secured.home, "broker", "/CN=broker")
+        second = wait_for(lambda: (now := serial()) != first and now)
+        setting = f"listener.name.new.ssl.keystore.location={issue(secured.home, 'moved', '/CN=broker')}"
+        secured.admin("kafka-configs", "--alter", "--broker", 1, "--add-config", setting)
+        wait_for(lambda: serial() != second)
+        assert send(old, 18, 0, b"").take("h") == 0
+
+
+def test_no_secret_is_told_and_no_value_of_a_client_is_resolved(secured):
+    secured.admin("kafka-configs", "--alter", "--client-metrics", "m", "--add-config", "metrics=${env:STORE_PASSWORD}")
+    told = secured.admin("kafka-configs", "--describe", "--all", "--broker", 1).out + secured.admin("kafka-configs", "--describe", "--client-metrics", "m").out
+    assert b"s3cret" not in told and b"ssl.keystore.password=null" in told and b"metrics=${env:STORE_PASSWORD}" in told
+    for setting in ["listener.name.clear.plain.sasl.jaas.config=JndiLoginModule required;", "listener.name.clear.sasl.oauthbearer.jwks.endpoint.url=file:/x"]:
+        secured.admin("kafka-configs", "--alter", "--broker", 1, "--add-config", setting, code=1)
+    assert not (secured.folder / ".ringlog" / "first-users").exists() and (secured.folder / "__cluster_metadata-0").stat().st_mode & 0o77 == 0
+    assert not any(base64.b64encode(PASSWORD.encode())[:12] in it.read_bytes() or b"s3cret" in it.read_bytes() for it in secured.folder.glob("__cluster_metadata-0/*"))
+
+
+def test_a_quota_holds_for_all_connections_of_a_client_together(secured):
+    """2 MB a second, with a second's worth at once."""
+    secured.admin("topics", "create", "limited")
+    secured.admin("kafka-configs", "--alter", "--client", "limited", "--add-config", "producer_byte_rate=2000000,consumer_byte_rate=4000000")
+    throttles, way = [], secured.way("OPEN")
+    own = {"client.id": "limited", "throttle_cb": lambda event: throttles.append(event.throttle_time)}
+    producers, begun = [Producer(librdkafka(way, **own, **{"batch.size": 50_000, "max.in.flight": 1})) for _ in range(2)], time.monotonic()
+    for n in range(800):
+        producers[n % 2].produce("limited", bytes(10_000))
+    assert [it.flush(60) for it in producers] == [0, 0] and 2.8 < time.monotonic() - begun < 20 and max(throttles) > 0
+    consumer, begun, count = Consumer(librdkafka(way, **own, **{"group.id": "g", "max.partition.fetch.bytes": 200_000})), time.monotonic(), 0
+    consumer.assign([TopicPartition("limited", 0, 0)])
+    while count < 800 and time.monotonic() - begun < 30:
+        count += len(consumer.consume(50, 0.1))
+    consumer.close()
+    assert count == 800 and time.monotonic() - begun > 0.9
+
+
+def test_a_secure_cluster_in_one_command(tmp_path):
+    line = command("cluster", "start", "--secure", "--data-dir", tmp_path / "c", "--listen", "127.0.0.1:0", "--override", "connections.max.reauth.ms=3000")
+    admin = tmp_path / "c" / "client.properties"
+    for words in (b"first\n", b"second\n"):
+        cluster = Running(line)
+        try:
+            wait_for(lambda cluster=cluster: cluster.process.poll() is not None or any(it.startswith("ready: ") for it in cluster.lines), seconds=90)
+            assert "security.protocol=SASL_SSL" in cluster.lines, cluster.errors
+            brokers = ["--bootstrap-server", re.search(r"connect to (\S+)", cluster.lines[-1])[1]]
+            bob = tmp_path / "bob"
+            bob.write_text(re.sub(r'username=.*;', 'username="bob" password="b";', admin.read_text()))
+            if words == b"first\n":
+                ours("kafka-configs", *brokers, "--command-config", admin, "--alter", "--user", "bob", "--add-config", "SCRAM-SHA-512=[password=b]")
+                assert "TOPIC_AUTHORIZATION_FAILED" in ours("topics", "create", "t", *brokers, "--command-config", bob, code=None).err
+                ours("acls", "allow", "bob", "producer,consumer", "--topic", "t", *brokers, "--command-config", admin)
+                ours("topics", "create", "t", *brokers, "--command-config", bob)
+                assert "CLUSTER_AUTHORIZATION_FAILED" in ours("acls", "allow", "bob", "all", "--cluster", *brokers, "--command-config", bob, code=None).err
+                time.sleep(3)
+            ours("produce", "t", *brokers, "--command-config", bob, stdin=words)
+            read = ours("kafka-console-consumer", "--topic", "t", "--partition", 0, "--offset", 0, "--max-messages", 1, *brokers, "--command-config", bob)
+            assert read.out == b"first\n" and ours("topics", "list", *brokers, code=None).code
+            assert "session has ended" not in "".join(it.read_text() for it in tmp_path.glob("c/node-*/server.log"))
+        finally:
+            cluster.interrupt(60)

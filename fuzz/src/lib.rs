@@ -18,6 +18,7 @@ pub mod messages;
 pub mod quic;
 pub mod recovery;
 pub mod requests;
+pub mod secured;
 pub mod seeds;
 pub mod settings;
 pub mod stateful;
@@ -88,6 +89,8 @@ const GROUPS: Memory = Memory::Fixed(cluster::GROUPS_BYTES_MAX);
 const CONFIG: Memory = Memory::PerByte(settings::CONFIG_BYTES_PER_BYTE);
 const NODE: Memory = Memory::Fixed(stateful::MEMORY_BYTES_MAX);
 const QUIC: Memory = Memory::Fixed(quic::MEMORY_BYTES_MAX);
+const SECURED: Memory = Memory::Fixed(secured::MEMORY_BYTES_MAX);
+const RULES: Memory = Memory::Fixed(secured::RULES_BYTES_MAX);
 const INPUT: Memory = Memory::Input;
 
 /// Every target. To add one, add its line.
@@ -115,6 +118,9 @@ pub const TARGETS: &[Target] = &[
     Target::new("zstd", targets::zstd, seeds::zstd, DECODER),
     Target::new("subscription", cluster::subscription, cluster::subscriptions, INPUT),
     Target::new("config_value", cluster::config, cluster::configs, INPUT),
+    Target::new("tls_records", secured::records, secured::handshakes, SECURED).within(100),
+    Target::new("subject", secured::subject, secured::certificates, SECURED),
+    Target::new("login", secured::login, secured::logins, SECURED),
     // From logs and snapshots.
     Target::new("metadata_log", cluster::metadata_log, cluster::metadata_logs, IMAGE),
     Target::new("released_metadata", cluster::released_metadata, cluster::released_snapshots, IMAGE),
@@ -137,6 +143,10 @@ pub const TARGETS: &[Target] = &[
     // Each unknown key is compared with all known ones. The file is the operator's, so that this need not be cheap.
     Target::new("config_file", settings::config, settings::files, CONFIG).within(2_000),
     Target::new("meta_properties", settings::meta, settings::metas, INPUT),
+    // A store says how often its password is hashed.
+    Target::new("key_store", secured::store, secured::stores, SECURED).within(1_000),
+    Target::new("mapping_rules", secured::mapping, secured::mappings, RULES).within(2_000),
+    Target::new("jaas", secured::jaas_words, secured::jaas_texts, CONFIG),
     // A whole transport.
     Target::new("quic", quic::script, quic::scripts, QUIC).within(1_000),
     // A whole node.

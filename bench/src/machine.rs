@@ -71,6 +71,13 @@ impl Ticks {
     }
 }
 
+/// Keeps this thread on one processor.
+pub fn pin(cpu: usize) -> nix::Result<()> {
+    let mut set = nix::sched::CpuSet::new();
+    set.set(cpu)?;
+    nix::sched::sched_setaffinity(nix::unistd::Pid::from_raw(0), &set)
+}
+
 /// Raises the number of files that this process and its children may open as far as it goes: Kafka holds one for each
 /// partition, and ten thousand connections have an end here and an end there.
 pub fn raise_file_limit() {

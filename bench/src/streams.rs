@@ -1,13 +1,12 @@
 //! The QUIC transport alone, in this process: one thread sends frames of a megabyte over loopback as a gateway does, another takes them
 //! as a shard does, each placed in a buffer as in a log's tail. What is left out is Kafka's protocol, the broker and the disk.
 
+use crate::machine::pin;
 use bytes::Bytes;
 use engine::io::SharedDatagrams;
 use engine::mem::{Buf, Slice};
 use engine::shard::Io;
-use nix::sched::{CpuSet, sched_setaffinity};
 use nix::time::{ClockId, clock_gettime};
-use nix::unistd::Pid;
 use quinn::crypto::rustls::QuicClientConfig;
 use serde_json::{Value, json};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -65,12 +64,6 @@ pub fn run(plan: &Plan<'_>) -> Result<Value, Error> {
 /// Of this thread.
 fn cpu_time() -> Duration {
     clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map(Duration::from).unwrap_or_default()
-}
-
-fn pin(cpu: usize) -> Result<(), Error> {
-    let mut set = CpuSet::new();
-    set.set(cpu)?;
-    Ok(sched_setaffinity(Pid::from_raw(0), &set)?)
 }
 
 fn receive(plan: &Plan<'_>, mut bound: SharedDatagrams, pem: &[u8]) -> Result<Value, Error> {

@@ -8,6 +8,7 @@ mod drive;
 mod drivers;
 mod groups;
 mod host;
+mod security;
 mod transactions;
 mod wan;
 
@@ -50,6 +51,8 @@ enum Cmd {
     Builds(builds::Builds),
     /// Copy over a long and lossy line: a follower region over TCP and QUIC, and MirrorMaker 2. Needs root.
     Wan(wan::Wan),
+    /// What TLS, access rules and quotas cost, beside Kafka.
+    Security(security::Security),
     /// Write the table and the report of results that are there.
     Report(comparison::Report),
 }
@@ -70,6 +73,7 @@ impl Cli {
             Cmd::Compare(args) => args.run(),
             Cmd::Drivers(args) => args.run(),
             Cmd::Builds(args) => args.run(),
+            Cmd::Security(args) => args.run().map_err(|error| error.to_string()),
             Cmd::Wan(args) => args.run().map_err(|error| error.to_string()),
             Cmd::Report(args) => args.run(),
         }

@@ -57,7 +57,7 @@ pub fn set_topic_config(topic: &str, key: &str, value: &str) -> Result<Vec<u8>, 
     frame(ALTER_VERSION, &request)
 }
 
-/// The error code of an IncrementalAlterConfigs answer (without its length prefix) about one resource.
+/// The error code for the first resource, rule or quota in an answer (without its length prefix) to a change of them.
 pub fn altered(answer: &[u8]) -> Result<(), AnswerError> {
     // correlation, throttle time, count, code
     match i16_at(answer, 12)? {

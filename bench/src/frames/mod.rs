@@ -8,6 +8,7 @@ mod cluster;
 mod fetch;
 mod groups;
 mod produce;
+mod secured;
 
 pub(crate) use admin::METADATA_VERSION;
 pub(crate) use fetch::FETCH_VERSION;
@@ -17,6 +18,7 @@ pub use cluster::{Led, acknowledged, brokers, elect_preferred, led, produce_to_e
 pub use fetch::{FetchHead, FetchTemplate, FirstBatch, fetch_head};
 pub use groups::{commit, committed, coordinator_found, find_coordinator, introduction};
 pub use produce::{batch, produce, produce_head, produced};
+pub use secured::{ample_quotas, rules};
 
 use protocol::EncodeError;
 use protocol::client::{Api, InFlight};

@@ -7,6 +7,7 @@
 mod markdown;
 mod page;
 mod plots;
+pub mod secured;
 mod summary;
 mod svg;
 mod table;

@@ -1,0 +1,43 @@
+//! The command that measures what TLS, access rules and quotas cost.
+
+use super::host::Host;
+use bench::peers::contender::{KAFKA, RINGLOG_NONE};
+use bench::report::secured::{MARK, markdown};
+use bench::scenario::Timing;
+use bench::wan::Failure;
+use bench::{machine, report, secured};
+use clap::Args;
+use std::path::PathBuf;
+
+#[derive(Args)]
+pub(crate) struct Security {
+    /// Counted turns of half a second, for each broker and load.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..))]
+    turns: u16,
+    /// Measure Ringlog alone.
+    #[arg(long, conflicts_with = "docs")]
+    alone: bool,
+    /// A page that gets the table between its marks.
+    #[arg(long)]
+    docs: Option<PathBuf>,
+    #[command(flatten)]
+    host: Host,
+}
+
+impl Security {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let context = self.host.context(Timing::FULL);
+        let mut facts = machine::facts(&context.tools.ringlog);
+        facts["turns"] = self.turns.into();
+        machine::raise_file_limit();
+        machine::pin(context.load_cpu)?;
+        let measure = |contender| {
+            secured::measure(contender, &context, self.turns.into()).inspect(|figures| eprintln!("{figures}"))
+        };
+        let ours = measure(RINGLOG_NONE)?;
+        let kafka = if self.alone { serde_json::Value::Null } else { measure(KAFKA)? };
+        let table = markdown(&facts, &ours, &kafka);
+        print!("{table}");
+        Ok(self.docs.map_or(Ok(()), |page| report::write_between(&page, MARK, &table))?)
+    }
+}

@@ -1,0 +1,30 @@
+//! Access rules and quotas that cost their look-up and stop nobody.
+
+use super::frame;
+use protocol::EncodeError;
+use protocol::messages::alter_client_quotas::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
+use protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
+use security::acl::{ANONYMOUS, Operation, Pattern, Permission, Resource};
+
+/// CreateAcls for rules of these `numbers`. Number 0 lets the load use `topic`; the others are of other users, on names and beginnings of
+/// names that lie around it.
+pub fn rules(topic: &str, numbers: std::ops::Range<usize>) -> Result<Vec<u8>, EncodeError> {
+    let rule = |n: usize| AclCreation {
+        resource_type: Resource::Topic as i8,
+        resource_name: if n == 0 { topic.into() } else { format!("{}{n}", &topic[..n % (topic.len() + 1)]).into() },
+        resource_pattern_type: if n.is_multiple_of(2) { Pattern::Literal } else { Pattern::Prefixed } as i8,
+        principal: if n == 0 { ANONYMOUS.into() } else { format!("User:{}", n % 500).into() },
+        host: "*".into(),
+        operation: Operation::All as i8,
+        permission_type: Permission::Allow as i8,
+    };
+    frame(1, &CreateAclsRequest { creations: numbers.map(rule).collect() })
+}
+
+/// AlterClientQuotas: every user has more bytes and time than a broker can give.
+pub fn ample_quotas() -> Result<Vec<u8>, EncodeError> {
+    let quotas = [("producer_byte_rate", 1e11), ("consumer_byte_rate", 1e11), ("request_percentage", 1e5)];
+    let ops = quotas.map(|(key, value)| OpData { key: key.into(), value, remove: false }).into();
+    let entity = vec![EntityData { entity_type: "user".into(), entity_name: None }];
+    frame(0, &AlterClientQuotasRequest { entries: vec![EntryData { entity, ops }], validate_only: false })
+}

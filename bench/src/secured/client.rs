@@ -1,0 +1,111 @@
+//! One connection, with TLS or without, that never sleeps: it asks the same again and again.
+
+use crate::frames::AnswerError;
+use crate::load::Pace;
+use crate::stats::Latency;
+use crate::wan::Failure;
+use protocol::client::Incoming;
+use security::client::{Protection, Stream};
+use std::collections::VecDeque;
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::{Duration, Instant};
+
+pub(super) const HOST: &str = "localhost";
+const PATIENCE: Duration = Duration::from_secs(60);
+/// Holds the longest answer several times.
+const ROOM_BYTES: usize = 4 << 20;
+
+pub(super) struct Client(Stream);
+
+/// What is asked again and again.
+#[derive(Clone, Copy)]
+pub(super) struct Load<'a> {
+    pub(super) request: &'a [u8],
+    pub(super) check: fn(&[u8]) -> Result<(), AnswerError>,
+    pub(super) pace: Pace,
+}
+
+#[derive(Default)]
+pub(super) struct Counted {
+    pub(super) per_s: f64,
+    /// Of requests and answers.
+    pub(super) bytes: usize,
+    /// From when each request was due.
+    pub(super) latencies: Latency,
+}
+
+impl Client {
+    pub(super) fn connect(address: SocketAddr, protection: &Protection) -> io::Result<Client> {
+        let socket = TcpStream::connect(address)?;
+        socket.set_nodelay(true)?;
+        socket.set_read_timeout(Some(PATIENCE))?;
+        protection.open(socket, HOST).map(Client)
+    }
+
+    /// The answer, without its length.
+    pub(super) fn ask(&mut self, request: &[u8]) -> io::Result<Vec<u8>> {
+        self.0.send(request.to_vec())?;
+        Incoming::new(ROOM_BYTES).read(&mut self.0)
+    }
+
+    /// Asks while `goes_on`, which is called in every turn, then waits for the last answers.
+    pub(super) fn run(
+        &mut self,
+        load: Load<'_>,
+        mut goes_on: impl FnMut() -> io::Result<bool>,
+    ) -> Result<Counted, Failure> {
+        self.0.socket.set_nonblocking(true)?;
+        let (begin, mut counted) = (Instant::now(), Counted::default());
+        let (mut asked, mut dues, mut is_asking) = (0_u32, VecDeque::<Instant>::new(), true);
+        let (mut out, mut sent, mut room, mut received) = (Vec::new(), 0, vec![0; ROOM_BYTES], 0);
+        while is_asking || !dues.is_empty() {
+            is_asking = is_asking && goes_on()?;
+            let (now, mut requests) = (Instant::now(), Vec::new());
+            while let Some(due) = match load.pace {
+                _ if !is_asking || sent < out.len() => None,
+                Pace::Closed { depth } => (dues.len() < depth).then_some(now),
+                Pace::Open { per_s } => {
+                    Some(begin + Duration::from_secs_f64(f64::from(asked) / per_s)).filter(|due| *due <= now)
+                }
+            } {
+                requests.extend_from_slice(load.request);
+                dues.push_back(due);
+                asked += 1;
+            }
+            if !requests.is_empty() {
+                (out, sent) = (self.0.seal(requests)?, 0);
+            }
+            if sent < out.len() {
+                sent += at_once(self.0.socket.write(&out[sent..]))?;
+            }
+            received += at_once(self.0.read(&mut room[received..]))?;
+            let (now, mut at) = (Instant::now(), 0);
+            while let Some((len, rest)) = room[at..received].split_first_chunk()
+                && let Some(answer) = rest.get(..u32::from_be_bytes(*len) as usize)
+            {
+                (load.check)(answer)?;
+                counted.latencies.record(now - dues.pop_front().ok_or("an answer that nobody asked for")?);
+                counted.bytes += load.request.len() + answer.len();
+                at += 4 + answer.len();
+            }
+            if at > 0 {
+                room.copy_within(at..received, 0);
+                received -= at;
+            } else if dues.front().is_some_and(|due| now - *due > PATIENCE) {
+                return Err("the broker does not answer".into());
+            }
+        }
+        self.0.socket.set_nonblocking(false)?;
+        Ok(Counted { per_s: f64::from(asked) / begin.elapsed().as_secs_f64(), ..counted })
+    }
+}
+
+/// How many bytes a socket has moved without waiting.
+pub(super) fn at_once(moved: io::Result<usize>) -> io::Result<usize> {
+    match moved {
+        Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),
+        moved => moved,
+    }
+}

@@ -1,0 +1,194 @@
+//! What protection costs: brokers that differ in one thing, given the same load in short turns, so that what else the machine does hits all alike.
+
+mod client;
+mod storm;
+
+use crate::frames;
+use crate::load::Pace;
+use crate::measure::Context;
+use crate::peers::{Broker, Contender, Peer, Setup};
+use crate::wan::Failure;
+use client::{Client, Counted, HOST, Load};
+use security::client::Protection;
+use security::tls::authority::Authority;
+use security::{Keys, Protocol};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+use storm::Storm;
+
+const TOPIC: &str = "bench";
+const RULES: usize = 10_000;
+const IDLE: usize = 1_000;
+const STORM: usize = 10_000;
+const TURN: Duration = Duration::from_millis(500);
+
+/// A broker with one connection to it.
+struct Variant {
+    broker: Broker,
+    client: Client,
+}
+
+/// What a turn came to.
+struct Turn {
+    counted: Counted,
+    cpu_s: f64,
+}
+
+/// All figures of a contender, each from so many `turns`.
+pub fn measure(contender: Contender, context: &Context, turns: usize) -> Result<Value, Failure> {
+    let authority = Authority::new("bench")?;
+    let own = authority.issue("broker", &[HOST.to_owned(), "127.0.0.1".to_owned()])?;
+    let folder = tempfile::tempdir()?;
+    let store = folder.path().join("broker.pem");
+    std::fs::write(&store, own + &authority.certificate)?;
+    let store = store.display().to_string();
+    let trust = BTreeMap::from([("ssl.truststore.certificates".to_owned(), authority.certificate)]);
+    let secure = Protection::of_client(Keys::new(&trust), Protocol::Ssl)?;
+    let with_tls = [
+        ("listener.security.protocol.map", "PLAINTEXT:SSL,CONTROLLER:PLAINTEXT"),
+        ("inter.broker.listener.name", "PLAINTEXT"),
+        ("ssl.keystore.type", "PEM"),
+        ("ssl.keystore.location", &store),
+        ("ssl.truststore.type", "PEM"),
+        ("ssl.truststore.location", &store),
+        ("ssl.enabled.protocols", "TLSv1.3"),
+        ("ssl.cipher.suites", "TLS_AES_256_GCM_SHA384"),
+    ];
+    let with_rules = [
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("allow.everyone.if.no.acl.found", "true"),
+    ];
+    let start = |properties, protection| Variant::start(contender, context, properties, protection);
+    // A JVM gets faster by work.
+    let warm = if contender.peer == Peer::Kafka { 10 } else { 1 };
+    let compare = |variants: &mut [&mut Variant], load| in_turns(variants, load, warm, turns);
+    let (large, small, open) = (produce(16_000)?, produce(100)?, Protection::default());
+    let writes = |request, pace| Load { request, check: |answer| frames::produced(answer).map(|_| ()), pace };
+    let (mut plain, mut tls) = (start(&[], &open)?, start(&with_tls, &secure)?);
+    let mut figures = json!({ "contender": contender.id() });
+
+    let written = compare(&mut [&mut plain, &mut tls], writes(&large, Pace::Closed { depth: 64 }))?;
+    let fetch = frames::FetchTemplate::new(TOPIC, 0, 1 << 20, 0)?.at(latest(&mut plain, &mut tls, &large)?).to_vec();
+    let reads = Load {
+        request: &fetch,
+        check: |answer| frames::fetch_head(answer, answer.len()).map(|_| ()),
+        pace: Pace::Closed { depth: 2 },
+    };
+    let read = compare(&mut [&mut plain, &mut tls], reads)?;
+    let cpu_per_gb = |turns: &Vec<Turn>| {
+        turns.iter().map(|it| it.cpu_s).sum::<f64>() * 1e9 / turns.iter().map(|it| it.counted.bytes as f64).sum::<f64>()
+    };
+    figures["produce_cpu"] = written.iter().map(cpu_per_gb).collect();
+    figures["fetch_cpu"] = read.iter().map(cpu_per_gb).collect();
+
+    let half = writes(&large, Pace::Open { per_s: median(written[1].iter().map(|it| it.counted.per_s)) / 2.0 });
+    let p99_us = |turns: &Vec<Turn>| median(turns.iter().map(|it| it.counted.latencies.at(99.0) as f64));
+    figures["p99_us"] = compare(&mut [&mut plain, &mut tls], half)?.iter().map(p99_us).collect();
+
+    let before = tls.broker.usage().resident;
+    let greeted = |_| {
+        Client::connect(tls.broker.address, &secure)
+            .and_then(|mut it| it.ask(&frames::versions().map_err(std::io::Error::other)?).map(|_| it))
+    };
+    let idle = (0..IDLE).map(greeted).collect::<Result<Vec<_>, _>>()?;
+    sleep(Duration::from_secs(2));
+    figures["idle_kib"] = (tls.broker.usage().resident.saturating_sub(before) as f64 / 1024.0 / IDLE as f64).into();
+    drop(idle);
+
+    let bystander = writes(&large, Pace::Open { per_s: 1_000.0 });
+    let calm = p99_us(&compare(&mut [&mut tls], bystander)?[0]);
+    let mut storm = Storm::new(tls.broker.address, secure.tls.as_ref().ok_or("TLS")?, STORM)?;
+    let during = tls.client.run(bystander, || storm.step())?;
+    figures["storm_p99_us"] = json!([calm, during.latencies.at(99.0)]);
+    figures["storm_s"] = storm.begin.elapsed().as_secs_f64().into();
+    drop((storm, tls, plain));
+
+    let (mut plain, mut ruled, mut limited) = (start(&[], &open)?, start(&with_rules, &open)?, start(&[], &open)?);
+    for from in (0..RULES).step_by(1_000) {
+        frames::altered(&ruled.client.ask(&frames::rules(TOPIC, from..from + 1_000)?)?)?;
+    }
+    frames::altered(&limited.client.ask(&frames::ample_quotas()?)?)?;
+    let all = compare(&mut [&mut plain, &mut ruled, &mut limited], writes(&small, Pace::Closed { depth: 256 }))?;
+    figures["small_per_s"] = median(all[0].iter().map(|it| it.counted.per_s)).into();
+    for (name, own) in [("rules", &all[1]), ("quotas", &all[2])] {
+        figures[name] = own.iter().zip(&all[0]).map(|(own, plain)| own.counted.per_s / plain.counted.per_s).collect();
+    }
+    Ok(figures)
+}
+
+fn produce(batch_bytes: usize) -> Result<Vec<u8>, Failure> {
+    let now_ms = std::time::UNIX_EPOCH.elapsed()?.as_millis().try_into()?;
+    let (batch, _) = frames::batch(batch_bytes, batch_bytes.min(1_000), now_ms);
+    Ok([frames::produce_head(TOPIC, 0, -1, &batch)?, batch].concat())
+}
+
+/// An offset from which on both have a megabyte or two, written a moment ago.
+fn latest(one: &mut Variant, other: &mut Variant, request: &[u8]) -> Result<i64, Failure> {
+    let write = |it: &mut Variant| Ok::<_, Failure>(frames::produced(&it.client.ask(request)?)?);
+    let mut ends = [write(one)?, write(other)?];
+    let offset = ends[0].max(ends[1]);
+    for (variant, end) in [one, other].into_iter().zip(&mut ends) {
+        while *end < offset + 2_000 {
+            *end = write(variant)?;
+        }
+    }
+    Ok(offset)
+}
+
+impl Variant {
+    fn start(
+        contender: Contender,
+        context: &Context,
+        properties: &[(&str, &str)],
+        protection: &Protection,
+    ) -> Result<Variant, Failure> {
+        let owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
+        let (tools, properties) = (&context.tools, &Vec::from_iter(properties.iter().map(owned)));
+        let setup = Setup {
+            contender,
+            tools,
+            cpu: context.broker_cpu,
+            parent: &context.dir,
+            properties,
+            group: None,
+            kafka_heap_mib: tools.kafka.heap_mib,
+        };
+        let broker = Broker::start(&setup)?;
+        let mut client = Client::connect(broker.address, protection)?;
+        let configs = Vec::from_iter(contender.topic_settings().iter().map(owned));
+        frames::created(&client.ask(&frames::create_topic(TOPIC, 1, 1, &configs)?)?)?;
+        let (first, begin) = (produce(100)?, Instant::now());
+        while let Err(error) = frames::produced(&client.ask(&first)?) {
+            if begin.elapsed() > Duration::from_secs(60) {
+                return Err(error.into());
+            }
+            sleep(TURN);
+        }
+        Ok(Variant { broker, client })
+    }
+}
+
+/// The counted turns of each variant.
+fn in_turns(
+    variants: &mut [&mut Variant],
+    load: Load<'_>,
+    warm: usize,
+    turns: usize,
+) -> Result<Vec<Vec<Turn>>, Failure> {
+    let mut all = Vec::from_iter(variants.iter().map(|_| Vec::new()));
+    for round in 0..warm + turns {
+        for at in (0..variants.len()).map(|at| (at + round) % variants.len()).collect::<Vec<_>>() {
+            let Variant { broker, client } = &mut *variants[at];
+            let (before, end) = (broker.usage().cpu_s, Instant::now() + TURN);
+            let counted = client.run(load, || Ok(Instant::now() < end))?;
+            all[at].extend((round >= warm).then(|| Turn { counted, cpu_s: broker.usage().cpu_s - before }));
+        }
+    }
+    Ok(all)
+}
+
+fn median(values: impl Iterator<Item = f64>) -> f64 {
+    crate::estimate::Estimate::of(&Vec::from_iter(values)).map_or(f64::NAN, |it| it.median)
+}

@@ -125,6 +125,8 @@ pub const PLANTED: &[&str] = &[
     "coordinator: call staged offsets stable",
     "coordinator: count the offsets of an aborted transaction",
     "coordinator: let a staged offset win by its marker",
+    "access: keep a rule that was withdrawn",
+    "access: let a session last for ever",
     "region: take records as a follower",
     "region: cut a tail without being told",
     "region: promote without asking",
@@ -174,6 +176,8 @@ const SETTINGS: &[(&str, &[Feature])] = {
         ("coordinator: call staged offsets stable", &[Transactions, SlowDisk]),
         ("coordinator: count the offsets of an aborted transaction", &[Transactions]),
         ("coordinator: let a staged offset win by its marker", &[Transactions]),
+        ("access: keep a rule that was withdrawn", &[Rules]),
+        ("access: let a session last for ever", &[Rules]),
     ]
 };
 

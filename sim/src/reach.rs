@@ -47,6 +47,8 @@ pub const MARKS: &[&str] = &[
     "coordinator: a request waited for the end of a transaction",
     "coordinator: a marker was sent again",
     "coordinator: a transaction timed out",
+    "access: a rule was withdrawn",
+    "access: a request came after its session's end",
     "region: a promotion was refused",
     "region: the old one was made a follower",
     "region: a tail was cut",

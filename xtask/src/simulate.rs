@@ -16,6 +16,9 @@ const BRIEF_GARBLED: &[&str] = &["--nodes", "--garbled", "--seeds", "4", "--seco
 /// Two regions that change their parts.
 const BRIEF_REGIONS: &[&str] = &["--nodes", "--regions", "--seeds", "2", "--seconds", "8"];
 
+/// Logins and access rules while nodes end and fall behind.
+const BRIEF_RULES: &[&str] = &["--nodes", "--seed", "1", "--seconds", "8", "--only", "rules,kill,partitions"];
+
 /// Far more than they need, on a machine that does other things too: all of them are to be run.
 const BRIEF_MINUTES: &str = "20";
 
@@ -26,6 +29,7 @@ pub(crate) fn campaign(root: &Path, minutes: &str) -> Result<(), String> {
 
 /// The first seeds, by the simulator that CI has built.
 pub(crate) fn brief(root: &Path) -> Result<(), String> {
+    run(root, &test::program(root, "sim"), BRIEF_RULES, &[])?;
     [&["--seeds", BRIEF_SEEDS], BRIEF_NODES, BRIEF_GARBLED, BRIEF_REGIONS].into_iter().try_for_each(|options| {
         run(root, &test::program(root, "sim"), &[&["--minutes", BRIEF_MINUTES], options].concat(), &[])
     })

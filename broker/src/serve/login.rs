@@ -115,6 +115,7 @@ impl<S: Store> Broker<S> {
                 exchange.failure().unwrap_or("it has not finished its login").to_owned()
             }
             Stage::Done => {
+                marks::reached!("access: a request came after its session's end");
                 "its session has ended (connections.max.reauth.ms, or its token), and it has not logged in again"
                     .to_owned()
             }

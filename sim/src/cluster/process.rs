@@ -111,6 +111,8 @@ pub struct Process {
     producer_id: Option<i64>,
     /// Where clients may connect, one a shard. Bound from the start: who comes early waits.
     pub listeners: Vec<ListenerId>,
+    /// The same for the broker's other listeners.
+    pub other_listeners: Vec<ListenerId>,
     /// Where a cluster's controller listens, until shard 0 has it.
     controller: Option<ListenerId>,
     /// One for each shard, until clients are let in; none without QUIC.
@@ -131,6 +133,10 @@ impl Process {
         let address = setup.broker.listeners.first().map_or(SocketAddr::from(([127, 0, 0, 1], PORT)), |it| it.bind);
         let mut drivers: Vec<SimDriver> = links.iter().map(|_| world.driver()).collect();
         let listeners = drivers.iter_mut().map(|driver| driver.listen(address)).collect();
+        let mut other_listeners = Vec::new();
+        for listener in setup.broker.listeners.iter().skip(1) {
+            other_listeners.extend(drivers.iter_mut().map(|driver| driver.listen(listener.bind)));
+        }
         let controller = setup.broker.cluster.as_ref().and_then(|cluster| cluster.controller.as_ref());
         let linking =
             setup.quic.filter(|_| setup.broker.cluster.as_ref().is_some_and(|cluster| cluster.has_quic_links));
@@ -172,6 +178,7 @@ impl Process {
             taken_over: Vec::new(),
             producer_id: None,
             listeners,
+            other_listeners,
             controller,
             controller_quic,
             quic,
@@ -325,8 +332,8 @@ impl Process {
         let kafka = self.found.take().map(|found| found.kafka).unwrap_or_default();
         self.members[0].io.spawn(async move { recover::taken_over(&io, &dir, &kafka).await });
         self.stages.open();
-        for (member, listener) in self.members.iter_mut().zip(&self.listeners) {
-            if let Some(shard) = &mut member.shard {
+        for (at, listener) in (0..self.members.len()).cycle().zip(self.listeners.iter().chain(&self.other_listeners)) {
+            if let Some(shard) = &mut self.members[at].shard {
                 shard.listen(*listener);
             }
         }

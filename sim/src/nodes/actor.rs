@@ -34,6 +34,8 @@ pub(super) struct Task {
 pub(super) struct Actor {
     pub(super) scene: Rc<Scene>,
     pub(super) rng: Rng,
+    /// It comes to the listener that asks for a login.
+    pub(super) is_guest: bool,
     wait: Wait,
     /// With the node that it leads to.
     link: Option<(i32, Link)>,
@@ -46,7 +48,13 @@ impl Actor {
         script: impl FnOnce(Actor) -> F,
     ) {
         let wait = Wait::default();
-        let actor = Actor { scene: Rc::clone(scene), rng: scene.plan.rng(name), wait: Rc::clone(&wait), link: None };
+        let actor = Actor {
+            scene: Rc::clone(scene),
+            rng: scene.plan.rng(name),
+            is_guest: false,
+            wait: Rc::clone(&wait),
+            link: None,
+        };
         scene.running.borrow_mut().push(name.to_owned());
         scene.spawned.borrow_mut().push(Task { name: name.to_owned(), wait, script: Box::pin(script(actor)) });
     }
@@ -99,7 +107,9 @@ impl Actor {
     pub(super) fn send<Q: Api>(&mut self, to: i32, version: i16, request: &Q) {
         if self.link.as_ref().is_none_or(|(id, _)| *id != to) {
             self.hang_up();
-            let listener = self.scene.node(to).process.as_ref().map(|process| pick(&mut self.rng, &process.listeners));
+            let listener = self.scene.node(to).process.as_ref().map(|process| {
+                pick(&mut self.rng, if self.is_guest { &process.other_listeners } else { &process.listeners })
+            });
             let peer = listener.and_then(|listener| self.scene.world.connect(listener).ok());
             self.link = peer.map(|peer| (to, Link::new(Peer::Tcp(peer))));
         }

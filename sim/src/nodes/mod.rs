@@ -2,11 +2,12 @@
 //!
 //! `plan` is what a seed comes to, `truth` what must be true, `run` the loop. `node` is one machine with its process and `scene` all of
 //! them. Clients and faults are scripts in virtual time, each played by an `actor`: `producer`, `consumer`, `committer`, `transactor`
-//! with its `ledger`, `operator`, `nemesis`, and `story`, which starts the others and ends the run.
+//! with its `ledger`, `operator`, `guest`, `nemesis`, and `story`, which starts the others and ends the run.
 
 mod actor;
 mod committer;
 mod consumer;
+mod guest;
 mod ledger;
 mod nemesis;
 mod node;

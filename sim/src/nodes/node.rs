@@ -35,6 +35,7 @@ pub(super) struct Node {
     /// Since they were last counted.
     pub(super) turns: u64,
     pub(super) crashes: u64,
+    pub(super) starts: u64,
     setup: Setup,
     reshards: bool,
     links: Links,
@@ -58,6 +59,7 @@ impl Node {
             may_be_damaged: false,
             turns: 0,
             crashes: 0,
+            starts: 0,
             setup: Setup { shards: pick(&mut rng, &[1, 1, 2, 3]), ..plan.setup(id, addresses) },
             reshards: plan.has(Feature::Resharding),
             links: plan.links,
@@ -95,6 +97,7 @@ impl Node {
     }
 
     fn start(&mut self) {
+        self.starts += 1;
         if self.reshards {
             self.setup.shards = pick(&mut self.rng, &[1, 2, 3]);
         }

@@ -9,10 +9,18 @@ use clap::ValueEnum;
 use engine::io::sim::Rng;
 use engine::log::LogLimits;
 use raft::Address;
+use security::acl::ANONYMOUS;
+use security::{Keys, ListenerSecurity, Protocol};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 const CONTROLLER_PORT: u16 = 9093;
+const GUESTS_PORT: u16 = 9094;
+/// The name and the password of the one who logs in there.
+pub(super) const GUEST: &str = "guest";
+/// Of a login, in milliseconds.
+pub(super) const SESSION_MS: u64 = 1_000;
 
 /// Everything that a run may have or not have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -23,6 +31,8 @@ pub enum Feature {
     Commits,
     /// Transactions of both protocols, with offsets in them.
     Transactions,
+    /// An authorizer, and a user who logs in and whose rights come and go.
+    Rules,
     /// Topics with retention by size.
     Retention,
     /// Topics that keep the newest record of each key.
@@ -118,7 +128,11 @@ impl Plan {
             _ if *feature < Feature::Rot => 35,
             _ => 15,
         };
-        let features = Feature::value_variants().iter().copied().filter(|it| rng.below(100) < odds(it)).collect();
+        let is_drawn = |it: &Feature| match it {
+            Feature::Rules => stream(seed, "rules").below(3) == 0,
+            _ => rng.below(100) < odds(it),
+        };
+        let features = Feature::value_variants().iter().copied().filter(is_drawn).collect();
         let (nodes, voters) = pick(&mut rng, &[(3, 3), (3, 3), (3, 3), (3, 3), (3, 3), (3, 3), (5, 3), (5, 5)]);
         let links = pick(
             &mut stream(seed, "links"),
@@ -178,7 +192,16 @@ impl Plan {
             ("controller.quorum.fetch.max.bytes", pick(rng, &[300, 1 << 20])),
             ("max.incremental.fetch.session.cache.slots", pick(rng, &[0, 1_000, 1_000])),
         ];
-        let statics: Values = numbers.into_iter().map(|(key, value)| (key.to_owned(), value.to_string())).collect();
+        let mut statics: Values = numbers.into_iter().map(|(key, value)| (key.to_owned(), value.to_string())).collect();
+        if self.has(Feature::Rules) {
+            statics.extend(
+                [
+                    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+                    ("super.users", ANONYMOUS),
+                ]
+                .map(|(key, value)| (key.to_owned(), value.to_owned())),
+            );
+        }
         let (ip, at) =
             (addresses[id as usize - 1], |ip: &IpAddr| Address { host: ip.to_string(), port: CONTROLLER_PORT });
         let controller = ControllerListener { bind: SocketAddr::new(ip, CONTROLLER_PORT), advertised: at(&ip) };
@@ -196,6 +219,9 @@ impl Plan {
         let mut broker = BrokerSettings::new(id, vec![listener], statics);
         (broker.cluster_id, broker.cluster) =
             (Some(format!("a-simulated-cluster-0{}", self.region_of(id))), Some(cluster));
+        if self.has(Feature::Rules) {
+            add_guests(&mut broker, SocketAddr::new(ip, GUESTS_PORT));
+        }
         broker.producer_epoch_max = pick(rng, &[5, broker.producer_epoch_max]);
         // Each node has limits of its own, so the segments of replicas end at different offsets.
         let own = &mut self.rng(&format!("limits of {id}"));
@@ -208,6 +234,31 @@ impl Plan {
         };
         Setup { log_limits, folders: 1 + usize::from(self.has(Feature::Folders)), quic: None, broker, ..alone }
     }
+}
+
+/// A second listener, which asks for a login.
+fn add_guests(broker: &mut BrokerSettings, bind: SocketAddr) {
+    let users = format!("org.apache.kafka.common.security.plain.PlainLoginModule required user_{GUEST}={GUEST};");
+    let settings = [
+        ("sasl.enabled.mechanisms", "PLAIN".to_owned()),
+        ("listener.name.guests.plain.sasl.jaas.config", users),
+        ("connections.max.reauth.ms", SESSION_MS.to_string()),
+    ];
+    let (name, values) = ("GUESTS".to_owned(), Values::from(settings.map(|(key, value)| (key.to_owned(), value))));
+    #[expect(clippy::expect_used, reason = "they are constant")]
+    let guests = ListenerSecurity::read(
+        Keys::of_listener(&values, &name),
+        Protocol::SaslPlaintext,
+        false,
+        None,
+        &mut Vec::new(),
+    )
+    .expect("sound settings");
+    let open =
+        broker.listeners.iter().map(|it| &it.name).chain(broker.cluster.iter().map(|it| &it.controller_listener_name));
+    broker.security.listeners =
+        open.map(|name| (name.clone(), Arc::default())).chain([(name.clone(), Arc::new(guests))]).collect();
+    broker.listeners.push(ListenerSettings { name, bind, advertised: None });
 }
 
 /// One of `values`, which is not empty.

@@ -9,7 +9,7 @@ use super::operator::{LASTING_TOPIC, PASSING_TOPIC};
 use super::plan::Feature;
 use super::scene::Scene;
 use super::truth::{Checked, ensure, key_of};
-use super::{committer, consumer, ledger, nemesis, operator, producer, transactor};
+use super::{committer, consumer, guest, ledger, nemesis, operator, producer, transactor};
 use crate::cluster::process::NEVER;
 use engine::log::is_log_folder;
 use protocol::batch::iter_batches;
@@ -38,6 +38,9 @@ pub(super) async fn tell(mut me: Actor) -> Checked {
     Actor::spawn(&scene, "the operator", operator::operate);
     if plan.has(Feature::Tails) {
         Actor::spawn(&scene, "the hasty producer", producer::hasty);
+    }
+    if plan.has(Feature::Rules) {
+        Actor::spawn(&scene, "the host", guest::host);
     }
     if plan.has(Feature::Commits) {
         Actor::spawn(&scene, "the committer", committer::commit);

@@ -73,7 +73,12 @@ impl Clients {
                 };
                 Arc::make_mut(&mut self.acls).insert(rule.id, acl);
             }
-            MetadataRecord::RemoveAccessControlEntry(rule) => Arc::make_mut(&mut self.acls).remove(rule.id),
+            MetadataRecord::RemoveAccessControlEntry(_)
+                if marks::planted!("access: keep a rule that was withdrawn") => {}
+            MetadataRecord::RemoveAccessControlEntry(rule) => {
+                marks::reached!("access: a rule was withdrawn");
+                Arc::make_mut(&mut self.acls).remove(rule.id);
+            }
             MetadataRecord::UserScramCredential(user) => {
                 let (stored_key, server_key) = (Secret(user.stored_key.to_vec()), Secret(user.server_key.to_vec()));
                 let credential =

@@ -54,7 +54,7 @@ pub enum Effect {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Alarm {
     /// A peer refuses this node for a reason that will not pass by itself.
-    #[error("{0} refuses this node's requests: {1}")]
+    #[error("{} refuses this node's requests: {}{}", .0, .1, if *.1 == ErrorCode::ClusterAuthorizationFailed { "; add the principal that its log names to super.users" } else { "" })]
     Refused(Address, ErrorCode),
     /// An answer does not belong to its request.
     #[error("{0} gave an answer that does not fit the request")]

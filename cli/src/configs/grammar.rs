@@ -21,7 +21,8 @@ pub(super) enum GrammarError {
 pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, GrammarError> {
     let mut pairs = Vec::new();
     for part in split(text, ',') {
-        let wrong = || GrammarError::Pair { got: part.to_owned() };
+        let secret = part.find("password").map(|at| format!("{}password…", &part[..at]));
+        let wrong = || GrammarError::Pair { got: secret.unwrap_or_else(|| part.to_owned()) };
         let [name, value] = split(part, '=')[..] else { return Err(wrong()) };
         let value: String = value.chars().filter(|c| !matches!(c, '[' | ']')).collect();
         pairs.push((checked_name(name.trim())?, value.trim().to_owned()));

@@ -18,7 +18,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 const SUPER_USERS: &str = "super.users";
-const AUTHORIZER: &str = "authorizer.class.name";
+pub(super) const AUTHORIZER: &str = "authorizer.class.name";
 
 /// See the module.
 #[derive(Clone, Debug, Default)]
@@ -71,6 +71,9 @@ pub(super) fn plan(
     jaas: Option<&Path>,
     notices: &mut Vec<Notice>,
 ) -> Result<Security, ConfigError> {
+    if from.transports.quic || !listeners::are_plaintext(from) {
+        check_names(from, served)?;
+    }
     let values: Values = from.settings.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect();
     let (mut security, mut warnings) = (Security::default(), Vec::new());
     let controllers = cluster.map(|it| (it.controller_listener_name.as_str(), it.controller.is_some()));
@@ -131,6 +134,22 @@ pub(super) fn plan(
     notices.extend(warnings.into_iter().map(|SettingError { key, why }| from.warning(&key, why)));
     warn_of_access(from, &SecuritySettings::new(&values), &security, notices);
     Ok(security)
+}
+
+/// Refuses keys for a listener that no node can have. The same file may be given to nodes with other listeners.
+fn check_names(from: &Gathered, served: &[Listener]) -> Result<(), ConfigError> {
+    let listed = ["controller.listener.names", "listener.security.protocol.map"].into_iter().filter_map(|key| from.value(key));
+    let listed = listed.flat_map(|list| list.split(',')).filter_map(|item| item.split(':').next());
+    let names = Vec::from_iter(served.iter().map(|it| it.name.as_str()).chain(listed.map(str::trim)));
+    for key in from.settings.keys().filter(|key| super::is_of_protected_listeners(key)) {
+        if let Some((name, _)) = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'))
+            && !names.iter().any(|known| known.eq_ignore_ascii_case(name))
+        {
+            let names = names.join(", ");
+            return Err(from.refused(key, format!("no listener is called {name}, so it would protect nothing; there are {names}")));
+        }
+    }
+    Ok(())
 }
 
 /// Of rules that do not do what their operator thinks.

@@ -1,7 +1,7 @@
 //! Values that stand elsewhere: `${file:PATH:KEY}`, `${dir:PATH:FILE}` and `${env:NAME}` by `config.providers` (KIP-297), and the files of
 //! secrets that Kafka's images know. They are read once, at the start, and never for a value that a client sets.
 
-use super::{ConfigError, Gathered, properties};
+use super::{ConfigError, Gathered, listeners, properties};
 use std::fs;
 use std::path::Path;
 
@@ -12,7 +12,9 @@ const SECRETS: &str = "/etc/kafka/secrets";
 
 /// Puts the values in. What cannot be found stops the start: in Kafka the text would stay, and become the password.
 pub(super) fn resolve(from: &mut Gathered) -> Result<(), ConfigError> {
-    let keys: Vec<String> = from.settings.keys().filter(|_| from.is_set(PROVIDERS)).cloned().collect();
+    let is_meant = |value: &str| ["${file:", "${dir:", "${env:"].iter().any(|start| value.starts_with(start));
+    let is_needed = |key: &str| !listeners::are_plaintext(from) && from.value(key).is_some_and(is_meant);
+    let keys = Vec::from_iter(from.settings.keys().filter(|key| from.is_set(PROVIDERS) || is_needed(key)).cloned());
     for key in keys {
         let (mut rest, mut value) = (from.value(&key).unwrap_or_default(), String::new());
         while let Some((before, behind)) = rest.split_once("${")

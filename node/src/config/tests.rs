@@ -180,6 +180,11 @@ fn protection_that_lacks_something_stops_the_start() {
         ("listeners=IN://127.0.0.1:9092\nlistener.security.protocol.map=IN:SASL_PLAINTEXT", "sasl.enabled.mechanisms"),
         ("listeners=PLAINTEXT://:9092,SSL://:9093\nssl.keystore.location=/k", "ssl.keystore.location=/k"),
         ("ssl.keystore.location=/k\nlistener.security.protocol.map=PLAINTEXT:SSL", "ssl.keystore.location=/k"),
+        ("listeners=SSL://:9093\nlistener.name.sssl.ssl.client.auth=required", "no listener is called sssl"),
+        ("listeners=SSL://:9093\nauthoriser.class.name=a.B", "did you mean authorizer.class.name?"),
+        ("listeners=SSL://:9093\nssl.keystore.pasword=hunter2", "pasword=(secret) is refused"),
+        ("listeners=SSL://:9093\nssl.keystore.pasword=hunter2", "did you mean ssl.keystore.password?"),
+        ("listeners=SSL://:9093\nssl.keystore.password=${file:/a:b}", "`file` is not in config.providers"),
     ] {
         assert!(error(text).contains(said), "{text}: {}", error(text));
     }

@@ -87,20 +87,6 @@ pub(super) fn plan(
     listeners: &[Listener],
     notices: &mut Vec<Notice>,
 ) -> Result<Vec<Tls>, ConfigError> {
-    let controllers = from.value("controller.listener.names").unwrap_or_default().split(',').map(str::trim);
-    let names: Vec<&str> = listeners.iter().map(|listener| listener.name.as_str()).chain(controllers).collect();
-    for key in from.settings.keys() {
-        let Some((name, _)) = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once(".ssl.")) else {
-            continue;
-        };
-        if !names.iter().any(|known| known.eq_ignore_ascii_case(name)) {
-            let why = format!(
-                "no listener is called {name}, so it would protect nothing; name one that is served, such as {}",
-                names[0]
-            );
-            return Err(from.refused(key, why));
-        }
-    }
     listeners.iter().map(|listener| of_listener(from, listener, notices)).collect()
 }
 

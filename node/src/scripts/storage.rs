@@ -81,6 +81,14 @@ fn load(path: &Path) -> Result<Config, Failure> {
 fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
     let users = args.founding.users()?;
     let config = load(&args.config)?;
+    let offers = config.security.listeners.values().flat_map(|listener| &listener.offers);
+    for (name, salted) in &users {
+        let mechanism = security::sasl::Mechanism::Scram(salted.hash);
+        io.notice(format!("{name} becomes a user of {} at the next start, unless there are users already", mechanism.name()));
+        if !offers.clone().any(|offer| offer.mechanism() == mechanism) {
+            io.notice(format!("no listener offers {}: see sasl.enabled.mechanisms, or {name} cannot log in", mechanism.name()));
+        }
+    }
     if config.cluster.is_some() {
         return args.founding.format(&config, io);
     }

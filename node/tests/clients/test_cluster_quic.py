@@ -74,7 +74,7 @@ def test_who_is_believed(tmp_path):
             2: ({**signed(tmp_path / "other", "second", "IP:127.0.0.1"), "ssl.truststore.location": tmp_path / "ca.pem"},
                 "it refuses this node's TLS handshake"),
             3: ({**signed(tmp_path, "third", "IP:127.0.0.1"), "ssl.truststore.location": tmp_path / "other" / "ca.pem"},
-                "neither its certificate nor the signer of that is in the ssl.truststore.location"),
+                "its certificate is not trusted: ssl.truststore.location"),
         }
         for node_id, (settings, _) in strangers.items():
             cluster.add(Node(tmp_path, node_id, "broker"), settings).start()

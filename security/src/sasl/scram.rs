@@ -99,7 +99,7 @@ impl Salted {
                 }
                 _ => {
                     return Err(
-                        "expected [password=…] or [iterations=…,password=…]; a password cannot have a comma here"
+                        "expected password=…, and perhaps name=… and iterations=…, in brackets; a password cannot have a comma here"
                             .to_owned(),
                     );
                 }

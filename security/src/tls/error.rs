@@ -14,7 +14,7 @@ pub enum TlsError {
     )]
     Jceks,
     /// A store that its password does not open.
-    #[error("{0} does not open it: the password is wrong, or the file damaged")]
+    #[error("{0} does not open it: the password is wrong or not set, or the file damaged")]
     Password(&'static str),
     /// What OpenSSL makes where it is given no extension.
     #[error(
@@ -48,7 +48,10 @@ pub enum TlsError {
     )]
     OldEncryption,
     /// What stands between the lines is damaged.
-    #[error("it is damaged: {0}")]
+    #[error("it is damaged: {}", match .0 {
+        pem::Error::MissingSectionEnd { .. } => "its -----END line is missing; in a properties file, each line before that ends in \\",
+        _ => "what stands between -----BEGIN and -----END is not base64",
+    })]
     Pem(pem::Error),
     /// A binary store is.
     #[error("it is damaged, or of a kind that is not read: {0}")]

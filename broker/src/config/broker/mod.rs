@@ -129,7 +129,7 @@ pub fn base(name: &str) -> Option<&'static BrokerKey> {
 pub fn is_secret(name: &str) -> bool {
     match base(name) {
         Some(key) => key.kind == Kind::Password,
-        None => ["password", "secret", "jaas"].iter().any(|word| name.contains(word)),
+        None => ["pas", "pwd", "secret", "jaas", "ssl.", "sasl."].iter().any(|word| name.to_lowercase().contains(word)),
     }
 }
 

@@ -52,7 +52,7 @@ fn alter_quotas(client: &mut Client, parts: &[Part], changes: &[Change]) -> Outc
     let op = |change: &Change| {
         let value = match change {
             Change::Set(name, value) => {
-                Some(value.parse().map_err(|_| Failure::usage(format!("{name}: expected a number")))?)
+                Some(value.parse().map_err(|_| Failure::usage(format!("{name}: expected a quota with a number, SCRAM-SHA-256 or SCRAM-SHA-512")))?)
             }
             _ => None,
         };

@@ -99,7 +99,7 @@ impl Layout {
         let layout = if is_new { Layout::new(dir, args)? } else { Layout::stored(dir, args)? };
         let (mut files, pem) = (Vec::new(), layout.dir.join(NODES_PEM));
         let mut needs_pem = false;
-        if args.secure && !is_new && layout.client_file().is_none() {
+        if args.secure && !is_new && !layout.dir.join(secure::AUTHORITY).exists() {
             return Err(at(&layout.dir)("this cluster was made without --secure").hint("choose another --data-dir"));
         }
         for node in layout.ids().map(|id| layout.node(id)) {

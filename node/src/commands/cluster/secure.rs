@@ -14,6 +14,7 @@ use security::tls::authority::Authority;
 use std::path::Path;
 
 pub(super) const CLIENT: &str = "client.properties";
+pub(super) const AUTHORITY: &str = "ca.pem";
 const MECHANISM: &str = "SCRAM-SHA-512";
 
 /// What the nodes are given.
@@ -35,7 +36,7 @@ pub(super) fn make(dir: &Path, pem: &Path, host: &str) -> Result<Secured, Failur
             "org.apache.kafka.common.security.scram.ScramLoginModule required username=\"{name}\" password=\"{password}\";"
         )
     };
-    let ca = dir.join("ca.pem");
+    let ca = dir.join(AUTHORITY);
     let trusted = ca.to_string_lossy().into_owned();
     let client = format!(
         "security.protocol=SASL_SSL\nsasl.mechanism={MECHANISM}\nsasl.jaas.config={}\nssl.truststore.type=PEM\nssl.truststore.location={}\n",

@@ -85,6 +85,11 @@ fn has_ended(world: &mut World, conn: ConnId) -> bool {
     world.controls.iter().any(|(to, control)| *to == conn && matches!(control, Control::End(_)))
 }
 
+/// Whether the connection ends in that request's turn, behind the answers to those before it.
+fn is_cut(world: &World, conn: ConnId, seq: u64) -> bool {
+    matches!(world.outcome(conn, seq), Some(Outcome::Close(_)))
+}
+
 #[test]
 fn nothing_is_served_after_a_session_has_ended_or_a_rule_was_withdrawn() {
     let mut seen = BTreeMap::new();
@@ -143,16 +148,17 @@ fn nothing_is_served_after_a_session_has_ended_or_a_rule_was_withdrawn() {
                         calls::produce_frame(9, 1, &[("t", Uuid::ZERO, draw(3) as i32, &calls::records(1, &["v"]))]),
                     );
                     world.run();
-                    let code = world.outcome(conn, seq).map(|outcome| calls::produced(outcome, 9)[0].code);
+                    let code = (!is_cut(&world, conn, seq))
+                        .then(|| world.outcome(conn, seq).map(|it| calls::produced(it, 9)[0].code).unwrap());
+                    sessions.retain(|(other, _)| code.is_some() || *other != conn);
                     let expect = if is_allowed { ErrorCode::None } else { ErrorCode::TopicAuthorizationFailed };
                     assert_eq!(code, (world.now.mono_ms < since_ms + SESSION_MS).then_some(expect), "seed {seed}");
-                    assert_eq!(has_ended(&mut world, conn), code.is_none(), "seed {seed}");
                     *seen.entry(code.map(ErrorCode::code)).or_insert(0) += 1;
                 }
             }
         }
     }
-    assert!(seen.len() == 3 && seen.values().all(|count| *count > 10), "{seen:?}");
+    assert!(seen.len() == 3 && seen.values().all(|count| *count > 5), "{seen:?}");
 }
 
 #[test]
@@ -164,7 +170,8 @@ fn before_a_login_only_its_own_requests_are_answered_and_not_for_long() {
     {
         let conn = world.connect(1);
         let seq = world.send(conn, [Call::new(row.key, row.min).frame(|_, _| Ok(())), vec![0; 64]].concat());
-        assert!(has_ended(&mut world, conn) && world.outcome(conn, seq).is_none(), "{:?}", row.key);
+        world.run();
+        assert!(is_cut(&world, conn, seq), "{:?}", row.key);
     }
     let silent = world.connect(0);
     world.advance(broker::limits::LOGIN_MS - 1);

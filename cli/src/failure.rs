@@ -104,7 +104,11 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let exit = match &error {
             Error::Setup(failure) => return failure.clone(),
-            Error::Unreachable(Unreachable { attempts, .. }) if attempts.iter().any(|(_, cause)| matches!(cause, crate::client::Cause::Security(_))) => Exit::Denied,
+            Error::Unreachable(Unreachable { attempts, .. })
+                if attempts.iter().any(|(_, cause)| matches!(cause, crate::client::Cause::Security(_))) =>
+            {
+                Exit::Denied
+            }
             Error::Unreachable(_) | Error::Lost { .. } => Exit::Unreachable,
             Error::Late { .. } => Exit::TimedOut,
             Error::UnknownBroker { .. } => Exit::NotFound,

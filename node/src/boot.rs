@@ -240,8 +240,7 @@ fn settings(
     config.security.fill(&mut broker.security);
     broker.security.first_users =
         first_users::read(&config.data_dirs).map_err(system("read the users of --add-scram"))?;
-    // The same on all nodes and after a restart, and told to nobody who has not logged in.
-    broker.security.secret = security::Secret(identity.cluster_id.clone().into_bytes());
+    broker.security.secret = security::Secret(security::random::<32>().into());
     broker.loggers = logging::loggers();
     broker.cluster_id = Some(identity.cluster_id.clone());
     broker.incarnation = random_u64().map_err(system("read /dev/urandom"))?;
@@ -304,7 +303,13 @@ fn live(config: &Config) -> Result<Live, StartError> {
     let share = ConnectionBudget::share(descriptors, config.connections_max, config.connections_per_ip_max);
     tracing::debug!(descriptors, connections = share.max, per_address = share.per_ip_max, "connections are limited");
     let admission = Admission::new(share.max, share.per_ip_max, config.connections_per_ip_overrides.clone());
-    Ok(Live { admission: Arc::new(admission), descriptors, zookeeper: None, renewal: None })
+    Ok(Live {
+        admission: Arc::new(admission),
+        descriptors,
+        zookeeper: None,
+        renewal: None,
+        data_dirs: config.data_dirs.clone(),
+    })
 }
 
 /// The broker's default durability, for people.

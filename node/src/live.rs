@@ -18,6 +18,8 @@ pub enum Outside {
     Configs(Arc<MetadataImage>),
     /// The metadata is this now. Only with `zookeeper.listener`.
     Image(Arc<MetadataImage>),
+    /// The metadata has a user, so those of `--add-scram` are not needed any more.
+    Users,
     /// The loggers have these levels now.
     Loggers(Loggers),
 }
@@ -33,6 +35,8 @@ pub struct Live {
     pub zookeeper: Option<Arc<ZooKeeper>>,
     /// The certificates of listeners with TLS.
     pub renewal: Option<Arc<crate::renewal::Renewal>>,
+    /// Where the users of `--add-scram` may wait.
+    pub data_dirs: Vec<std::path::PathBuf>,
 }
 
 impl Live {
@@ -44,6 +48,7 @@ impl Live {
                 self.renewal.iter().for_each(|renewal| renewal.follow(image.layers()));
             }
             Outside::Image(image) => self.zookeeper.iter().for_each(|zookeeper| zookeeper.show(image)),
+            Outside::Users => crate::first_users::forget(&self.data_dirs),
             Outside::Loggers(loggers) => logging::set(loggers),
         }
     }
@@ -75,7 +80,13 @@ mod tests {
     #[test]
     fn bounds_of_connections_follow_the_configuration() {
         let admission = Arc::new(Admission::new(10, 10, HashMap::new()));
-        let live = Live { admission: Arc::clone(&admission), descriptors: 1_000, zookeeper: None, renewal: None };
+        let live = Live {
+            admission: Arc::clone(&admission),
+            descriptors: 1_000,
+            zookeeper: None,
+            renewal: None,
+            data_dirs: Vec::new(),
+        };
         let config = |key: &str, value: &str| record::config(ResourceType::Broker, "", key, Some(value));
         let records = [
             config("max.connections", "100"),

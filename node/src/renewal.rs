@@ -104,7 +104,11 @@ impl Watched {
                 renew(listener, keys)
                     .unwrap_or_else(|why| tracing::error!("{name} goes on with its old certificates: {why}"));
             }
-            if let Some(own) = listener.stores.identity.as_ref().filter(|own| (is_new_day || has_changed) && own.days_left() < WARN_DAYS)
+            if let Some(own) = listener
+                .stores
+                .identity
+                .as_ref()
+                .filter(|own| (is_new_day || has_changed) && own.days_left() < WARN_DAYS)
             {
                 let when = own.untimely().unwrap_or_else(|| format!("expires in {} days", own.days_left()));
                 tracing::warn!("the certificate of {name} {when}; a new one in its file is taken without a restart");

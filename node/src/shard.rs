@@ -409,10 +409,15 @@ impl Shard {
             Effect::MeasureDirs { ticket } => self.measure_dirs(ticket),
             Effect::FindTime { ticket, log, timestamp } => self.find_time(ticket, log, timestamp),
             Effect::Reconfigured => (self.outside)(Outside::Configs(Arc::clone(self.broker.image()))),
-            Effect::Published if self.broker.image().settings().statics.contains_key("zookeeper.listener") => {
-                (self.outside)(Outside::Image(Arc::clone(self.broker.image())))
+            Effect::Published => {
+                let image = self.broker.image();
+                if image.settings().statics.contains_key("zookeeper.listener") {
+                    (self.outside)(Outside::Image(Arc::clone(image)));
+                }
+                if !image.settings().security.first_users.is_empty() && !image.clients().credentials.is_empty() {
+                    (self.outside)(Outside::Users);
+                }
             }
-            Effect::Published => {}
             Effect::Cluster(effect) => self.act_in_cluster(effect),
             Effect::Loggers(loggers) => (self.outside)(Outside::Loggers(loggers)),
         }

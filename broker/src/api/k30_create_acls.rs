@@ -16,8 +16,10 @@ use security::acl::{Acl, CLUSTER, Operation, Pattern, Permission, Resource};
 /// Adds rules.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let (body, mut plan) = (request.body(CreateAclsRequest::decode)?, planning.controller.plan());
+    // Each rule is compared with those before it, which is too much work to do for a stranger.
+    let allowed = planning.access.cluster().map_err(Rejection::from).and_then(|()| check_authorizer(plan.image()));
     let results = body.creations.iter().map(|creation| {
-        let acl = check_authorizer(plan.image()).and_then(|()| checked(creation));
+        let acl = allowed.clone().and_then(|()| checked(creation));
         let (error_code, error_message) =
             error_of(acl.and_then(|acl| plan.create_acl(&acl, planning.controller.random())));
         AclCreationResult { error_code, error_message }

@@ -304,7 +304,11 @@ impl<S: Store> Broker<S> {
             Api::Quorum => request.client.is_at_controller,
             Api::Change(_) | Api::Refused(_) | Api::Foreign => false,
         };
-        if is_served_here && let Err(code) = self.access(request).cluster() {
+        // The quorum has a Fetch of its own, which is not the consumers'.
+        let access = self.access(request);
+        let access =
+            if matches!(api, Api::Quorum) && key == protocol::ApiKey::Fetch { access.as_node() } else { access };
+        if is_served_here && let Err(code) = access.cluster() {
             self.deny(request, code);
             return Ok(());
         }

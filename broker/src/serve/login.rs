@@ -75,6 +75,11 @@ impl<S: Store> Broker<S> {
 
     /// Serves nothing more of a connection, and ends it after a delay, behind a last answer if there is one.
     pub(super) fn turn_away(&mut self, conn: ConnId, delay_ms: u64, reason: String, answer: Option<(u64, Vec<u8>)>) {
+        self.refuse_further(conn);
+        self.connections.dues.insert((self.now.mono_ms + delay_ms, conn), Due::End(reason, answer));
+    }
+
+    fn refuse_further(&mut self, conn: ConnId) {
         let Some(known) = self.connections.by_id.get_mut(&conn) else { return };
         if let Some(ms) =
             known.login.replace(Login::new(Arc::default(), Stage::Refused, None)).and_then(|it| it.deadline_ms)
@@ -82,7 +87,6 @@ impl<S: Store> Broker<S> {
             self.connections.dues.remove(&(ms, conn));
         }
         self.control(conn, Control::Mute(true));
-        self.connections.dues.insert((self.now.mono_ms + delay_ms, conn), Due::End(reason, answer));
     }
 
     /// Does what connections have waited for.
@@ -127,14 +131,17 @@ impl<S: Store> Broker<S> {
             }
         };
         let is_greeting = is_first && matches!(login.stage, Stage::Handshake);
-        match Request::decode(origin, client, frame) {
+        let reason = match Request::decode(origin, client, frame) {
             Ok(request) => match request.header.key {
-                ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => self.serve_request(&request),
-                ApiKey::ApiVersions if is_greeting => self.serve_request(&request),
-                key => self.turn_away(origin.conn, 0, format!("{} is refused: {why}", key.name()), None),
+                ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => return self.serve_request(&request),
+                ApiKey::ApiVersions if is_greeting => return self.serve_request(&request),
+                key => format!("{} is refused: {why}", key.name()),
             },
-            Err(refusal) => self.turn_away(origin.conn, 0, format!("{refusal}; {why}"), None),
-        }
+            Err(refusal) => format!("{refusal}; {why}"),
+        };
+        // In this request's turn: records that were appended before it are acknowledged, or the client would send them again.
+        self.refuse_further(origin.conn);
+        self.effects.push_back(Effect::Close { conn: origin.conn, seq: origin.seq, reason });
     }
 
     fn login_of(&mut self, conn: ConnId) -> Option<&mut Login> {

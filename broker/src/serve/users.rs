@@ -32,7 +32,9 @@ pub(super) struct KnownUsers<'a> {
 
 impl KnownUsers<'_> {
     fn user(&self, name: &str, hash: Hash) -> Option<(Credential, Proven)> {
-        let own = self.image.settings().security.node_user.as_ref();
+        // Controllers have to believe each other before they can write down the first user.
+        let own =
+            self.image.settings().security.node_user.as_ref().filter(|_| self.image.clients().credentials.is_empty());
         let own = own.filter(|(user, salted)| self.is_at_controller && (&**user, salted.hash) == (name, hash));
         let known = self.image.clients().credentials.get(&(name.to_owned(), hash as i8)).cloned();
         let credential = known.or_else(|| own.map(|(_, salted)| salted.credential()))?;
@@ -54,9 +56,9 @@ impl KnownUsers<'_> {
 
 impl Users for KnownUsers<'_> {
     fn find(&mut self, name: &str, hash: Hash, is_token: bool) -> (Credential, Option<Proven>) {
-        // Made for known names too, so that both take as long.
-        let invented =
-            derive(&self.image.settings().security.secret.0, format!("salt {} {name}", hash as i8).as_bytes());
+        // Made for known names too, so that both take as long. Every node has the key, and no client.
+        let key = self.image.clients().credentials.values().next().map_or(&[][..], |first| &first.server_key.0);
+        let invented = derive(key, format!("salt {} {name}", hash as i8).as_bytes());
         let salt = word(&invented, WORD_LEN).into_bytes();
         match if is_token { self.token(name, hash, &salt) } else { self.user(name, hash) } {
             Some((credential, proven)) => (credential, Some(proven)),

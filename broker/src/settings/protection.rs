@@ -35,7 +35,7 @@ pub struct SecuritySettings {
     pub node_user: Option<(String, Salted)>,
     /// Those of `format --add-scram`: they are written into metadata that has no user.
     pub first_users: Vec<(String, Salted)>,
-    /// Nonces are made of it, and the salts of users that are none.
+    /// Nonces are made of it.
     pub secret: Secret<Vec<u8>>,
     /// `connection.failed.authentication.delay.ms`.
     pub(crate) refusal_delay_ms: u64,

@@ -66,7 +66,8 @@ struct RuleArgs {
 }
 
 fn principal(text: &str) -> Result<String, std::convert::Infallible> {
-    let name = text.split_once(':').filter(|(kind, _)| kind.eq_ignore_ascii_case("user")).map_or(text, |(_, name)| name);
+    let name =
+        text.split_once(':').filter(|(kind, _)| kind.eq_ignore_ascii_case("user")).map_or(text, |(_, name)| name);
     Ok(format!("User:{name}"))
 }
 

@@ -160,6 +160,7 @@ impl Settings {
                     Protocol::named(&entry.value).ok_or_else(|| SettingError { key: entry.key.clone(), why: why() })?,
                 );
             }
+            key if !STORES.contains(&key) && STORES.iter().any(|store| is_typo(key, store)) => return Ok(false),
             key if key.starts_with("ssl.") => self.tls.push(entry.clone()),
             key if key.starts_with("sasl.") => self.sasl.0.push(entry.clone()),
             _ => return Ok(false),
@@ -215,8 +216,18 @@ const KEYS: &[&str] = &[
     "socket.connection.setup.timeout.ms",
 ];
 
+/// Those of TLS that nearly every file has.
+const STORES: &[&str] =
+    &["ssl.keystore.location", "ssl.keystore.password", "ssl.truststore.location", "ssl.truststore.password"];
+
+/// Whether a key has the beginning of a store's, and an end that is nearly the same.
+fn is_typo(key: &str, store: &str) -> bool {
+    let ends = key.rsplit_once('.').zip(store.rsplit_once('.'));
+    ends.is_some_and(|((of, end), (store, right))| of == store && crate::suggest::nearest(end, [right]).is_some())
+}
+
 fn unknown(key: &str, also_known: &[&str]) -> Notice {
-    let known = KEYS.iter().chain(also_known).copied();
+    let known = KEYS.iter().chain(STORES).chain(also_known).copied();
     let hint = crate::suggest::nearest(key, known).map_or_else(String::new, |near| format!("; did you mean {near}?"));
     Notice(format!("the setting {key} has no effect here{hint}"))
 }
@@ -249,6 +260,9 @@ mod tests {
         assert_eq!(rest.iter().map(|entry| entry.key.as_str()).collect::<Vec<_>>(), ["acks"]);
         assert_eq!(notices[0].0, "the setting client.idd has no effect here; did you mean client.id?");
         assert_eq!(notices[1].0, "the setting nonsense.entirely has no effect here");
+        let (_, _, notices) =
+            applied("ssl.truststore.locaton=a\nssl.truststore.type=PEM\nssl.keystore.key=b", &[]).unwrap();
+        assert!(notices.len() == 1 && notices[0].0.ends_with("did you mean ssl.truststore.location?"), "{notices:?}");
     }
 
     #[test]

@@ -416,7 +416,8 @@ impl Gathered {
             let is_default =
                 table::find(key).is_some_and(|known| known.default.unwrap_or_default().eq_ignore_ascii_case(value));
             let nearest = || cli::suggest::nearest(key, table::keys().map(|known| known.name));
-            let hint = || nearest().map(|nearest| format!("; did you mean {}?", place.spell(nearest))).unwrap_or_default();
+            let hint =
+                || nearest().map(|nearest| format!("; did you mean {}?", place.spell(nearest))).unwrap_or_default();
             match table::judge(key, value) {
                 Err(refusal) => {
                     let expected = table::find(key).map_or(refusal.allowed, expected::values_of);
@@ -433,14 +434,18 @@ impl Gathered {
                 {
                     tell(Level::WithoutEffect, "accepted, without effect: every listener is plaintext".to_owned());
                 }
-                Ok(Standing::Refused(why)) if table::base(key).is_none() => return Err(self.refused(key, why.to_owned() + &hint())),
+                Ok(Standing::Refused(why)) if table::base(key).is_none() => {
+                    return Err(self.refused(key, why.to_owned() + &hint()));
+                }
                 Ok(Standing::Refused(why)) => return Err(self.refused(key, why)),
                 Ok(Standing::Used) => {}
                 Ok(Standing::Notice(why)) => tell(Level::WithoutEffect, format!("accepted, without effect: {why}")),
                 Ok(Standing::Historic(_)) if listeners::is_followed(self, key) => {}
                 Ok(Standing::Historic(why)) => tell(Level::WithoutEffect, format!("ignored: {why}")),
                 Ok(Standing::Unknown) if !plaintext && nearest() == Some(protection::AUTHORIZER) => {
-                    return Err(self.refused(key, format!("it is unknown, and everybody could do everything{}", hint())));
+                    return Err(
+                        self.refused(key, format!("it is unknown, and everybody could do everything{}", hint()))
+                    );
                 }
                 Ok(Standing::Unknown) => tell(Level::Warning, format!("unknown and ignored{}", hint())),
             }

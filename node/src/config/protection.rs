@@ -138,7 +138,8 @@ pub(super) fn plan(
 
 /// Refuses keys for a listener that no node can have. The same file may be given to nodes with other listeners.
 fn check_names(from: &Gathered, served: &[Listener]) -> Result<(), ConfigError> {
-    let listed = ["controller.listener.names", "listener.security.protocol.map"].into_iter().filter_map(|key| from.value(key));
+    let listed =
+        ["controller.listener.names", "listener.security.protocol.map"].into_iter().filter_map(|key| from.value(key));
     let listed = listed.flat_map(|list| list.split(',')).filter_map(|item| item.split(':').next());
     let names = Vec::from_iter(served.iter().map(|it| it.name.as_str()).chain(listed.map(str::trim)));
     for key in from.settings.keys().filter(|key| super::is_of_protected_listeners(key)) {
@@ -146,7 +147,10 @@ fn check_names(from: &Gathered, served: &[Listener]) -> Result<(), ConfigError> 
             && !names.iter().any(|known| known.eq_ignore_ascii_case(name))
         {
             let names = names.join(", ");
-            return Err(from.refused(key, format!("no listener is called {name}, so it would protect nothing; there are {names}")));
+            return Err(from.refused(
+                key,
+                format!("no listener is called {name}, so it would protect nothing; there are {names}"),
+            ));
         }
     }
     Ok(())

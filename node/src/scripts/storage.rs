@@ -84,9 +84,15 @@ fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
     let offers = config.security.listeners.values().flat_map(|listener| &listener.offers);
     for (name, salted) in &users {
         let mechanism = security::sasl::Mechanism::Scram(salted.hash);
-        io.notice(format!("{name} becomes a user of {} at the next start, unless there are users already", mechanism.name()));
+        io.notice(format!(
+            "{name} becomes a user of {} at the next start, unless there are users already",
+            mechanism.name()
+        ));
         if !offers.clone().any(|offer| offer.mechanism() == mechanism) {
-            io.notice(format!("no listener offers {}: see sasl.enabled.mechanisms, or {name} cannot log in", mechanism.name()));
+            io.notice(format!(
+                "no listener offers {}: see sasl.enabled.mechanisms, or {name} cannot log in",
+                mechanism.name()
+            ));
         }
     }
     if config.cluster.is_some() {

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 import servers
 from kafka.record.default_records import DefaultRecordBatchBuilder
-from ours import ours, wait_for
+from ours import Running, command, ours, wait_for
 
 pytestmark = pytest.mark.ours
 
@@ -152,8 +152,8 @@ def both(tmp_path_factory):
         servers.java("kafka.tools.StorageTool", "format", "-t", "Ringlog_client_suite_A", "-c", file)
         stack.callback(servers.Kafka.on(file, ports[0]).kill)
         stack.callback(servers.Ringlog(["--shards", "2"], port=ports[1], settings=settings(ports[1])).stop)
-        command = servers.java_command("Wire", classes=[servers.compiled(folder, "Wire")])
-        wire = stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+        line = servers.java_command("Wire", classes=[servers.compiled(folder, "Wire")])
+        wire = stack.enter_context(subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
 
         def ask(*call):
             print(json.dumps(call), file=wire.stdin, flush=True)
@@ -195,6 +195,27 @@ def test_every_api_with_every_single_right(both):
                 break
     assert not different, "\n".join(different)
     assert len(denied) > 45, "the requests reach Kafka's checks"
+
+
+def test_a_controller_does_nothing_for_a_user_without_rights_and_forgets_its_first_user(both, tmp_path):
+    _, ask, _ = both
+    port, file, module = servers.free_port(), tmp_path / "controller", "org.apache.kafka.common.security.plain.PlainLoginModule required"
+    servers.write_properties(file, {
+        "process.roles": "controller", "node.id": 1, "controller.quorum.voters": f"1@127.0.0.1:{port}", "controller.listener.names": "C",
+        "listeners": f"C://127.0.0.1:{port}", "listener.security.protocol.map": "C:SASL_PLAINTEXT", "log.dirs": tmp_path / "data",
+        "sasl.enabled.mechanisms": "PLAIN", "sasl.mechanism.controller.protocol": "PLAIN", "super.users": "User:node",
+        "listener.name.c.plain.sasl.jaas.config": f'{module} username="node" password="node" user_node="node" user_bob="bob";',
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"})
+    ours("kafka-storage", "format", "-c", file, "-t", "Ringlog_client_suite_A", "--add-scram", "SCRAM-SHA-256=[name=first,password=p]")
+    controller = Running(command(file))
+    try:
+        wait_for(lambda: not (tmp_path / "data" / ".ringlog" / "first-users").exists())
+        wait_for(lambda: any("ready" in it for it in controller.lines + controller.errors))
+        of_nodes = [it for it in ask(port, "bob", "API_VERSIONS", 0, {})["apiKeys"] if it["apiKey"] in {1, 52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 80, 81, 82}]
+        answers = {it["apiKey"]: ask(port, "bob", it["apiKey"], it["maxVersion"], {}) for it in of_nodes}
+        assert len(answers) >= 12 and all(31 in codes(it) for it in answers.values()), answers
+    finally:
+        controller.stop()
 
 
 def test_the_tools_print_what_kafkas_print(both):

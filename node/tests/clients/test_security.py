@@ -1,6 +1,7 @@
 """TLS, SASL and quotas with real clients, and what a stranger or a mistake meets. Who may do what is test_rights.py."""
 import asyncio
 import base64
+import contextlib
 import json
 import os
 import re
@@ -19,6 +20,7 @@ from aiokafka.abc import AbstractTokenProvider
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from ours import Running, command, ours, wait_for
 from secured import PASSWORD, Secured, issue
+from test_rights import batch
 from test_their_suites import FRANZ_GO
 
 pytestmark = pytest.mark.ours
@@ -197,6 +199,23 @@ def test_sessions_end_and_clients_log_in_again_under_load(secured):
     with pytest.raises(AssertionError, match="closed"):
         send(silent, 3, 1, raw.array([]))
     assert secured.said().count("User:alice has logged in") > 5 and "its session has ended" in secured.said()
+
+
+def test_who_does_not_log_in_again_has_an_answer_for_every_record_that_was_appended(secured):
+    """Or it would send them again."""
+    secured.admin("topics", "create", "cut")
+    sock, _ = log_in(secured, "PLAIN", f"\0admin\0{PASSWORD}")
+    records = base64.b64decode(batch(False))
+    frame = struct.pack(">hhihhhi", 0, 3, 7, -1, -1, -1, 9000) + raw.array([raw.string("cut") + struct.pack(">iii", 1, 0, len(records)) + records])
+    frame, acknowledged = struct.pack(">i", len(frame)) + frame, 0
+    sock.sendall(frame * 20)
+    with pytest.raises((AssertionError, ConnectionError)):
+        while True:
+            raw.receive(sock, struct.unpack(">i", raw.receive(sock, 4))[0])
+            acknowledged += 1
+            with contextlib.suppress(ConnectionError):
+                sock.sendall(frame)
+    assert secured.admin("kafka-get-offsets", "--topic", "cut").out == f"cut:0:{acknowledged}\n".encode()
 
 
 def test_renewed_certificates_count_without_a_restart(secured):

@@ -73,7 +73,8 @@ impl Verifier {
             // It needs no signer, and may call itself an authority, as those of `openssl req -x509` do.
             _ if self.trusted.contains(certificate) => return Ok(()),
             _ if is_version_1(certificate) && self.has_signed(&parsed) => return Ok(()),
-            _ => "its certificate is not trusted: ssl.truststore.location is not set, or has neither it nor its signer".to_owned(),
+            _ => "its certificate is not trusted: ssl.truststore.location is not set, or has neither it nor its signer"
+                .to_owned(),
         };
         let [subject, issuer] = [parsed.subject(), parsed.issuer()].map(|it| crate::printable(&certificate::name(it)));
         Err(Error::General(format!("{why} (subject {subject}, signed by {issuer})")))

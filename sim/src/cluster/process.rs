@@ -454,6 +454,7 @@ fn settings(setup: &Setup, incarnation: u64) -> ShardSettings {
             ..Limits::default()
         },
         live: Live {
+            data_dirs: Vec::new(),
             admission: Arc::new(Admission::unlimited()),
             descriptors: usize::MAX,
             zookeeper: None,

@@ -51,9 +51,9 @@ pub(super) fn run(args: &ConfigsArgs, parts: &[Part], io: &mut Io<'_>) -> Outcom
 fn alter_quotas(client: &mut Client, parts: &[Part], changes: &[Change]) -> Outcome {
     let op = |change: &Change| {
         let value = match change {
-            Change::Set(name, value) => {
-                Some(value.parse().map_err(|_| Failure::usage(format!("{name}: expected a quota with a number, SCRAM-SHA-256 or SCRAM-SHA-512")))?)
-            }
+            Change::Set(name, value) => Some(value.parse().map_err(|_| {
+                Failure::usage(format!("{name}: expected a quota with a number, SCRAM-SHA-256 or SCRAM-SHA-512"))
+            })?),
             _ => None,
         };
         Ok(OpData { key: change.name().to_owned().into(), value: value.unwrap_or(0.0), remove: value.is_none() })

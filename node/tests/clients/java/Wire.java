@@ -69,8 +69,9 @@ public class Wire {
                 ask(socket, ApiKeys.SASL_AUTHENTICATE, (short) 1, JSON.valueToTree(Map.of("authBytes", ("\0" + user + "\0" + user).getBytes())));
                 OPEN.put(id, socket);
             }
+            var key = call.get(2).isInt() ? ApiKeys.forId(call.get(2).asInt()) : ApiKeys.valueOf(call.get(2).asText());
             try {
-                System.out.println(ask(OPEN.get(id), ApiKeys.valueOf(call.get(2).asText()), call.get(3).shortValue(), call.get(4)));
+                System.out.println(ask(OPEN.get(id), key, call.get(3).shortValue(), call.get(4)));
             } catch (EOFException | java.net.SocketTimeoutException none) {
                 OPEN.remove(id);
                 System.out.println(none instanceof EOFException ? "\"closed\"" : "\"silent\"");

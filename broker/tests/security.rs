@@ -249,6 +249,7 @@ fn time_partitions_and_connections_have_quotas_too() {
     set_quota(&mut world, &[("user", None)], "request_percentage", 1.0);
     let conn = session(&mut world, 1, "admin");
     assert_eq!([create(&mut world, conn, "a", 13), create(&mut world, conn, "b", 1)], [(0, 0), (89, 2_000)]);
+    assert_eq!(world.controls.last(), Some(&(conn, Control::Mute(true))), "librdkafka does not wait by itself");
     world.advance(2_000);
     assert_eq!(create(&mut world, conn, "b", 1), (0, 0));
     world.brokers[1].spent(conn, 103_000_000);

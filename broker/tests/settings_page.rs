@@ -1,7 +1,7 @@
 //! The tables in `docs/configuration.md` are those of the code. If this breaks, the page tells operators of settings as they were:
 //! `cargo xtask fix` writes it anew.
 
-use broker::config::broker::{BrokerKey, Fate, Scope, keys};
+use broker::config::broker::{BrokerKey, Fate, Scope, dynamic, is_of_protection, keys};
 use broker::config::{client_metrics, group, topic};
 use std::fmt::Write as _;
 use std::path::Path;
@@ -110,6 +110,8 @@ fn tables() -> String {
 
 fn with_effect(key: &BrokerKey) -> Vec<String> {
     let change = match key.scope {
+        _ if dynamic::is_of_stores(&format!("listener.name.any.{}", key.name)) => "live, one listener",
+        _ if is_of_protection(key.name) => "restart",
         Scope::Fixed => "restart",
         Scope::Broker => "live, one broker",
         Scope::Cluster => "live",

@@ -101,8 +101,18 @@ impl Watched {
             let has_changed = seen.as_ref() != Some(&now);
             if has_changed {
                 *seen = Some(now);
-                renew(listener, keys)
-                    .unwrap_or_else(|why| tracing::error!("{name} goes on with its old certificates: {why}"));
+                if let Err(why) = Stores::of(keys).and_then(|stores| renew(listener, keys, stores)) {
+                    tracing::error!("{name} goes on with its old certificate: {why}");
+                    // An authority that is taken out must not wait for that.
+                    let of_trust = Values::from_iter(
+                        self.values.clone().into_iter().filter(|(key, _)| key.contains("ssl.truststore.")),
+                    );
+                    if let Ok(Stores { trusted, .. }) = Stores::of(Keys::of_listener(&of_trust, &name)) {
+                        let stores = Stores { trusted, identity: listener.stores.identity.clone() };
+                        renew(listener, keys, stores)
+                            .unwrap_or_else(|why| tracing::error!("{name} keeps its trust store: {why}"));
+                    }
+                }
             }
             if let Some(own) = listener
                 .stores
@@ -118,8 +128,8 @@ impl Watched {
 }
 
 /// With Kafka's checks: clients and rules know a broker by its subject and its hosts.
-fn renew(listener: &mut Certified, keys: Keys<'_>) -> Result<(), SettingError> {
-    let (stores, refuse) = (Stores::of(keys)?, |why: String| Err(keys.error(Stores::FILES[0], why)));
+fn renew(listener: &mut Certified, keys: Keys<'_>, stores: Stores) -> Result<(), SettingError> {
+    let refuse = |why: String| Err(keys.error(Stores::FILES[0], why));
     if stores == listener.stores {
         return Ok(());
     }

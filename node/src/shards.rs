@@ -464,6 +464,8 @@ impl Member {
             if is_settled {
                 let (task_io, dir) = (io.clone(), settings.data_dirs[0].clone());
                 io.spawn(async move { recover::taken_over(&task_io, &dir, &kafka).await });
+                // The first client is shown the certificate that was set at run time.
+                settings.live.renewal.iter().for_each(|renewal| renewal.follow(shard.broker().image().layers()));
                 crate::safekeeping::begin(shard.broker().image(), &settings.data_dirs);
                 stages.open();
             }

@@ -64,6 +64,9 @@ impl<S: Store> Broker<S> {
             k58_envelope::answer(self, origin, &header, Ok(&frame.concat()[size_of::<u32>()..]));
         } else if let Some(conn) = self.connections.by_id.get_mut(&origin.conn) {
             conn.open_heartbeat.take_if(|open_heartbeat| open_heartbeat.seq == origin.seq);
+            if conn.throttle.is_some() {
+                self.throttle_mutation(origin, &parts);
+            }
             self.effects.push_back(Effect::Reply { conn: origin.conn, seq: origin.seq, parts });
         }
     }

@@ -4,10 +4,12 @@
 use super::effects::Control;
 use crate::connections::Due;
 use crate::connections::login::Stage;
+use crate::io::ReplyPart;
 use crate::quota::{Allowance, Kind, Quotas};
-use crate::request::Request;
-use crate::{Broker, ConnId, Store};
+use crate::request::{Header, Request};
+use crate::{Broker, ConnId, Origin, Store};
 use protocol::ApiKey;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The quotas of one connection, as of its last request.
@@ -21,6 +23,9 @@ pub(crate) struct Throttle {
     request: Option<Allowance>,
     /// The present request is another node's, whose time is not counted.
     is_exempt: bool,
+    has_mutation_quota: bool,
+    /// Of requests whose delay the controller decides: where the answer's frame will have it.
+    mutations: BTreeMap<u64, usize>,
     /// In monotonic milliseconds.
     muted_until_ms: Option<u64>,
 }
@@ -38,7 +43,11 @@ impl<S: Store> Broker<S> {
             let of = |kind| Allowance::of_client(image, kind, &conn.client, id.as_deref(), now_ms);
             (throttle.produce, throttle.fetch, throttle.request) =
                 (of(Kind::Produce), of(Kind::Fetch), of(Kind::Request));
+            throttle.has_mutation_quota = of(Kind::Mutation).is_some();
             (throttle.quotas, throttle.client_id) = (Arc::clone(&image.clients().quotas), id.clone());
+        }
+        if throttle.has_mutation_quota {
+            throttle.mutations.extend(place_of_delay(&request.header).map(|at| (request.origin.seq, at)));
         }
         throttle.is_exempt = throttle.request.is_none() || is_exempt(request);
         let for_bytes = throttle
@@ -50,6 +59,17 @@ impl<S: Store> Broker<S> {
         let delay_ms = for_bytes.max(for_time.map(|ms| ms.min(self.settings.security.meters.sample_ms()))).unwrap_or(0);
         request.header.throttle_ms = self.mute(request.origin.conn, delay_ms);
         request.client.throttle_ms = request.header.throttle_ms;
+    }
+
+    /// Holds a connection to the delay that the controller has written into an answer.
+    pub(super) fn throttle_mutation(&mut self, origin: Origin, parts: &[ReplyPart<S::Chunk>]) {
+        let throttle = self.connections.by_id.get_mut(&origin.conn).and_then(|conn| conn.throttle.as_mut());
+        let Some(at) = throttle.and_then(|throttle| throttle.mutations.remove(&origin.seq)) else { return };
+        let bytes = parts.iter().flat_map(|part| match part {
+            ReplyPart::Bytes(bytes) => &bytes[..],
+            ReplyPart::Chunk(chunk) => chunk,
+        });
+        self.mute(origin.conn, bytes.skip(at).take(size_of::<i32>()).fold(0, |ms, byte| ms << 8 | u64::from(*byte)));
     }
 
     fn throttle_of(&self, conn: ConnId) -> Option<&Throttle> {
@@ -156,6 +176,17 @@ impl<S: Store> Broker<S> {
             .collect();
         muted.into_iter().for_each(|conn| self.unmute(conn));
     }
+}
+
+/// In the answer to a request that makes or deletes partitions: behind the length, the correlation id, and the header's empty tags.
+fn place_of_delay(header: &Header) -> Option<usize> {
+    let (since, flexible_since) = match header.key {
+        ApiKey::CreateTopics => (2, 5),
+        ApiKey::DeleteTopics => (1, 4),
+        ApiKey::CreatePartitions => (0, 2),
+        _ => return None,
+    };
+    (header.version >= since).then_some(8 + usize::from(header.version >= flexible_since))
 }
 
 /// What nodes ask each other is not held up. An authorizer keeps others from asking that.

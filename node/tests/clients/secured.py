@@ -24,13 +24,13 @@ def run(folder, line, stdin=None):
     return subprocess.run(shlex.split(line), cwd=folder, input=stdin, check=True, capture_output=True).stdout
 
 
-def issue(folder, name, subject, hosts="IP:127.0.0.1", authority="ca"):
+def issue(folder, name, subject, hosts="IP:127.0.0.1", authority="ca", is_authority=False):
     """NAME.pem with a key and a certificate; the authority is made if it is not there."""
     new = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 90"
     if not (folder / f"{authority}.pem").exists():
         run(folder, f"{new} -keyout {authority}.key -out {authority}.pem -subj /CN={authority} -addext keyUsage=keyCertSign")
     run(folder, f"{new} -CA {authority}.pem -CAkey {authority}.key -keyout new.pem -out new.pem -subj {subject} "
-                f"-addext subjectAltName={hosts} -addext basicConstraints=CA:FALSE")
+                f"-addext subjectAltName={hosts} -addext basicConstraints=CA:{str(is_authority).upper()}")
     return (folder / "new.pem").rename(folder / f"{name}.pem")
 
 

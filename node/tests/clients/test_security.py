@@ -234,6 +234,11 @@ def test_renewed_certificates_count_without_a_restart(secured):
             issue(secured.home, "broker", subject, hosts)
             wait_for(lambda why=why: why in secured.said())
             assert serial() == first
+        # As `openssl req -x509 -CA` makes it by default, of an authority that is added and taken out while the key store is refused.
+        trusted, guest = (secured.home / "ca.pem").read_text(), issue(secured.home, "guest", "/O=Org/CN=Alice", authority="guests", is_authority=True)
+        for text, comes_in in [(trusted + (secured.home / "guests.pem").read_text(), True), (trusted, False)]:
+            (secured.home / "ca.pem").write_text(text)
+            wait_for(lambda wanted=comes_in: wanted == (secured.ours(secured.way("NEW", certificate=str(guest)), "topics", "list", code=None).code == 0))
         issue(secured.home, "broker", "/CN=broker")
         second = wait_for(lambda: (now := serial()) != first and now)
         setting = f"listener.name.new.ssl.keystore.location={issue(secured.home, 'moved', '/CN=broker')}"

@@ -1,5 +1,5 @@
-//! Whether the other side's certificate is believed. That is webpki's to say, but for three things that Java accepts and Kafka's guides
-//! make: a certificate that is itself in the trust store, one of version 1, and a host that is only in the common name.
+//! Whether the other side's certificate is believed. That is webpki's to say, but for some things that Java accepts and Kafka's guides
+//! make: a certificate that is itself in the trust store, one of version 1 or that calls itself an authority, and a host that is only in the common name.
 
 use super::certificate::{self, check_times, has_common_name, is_version_1, parse};
 use super::{TlsError, Trusted, provider};
@@ -11,7 +11,11 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
 use std::sync::Arc;
+use x509_parser::extensions::ParsedExtension::{BasicConstraints, KeyUsage};
 use x509_parser::prelude::X509Certificate;
+
+const UNKNOWN: &str =
+    "its certificate is not trusted: ssl.truststore.location is not set, or has neither it nor its signer";
 
 /// Looks at the other side's certificate, as a server or as a client.
 #[derive(Debug)]
@@ -65,16 +69,26 @@ impl Verifier {
         let Err(Error::InvalidCertificate(error)) = verdict else { return verdict };
         let parsed = parse(certificate).ok_or(CertificateError::BadEncoding)?;
         let error = check_times(&parsed, now).err().unwrap_or(error);
+        // webpki has stopped before it looked at purposes and critical extensions.
+        let is_unrestricted = matches!(parsed.extended_key_usage(), Ok(None))
+            && parsed
+                .extensions()
+                .iter()
+                .all(|it| !it.critical || matches!(it.parsed_extension(), BasicConstraints(_) | KeyUsage(_)));
+        let is_simple = is_version_1(certificate) || (parsed.is_ca() && is_unrestricted);
         let why = match (untimely(&error), &error) {
             (Some(when), _) => format!("its certificate {when}; renew it, or look at the clocks"),
             (_, CertificateError::InvalidPurposeContext { .. }) => {
-                format!("{error}; a node's must be for servers and for clients")
+                format!("{error}; a client's must be for clients, a node's for servers and for clients")
             }
             // It needs no signer, and may call itself an authority, as those of `openssl req -x509` do.
             _ if self.trusted.contains(certificate) => return Ok(()),
-            _ if is_version_1(certificate) && self.has_signed(&parsed) => return Ok(()),
-            _ => "its certificate is not trusted: ssl.truststore.location is not set, or has neither it nor its signer"
-                .to_owned(),
+            _ if is_simple && self.has_signed(&parsed) => return Ok(()),
+            _ if is_simple => {
+                format!("{UNKNOWN}; one of version 1, or with CA:TRUE, is not followed through other certificates")
+            }
+            (_, CertificateError::UnknownIssuer) => UNKNOWN.to_owned(),
+            _ => format!("its certificate is refused: {error}"),
         };
         let [subject, issuer] = [parsed.subject(), parsed.issuer()].map(|it| crate::printable(&certificate::name(it)));
         Err(Error::General(format!("{why} (subject {subject}, signed by {issuer})")))

@@ -35,7 +35,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         return Ok(());
     }
     let heartbeat = ConsumerHeartbeat {
-        viewer: broker.settings.security.authorizer.is_some().then(|| request.client.clone()),
+        viewer: broker.settings.security.authorizer.is_some().then(|| Box::new(request.client.clone())),
         version: request.header.version,
         heartbeat_wait: request.client.heartbeat_wait,
         client_id: request.header.client_id.clone().unwrap_or_else(|| Arc::from("")),

@@ -355,7 +355,7 @@ def test_a_file_of_client_properties(target, topics, tmp_path):
     assert run("client.id=me\nrequest.timeout.ms=9000\nsecurity.protocol=PLAINTEXT\nbootstrap.servers=127.0.0.1:1\n") == Ran(0, listed, "")
     noticed = run("client.idd=me\n")
     assert noticed.code == 0 and noticed.out == listed and "client.idd has no effect here; did you mean client.id?" in noticed.err
-    for text, key in (("security.protocol=SASL_SSL", "sasl.mechanism"), ("security.protocol=SSL\nssl.truststore.location=/t", "/t"),
+    for text, key in (("security.protocol=SASL_SSL", "sasl.mechanism"), ("security.protocol=SSL\nssl.truststore.location=/t", "ssl.truststore.location"),
                       ("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=secret", "sasl.jaas.config")):
         refused = run(text)
         assert refused.code == 2 and refused.out == "" and key in refused.err and "secret" not in refused.err, refused

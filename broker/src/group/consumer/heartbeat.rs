@@ -36,7 +36,7 @@ pub(crate) struct ConsumerHeartbeat {
     /// The peer's address, as Java prints it.
     pub(crate) client_host: Arc<str>,
     /// Whose rights a pattern is matched with, where there is an authorizer.
-    pub(crate) viewer: Option<crate::Client>,
+    pub(crate) viewer: Option<Box<crate::Client>>,
     /// Which group.
     pub(crate) group: GroupId,
     /// Chosen by the member; in version 0 empty for one that wants to be told.

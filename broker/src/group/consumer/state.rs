@@ -45,7 +45,7 @@ pub(crate) struct ConsumerGroup {
     /// What the members' patterns match. Invariant: exactly the patterns of members.
     pub(crate) patterns: BTreeMap<Arc<str>, Resolved>,
     /// The member that was heard last. As in Kafka, patterns match only the topics that it may describe.
-    pub(crate) viewer: Option<crate::Client>,
+    pub(crate) viewer: Option<Box<crate::Client>>,
     /// The change of topics up to which the subscriptions were looked at.
     pub(crate) topics_seen: u64,
     /// When the patterns were last matched, in monotonic milliseconds.

@@ -9,7 +9,8 @@ use std::path::Path;
 pub(super) fn command(setup: &Setup<'_>, folder: &Path, address: SocketAddr) -> Vec<String> {
     let mut words = vec![setup.tools.ringlog.display().to_string()];
     words.extend(["start", "--io", &setup.tools.io, "--shards", "1"].map(str::to_owned));
-    words.extend(["--listen".to_owned(), address.to_string()]);
+    // Not `--listen`, which would take the place of a listener's protocol, too.
+    words.extend(["--override".to_owned(), format!("listeners=PLAINTEXT://{address}")]);
     words.extend(["--data-dir".to_owned(), folder.join("data").display().to_string()]);
     if setup.contender.peer == Peer::Gateway {
         words.extend(["--transport", "tcp,quic"].map(str::to_owned));

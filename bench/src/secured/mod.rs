@@ -69,6 +69,17 @@ pub fn measure(contender: Contender, context: &Context, turns: usize) -> Result<
     let (mut plain, mut tls) = (start(&[], &open)?, start(&with_tls, &secure)?);
     let mut figures = json!({ "contender": contender.id() });
 
+    // Before any load, whose memory they would use again.
+    let before = tls.broker.usage().resident;
+    let greeted = |_| {
+        Client::connect(tls.broker.address, &secure)
+            .and_then(|mut it| it.ask(&frames::versions().map_err(std::io::Error::other)?).map(|_| it))
+    };
+    let idle = (0..IDLE).map(greeted).collect::<Result<Vec<_>, _>>()?;
+    sleep(Duration::from_secs(2));
+    figures["idle_kib"] = (tls.broker.usage().resident.saturating_sub(before) as f64 / 1024.0 / IDLE as f64).into();
+    drop(idle);
+
     let written = compare(&mut [&mut plain, &mut tls], writes(&large, Pace::Closed { depth: 64 }))?;
     let fetch = frames::FetchTemplate::new(TOPIC, 0, 1 << 20, 0)?.at(latest(&mut plain, &mut tls, &large)?).to_vec();
     let reads = Load {
@@ -86,16 +97,6 @@ pub fn measure(contender: Contender, context: &Context, turns: usize) -> Result<
     let half = writes(&large, Pace::Open { per_s: median(written[1].iter().map(|it| it.counted.per_s)) / 2.0 });
     let p99_us = |turns: &Vec<Turn>| median(turns.iter().map(|it| it.counted.latencies.at(99.0) as f64));
     figures["p99_us"] = compare(&mut [&mut plain, &mut tls], half)?.iter().map(p99_us).collect();
-
-    let before = tls.broker.usage().resident;
-    let greeted = |_| {
-        Client::connect(tls.broker.address, &secure)
-            .and_then(|mut it| it.ask(&frames::versions().map_err(std::io::Error::other)?).map(|_| it))
-    };
-    let idle = (0..IDLE).map(greeted).collect::<Result<Vec<_>, _>>()?;
-    sleep(Duration::from_secs(2));
-    figures["idle_kib"] = (tls.broker.usage().resident.saturating_sub(before) as f64 / 1024.0 / IDLE as f64).into();
-    drop(idle);
 
     let bystander = writes(&large, Pace::Open { per_s: 1_000.0 });
     let calm = p99_us(&compare(&mut [&mut tls], bystander)?[0]);

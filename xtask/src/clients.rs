@@ -29,6 +29,9 @@ const OF_THE_MACHINE: [&str; 16] = [
     "test_zookeeper",
 ];
 
+/// Campaigns, as short as CI has time for.
+const SHORT: &[&str] = &["--transactions", "60", "--kills", "12"];
+
 const SUITE: &str = "node/tests/clients";
 
 /// Installs the clients into `.cache/`.
@@ -52,7 +55,7 @@ pub(crate) fn all(root: &Path) -> Result<(), String> {
     side_by_side(
         root,
         "tcp",
-        &["-n", AT_ONCE, "--dist", "loadgroup", "--no-loadscope-reorder", "--durations", "25", "--transactions", "90"],
+        &[&["-n", AT_ONCE, "--dist", "loadgroup", "--no-loadscope-reorder", "--durations", "25"], SHORT].concat(),
     )
 }
 

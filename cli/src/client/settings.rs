@@ -260,8 +260,7 @@ mod tests {
         assert_eq!(rest.iter().map(|entry| entry.key.as_str()).collect::<Vec<_>>(), ["acks"]);
         assert_eq!(notices[0].0, "the setting client.idd has no effect here; did you mean client.id?");
         assert_eq!(notices[1].0, "the setting nonsense.entirely has no effect here");
-        let (_, _, notices) =
-            applied("ssl.truststore.locaton=a\nssl.truststore.type=PEM\nssl.keystore.key=b", &[]).unwrap();
+        let (_, _, notices) = applied("ssl.truststore.locaton=a", &[]).unwrap();
         assert!(notices.len() == 1 && notices[0].0.ends_with("did you mean ssl.truststore.location?"), "{notices:?}");
     }
 

@@ -87,7 +87,8 @@ impl Verifier {
             _ if is_simple => {
                 format!("{UNKNOWN}; one of version 1, or with CA:TRUE, is not followed through other certificates")
             }
-            (_, CertificateError::UnknownIssuer) => UNKNOWN.to_owned(),
+            // The latter where a trusted authority has the signer's name and another key.
+            (_, CertificateError::UnknownIssuer | CertificateError::BadSignature) => UNKNOWN.to_owned(),
             _ => format!("its certificate is refused: {error}"),
         };
         let [subject, issuer] = [parsed.subject(), parsed.issuer()].map(|it| crate::printable(&certificate::name(it)));

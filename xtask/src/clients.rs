@@ -10,7 +10,7 @@ const AT_ONCE: &str = "4";
 
 /// Files whose tests wait for JVMs, heartbeats and terminals within limits of time, by the beginning of their names. As in
 /// `programs.rs`, tests of what is stored are not among them.
-const OF_THE_MACHINE: [&str; 16] = [
+const OF_THE_MACHINE: [&str; 19] = [
     "test_burrow",
     "test_cli",
     "test_cluster_tools",
@@ -22,6 +22,9 @@ const OF_THE_MACHINE: [&str; 16] = [
     "test_groups",
     "test_heartbeats",
     "test_offsets.py::test_offsets_end_a_minute",
+    "test_security.py::test_a_quota",
+    "test_security.py::test_a_refusal",
+    "test_security.py::test_who_comes",
     "test_their_suites",
     "test_tools",
     "test_topic_configs",

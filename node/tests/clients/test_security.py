@@ -198,7 +198,8 @@ def test_sessions_end_and_clients_log_in_again_under_load(secured):
         reader.stop()
     with pytest.raises(AssertionError, match="closed"):
         send(silent, 3, 1, raw.array([]))
-    assert secured.said().count("User:alice has logged in") > 5 and "its session has ended" in secured.said()
+    assert secured.said().count("User:alice has logged in") > 5
+    wait_for(lambda: "its session has ended" in secured.said(), seconds=5)
 
 
 def test_who_does_not_log_in_again_has_an_answer_for_every_record_that_was_appended(secured):

@@ -10,7 +10,7 @@ const AT_ONCE: &str = "4";
 
 /// Files whose tests wait for JVMs, heartbeats and terminals within limits of time, by the beginning of their names. As in
 /// `programs.rs`, tests of what is stored are not among them.
-const OF_THE_MACHINE: [&str; 19] = [
+const OF_THE_MACHINE: [&str; 20] = [
     "test_burrow",
     "test_cli",
     "test_cluster_tools",
@@ -22,6 +22,7 @@ const OF_THE_MACHINE: [&str; 19] = [
     "test_groups",
     "test_heartbeats",
     "test_offsets.py::test_offsets_end_a_minute",
+    "test_rights.py::test_the_tools",
     "test_security.py::test_a_quota",
     "test_security.py::test_a_refusal",
     "test_security.py::test_who_comes",

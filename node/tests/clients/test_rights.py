@@ -223,6 +223,7 @@ def test_the_tools_print_what_kafkas_print(both):
     acls, configs = "org.apache.kafka.tools.AclCommand", "kafka.admin.ConfigCommand"
     for tool, line in [
         (acls, "--add --allow-principal User:p --producer --idempotent --topic cli --transactional-id cli"),
+        (acls, "--list --topic cli"),
         (acls, "--add --allow-principal User:p --consumer --topic cli --group cli"),
         (acls, "--add --deny-principal User:q --deny-host 10.0.0.1 --operation DescribeConfigs --topic cl --resource-pattern-type prefixed"),
         (acls, "--list --topic cli --resource-pattern-type match"),

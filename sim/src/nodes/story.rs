@@ -6,7 +6,7 @@
 use super::actor::{Actor, PATIENCE_MS};
 use super::node::{Backup, Node};
 use super::operator::{LASTING_TOPIC, PASSING_TOPIC};
-use super::plan::Feature;
+use super::plan::{Feature, Links};
 use super::scene::Scene;
 use super::truth::{Checked, ensure, key_of};
 use super::{committer, consumer, guest, ledger, nemesis, operator, producer, transactor};
@@ -20,6 +20,8 @@ use std::rc::Rc;
 const RESTART_MS: u64 = 5_000;
 /// Turns of a node in a second without clients, at most.
 const IDLE_TURNS_MAX: u64 = 1_500;
+/// What each end of a line to a controller adds to that over QUIC. A ping is a timer, a send and an answer; so is the other end's.
+const PING_TURNS: u64 = 6 * 1_000 / transport_quic::CONTROLLER_PING_MS;
 
 pub(super) async fn tell(mut me: Actor) -> Checked {
     let scene = Rc::clone(&me.scene);
@@ -235,9 +237,11 @@ async fn finish(me: &mut Actor) -> Checked {
     }
     let before: Vec<u64> = me.scene.nodes.borrow().iter().map(|node| node.turns).collect();
     me.sleep(1_000).await;
+    // The leader has a line from every node, its own too, and one to every voter.
+    let line_ends = if me.scene.plan.links == Links::Tcp { 0 } else { 2 * before.len() as u64 };
     for (node, before) in me.scene.nodes.borrow().iter().zip(before) {
         ensure!(
-            node.turns - before < IDLE_TURNS_MAX,
+            node.turns - before < IDLE_TURNS_MAX + line_ends * PING_TURNS,
             "spinning: node {} takes {} turns in an idle second",
             node.id,
             node.turns - before

@@ -38,7 +38,15 @@ impl Protection {
     /// Shakes hands and logs in, on a `socket` to `host` whose timeouts are set. A refusal is `PermissionDenied`.
     pub fn open(&self, socket: TcpStream, host: &str) -> io::Result<Stream> {
         let tls = self.tls.as_ref().map(|tls| tls.begin(host)).transpose().map_err(refusal)?;
-        let mut stream = Stream { socket, tls, plain: Vec::new(), read: 0, login: self.login.clone(), renew_at: None };
+        let mut stream = Stream {
+            socket,
+            tls,
+            room: Vec::new(),
+            plain: Vec::new(),
+            read: 0,
+            login: self.login.clone(),
+            renew_at: None,
+        };
         while stream.tls.as_ref().is_some_and(ClientSession::is_handshaking) {
             stream.send(Vec::new())?;
             if stream.receive()? == 0 {
@@ -56,6 +64,8 @@ pub struct Stream {
     /// For its timeouts, and for what was [sealed](Stream::seal).
     pub socket: TcpStream,
     tls: Option<ClientSession>,
+    /// What the socket is read into.
+    room: Vec<u8>,
     /// What was decrypted, and how much of it was read.
     plain: Vec<u8>,
     read: usize,
@@ -105,8 +115,9 @@ impl Stream {
 
     /// Decrypts what one read of the socket brings; how many bytes that were.
     fn receive(&mut self) -> io::Result<usize> {
-        let (Some(tls), mut room) = (&mut self.tls, [0; READ_BYTES]) else { return Ok(0) };
-        let count = self.socket.read(&mut room)?;
+        let (Some(tls), room) = (&mut self.tls, &mut self.room) else { return Ok(0) };
+        room.resize(READ_BYTES, 0);
+        let count = self.socket.read(room)?;
         self.plain.drain(..std::mem::take(&mut self.read));
         if let Err(error) = tls.receive(&mut room[..count], |plain| self.plain.extend_from_slice(plain)) {
             // The peer's log should say why, too.

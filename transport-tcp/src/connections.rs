@@ -95,6 +95,12 @@ pub struct TcpTransport {
     leaving: VecDeque<Leaving>,
     /// Connections whose handshake waits for its turn.
     handshakes: VecDeque<ConnId>,
+    /// Receives of connections that are past their handshake.
+    served_receives: u64,
+    /// When the last had its turn, and that count then.
+    last_handshake: (Mono, u64),
+    /// Of a send over TLS that is over.
+    spare: Vec<u8>,
 }
 
 impl TcpTransport {
@@ -125,6 +131,9 @@ impl TcpTransport {
             me: None,
             leaving: VecDeque::new(),
             handshakes: VecDeque::new(),
+            served_receives: 0,
+            last_handshake: (Mono(0), 0),
+            spare: Vec::new(),
         }
     }
 
@@ -157,7 +166,7 @@ impl Transport for TcpTransport {
         match (kind, done.op) {
             (Kind::Accept, Op::Accept { peer, local, .. }) => self.accepted(index, done.result, peer, local, now),
             (Kind::Recv, Op::Recv { into, .. }) => self.received(index, done.result, into, now),
-            (Kind::Send, _) => self.sent(index, done.result, now),
+            (Kind::Send, Op::Send { bufs, .. }) => self.sent(index, done.result, bufs, now),
             (Kind::Shutdown, _) => self.was_shut_down(index),
             (Kind::Close, _) => self.closed(index),
             (Kind::Refuse | Kind::Cancel, _) => {}
@@ -170,8 +179,8 @@ impl Transport for TcpTransport {
 
     fn next_deadline(&self) -> Option<Mono> {
         let first = |heap: &BinaryHeap<Reverse<(Mono, ConnId)>>| heap.peek().map(|Reverse((at, _))| *at);
-        let is_due = !self.handshakes.is_empty() || !self.events.is_empty();
-        let checks = [first(&self.idle), first(&self.timed), self.stalled_check_at, is_due.then_some(self.now)];
+        let events = (!self.events.is_empty()).then_some(self.now);
+        let checks = [first(&self.idle), first(&self.timed), self.stalled_check_at, self.handshake_at(), events];
         self.listeners.iter().map(|listener| listener.retry_at).chain(checks).flatten().min()
     }
 
@@ -387,9 +396,12 @@ impl TcpTransport {
         self.ops.push_back((token(Kind::Refuse, 0), Op::CloseConn { conn: socket }));
     }
 
-    fn sent(&mut self, slot: usize, result: io::Result<u32>, now: Mono) {
+    fn sent(&mut self, slot: usize, result: io::Result<u32>, bufs: Vec<Slice>, now: Mono) {
         let Some(conn) = self.conns[slot].as_mut() else { unreachable!("a connection outlives its ops") };
         conn.send_pending = false;
+        if conn.tls.is_some() {
+            tls::keep(bufs, &mut self.spare);
+        }
         let bytes = std::mem::take(&mut conn.sending_bytes);
         if matches!(conn.phase, Phase::Open | Phase::LastWords) {
             conn.wire.sent(bytes);
@@ -409,7 +421,7 @@ impl TcpTransport {
         conn.is_dirty = false;
         if !conn.send_pending {
             let bufs = match conn.phase {
-                Phase::Open | Phase::LastWords if conn.tls.is_some() => match tls::seal(conn) {
+                Phase::Open | Phase::LastWords if conn.tls.is_some() => match tls::seal(conn, &mut self.spare) {
                     Ok(bufs) => bufs,
                     Err(reason) => return self.end(slot, reason),
                 },

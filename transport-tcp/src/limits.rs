@@ -32,4 +32,10 @@ pub(crate) const SLOT_BITS: u32 = 24;
 pub(crate) const HANDSHAKE_MS: u64 = 10_000;
 
 /// As [`SEND_BYTES_SOFT`] with TLS, where a send is a copy: what is encrypted should still be in the cache when it is sent.
-pub(crate) const SEAL_BYTES_SOFT: usize = 512 << 10;
+pub(crate) const SEAL_BYTES_SOFT: usize = 256 << 10;
+
+/// Most memory of a finished send over TLS that a shard keeps for the next, in bytes.
+pub(crate) const SPARE_BYTES_MAX: usize = 2 << 20;
+
+/// From one handshake to the next while clients are being served, in microseconds: time enough for a request, and 2,000 steps a second.
+pub(crate) const HANDSHAKE_PAUSE_US: u64 = 500;

@@ -294,6 +294,16 @@ impl Inbound {
     /// to `frames`.
     pub fn push(&mut self, mut bytes: &[u8], frames: &mut Vec<Whole>) -> Result<(), CloseReason> {
         while !bytes.is_empty() {
+            // A frame that begins here and has its room at once is not copied on the way there.
+            if let Some((prefix, seen)) =
+                bytes.split_first_chunk().filter(|_| !self.is_begun() && bytes.len() > PREFIX + EARLY_MAX)
+                && let len = self.checked_len(*prefix)?
+                && seen.len() < len
+                && len <= ROOM_FACTOR * seen.len()
+            {
+                (self.state, self.was_offered) = (State::Body { len, buf: self.moved(seen, len) }, false);
+                return Ok(());
+            }
             let mut buf = match self.target(true) {
                 RecvInto::Any => Buf::with_capacity(bytes.len()),
                 RecvInto::Buf(buf) | RecvInto::Fill(buf) => buf,

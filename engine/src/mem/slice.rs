@@ -17,12 +17,12 @@ pub struct Slice {
     memory: Memory,
 }
 
-/// What keeps the bytes of a slice where they are. The fields are never read: they own.
+/// What keeps the bytes of a slice where they are.
 #[derive(Clone)]
 enum Memory {
     Static,
     Region(#[expect(dead_code, reason = "held for its Drop")] Arc<Region>),
-    Vec(#[expect(dead_code, reason = "held for its Drop")] Arc<VecMemory>),
+    Vec(Arc<VecMemory>),
     Tail(#[expect(dead_code, reason = "held for its Drop")] Arc<TailMemory>),
 }
 
@@ -118,6 +118,14 @@ impl Slice {
         Slice { ptr, len: range.len(), memory: self.memory.clone() }
     }
 
+    /// The whole vector that it was made of, if it is the last view of one.
+    pub fn into_vec(self) -> Option<Vec<u8>> {
+        let Memory::Vec(memory) = self.memory else { return None };
+        let memory = ManuallyDrop::new(Arc::try_unwrap(memory).ok()?);
+        // SAFETY: these are the parts of the vector that From took apart; no view is left, and `memory` is not dropped.
+        Some(unsafe { Vec::from_raw_parts(memory.ptr.as_ptr(), memory.len, memory.capacity) })
+    }
+
     /// True when a direct write may take it: address and length are whole blocks.
     pub fn is_aligned(&self) -> bool {
         self.ptr.as_ptr().addr().is_multiple_of(BLOCK) && self.len.is_multiple_of(BLOCK)
@@ -186,6 +194,13 @@ impl fmt::Debug for Slice {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_last_view_gets_its_vector_back() {
+        let whole = Slice::from(b"0123".to_vec());
+        let part = whole.slice(1..2);
+        assert_eq!((whole.into_vec(), part.into_vec()), (None, Some(b"0123".to_vec())));
+    }
 
     #[test]
     fn parts_share_memory_and_outlive_the_whole() {

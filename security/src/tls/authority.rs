@@ -20,7 +20,7 @@ pub struct Authority {
 impl Authority {
     /// A new one with this common name.
     pub fn new(name: &str) -> Result<Authority, TlsError> {
-        let (key, mut own) = (KeyPair::generate()?, params(name, &[])?);
+        let (key, mut own) = (new_key()?, params(name, &[])?);
         own.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         own.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         Ok(Authority { certificate: own.self_signed(&key)?.pem(), issuer: Issuer::new(own, key) })
@@ -28,10 +28,15 @@ impl Authority {
 
     /// A new key and a certificate for `CN=name` at `hosts`, as one text of PEM: a key store.
     pub fn issue(&self, name: &str, hosts: &[String]) -> Result<String, TlsError> {
-        let (key, mut own) = (KeyPair::generate()?, params(name, hosts)?);
+        let (key, mut own) = (new_key()?, params(name, hosts)?);
         own.use_authority_key_identifier_extension = true;
         Ok(key.serialize_pem() + &own.signed_by(&key, &self.issuer)?.pem())
     }
+}
+
+/// P-256: a handshake with rcgen's own choice, P-384, costs twice as much.
+fn new_key() -> Result<KeyPair, TlsError> {
+    Ok(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?)
 }
 
 fn params(name: &str, hosts: &[String]) -> Result<CertificateParams, TlsError> {

@@ -100,6 +100,7 @@ impl Acceptor {
         if certificates == Certificates::None {
             config.ticketer = rustls::crypto::aws_lc_rs::Ticketer::new().map_err(|why| keys.error(KEYSTORE, why))?;
         }
+        config.enable_secret_extraction = true;
         Ok(Acceptor::new(config))
     }
 
@@ -133,6 +134,7 @@ impl Connector {
         };
         // One that is resumed shows no certificate, so an expired one would go unnoticed.
         config.resumption = rustls::client::Resumption::disabled();
+        config.enable_secret_extraction = true;
         Ok(Connector::new(config))
     }
 

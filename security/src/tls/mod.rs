@@ -13,6 +13,7 @@ mod identity;
 mod jks;
 mod pem;
 mod pkcs12;
+mod records;
 mod rules;
 mod stores;
 mod verifier;

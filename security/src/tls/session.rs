@@ -1,22 +1,20 @@
 //! TLS of one connection, without its socket: what was received goes in, what is to be sent comes out. Records are decrypted where they
-//! lie; only one that a receive has cut in two is moved.
+//! lie; only one that a receive has cut in two is moved. rustls shakes hands, and keeps the records of TLS 1.2.
 
+use super::records::{ALERT, HANDSHAKE, HEADER_BYTES, Opened, Out, RECORD_BYTES, Records};
 use super::subject;
 use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
+use rustls::kernel::KernelConnection;
 use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
 use rustls::unbuffered::{ConnectionState, EncodeError, UnbufferedConnectionCommon, UnbufferedStatus, WriteTraffic};
-use rustls::{AlertDescription, Error};
+use rustls::{AlertDescription, Error, ExtractedSecrets, ProtocolVersion};
 use std::fmt;
 use std::ops::Deref;
 
-const HEADER_BYTES: usize = 5;
-/// Most plain bytes of a record.
-const RECORD_BYTES: usize = 16 << 10;
-/// What a record adds to them at most, with some room for a key update.
+/// What a record of TLS 1.2 adds to its plain bytes at most.
 const OVERHEAD_BYTES: usize = 128;
-/// The first byte of a handshake's record, and of an alert's.
-const HANDSHAKE: u8 = 0x16;
-const ALERT: u8 = 0x15;
+/// No version has longer records.
+const SEALED_BYTES_MAX: usize = RECORD_BYTES + 2048;
 
 /// Why a connection cannot go on.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -64,12 +62,20 @@ impl From<Error> for SessionError {
 pub trait Side: Deref<Target = UnbufferedConnectionCommon<Self::Data>> {
     /// rustls' name for the side.
     type Data;
+    /// Which it is.
+    const IS_CLIENT: bool;
+    /// rustls' `dangerous_into_kernel_connection`.
+    fn into_keys(self) -> Result<(ExtractedSecrets, KernelConnection<Self::Data>), Error>;
     /// rustls' `process_tls_records`.
     fn process<'c, 'i>(&'c mut self, records: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data>;
 }
 
 impl Side for UnbufferedServerConnection {
     type Data = ServerConnectionData;
+    const IS_CLIENT: bool = false;
+    fn into_keys(self) -> Result<(ExtractedSecrets, KernelConnection<Self::Data>), Error> {
+        self.dangerous_into_kernel_connection()
+    }
     fn process<'c, 'i>(&'c mut self, records: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
         self.process_tls_records(records)
     }
@@ -77,6 +83,10 @@ impl Side for UnbufferedServerConnection {
 
 impl Side for UnbufferedClientConnection {
     type Data = ClientConnectionData;
+    const IS_CLIENT: bool = true;
+    fn into_keys(self) -> Result<(ExtractedSecrets, KernelConnection<Self::Data>), Error> {
+        self.dangerous_into_kernel_connection()
+    }
     fn process<'c, 'i>(&'c mut self, records: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
         self.process_tls_records(records)
     }
@@ -89,17 +99,29 @@ pub type ClientSession = Session<UnbufferedClientConnection>;
 
 /// Calling order: [`receive`](Session::receive) whatever arrives, and send what [`seal`](Session::seal) gives, which is to be called
 /// whenever [`has_words`](Session::has_words). After an error only [`last_words`](Session::last_words).
-pub struct Session<S> {
-    side: S,
-    /// The beginning of a record, or of a handshake's message.
+pub struct Session<S: Side> {
+    layer: Layer<S>,
+    /// The beginning of a record.
     partial: Vec<u8>,
     /// What the protocol itself has to send.
     words: Vec<u8>,
+    /// Of the peer's certificate, once the handshake is over.
+    subject: Option<String>,
+    is_handshaking: bool,
     has_heard: bool,
     has_ended: bool,
 }
 
-impl<S> fmt::Debug for Session<S> {
+/// Who has the keys.
+enum Layer<S: Side> {
+    /// With the records of a message that is not whole yet, as rustls has left them.
+    Rustls(Box<S>, Vec<u8>),
+    Own(Box<Records<S::Data>>),
+    /// They were lost on the way from one to the other.
+    Broken,
+}
+
+impl<S: Side> fmt::Debug for Session<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Session")
     }
@@ -107,12 +129,13 @@ impl<S> fmt::Debug for Session<S> {
 
 impl<S: Side> Session<S> {
     pub(super) fn new(side: S) -> Self {
-        Session { side, partial: Vec::new(), words: Vec::new(), has_heard: false, has_ended: false }
+        let (layer, partial, words) = (Layer::Rustls(Box::new(side), Vec::new()), Vec::new(), Vec::new());
+        Session { layer, partial, words, subject: None, is_handshaking: true, has_heard: false, has_ended: false }
     }
 
     /// Nothing can be sealed yet.
     pub fn is_handshaking(&self) -> bool {
-        self.side.is_handshaking()
+        self.is_handshaking
     }
 
     /// The protocol has something of its own to send.
@@ -132,7 +155,7 @@ impl<S: Side> Session<S> {
 
     /// Of the certificate that the peer has shown.
     pub fn subject(&self) -> Option<String> {
-        subject(self.side.peer_certificates()?.first()?)
+        self.subject.clone()
     }
 
     /// Decrypts `bytes`, which it overwrites, and gives what is plain to `take`.
@@ -143,107 +166,160 @@ impl<S: Side> Session<S> {
         {
             return Err(SessionError::NotTls);
         }
-        while !self.partial.is_empty() && !bytes.is_empty() && !self.has_ended {
-            // A wrong guess, where rustls has rewritten a handshake's records, only moves more than was needed.
-            let whole = match self.partial[..] {
-                [_, _, _, high, low, ..] => HEADER_BYTES + usize::from(u16::from_be_bytes([high, low])),
-                _ => HEADER_BYTES,
-            };
-            let missing = whole.checked_sub(self.partial.len()).filter(|missing| *missing > 0);
-            let (now, later) = bytes.split_at_mut(missing.unwrap_or(usize::MAX).min(bytes.len()));
-            let mut partial = std::mem::take(&mut self.partial);
-            partial.extend_from_slice(now);
-            let used = self.drive(&mut partial, &mut take, |_, _| Ok(()))?;
-            if used < partial.len() {
-                partial.drain(..used);
-                self.partial = partial;
+        while !bytes.is_empty() && !self.has_ended {
+            let is_whole = self.partial.is_empty() && record_len(bytes) <= bytes.len();
+            let wanted = if is_whole { record_len(bytes) } else { record_len(&self.partial) - self.partial.len() };
+            let (now, later) = bytes.split_at_mut(wanted.min(bytes.len()));
+            if is_whole {
+                self.open(now, &mut take)?;
+            } else {
+                self.partial.reserve_exact(wanted.min(16 * now.len()));
+                self.partial.extend_from_slice(now);
+                if self.partial.len() == record_len(&self.partial) {
+                    let mut record = std::mem::take(&mut self.partial);
+                    self.open(&mut record, &mut take)?;
+                }
             }
             bytes = later;
         }
-        if !bytes.is_empty() && !self.has_ended {
-            let used = self.drive(bytes, &mut take, |_, _| Ok(()))?;
-            self.partial = bytes[used..].to_vec();
+        Ok(())
+    }
+
+    /// One record at a time, so that rustls sees none behind the handshake's last.
+    fn open(&mut self, record: &mut [u8], take: &mut impl FnMut(&[u8])) -> Result<(), Error> {
+        let (side, kept) = match &mut self.layer {
+            Layer::Rustls(side, kept) => (side, kept),
+            Layer::Own(records) => {
+                match records.open(record)? {
+                    Opened::Data(plain) => take(plain),
+                    Opened::End => self.has_ended = true,
+                }
+                return Ok(());
+            }
+            Layer::Broken => return Err(Error::DecryptError),
+        };
+        let mut drive =
+            |records: &mut [u8]| drive(&mut **side, records, &mut self.words, &mut self.has_ended, take, |_, _| Ok(()));
+        if kept.is_empty() {
+            let used = drive(record)?;
+            *kept = record[used..].to_vec();
+        } else {
+            kept.extend_from_slice(record);
+            let used = drive(kept)?;
+            *kept = kept.split_off(used);
+        }
+        if !self.is_handshaking || side.is_handshaking() {
+            return Ok(());
+        }
+        self.is_handshaking = false;
+        self.subject = side.peer_certificates().and_then(|chain| subject(chain.first()?));
+        if side.protocol_version() == Some(ProtocolVersion::TLSv1_3)
+            && kept.is_empty()
+            && let Layer::Rustls(side, _) = std::mem::replace(&mut self.layer, Layer::Broken)
+        {
+            self.layer = Layer::Own(Box::new(Records::new(side.into_keys()?, S::IS_CLIENT)?));
         }
         Ok(())
     }
 
     /// What is to be sent so that the peer gets `parts`, behind what the protocol has to say. During the handshake there can be no parts.
     pub fn seal(&mut self, parts: &[impl AsRef<[u8]>]) -> Result<Vec<u8>, SessionError> {
-        let mut left: usize = parts.iter().map(|part| part.as_ref().len()).sum();
-        let room = left + (left / RECORD_BYTES + 1) * OVERHEAD_BYTES;
-        let mut partial = std::mem::take(&mut self.partial);
-        let used = self.drive(&mut partial, &mut |_| {}, |mut traffic, out| {
-            out.reserve(room);
-            let mut record = |plain: &[u8]| {
-                let at = out.len();
-                out.resize(at + plain.len() + OVERHEAD_BYTES, 0);
-                let len = traffic.encrypt(plain, &mut out[at..]).map_err(|error| Error::General(error.to_string()))?;
-                out.truncate(at + len);
-                left -= plain.len();
-                Ok::<(), Error>(())
-            };
-            // Small parts share a record.
-            let mut shared = Vec::new();
-            for mut part in parts.iter().map(AsRef::as_ref) {
-                while !part.is_empty() {
-                    let (now, later) = part.split_at(part.len().min(RECORD_BYTES - shared.len()));
-                    if now.len() == RECORD_BYTES || parts.len() == 1 {
-                        record(now)?;
-                    } else {
-                        shared.extend_from_slice(now);
-                    }
-                    if shared.len() == RECORD_BYTES {
-                        record(&shared)?;
-                        shared.clear();
-                    }
-                    part = later;
-                }
+        let mut is_sealed = parts.iter().all(|part| part.as_ref().is_empty());
+        match &mut self.layer {
+            Layer::Own(records) => is_sealed = records.seal(parts, &mut Out::behind(&mut self.words)).map(|()| true)?,
+            Layer::Rustls(side, kept) => {
+                let write = |mut traffic: WriteTraffic<'_, S::Data>, out: &mut Vec<u8>| {
+                    let joined;
+                    let plain = match parts {
+                        [part] => part.as_ref(),
+                        _ => {
+                            joined = Vec::from_iter(parts.iter().map(AsRef::as_ref)).concat();
+                            &joined
+                        }
+                    };
+                    let at = out.len();
+                    out.resize(at + plain.len() + (plain.len() / RECORD_BYTES + 1) * OVERHEAD_BYTES, 0);
+                    let len =
+                        traffic.encrypt(plain, &mut out[at..]).map_err(|error| Error::General(error.to_string()))?;
+                    out.truncate(at + len);
+                    is_sealed = true;
+                    Ok(())
+                };
+                let used = drive(&mut **side, kept, &mut self.words, &mut self.has_ended, &mut |_| {}, write)?;
+                kept.drain(..used);
             }
-            if shared.is_empty() { Ok(()) } else { record(&shared) }
-        })?;
-        partial.drain(..used);
-        self.partial = partial;
-        if left > 0 {
-            Err(SessionError::Failed("nothing can be sent".to_owned()))
-        } else {
-            Ok(std::mem::take(&mut self.words))
+            Layer::Broken => {}
         }
+        if is_sealed {
+            Ok(std::mem::take(&mut self.words))
+        } else {
+            Err(SessionError::Failed("nothing can be sent".to_owned()))
+        }
+    }
+
+    /// The same at the front of `room`, whatever that holds; how many bytes it is. Memory that is used again is not cleared first.
+    pub fn seal_into(&mut self, parts: &[impl AsRef<[u8]>], room: &mut Vec<u8>) -> Result<usize, SessionError> {
+        let Layer::Own(records) = &mut self.layer else {
+            *room = self.seal(parts)?;
+            return Ok(room.len());
+        };
+        let (mut out, words) = (Out { room, len: 0 }, std::mem::take(&mut self.words));
+        out.take(words.len()).copy_from_slice(&words);
+        records.seal(parts, &mut out)?;
+        Ok(out.len)
     }
 
     /// The alert that tells the peer of an error.
     pub fn last_words(&mut self) -> Vec<u8> {
-        while self.side.wants_write()
-            && let Ok(ConnectionState::EncodeTlsData(mut data)) = self.side.process(&mut []).state
-        {
-            append(&mut self.words, |room| data.encode(room));
+        match &mut self.layer {
+            Layer::Rustls(side, _) => {
+                while side.wants_write()
+                    && let Ok(ConnectionState::EncodeTlsData(mut data)) = side.process(&mut []).state
+                {
+                    append(&mut self.words, |room| data.encode(room));
+                }
+            }
+            Layer::Own(records) => records.seal_alert(&mut Out::behind(&mut self.words)),
+            Layer::Broken => {}
         }
         std::mem::take(&mut self.words)
     }
+}
 
-    /// Works through `records` until more are needed; how many bytes are done with. If data can be sent by then, `write` may.
-    fn drive(
-        &mut self,
-        records: &mut [u8],
-        take: &mut impl FnMut(&[u8]),
-        write: impl FnOnce(WriteTraffic<'_, S::Data>, &mut Vec<u8>) -> Result<(), Error>,
-    ) -> Result<usize, SessionError> {
-        let mut used = 0;
-        loop {
-            let UnbufferedStatus { discard, state } = self.side.process(&mut records[used..]);
-            used += discard;
-            match state? {
-                ConnectionState::ReadTraffic(mut traffic) => {
-                    while let Some(record) = traffic.next_record().transpose()? {
-                        used += record.discard;
-                        take(record.payload);
-                    }
+/// Of the record that begins with `front`, as far as that tells. A header that cannot be one stands for itself, and is refused at once.
+fn record_len(front: &[u8]) -> usize {
+    let len = match *front {
+        [0x14..=0x17, 3, _, high, low, ..] => usize::from(u16::from_be_bytes([high, low])),
+        _ => 0,
+    };
+    HEADER_BYTES + if len <= SEALED_BYTES_MAX { len } else { 0 }
+}
+
+/// Lets rustls work through `records` until it needs more; how many bytes it is done with. If data can be sent by then, `write` may.
+fn drive<S: Side>(
+    side: &mut S,
+    records: &mut [u8],
+    words: &mut Vec<u8>,
+    has_ended: &mut bool,
+    take: &mut impl FnMut(&[u8]),
+    write: impl FnOnce(WriteTraffic<'_, S::Data>, &mut Vec<u8>) -> Result<(), Error>,
+) -> Result<usize, Error> {
+    let mut used = 0;
+    loop {
+        let UnbufferedStatus { discard, state } = side.process(&mut records[used..]);
+        used += discard;
+        match state? {
+            ConnectionState::ReadTraffic(mut traffic) => {
+                while let Some(record) = traffic.next_record().transpose()? {
+                    used += record.discard;
+                    take(record.payload);
                 }
-                ConnectionState::EncodeTlsData(mut data) => append(&mut self.words, |room| data.encode(room)),
-                ConnectionState::TransmitTlsData(data) => data.done(),
-                ConnectionState::PeerClosed => self.has_ended = true,
-                ConnectionState::WriteTraffic(traffic) => return Ok(write(traffic, &mut self.words).map(|()| used)?),
-                _ => return Ok(used),
             }
+            ConnectionState::EncodeTlsData(mut data) => append(words, |room| data.encode(room)),
+            ConnectionState::TransmitTlsData(data) => data.done(),
+            ConnectionState::PeerClosed => *has_ended = true,
+            ConnectionState::WriteTraffic(traffic) => return write(traffic, words).map(|()| used),
+            _ => return Ok(used),
         }
     }
 }
@@ -275,7 +351,7 @@ mod tests {
         Ok(plain)
     }
 
-    fn connect(version: &str, host: &str, piece: usize) -> Result<(ClientSession, ServerSession), SessionError> {
+    fn sides(version: &str, suite: &str) -> (Connector, Acceptor) {
         let authority = Authority::new("all").unwrap();
         let own = authority.issue("a, b", &["node".to_owned()]).unwrap();
         let values = [
@@ -283,11 +359,17 @@ mod tests {
             ("ssl.keystore.certificate.chain", &own),
             ("ssl.truststore.certificates", &authority.certificate),
             ("ssl.enabled.protocols", version),
+            ("ssl.cipher.suites", suite),
         ];
         let values = BTreeMap::from(values.map(|(key, value)| (key.to_owned(), value.to_owned())));
         let keys = Keys::new(&values);
         let acceptor = Acceptor::read(keys, &Stores::of(keys).unwrap(), Certificates::Required, &mut Vec::new());
-        let (mut client, mut server) = (Connector::read(keys).unwrap().begin(host).unwrap(), acceptor.unwrap().begin());
+        (Connector::read(keys).unwrap(), acceptor.unwrap())
+    }
+
+    fn connect(version: &str, host: &str, piece: usize) -> Result<(ClientSession, ServerSession), SessionError> {
+        let (connector, acceptor) = sides(version, "");
+        let (mut client, mut server) = (connector.begin(host).unwrap(), acceptor.begin());
         while client.is_handshaking() || server.is_handshaking() {
             feed(&mut server, client.seal(&[b""])?, piece)?;
             feed(&mut client, server.seal(&[b""])?, piece)?;
@@ -308,6 +390,82 @@ mod tests {
             assert!(feed(&mut client, server.seal(&parts[1..2]).unwrap(), piece).unwrap() == parts[1]);
             assert_eq!(server.held_bytes(), 0, "an idle connection keeps no buffer");
         }
+    }
+
+    /// rustls' own records are the other side: both change their keys, and ask for that, from the handshake's last flight on.
+    #[test]
+    fn rustls_reads_our_records_and_we_read_its() {
+        use std::io::{Read, Write};
+        for suite in ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"] {
+            let (connector, acceptor) = sides("TLSv1.3", suite);
+            let mut client = rustls::ClientConnection::new(connector.current(), "node".try_into().unwrap()).unwrap();
+            let (mut server, mut sent, mut echoed) = (acceptor.begin(), Vec::new(), Vec::new());
+            client.set_buffer_limit(None);
+            for round in 0..40_usize {
+                if !client.is_handshaking() {
+                    let data = Vec::from_iter((0..round * round * 37).map(|n| (n % 3) as u8));
+                    (0..round % 2).for_each(|_| client.refresh_traffic_keys().unwrap());
+                    client.writer().write_all(&data).unwrap();
+                    sent.extend(data);
+                }
+                let mut records = Vec::new();
+                while client.wants_write() {
+                    client.write_tls(&mut records).unwrap();
+                }
+                let plain = feed(&mut server, records, 1 + round * 700).unwrap();
+                let mut room = vec![7; 20_000];
+                let len = server.seal_into(&Vec::from_iter(plain.chunks(1 + round * 150)), &mut room).unwrap();
+                let mut answer = &room[..len];
+                while !answer.is_empty() {
+                    client.read_tls(&mut answer).unwrap();
+                    client.process_new_packets().unwrap();
+                    let _ = client.reader().read_to_end(&mut echoed);
+                }
+            }
+            assert!(matches!(server.layer, Layer::Own(_)) && sent.len() > 500_000 && sent == echoed, "{suite}");
+        }
+    }
+
+    #[test]
+    fn a_peer_with_the_keys_is_held_to_the_protocol() {
+        const DATA: u8 = 0x17;
+        let (large, empty) = (vec![1; RECORD_BYTES + 1], vec![(DATA, &[][..]); 33]);
+        // The type is the last byte that is not zero, so a type of zero pads.
+        let cases: [(&[(u8, &[u8])], Result<&[u8], &str>); 12] = [
+            (&[(0, &[7, 0, DATA, 0, 0])], Ok(&[7, 0])),
+            (&[(ALERT, &[1, 90]), (ALERT, &[1, 0]), (DATA, b"late")], Ok(b"")),
+            (&[(0, &[0, 0])], Err("UnexpectedMessage")),
+            (&[(0x14, &[1])], Err("UnexpectedMessage")),
+            (&[(ALERT, &[1])], Err("UnexpectedMessage")),
+            (&[(HANDSHAKE, &[])], Err("UnexpectedMessage")),
+            (&[(HANDSHAKE, &[4, 0, 0, 0])], Err("UnexpectedMessage")),
+            (&[(HANDSHAKE, &[24, 0, 0, 1, 2])], Err("UnexpectedMessage")),
+            (&[(HANDSHAKE, &[24, 0, 0, 1, 0, 24])], Err("UnexpectedMessage")),
+            (&[(HANDSHAKE, &[24, 0]), (DATA, b"between")], Err("UnexpectedMessage")),
+            (&[(DATA, &large)], Err("RecordOverflow")),
+            (&empty, Err("UnexpectedMessage")),
+        ];
+        for (at, (records, expected)) in cases.into_iter().enumerate() {
+            let (mut client, mut server) = connect("TLSv1.3", "node", 1_000).unwrap();
+            let Layer::Own(own) = &mut client.layer else { panic!("the handshake is over") };
+            let bytes = records.iter().flat_map(|(kind, content)| own.forge(*kind, content)).collect();
+            match (feed(&mut server, bytes, 1_000), expected) {
+                (Ok(plain), Ok(expected)) => assert_eq!(plain, expected, "case {at}"),
+                (Err(_), Err(alert)) => {
+                    let told = feed(&mut client, server.last_words(), 1_000).unwrap_err().to_string();
+                    assert!(told.contains(alert), "case {at}: {told}");
+                }
+                (got, _) => panic!("case {at}: {got:?}"),
+            }
+        }
+    }
+
+    #[test]
+    fn a_record_counts_once_and_in_its_place() {
+        let (mut client, mut server) = connect("TLSv1.3", "node", 100).unwrap();
+        let sealed = client.seal(&[b"once"]).unwrap();
+        assert_eq!(feed(&mut server, sealed.clone(), 100).unwrap(), b"once");
+        assert!(feed(&mut server, sealed, 100).is_err());
     }
 
     #[test]

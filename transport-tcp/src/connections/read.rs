@@ -42,6 +42,7 @@ impl TcpTransport {
     /// Cuts `buf` into frames. Good frames before a bad length are served first, as if they had come alone.
     pub(super) fn take_frames(&mut self, slot: usize, mut buf: Buf, now: Mono) -> Result<(), CloseReason> {
         let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return Ok(()) };
+        self.served_receives += u64::from(conn.handshake_until().is_none());
         match &mut conn.tls {
             Some(tls) if tls.handshake_until.is_some() => {
                 tls.unread = buf.as_slice().to_vec();

@@ -1,9 +1,9 @@
-//! TLS between a socket and its wire. A handshake costs as much as hundreds of requests, so a turn works on one: however many clients
-//! come at once, those that are there are served in between.
+//! TLS between a socket and its wire. A handshake costs as much as hundreds of requests, so a turn works on one, and while requests come a pause
+//! follows it: however many clients come at once, those that are there are served in between.
 
 use super::TcpTransport;
 use crate::conn::{Conn, Phase};
-use crate::limits::{SEAL_BYTES_SOFT, SEND_PIECES_MAX, SPARSE_MAX};
+use crate::limits::{HANDSHAKE_PAUSE_US, SEAL_BYTES_SOFT, SEND_PIECES_MAX, SPARE_BYTES_MAX, SPARSE_MAX};
 use engine::mem::Slice;
 use engine::time::Mono;
 use security::tls::session::SessionError;
@@ -13,8 +13,19 @@ use transport::{CloseReason, Sniffed};
 const NO_TLS_HERE: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 70];
 
 impl TcpTransport {
+    /// When the next handshake has its turn, if one waits.
+    pub(super) fn handshake_at(&self) -> Option<Mono> {
+        let (last, receives) = self.last_handshake;
+        let pause_ns = if receives == self.served_receives { 0 } else { HANDSHAKE_PAUSE_US * 1_000 };
+        (!self.handshakes.is_empty()).then_some(Mono(last.0 + pause_ns))
+    }
+
     /// Goes on with the handshake that has waited longest.
     pub(super) fn next_handshake(&mut self, now: Mono) {
+        if self.handshake_at().is_none_or(|at| at > now) {
+            return;
+        }
+        self.last_handshake = (now, self.served_receives);
         while let Some(id) = self.handshakes.pop_front() {
             let Some(slot) = self.slot_of(id) else { continue };
             let open = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open);
@@ -62,15 +73,26 @@ impl TcpTransport {
     }
 }
 
-/// What a connection with TLS sends next; empty when nothing is due.
-pub(super) fn seal(conn: &mut Conn) -> Result<Vec<Slice>, CloseReason> {
+/// What a connection with TLS sends next; empty when nothing is due. It takes the `spare` memory of an earlier send if it fills much of it.
+pub(super) fn seal(conn: &mut Conn, spare: &mut Vec<u8>) -> Result<Vec<Slice>, CloseReason> {
     let parts = conn.wire.next_send(SEND_PIECES_MAX, SEAL_BYTES_SOFT);
     let Some(tls) = conn.tls.as_mut().filter(|tls| !parts.is_empty() || tls.session.has_words()) else {
         return Ok(Vec::new());
     };
     conn.sending_bytes = parts.iter().map(|part| part.len()).sum();
     let parts: Vec<&[u8]> = parts.iter().map(|part| &part[..]).collect();
-    Ok(vec![Slice::from(tls.session.seal(&parts).map_err(reason)?)])
+    let mut room = if spare.len() <= 4 * conn.sending_bytes { std::mem::take(spare) } else { Vec::new() };
+    let len = tls.session.seal_into(&parts, &mut room).map_err(reason)?;
+    Ok(vec![Slice::from(room).slice(0..len)])
+}
+
+/// Keeps the memory of a send that is over, if it is worth more than the `spare` one.
+pub(super) fn keep(mut sent: Vec<Slice>, spare: &mut Vec<u8>) {
+    if let Some(room) =
+        sent.pop().and_then(Slice::into_vec).filter(|it| (spare.len()..=SPARE_BYTES_MAX).contains(&it.len()))
+    {
+        *spare = room;
+    }
 }
 
 fn reason(error: SessionError) -> CloseReason {

@@ -17,6 +17,9 @@ pub(crate) struct Security {
     /// Measure Ringlog alone.
     #[arg(long, conflicts_with = "docs")]
     alone: bool,
+    /// A folder in memory, for the figures of latency and of small requests.
+    #[arg(long, default_value = "/dev/shm")]
+    ram: PathBuf,
     /// A page that gets the table between its marks.
     #[arg(long)]
     docs: Option<PathBuf>,
@@ -32,7 +35,8 @@ impl Security {
         machine::raise_file_limit();
         machine::pin(context.load_cpu)?;
         let measure = |contender| {
-            secured::measure(contender, &context, self.turns.into()).inspect(|figures| eprintln!("{figures}"))
+            secured::measure(contender, &context, &self.ram, self.turns.into())
+                .inspect(|figures| eprintln!("{figures}"))
         };
         let ours = measure(RINGLOG_NONE)?;
         let kafka = if self.alone { serde_json::Value::Null } else { measure(KAFKA)? };

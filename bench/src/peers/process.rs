@@ -217,6 +217,12 @@ impl Broker {
         self.folder.path()
     }
 
+    /// As [`Usage::cpu_s`], to the nanosecond.
+    pub fn cpu_s(&self) -> f64 {
+        let clock = nix::time::clock_getcpuclockid(Pid::from_raw(self.child.id() as i32));
+        clock.and_then(nix::time::clock_gettime).map_or(0.0, |time| Duration::from(time).as_secs_f64())
+    }
+
     /// CPU time and memory up to now. Zero once the process is gone.
     pub fn usage(&self) -> Usage {
         let base = PathBuf::from(format!("/proc/{}", self.child.id()));

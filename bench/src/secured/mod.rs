@@ -14,6 +14,7 @@ use security::tls::authority::Authority;
 use security::{Keys, Protocol};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 use storm::Storm;
@@ -23,6 +24,18 @@ const RULES: usize = 10_000;
 const IDLE: usize = 1_000;
 const STORM: usize = 10_000;
 const TURN: Duration = Duration::from_millis(500);
+/// So many turns take the time of one where small differences are looked for: the speed of a shared machine changes within a second.
+const BRIEF: u32 = 10;
+/// Written before anything counts. Memory that a virtual machine touches for the first time costs more than all else here.
+const WARM_BYTES: usize = 1 << 30;
+/// For the same reason a log stays short, so that its memory is used again.
+const SHORT_LOG: [(&str, &str); 5] = [
+    ("log.segment.bytes", "67108864"),
+    ("log.retention.bytes", "134217728"),
+    ("log.retention.check.interval.ms", "200"),
+    ("log.initial.task.delay.ms", "0"),
+    ("log.segment.delete.delay.ms", "0"),
+];
 
 /// A broker with one connection to it.
 struct Variant {
@@ -36,8 +49,8 @@ struct Turn {
     cpu_s: f64,
 }
 
-/// All figures of a contender, each from so many `turns`.
-pub fn measure(contender: Contender, context: &Context, turns: usize) -> Result<Value, Failure> {
+/// All figures of a contender, each from so many `turns`. For those that a disk's changing pace would drown, the data is in `ram`.
+pub fn measure(contender: Contender, context: &Context, ram: &Path, turns: usize) -> Result<Value, Failure> {
     let authority = Authority::new("bench")?;
     let own = authority.issue("broker", &[HOST.to_owned(), "127.0.0.1".to_owned()])?;
     let folder = tempfile::tempdir()?;
@@ -60,13 +73,16 @@ pub fn measure(contender: Contender, context: &Context, turns: usize) -> Result<
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("allow.everyone.if.no.acl.found", "true"),
     ];
-    let start = |properties, protection| Variant::start(contender, context, properties, protection);
+    let start = |dir, properties, protection| Variant::start(contender, context, dir, properties, protection);
     // A JVM gets faster by work.
-    let warm = if contender.peer == Peer::Kafka { 10 } else { 1 };
-    let compare = |variants: &mut [&mut Variant], load| in_turns(variants, load, warm, turns);
+    let warm = if contender.peer == Peer::Kafka { 16 } else { 2 };
+    let compare = |variants: &mut [&mut Variant], load| in_turns(variants, load, TURN, warm, turns);
+    let closely = |variants: &mut [&mut Variant], load| {
+        in_turns(variants, load, TURN / BRIEF, warm * BRIEF as usize, 2 * turns * BRIEF as usize)
+    };
     let (large, small, open) = (produce(16_000)?, produce(100)?, Protection::default());
     let writes = |request, pace| Load { request, check: |answer| frames::produced(answer).map(|_| ()), pace };
-    let (mut plain, mut tls) = (start(&[], &open)?, start(&with_tls, &secure)?);
+    let (mut plain, mut tls) = (start(&context.dir, &[], &open)?, start(&context.dir, &with_tls, &secure)?);
     let mut figures = json!({ "contender": contender.id() });
 
     // Before any load, whose memory they would use again.
@@ -80,7 +96,11 @@ pub fn measure(contender: Contender, context: &Context, turns: usize) -> Result<
     figures["idle_kib"] = (tls.broker.usage().resident.saturating_sub(before) as f64 / 1024.0 / IDLE as f64).into();
     drop(idle);
 
-    let written = compare(&mut [&mut plain, &mut tls], writes(&large, Pace::Closed { depth: 64 }))?;
+    let flat_out = writes(&large, Pace::Closed { depth: 64 });
+    let huge = produce(1_000_000)?;
+    let bulk = writes(&huge, Pace::Closed { depth: 4 });
+    [&mut plain, &mut tls].into_iter().try_for_each(|it| it.warm(bulk))?;
+    let written = compare(&mut [&mut plain, &mut tls], bulk)?;
     let fetch = frames::FetchTemplate::new(TOPIC, 0, 1 << 20, 0)?.at(latest(&mut plain, &mut tls, &large)?).to_vec();
     let reads = Load {
         request: &fetch,
@@ -88,30 +108,36 @@ pub fn measure(contender: Contender, context: &Context, turns: usize) -> Result<
         pace: Pace::Closed { depth: 2 },
     };
     let read = compare(&mut [&mut plain, &mut tls], reads)?;
-    let cpu_per_gb = |turns: &Vec<Turn>| {
-        turns.iter().map(|it| it.cpu_s).sum::<f64>() * 1e9 / turns.iter().map(|it| it.counted.bytes as f64).sum::<f64>()
-    };
+    let cpu_per_gb = |turns: &Vec<Turn>| median(turns.iter().map(|it| it.cpu_s * 1e9 / it.counted.bytes as f64));
     figures["produce_cpu"] = written.iter().map(cpu_per_gb).collect();
     figures["fetch_cpu"] = read.iter().map(cpu_per_gb).collect();
 
-    let half = writes(&large, Pace::Open { per_s: median(written[1].iter().map(|it| it.counted.per_s)) / 2.0 });
+    drop((plain, tls));
+
+    let (mut plain, mut tls) = (start(ram, &[], &open)?, start(ram, &with_tls, &secure)?);
+    [&mut plain, &mut tls].into_iter().try_for_each(|it| it.warm(flat_out))?;
+    let per_s = median(in_turns(&mut [&mut tls], flat_out, TURN, warm, 3)?[0].iter().map(|it| it.counted.per_s)) / 2.0;
+    figures["half_per_s"] = per_s.into();
+    let half = writes(&large, Pace::Open { per_s });
     let p99_us = |turns: &Vec<Turn>| median(turns.iter().map(|it| it.counted.latencies.at(99.0) as f64));
-    figures["p99_us"] = compare(&mut [&mut plain, &mut tls], half)?.iter().map(p99_us).collect();
+    figures["p99_us"] = closely(&mut [&mut plain, &mut tls], half)?.iter().map(p99_us).collect();
 
     let bystander = writes(&large, Pace::Open { per_s: 1_000.0 });
-    let calm = p99_us(&compare(&mut [&mut tls], bystander)?[0]);
+    let calm = in_turns(&mut [&mut tls], bystander, 10 * TURN, 0, 1)?[0][0].counted.latencies.at(99.0);
     let mut storm = Storm::new(tls.broker.address, secure.tls.as_ref().ok_or("TLS")?, STORM)?;
     let during = tls.client.run(bystander, || storm.step())?;
     figures["storm_p99_us"] = json!([calm, during.latencies.at(99.0)]);
     figures["storm_s"] = storm.begin.elapsed().as_secs_f64().into();
     drop((storm, tls, plain));
 
-    let (mut plain, mut ruled, mut limited) = (start(&[], &open)?, start(&with_rules, &open)?, start(&[], &open)?);
+    let (mut plain, mut ruled, mut limited) =
+        (start(ram, &[], &open)?, start(ram, &with_rules, &open)?, start(ram, &[], &open)?);
     for from in (0..RULES).step_by(1_000) {
         frames::altered(&ruled.client.ask(&frames::rules(TOPIC, from..from + 1_000)?)?)?;
     }
     frames::altered(&limited.client.ask(&frames::ample_quotas()?)?)?;
-    let all = compare(&mut [&mut plain, &mut ruled, &mut limited], writes(&small, Pace::Closed { depth: 256 }))?;
+    [&mut plain, &mut ruled, &mut limited].into_iter().try_for_each(|it| it.warm(flat_out))?;
+    let all = closely(&mut [&mut plain, &mut ruled, &mut limited], writes(&small, Pace::Closed { depth: 256 }))?;
     figures["small_per_s"] = median(all[0].iter().map(|it| it.counted.per_s)).into();
     for (name, own) in [("rules", &all[1]), ("quotas", &all[2])] {
         figures[name] = own.iter().zip(&all[0]).map(|(own, plain)| own.counted.per_s / plain.counted.per_s).collect();
@@ -142,16 +168,17 @@ impl Variant {
     fn start(
         contender: Contender,
         context: &Context,
+        dir: &Path,
         properties: &[(&str, &str)],
         protection: &Protection,
     ) -> Result<Variant, Failure> {
         let owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
-        let (tools, properties) = (&context.tools, &Vec::from_iter(properties.iter().map(owned)));
+        let (tools, properties) = (&context.tools, &Vec::from_iter(properties.iter().chain(&SHORT_LOG).map(owned)));
         let setup = Setup {
             contender,
             tools,
             cpu: context.broker_cpu,
-            parent: &context.dir,
+            parent: dir,
             properties,
             group: None,
             kafka_heap_mib: tools.kafka.heap_mib,
@@ -169,12 +196,22 @@ impl Variant {
         }
         Ok(Variant { broker, client })
     }
+
+    fn warm(&mut self, load: Load<'_>) -> Result<(), Failure> {
+        let mut bytes = 0;
+        while bytes < WARM_BYTES {
+            let end = Instant::now() + TURN;
+            bytes += self.client.run(load, || Ok(Instant::now() < end))?.bytes;
+        }
+        Ok(())
+    }
 }
 
 /// The counted turns of each variant.
 fn in_turns(
     variants: &mut [&mut Variant],
     load: Load<'_>,
+    turn: Duration,
     warm: usize,
     turns: usize,
 ) -> Result<Vec<Vec<Turn>>, Failure> {
@@ -182,9 +219,9 @@ fn in_turns(
     for round in 0..warm + turns {
         for at in (0..variants.len()).map(|at| (at + round) % variants.len()).collect::<Vec<_>>() {
             let Variant { broker, client } = &mut *variants[at];
-            let (before, end) = (broker.usage().cpu_s, Instant::now() + TURN);
+            let (before, end) = (broker.cpu_s(), Instant::now() + turn);
             let counted = client.run(load, || Ok(Instant::now() < end))?;
-            all[at].extend((round >= warm).then(|| Turn { counted, cpu_s: broker.usage().cpu_s - before }));
+            all[at].extend((round >= warm).then(|| Turn { counted, cpu_s: broker.cpu_s() - before }));
         }
     }
     Ok(all)

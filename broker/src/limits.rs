@@ -100,3 +100,13 @@ pub const LOGIN_MS: u64 = 30_000;
 
 /// Shortest time between two logins on one connection, in milliseconds, as in Kafka.
 pub const RELOGIN_MS_MIN: u64 = 1_000;
+
+/// Wrong passwords for one user from one address in a minute, beyond which each is answered after [`GUESS_DELAY_MS`].
+pub const GUESSES_FREE: u32 = 10;
+
+/// See [`GUESSES_FREE`]. Nobody is locked out: that would be a weapon.
+pub const GUESS_DELAY_MS: u64 = 5_000;
+
+/// Longest delay that a quota makes of one request: less than half of a client's `request.timeout.ms`, into which older clients count it.
+/// What is still owed delays the next.
+pub const THROTTLE_MS_MAX: u64 = 14_000;

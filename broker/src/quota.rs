@@ -32,6 +32,8 @@ pub(crate) enum Kind {
     Mutation,
     /// Connections from one address.
     Connection,
+    /// Wrong passwords for one user from one address. No quota names it.
+    Guess,
 }
 
 impl Kind {
@@ -45,6 +47,7 @@ impl Kind {
             "request_percentage",
             "controller_mutation_rate",
             "connection_creation_rate",
+            "",
         ][self as usize]
     }
 }
@@ -88,8 +91,19 @@ impl Meters {
         self.window.1.unsigned_abs()
     }
 
+    /// Counts a wrong password; whether there have been too many of late.
+    pub(crate) fn is_guessing(&self, from: IpAddr, user: String, now_ms: u64) -> bool {
+        let sharers = (Kind::Guess, Some(from.to_canonical().to_string()), Some(user));
+        let allowance = self.allowance(sharers, f64::from(crate::limits::GUESSES_FREE) / 60.0, now_ms);
+        let is_beyond = allowance.charge(1.0, now_ms) > 0;
+        // No debt is run up: a minute of peace forgives all.
+        allowance.charge(-f64::from(is_beyond), now_ms);
+        is_beyond
+    }
+
     fn allowance(&self, sharers: Sharers, per_second: f64, now_ms: u64) -> Allowance {
         let burst_ms = match (sharers.0, self.window, self.mutation_window) {
+            (Kind::Guess, ..) => 60_000,
             (Kind::Mutation, _, (count, ms)) => count.saturating_mul(ms),
             (_, (count, ms), _) => (count - 1).max(1).saturating_mul(ms),
         };
@@ -160,6 +174,11 @@ impl Allowance {
         let after = |used_ns: i64| used_ns.max(now_ns.saturating_sub(self.burst_ns)).saturating_add(cost_ns);
         let before = self.meter.0.update(Ordering::Relaxed, Ordering::Relaxed, after);
         after(before).saturating_sub(now_ns).max(0).unsigned_abs() / 1_000_000
+    }
+
+    /// The same without counting anything.
+    pub(crate) fn owed_ms(&self, now_ms: u64) -> u64 {
+        self.meter.0.load(Ordering::Relaxed).saturating_sub(nanos(now_ms)).max(0).unsigned_abs() / 1_000_000
     }
 
     /// What can be saved up.

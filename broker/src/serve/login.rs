@@ -11,7 +11,7 @@ use crate::connections::client::Identity;
 use crate::connections::login::{Login, Stage};
 use crate::connections::{Conn, Due};
 use crate::io::ReplyPart;
-use crate::limits::{LOGIN_MS, RELOGIN_MS_MIN};
+use crate::limits::{GUESS_DELAY_MS, LOGIN_MS, RELOGIN_MS_MIN};
 use crate::request::{Disconnect, Header, Request};
 use crate::{Broker, Client, ConnId, Origin, Store};
 use protocol::messages::{
@@ -183,6 +183,7 @@ impl<S: Store> Broker<S> {
             }
             response.mechanisms = names.into_iter().map(Into::into).collect();
         }
+        let refusal = refusal.zip(Some(self.settings.security.refusal_delay_ms));
         self.answer_login(request.origin, &request.header, refusal, |w| response.encode(w, request.header.version));
         Ok(())
     }
@@ -206,6 +207,7 @@ impl<S: Store> Broker<S> {
             error_message,
             ..Default::default()
         };
+        let refusal = refusal.zip(Some(self.settings.security.refusal_delay_ms));
         self.answer_login(request.origin, &request.header, refusal, |w| response.encode(w, request.header.version));
         Ok(())
     }
@@ -229,12 +231,13 @@ impl<S: Store> Broker<S> {
             Step::Proven(_, Proven { name, .. }) if !is_first && client.principal() != format!("User:{name}") => {
                 let (old, new) = (client.principal().replacen(':', ".", 1), printable(&name));
                 let why = format!("Cannot change principals during re-authentication from {old}: User.{new}");
-                Step::Refused(Refusal { told: Some(why.clone()), why })
+                Step::Refused(Refusal { told: Some(why.clone()), why, guessed: None })
             }
             step => step,
         };
         let (mut response, mut refusal) =
             (SaslAuthenticateResponse { error_message: None, ..Default::default() }, None);
+        let mut delay_ms = self.settings.security.refusal_delay_ms;
         match step {
             Step::Unready => {
                 return self.turn_away(
@@ -247,7 +250,13 @@ impl<S: Store> Broker<S> {
             Step::Challenge(message, exchange) => {
                 (login.stage, response.auth_bytes) = (Stage::Messages { exchange, are_bare }, message.into())
             }
-            Step::Refused(Refusal { told, why }) => {
+            Step::Refused(Refusal { told, why, guessed }) => {
+                let meters = &self.settings.security.meters;
+                let is_guessing =
+                    guessed.is_some_and(|user| meters.is_guessing(client.peer.ip(), user, self.now.mono_ms));
+                if is_guessing && delay_ms > 0 {
+                    delay_ms = delay_ms.max(GUESS_DELAY_MS);
+                }
                 let (during, mechanism) =
                     (if is_first { "authentication" } else { "re-authentication" }, offer.mechanism().name());
                 let general = || {
@@ -276,9 +285,9 @@ impl<S: Store> Broker<S> {
         }
         match (header, refusal) {
             (Some(header), refusal) => {
-                self.answer_login(origin, header, refusal, |w| response.encode(w, header.version))
+                self.answer_login(origin, header, refusal.zip(Some(delay_ms)), |w| response.encode(w, header.version))
             }
-            (None, Some(why)) => self.fail_login(origin.conn, &why, None),
+            (None, Some(why)) => self.fail_login(origin.conn, delay_ms, &why, None),
             (None, None) => {
                 let frame = [&(response.auth_bytes.len() as u32).to_be_bytes()[..], &response.auth_bytes].concat();
                 self.answer(origin, vec![ReplyPart::Bytes(frame)]);
@@ -286,24 +295,25 @@ impl<S: Store> Broker<S> {
         }
     }
 
+    /// A `refusal` is its reason and its delay in milliseconds.
     fn answer_login(
         &mut self,
         origin: Origin,
         header: &Header,
-        refusal: Option<String>,
+        refusal: Option<(String, u64)>,
         encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
     ) {
         match refusal {
             None => self.respond_with(origin, header, &[], encode),
-            Some(why) => {
+            Some((why, delay_ms)) => {
                 let frame = super::respond::frame(header, encode).ok().and_then(|writer| writer.into_bytes().ok());
-                self.fail_login(origin.conn, &why, frame.map(|frame| (origin.seq, frame)));
+                self.fail_login(origin.conn, delay_ms, &why, frame.map(|frame| (origin.seq, frame)));
             }
         }
     }
 
     /// Answer and end both wait, which slows down who guesses passwords.
-    fn fail_login(&mut self, conn: ConnId, why: &str, answer: Option<(u64, Vec<u8>)>) {
-        self.turn_away(conn, self.settings.security.refusal_delay_ms, format!("its login fails: {why}"), answer);
+    fn fail_login(&mut self, conn: ConnId, delay_ms: u64, why: &str, answer: Option<(u64, Vec<u8>)>) {
+        self.turn_away(conn, delay_ms, format!("its login fails: {why}"), answer);
     }
 }

@@ -55,10 +55,12 @@ impl<S: Store> Broker<S> {
             .as_ref()
             .filter(|_| request.header.key == ApiKey::Produce)
             .map(|it| it.charge(bytes as f64, now_ms));
-        let for_time = throttle.request.as_ref().filter(|_| !throttle.is_exempt).map(|it| it.charge(0.0, now_ms));
+        let for_time = throttle.request.as_ref().filter(|_| !throttle.is_exempt).map(|it| it.owed_ms(now_ms));
         let delay_ms = for_bytes.max(for_time.map(|ms| ms.min(self.settings.security.meters.sample_ms()))).unwrap_or(0);
-        request.header.throttle_ms = self.mute(request.origin.conn, delay_ms);
-        request.client.throttle_ms = request.header.throttle_ms;
+        if delay_ms > 0 {
+            request.header.throttle_ms = self.mute(request.origin.conn, delay_ms);
+            request.client.throttle_ms = request.header.throttle_ms;
+        }
     }
 
     /// Holds a connection to the delay that the controller has written into an answer.
@@ -139,7 +141,7 @@ impl<S: Store> Broker<S> {
     /// Reads nothing of a connection for so long; the same as an answer says it.
     fn mute(&mut self, conn: ConnId, delay_ms: u64) -> i32 {
         let Some(known) = (delay_ms > 0).then(|| self.connections.by_id.get_mut(&conn)).flatten() else { return 0 };
-        let delay_ms = i32::try_from(delay_ms).unwrap_or(i32::MAX);
+        let delay_ms = delay_ms.min(crate::limits::THROTTLE_MS_MAX) as i32;
         let (muted, until_ms) =
             (&mut known.throttle.get_or_insert_default().muted_until_ms, self.now.mono_ms + delay_ms as u64);
         let was_muted = muted.is_some();

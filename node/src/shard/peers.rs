@@ -12,6 +12,10 @@ use transport::{CloseReason, ConnId, Event};
 use transport_quic::{QuicTransport, Stray};
 use transport_tcp::Leaving;
 
+/// Of Produce requests up to so many bytes, the time of one in [`ALIKE`] is measured for `request_percentage`.
+const ALIKE_BYTES: usize = 2 << 10;
+const ALIKE: u64 = 31;
+
 impl Shard {
     /// A wire over QUIC stays with the others of its connection; its requests cross.
     pub(super) fn move_connection(&mut self, conn: ConnId, to: ShardId) {
@@ -98,11 +102,20 @@ impl Shard {
             Event::Refused { peer, reason } => return self.note_end("connection refused", peer, &reason),
             Event::AcceptFailed(error) => return self.note_accept(&error),
         };
+        // Two looks at the clock would be a fiftieth of a small Produce. These are alike, so one stands for several.
+        let weight = match &input {
+            Input::Frame { seq, frame, .. } if frame.len() <= ALIKE_BYTES && crate::boot::is_brief(frame) => {
+                if seq % ALIKE == 0 { ALIKE } else { 0 }
+            }
+            _ => 1,
+        };
         match input {
-            Input::Frame { conn, .. } | Input::SplitFrame { conn, .. } if self.broker.counts_time(conn) => {
+            Input::Frame { conn, .. } | Input::SplitFrame { conn, .. }
+                if weight > 0 && self.broker.counts_time(conn) =>
+            {
                 let begun = self.io.now();
                 self.broker.handle(input, now);
-                self.broker.spent(conn, self.io.now().0.saturating_sub(begun.0));
+                self.broker.spent(conn, weight * self.io.now().0.saturating_sub(begun.0));
             }
             input => self.broker.handle(input, now),
         }

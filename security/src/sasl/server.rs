@@ -61,6 +61,8 @@ pub struct Refusal {
     pub told: Option<String>,
     /// For the log.
     pub why: String,
+    /// The user whose password may have been guessed at, whether there is one or not.
+    pub guessed: Option<String>,
 }
 
 /// Where a login stands.
@@ -172,8 +174,8 @@ impl Exchange {
                 let (credential, proven) = users.find(&first.user, *hash, first.is_token);
                 match (credential.verify(*hash, first, challenge, message), proven) {
                     (Some(signature), Some(proven)) => Step::Proven(signature.into_bytes(), proven),
-                    (None, Some(_)) => refused(None, &format!("the password of {name} is wrong")),
-                    (_, None) => refused(None, &format!("{name} has no credential of this mechanism")),
+                    (None, Some(_)) => wrong_guess(None, format!("the password of {name} is wrong"), name),
+                    (_, None) => wrong_guess(None, format!("{name} has no credential of this mechanism"), name),
                 }
             }
         }
@@ -181,7 +183,11 @@ impl Exchange {
 }
 
 fn refused(told: Option<&str>, why: &str) -> Step {
-    Step::Refused(Refusal { told: told.map(str::to_owned), why: why.to_owned() })
+    Step::Refused(Refusal { told: told.map(str::to_owned), why: why.to_owned(), guessed: None })
+}
+
+fn wrong_guess(told: Option<&str>, why: String, user: String) -> Step {
+    Step::Refused(Refusal { told: told.map(str::to_owned), why, guessed: Some(user) })
 }
 
 fn plain(message: &str, passwords: &Options) -> Step {
@@ -198,7 +204,7 @@ fn plain(message: &str, passwords: &Options) -> Step {
                 } else {
                     format!("there is no user {name}")
                 };
-                return refused(Some(told), &why);
+                return wrong_guess(Some(told), why, name);
             } else if acts_as.is_empty() || acts_as == user {
                 return Step::Proven(Vec::new(), Proven { name: user.to_owned(), expires_ms: None, by_token: false });
             }
@@ -229,7 +235,8 @@ fn bearer(message: &str, validator: &Validator, now_ms: i64) -> Step {
         Err(Invalid::NoKeys) => Step::Unready,
         Err(Invalid::Token(why)) => {
             let status = r#"{"status":"invalid_token"}"#;
-            let refusal = Refusal { told: Some(status.to_owned()), why: format!("its token is refused: {why}") };
+            let refusal =
+                Refusal { told: Some(status.to_owned()), why: format!("its token is refused: {why}"), guessed: None };
             Step::Challenge(status.into(), Exchange(Stage::Failed(refusal)))
         }
     }

@@ -4,11 +4,14 @@
 use crate::budget::ConnectionBudget;
 use crate::zookeeper::ZooKeeper;
 use crate::{listen, logging};
+use broker::config::Values;
 use broker::config::broker::dynamic::{PER_IP_OVERRIDES, per_ip_overrides};
 use broker::config::layers::{Layers, Source};
 use broker::loggers::Loggers;
 use broker::metadata::MetadataImage;
+use engine::shard::Io;
 use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, TryRecvError};
 use transport::Admission;
 
 /// Something to be done outside the shards.
@@ -22,6 +25,20 @@ pub enum Outside {
     Users,
     /// The loggers have these levels now.
     Loggers(Loggers),
+    /// As [`broker::Effect::TryStores`].
+    #[expect(missing_docs, reason = "see there")]
+    TryStores { values: Values, named: Vec<String>, answer: Sender<Result<(), String>> },
+}
+
+/// Lets a task of a shard wait for what another thread sends; `None` if that is nothing.
+pub async fn received<T>(io: &Io, from: Receiver<T>) -> Option<T> {
+    const LOOK_MS: u64 = 2;
+    loop {
+        match from.try_recv() {
+            Err(TryRecvError::Empty) => io.sleep_until(io.now().plus_millis(LOOK_MS)).await,
+            ended => return ended.ok(),
+        }
+    }
 }
 
 /// What of the process follows configuration at run time.
@@ -50,6 +67,9 @@ impl Live {
             Outside::Image(image) => self.zookeeper.iter().for_each(|zookeeper| zookeeper.show(image)),
             Outside::Users => crate::first_users::forget(&self.data_dirs),
             Outside::Loggers(loggers) => logging::set(loggers),
+            Outside::TryStores { values, named, answer } => {
+                let _ = answer.send(self.renewal.as_ref().map_or(Ok(()), |it| it.try_stores(values, named)));
+            }
         }
     }
 

@@ -12,9 +12,10 @@ use engine::shard::Io;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use transport_quic::congestion::Congestion;
-use transport_quic::tls::{self, Identity, TlsError};
-use transport_quic::{Greeting, QuicDialer, STEERING_BYTE, Server};
+use transport_quic::tls::{self, ClientAuth, Identity, NodeTls, Renewed, Stores, TlsError};
+use transport_quic::{Greeting, Handshake, QuicDialer, STEERING_BYTE, Server};
 
 /// In a data folder: the key and certificate of a broker that was given none.
 const MADE: &str = ".ringlog/quic.pem";
@@ -54,6 +55,25 @@ pub struct Quic {
     pub made: Option<PathBuf>,
     /// With `inter.broker.transport=quic`.
     pub links: Option<Linking>,
+    /// What shows certificates that the settings name.
+    pub renewables: Vec<Renewable>,
+}
+
+/// One side of handshakes at a listener, for [`renewal`](crate::renewal).
+#[derive(Clone)]
+pub struct Renewable {
+    /// The listener's name.
+    pub listener: String,
+    /// Other nodes have to believe it.
+    pub is_of_nodes: bool,
+    /// Makes it anew from stores; that counts when the result is called.
+    pub remake: Arc<dyn Fn(&Stores) -> Result<Box<dyn FnOnce()>, TlsError> + Send + Sync>,
+}
+
+impl std::fmt::Debug for Renewable {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.listener)
+    }
 }
 
 /// What every shard needs for links over QUIC.
@@ -110,26 +130,38 @@ impl Quic {
             };
             quic.addresses.push(format!("quic://{}#{}", listener.reached_at(bound.address()), identity.fingerprint()));
             first.get_or_insert_with(|| identity.clone());
-            handshakes.push(tls::server_config(identity, tls.clients.clone())?);
+            let (made, clients) = (tls::server_config(identity.clone(), tls.clients.clone())?, tls.clients.clone());
+            let remake = move |stores: &Stores| {
+                let trusted = || stores.trusted.clone().ok_or(TlsError::NoCertificate);
+                let clients = match clients {
+                    ClientAuth::None => ClientAuth::None,
+                    ClientAuth::Requested(_) => ClientAuth::Requested(trusted()?),
+                    ClientAuth::Required(_) => ClientAuth::Required(trusted()?),
+                };
+                tls::server_config(stores.identity.as_ref().unwrap_or(&identity).clone(), clients)
+            };
+            handshakes.push(quic.renewable(&listener.name, false, made, remake) as Handshake);
         }
         // Brokers may share a key, and so do a node's controller and cores that have ports of their own.
         let secret =
             |key: &Identity, port: &str| key.secret(&format!("resets of {} {} {port}", node.cluster_id, node.node_id));
-        if let Some(LinkTls { brokers, controllers }) = &config.link_tls {
+        if let Some((LinkTls { brokers, controllers }, cluster)) = config.link_tls.as_ref().zip(config.cluster.as_ref())
+        {
+            let mut to_brokers = None;
             if let Some((at, tls)) = brokers {
                 first.get_or_insert_with(|| tls.identity.clone());
+                let (handshake, greeting) =
+                    quic.of_nodes(&cluster.inter_broker_listener_name, tls, *at < handshakes.len())?;
                 match handshakes.get_mut(*at) {
-                    Some(shared) => *shared = tls.server(true)?,
-                    None => handshakes.push(tls.server(false)?),
+                    Some(shared) => *shared = handshake,
+                    None => handshakes.push(handshake),
                 }
+                to_brokers = Some(greeting);
             }
+            let (handshake, greeting) = quic.of_nodes(&cluster.controller_listener_name, controllers, false)?;
             quic.links = Some(Linking {
-                greetings: (brokers.as_ref().map(|(_, tls)| tls.client()).transpose()?, controllers.client()?),
-                controller: Server::of_controller(
-                    controllers.server(false)?,
-                    congestion,
-                    &secret(&controllers.identity, "controller"),
-                ),
+                greetings: (to_brokers, greeting),
+                controller: Server::of_controller(handshake, congestion, &secret(&controllers.identity, "controller")),
                 congestion,
             });
         }
@@ -142,6 +174,41 @@ impl Quic {
             std::iter::repeat_n(server(0, shards), shards).zip(0..).collect()
         };
         Ok(quic)
+    }
+
+    /// Both sides of the links at a listener.
+    fn of_nodes(
+        &mut self,
+        listener: &str,
+        tls: &NodeTls,
+        serves_clients: bool,
+    ) -> Result<(Handshake, Greeting), TlsError> {
+        let checks_names = tls.checks_names;
+        let with = move |stores: &Stores| {
+            let (identity, trusted) =
+                stores.identity.clone().zip(stores.trusted.clone()).ok_or(TlsError::NoCertificate)?;
+            Ok::<_, TlsError>(NodeTls { identity, trusted, checks_names })
+        };
+        let server = move |stores: &Stores| with(stores)?.server(serves_clients);
+        let handshake = self.renewable(listener, true, tls.server(serves_clients)?, server);
+        Ok((handshake, self.renewable(listener, true, tls.client()?, move |stores| with(stores)?.client())))
+    }
+
+    fn renewable<T: ?Sized + Send + Sync + 'static>(
+        &mut self,
+        listener: &str,
+        is_of_nodes: bool,
+        first: Arc<T>,
+        make: impl Fn(&Stores) -> Result<Arc<T>, TlsError> + Send + Sync + 'static,
+    ) -> Arc<Renewed<T>> {
+        let side = Renewed::new(first);
+        let own = Arc::clone(&side);
+        let remake = move |stores: &Stores| {
+            let (own, new) = (Arc::clone(&own), make(stores)?);
+            Ok(Box::new(move || own.renew(new)) as Box<dyn FnOnce()>)
+        };
+        self.renewables.push(Renewable { listener: listener.to_owned(), is_of_nodes, remake: Arc::new(remake) });
+        side
     }
 }
 

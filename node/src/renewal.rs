@@ -2,6 +2,7 @@
 //! tokens. All of it blocks, so it has threads beside the shards. Whatever fails, the old thing stays in use.
 
 use crate::config::protection::{Certified, Security};
+use crate::quic::Renewable;
 use crate::sys;
 use broker::config::broker::dynamic::is_of_stores;
 use broker::config::{Layers, Values};
@@ -70,9 +71,32 @@ impl Renewal {
     /// The broker's configuration is this now.
     pub fn follow(&self, layers: Layers<'_>) {
         let watched = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        watched.values.clone_from(&watched.statics);
-        watched.values.extend(layers.broker.clone().into_iter().filter(|(name, _)| is_of_stores(name)));
+        watched.values = watched.with(layers.broker);
         watched.look();
+    }
+
+    /// Keeps these up to date too.
+    pub fn add(&self, sides: &[Renewable]) {
+        for (listener, _) in &mut self.0.lock().unwrap_or_else(PoisonError::into_inner).listeners {
+            listener.over_quic.extend(sides.iter().filter(|side| side.listener == listener.name).cloned());
+            // A node may have waited long for its cluster.
+            listener.over_quic.iter().flat_map(|side| (side.remake)(&listener.stores)).for_each(|change| change());
+        }
+    }
+
+    /// Whether the listeners that the `named` keys are about could change to what `dynamic` values say. Nothing changes.
+    pub fn try_stores(&self, dynamic: &Values, named: &[String]) -> Result<(), String> {
+        let watched = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let values = watched.with(dynamic);
+        for (listener, _) in &watched.listeners {
+            let prefix = format!("listener.name.{}.", listener.name.to_ascii_lowercase());
+            if named.iter().any(|key| key.to_ascii_lowercase().starts_with(&prefix)) {
+                let keys = Keys::of_listener(&values, &listener.name);
+                let tried = Stores::of(keys).and_then(|stores| prepare(listener, keys, &stores));
+                tried.map_err(|why| format!("Validation of dynamic config update of SSLFactory failed: {why}"))?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -84,6 +108,14 @@ fn every_pause(work: impl Fn()) {
 }
 
 impl Watched {
+    fn with(&self, dynamic: &Values) -> Values {
+        self.statics
+            .clone()
+            .into_iter()
+            .chain(dynamic.clone().into_iter().filter(|(name, _)| is_of_stores(name)))
+            .collect()
+    }
+
     fn look(&mut self) {
         let is_new_day = self.warn_at <= Instant::now();
         if is_new_day {
@@ -127,12 +159,18 @@ impl Watched {
     }
 }
 
-/// With Kafka's checks: clients and rules know a broker by its subject and its hosts.
 fn renew(listener: &mut Certified, keys: Keys<'_>, stores: Stores) -> Result<(), SettingError> {
-    let refuse = |why: String| Err(keys.error(Stores::FILES[0], why));
-    if stores == listener.stores {
-        return Ok(());
+    if stores != listener.stores {
+        prepare(listener, keys, &stores)?.into_iter().for_each(|change| change());
+        listener.stores = stores;
+        tracing::info!("{} has new certificates; connections that are open keep theirs", listener.name);
     }
+    Ok(())
+}
+
+/// What has to be called to make `stores` count. With Kafka's checks: clients and rules know a broker by its subject and its hosts.
+fn prepare(listener: &Certified, keys: Keys<'_>, stores: &Stores) -> Result<Vec<Box<dyn FnOnce()>>, SettingError> {
+    let refuse = |why: String| Err(keys.error(Stores::FILES[0], why));
     if let Some((old, new)) =
         listener.stores.identity.as_ref().zip(stores.identity.as_ref()).filter(|(old, new)| old != new)
     {
@@ -152,17 +190,18 @@ fn renew(listener: &mut Certified, keys: Keys<'_>, stores: Stores) -> Result<(),
             return refuse(format!("the new certificate {when}"));
         }
     }
-    let acceptor = listener
-        .acceptor
-        .as_ref()
-        .map(|_| Acceptor::read(keys, &stores, listener.certificates, &mut Vec::new()))
-        .transpose()?;
-    if let Some(old) = &listener.connector {
+    if listener.connector.is_some() || listener.over_quic.iter().any(|side| side.is_of_nodes) {
         stores.check_mutual(keys)?;
-        old.renew(&Connector::with(keys, &stores)?);
     }
-    listener.acceptor.iter().zip(&acceptor).for_each(|(old, new)| old.renew(new));
-    listener.stores = stores;
-    tracing::info!("{} has new certificates; connections that are open keep theirs", listener.name);
-    Ok(())
+    let of_quic: Result<Vec<_>, _> = listener.over_quic.iter().map(|side| (side.remake)(stores)).collect();
+    let mut changes = of_quic.map_err(|why| keys.error(Stores::FILES[0], why))?;
+    if let Some(old) = listener.acceptor.clone() {
+        let new = Acceptor::read(keys, stores, listener.certificates, &mut Vec::new())?;
+        changes.push(Box::new(move || old.renew(&new)));
+    }
+    if let Some(old) = listener.connector.clone() {
+        let new = Connector::with(keys, stores)?;
+        changes.push(Box::new(move || old.renew(&new)));
+    }
+    Ok(changes)
 }

@@ -407,6 +407,7 @@ impl Shard {
                 self.cold.borrow_mut().ask(ColdRead { ticket, log, range, wait, cost_bytes: 0 }, log_bytes);
             }
             Effect::MeasureDirs { ticket } => self.measure_dirs(ticket),
+            Effect::TryStores { ticket, values, named } => self.try_stores(ticket, values, named),
             Effect::FindTime { ticket, log, timestamp } => self.find_time(ticket, log, timestamp),
             Effect::Reconfigured => (self.outside)(Outside::Configs(Arc::clone(self.broker.image()))),
             Effect::Published => {

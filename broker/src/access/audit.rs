@@ -37,6 +37,10 @@ pub(super) struct Question<'a> {
 }
 
 impl Audit {
+    pub(super) fn notes_permissions() -> bool {
+        tracing::enabled!(tracing::Level::DEBUG)
+    }
+
     pub(super) fn note(&self, question: Question<'_>, verdict: Verdict<'_>, now_ms: u64) {
         if verdict.allows() {
             return tracing::debug!("{}", line(question, verdict));

@@ -5,9 +5,11 @@
 //! cluster before a handler runs, and changes where they are planned.
 
 mod audit;
+mod granted;
 mod rights;
 
 pub(crate) use audit::Audit;
+pub(crate) use granted::Granted;
 pub(crate) use rights::OF_NODES;
 pub use rights::Rights;
 
@@ -33,6 +35,7 @@ pub(crate) struct Access<'a> {
     rights: Option<&'static Rights>,
     /// With the time. None where a list is filtered: what is left out of it was not asked for.
     audit: Option<(&'a Audit, u64)>,
+    granted: Option<&'a Granted>,
 }
 
 impl<S: Store> Broker<S> {
@@ -42,14 +45,17 @@ impl<S: Store> Broker<S> {
     }
 
     pub(crate) fn access_of<'a>(&'a self, client: &'a Client, key: ApiKey) -> Access<'a> {
-        Access::new(&self.image, client, key).audited(&self.audit, self.now.mono_ms)
+        Access {
+            granted: Some(&self.granted),
+            ..Access::new(&self.image, client, key).audited(&self.audit, self.now.mono_ms)
+        }
     }
 }
 
 impl<'a> Access<'a> {
     /// By the rules of `image`.
     pub(crate) fn new(image: &'a MetadataImage, client: &'a Client, key: ApiKey) -> Self {
-        Access { image, client, key, rights: None, audit: None }
+        Access { image, client, key, rights: None, audit: None, granted: None }
     }
 
     pub(crate) fn audited(self, audit: &'a Audit, now_ms: u64) -> Self {
@@ -63,7 +69,7 @@ impl<'a> Access<'a> {
 
     /// The same for a request that only nodes send.
     pub(crate) fn as_node(self) -> Self {
-        Access { rights: Some(&OF_NODES), ..self }
+        Access { rights: Some(&OF_NODES), granted: None, ..self }
     }
 
     fn authorizer(&self) -> Option<&'a Authorizer> {
@@ -112,10 +118,20 @@ impl<'a> Access<'a> {
 
     /// What it needs of a topic, be there one of that name or not: a stranger does not learn which there are.
     pub(crate) fn topic_name(&self, name: &str) -> Result<(), ErrorCode> {
-        if self.authorizer().is_none() || self.rights().instead.iter().any(|it| self.quietly().may_on_cluster(*it)) {
+        if self.authorizer().is_none() {
             return Ok(());
         }
-        self.check(self.rights().topic, Resource::Topic, name, ErrorCode::TopicAuthorizationFailed)
+        let decide = || {
+            self.rights().instead.iter().any(|it| self.quietly().may_on_cluster(*it))
+                || self.rights().topic.is_some_and(|it| self.may(it, Resource::Topic, name))
+        };
+        let may = match self.granted {
+            Some(granted) if !Audit::notes_permissions() => {
+                granted.allows(&self.image.clients().acls, self.client, self.key, name, decide)
+            }
+            _ => decide(),
+        };
+        if may { Ok(()) } else { Err(ErrorCode::TopicAuthorizationFailed) }
     }
 
     /// The topic of that name.

@@ -1,7 +1,7 @@
 //! The machine of one shard: what it holds, and the one place where inputs are told apart. What each request means is in
 //! `api`, how requests are split and gathered in `gather`, what a partition does in `partition`.
 
-use crate::access::Audit;
+use crate::access::{Audit, Granted};
 use crate::api::{self, Api};
 use crate::connections::Client;
 use crate::connections::heartbeat_wait::Ending;
@@ -47,6 +47,7 @@ pub struct Broker<S: Store> {
     pub(crate) connections: Connections,
     pub(super) users: users::Kept,
     pub(crate) audit: Audit,
+    pub(crate) granted: Granted,
     /// Requests that wait for parts.
     pub(crate) gathers: Gathers<S::Chunk>,
     pub(crate) sessions: Sessions,
@@ -81,6 +82,7 @@ impl<S: Store> Broker<S> {
             connections: Connections::default(),
             users: users::Kept::new(me.0),
             audit: Audit::default(),
+            granted: Granted::default(),
             gathers: Gathers::new(),
             sessions: Sessions::new(slots.div_ceil(usize::from(shards)), settings.incarnation, me, shards),
             partitions: Partitions::new(store, Arc::clone(&settings)),
@@ -139,6 +141,7 @@ impl<S: Store> Broker<S> {
                 self.drain_partitions();
             }
             Input::DirsMeasured { ticket, volumes } => self.dirs_measured(ticket, volumes),
+            Input::StoresTried { ticket, result } => self.stores_tried(ticket, result),
             Input::Cluster(input) => self.cluster_input(input),
             Input::Stopping => {
                 self.unmute_all();

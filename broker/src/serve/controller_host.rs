@@ -61,6 +61,7 @@ pub(crate) struct ControllerHost<C> {
     next_waiting: u64,
     /// Requests that came before the first image did.
     early: Vec<Request<C>>,
+    pub(super) trials: super::stores::Trials<C>,
     /// Why topics could not be made on demand, as far as the operator was told.
     refusals_told: Vec<ErrorCode>,
     ids: Block,
@@ -82,6 +83,7 @@ impl<C> ControllerHost<C> {
             waiting: BTreeMap::new(),
             next_waiting: 0,
             early: Vec::new(),
+            trials: Default::default(),
             ids: Block::default(),
             ids_asked: false,
             want_ids: Vec::new(),
@@ -227,9 +229,20 @@ impl<S: Store> Broker<S> {
 
     /// Has the active controller serve a request, wherever that is.
     pub(super) fn change(&mut self, request: &Request<S::Chunk>, planner: Planner<S::Chunk>) -> Result<(), Disconnect> {
-        if !request.client.is_at_controller && self.forward_to_controller(request) {
+        if !request.client.is_at_controller
+            && (self.forward_to_controller(request) || self.try_stores(request, planner))
+        {
             return Ok(());
         }
+        self.change_now(request, planner)
+    }
+
+    /// The same on the controller's shard, with nothing more to wait for.
+    pub(super) fn change_now(
+        &mut self,
+        request: &Request<S::Chunk>,
+        planner: Planner<S::Chunk>,
+    ) -> Result<(), Disconnect> {
         if !self.image.is_alone() && k44_incremental_alter_configs::is_of_loggers(request) {
             return self.answer_without_controller(request, planner, None);
         }

@@ -81,6 +81,13 @@ pub enum Input<C: Chunk> {
         /// Of each directory of `log.dirs`, in order; none where the system does not say.
         volumes: Vec<Option<Volume>>,
     },
+    /// The answer to [`Effect::TryStores`].
+    StoresTried {
+        /// As in the effect.
+        ticket: u64,
+        /// An error is for the operator who has asked.
+        result: Result<(), String>,
+    },
     /// Only on a node of a cluster.
     Cluster(ClusterInput<C>),
     /// The process stops: what may wait for long is answered.
@@ -173,6 +180,15 @@ pub enum Effect<C: Chunk> {
     MeasureDirs {
         /// Comes back in [`Input::DirsMeasured`].
         ticket: u64,
+    },
+    /// Ask whether listeners could change to other key and trust stores. On shard 0.
+    TryStores {
+        /// Comes back in [`Input::StoresTried`].
+        ticket: u64,
+        /// What would be set for this broker at run time.
+        values: crate::config::Values,
+        /// The keys that are asked about.
+        named: Vec<String>,
     },
     /// Find the first batch whose largest timestamp is at or past `timestamp`.
     FindTime {

@@ -25,6 +25,7 @@ pub mod message;
 pub(crate) mod metadata_snapshots;
 mod partitions;
 mod respond;
+mod stores;
 pub(crate) mod throttle;
 mod transactions;
 mod users;

@@ -25,7 +25,7 @@ pub(super) const AUTHORIZER: &str = "authorizer.class.name";
 pub struct Security {
     /// By name.
     pub listeners: BTreeMap<String, Arc<ListenerSecurity>>,
-    /// Those that have TLS over TCP.
+    /// Those that have stores.
     pub certified: Vec<Certified>,
     /// What this node shows to other brokers.
     pub to_brokers: Protection,
@@ -46,6 +46,8 @@ pub struct Certified {
     pub acceptor: Option<Acceptor>,
     /// Where it reaches other nodes there.
     pub connector: Option<Connector>,
+    /// The same over QUIC, once the start has got that far.
+    pub over_quic: Vec<crate::quic::Renewable>,
 }
 
 impl Security {
@@ -110,8 +112,15 @@ pub(super) fn plan(
                     certificates,
                     acceptor,
                     connector: shown.tls.clone(),
+                    over_quic: Vec::new(),
                 });
-            } else if !has_tls && listener.offers.iter().any(|it| !matches!(it.mechanism(), Mechanism::Scram(_))) {
+            } else if has_tls || (mechanism.is_some() && from.has_quic_links()) {
+                let (name, stores, certificates) = (name.to_owned(), Stores::of(keys)?, listener.certificates);
+                let only_quic =
+                    Certified { name, stores, certificates, acceptor: None, connector: None, over_quic: Vec::new() };
+                security.certified.extend((only_quic.stores != Stores::default()).then_some(only_quic));
+            }
+            if !has_tls && listener.offers.iter().any(|it| !matches!(it.mechanism(), Mechanism::Scram(_))) {
                 warnings.push(keys.error(
                     "sasl.enabled.mechanisms",
                     format!("{name} has no TLS, so whoever listens in learns passwords and tokens"),

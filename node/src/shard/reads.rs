@@ -72,6 +72,16 @@ impl Shard {
         });
     }
 
+    pub(super) fn try_stores(&mut self, ticket: u64, values: broker::config::Values, named: Vec<String>) {
+        let (io, found, (answer, answered)) = (self.io.clone(), Rc::clone(&self.found), std::sync::mpsc::channel());
+        (self.outside)(crate::live::Outside::TryStores { values, named, answer });
+        self.io.spawn(async move {
+            // Who has no files has no objection.
+            let result = crate::live::received(&io, answered).await.unwrap_or(Ok(()));
+            found.borrow_mut().push_back(Input::StoresTried { ticket, result });
+        });
+    }
+
     pub(super) fn find_time(&mut self, ticket: u64, log: LogId, timestamp: i64) {
         let search = self.broker.store_mut().logs.lookup_time(store::engine_id(log), timestamp);
         let (found, searches) = (Rc::clone(&self.found), Rc::clone(&self.searches));

@@ -1,9 +1,11 @@
 //! How QUIC shakes hands: by TLS 1.3 and nothing else. Certificates and their stores are the `security` crate's.
 
 mod nodes;
+mod renewed;
 
 pub use nodes::NodeTls;
 pub(crate) use nodes::is_unproven_node;
+pub use renewed::Renewed;
 pub use security::tls::{
     Identity, StoreError, Stores, TlsError, Trusted, provider, read_store, self_signed, sha256, untimely,
 };

@@ -15,13 +15,11 @@ use engine::time::Mono;
 use security::tls::config::Connector;
 use std::io;
 use std::net::IpAddr;
-use std::sync::mpsc::{self, TryRecvError};
+use std::sync::mpsc;
 use tcp::TcpLinks;
 
 /// Milliseconds for one address to answer: a first packet that was lost is sent again within them.
 const CONNECT_MS: u64 = 1_500;
-/// Milliseconds between two looks at a name that is being resolved.
-const RESOLVE_MS: u64 = 2;
 /// Longest answer, in bytes. The first four bytes of HTTP, SSH and TLS all read as more.
 pub const FRAME_BYTES_MAX: usize = 320 << 20;
 
@@ -102,14 +100,8 @@ async fn resolve(io: &Io, host: &str) -> io::Result<Vec<IpAddr>> {
     }
     let ((sender, receiver), host) = (mpsc::channel(), host.to_owned());
     sys::spawn_undisturbed("resolver", move || drop(sender.send(listen::addresses_of(&host))))?;
-    loop {
-        match receiver.try_recv() {
-            Ok(Ok(mut addresses)) => {
-                addresses.sort_by_key(IpAddr::is_ipv6);
-                return Ok(addresses);
-            }
-            Err(TryRecvError::Empty) => io.sleep_until(io.now().plus_millis(RESOLVE_MS)).await,
-            Ok(Err(_)) | Err(TryRecvError::Disconnected) => return Err(io::Error::other("its name is not known here")),
-        }
-    }
+    let found = crate::live::received(io, receiver).await.and_then(Result::ok);
+    let mut addresses = found.ok_or_else(|| io::Error::other("its name is not known here"))?;
+    addresses.sort_by_key(IpAddr::is_ipv6);
+    Ok(addresses)
 }

@@ -142,6 +142,7 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     settings.live.renewal = renewal;
     let durability = durability_line(&config);
     let quic = Quic::prepare(&config, &sockets, &paths, &identity, shards, args.congestion.into())?;
+    settings.live.renewal.iter().for_each(|renewal| renewal.add(&quic.renewables));
     endpoints::tell_limits(&sockets);
     let shards = Shards::assemble(&settings, &sockets, controller_socket, &quic, signals);
     // Without drivers or threads no shard has looked at a folder yet.
@@ -240,6 +241,7 @@ fn settings(
     config.security.fill(&mut broker.security);
     broker.security.first_users =
         first_users::read(&config.data_dirs).map_err(system("read the users of --add-scram"))?;
+    broker.security.kafkas_first_users = first_users::of_kafka(&config.data_dirs, config.cluster.is_none());
     broker.security.secret = security::Secret(security::random::<32>().into());
     broker.loggers = logging::loggers();
     broker.cluster_id = Some(identity.cluster_id.clone());

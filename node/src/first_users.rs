@@ -1,9 +1,13 @@
 //! The users of `format --add-scram`. They wait in a file of the data folder until the metadata has a user, as Kafka's do in its
 //! bootstrap.checkpoint; then the file goes, so that a user who is deleted never comes back.
 
+use crate::cluster::join::Past;
 use crate::identity;
+use crate::metadata_log::FOLDER;
+use broker::metadata::replay::Replay;
 use security::sasl::Mechanism;
-use security::sasl::scram::Salted;
+use security::sasl::scram::{Credential, Salted};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -40,6 +44,24 @@ pub fn read(dirs: &[PathBuf]) -> io::Result<Vec<User>> {
     let Some(path) = dirs.iter().map(|dir| dir.join(FILE)).find(|path| path.exists()) else { return Ok(Vec::new()) };
     let users: Result<Vec<User>, String> = fs::read_to_string(&path)?.lines().map(parse).collect();
     users.map_err(|why| io::Error::other(format!("{}: {why}; remove it, and format again", path.display())))
+}
+
+/// Those of Kafka's own `format`, by name and mechanism. A node that `is_alone` gets them only while it has no metadata log; in a cluster
+/// the controller sees to that.
+pub fn of_kafka(dirs: &[PathBuf], is_alone: bool) -> BTreeMap<(String, i8), Credential> {
+    let mut files = dirs.iter().flat_map(|dir| fs::read_dir(dir.join(FOLDER))).flatten().flatten();
+    let is_segment = |file: fs::DirEntry| {
+        file.path().extension().is_some_and(|it| it == "log") && file.metadata().is_ok_and(|it| it.len() > 0)
+    };
+    if is_alone && (Past::of(dirs) != Past::Unused || files.any(is_segment)) {
+        return BTreeMap::new();
+    }
+    let users = |dir: &PathBuf| {
+        let mut replay = Replay::default();
+        replay.restore(0, &fs::read(dir.join("bootstrap.checkpoint")).ok()?).ok()?;
+        Some(BTreeMap::clone(&replay.image().clients().credentials))
+    };
+    dirs.iter().find_map(users).unwrap_or_default()
 }
 
 /// They are not needed any more.

@@ -110,6 +110,9 @@ impl Controller {
             plan.name_cluster(&mut || self.random.draw());
         }
         plan.lead_own_partitions();
+        if self.newest.is_alone() {
+            plan.add_kafkas_first_users();
+        }
         plan.add_first_users();
         self.stage(plan);
     }

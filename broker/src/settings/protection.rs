@@ -5,7 +5,7 @@ use crate::config::Values;
 use crate::quota::Meters;
 use security::acl::Authorizer;
 use security::sasl::client::Credentials;
-use security::sasl::scram::Salted;
+use security::sasl::scram::{Credential, Salted};
 use security::{ListenerSecurity, Protocol, Secret};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,6 +35,8 @@ pub struct SecuritySettings {
     pub node_user: Option<(String, Salted)>,
     /// Those of `format --add-scram`: they are written into metadata that has no user.
     pub first_users: Vec<(String, Salted)>,
+    /// Those that Kafka's `format` has left for a log that is empty, by name and mechanism.
+    pub kafkas_first_users: BTreeMap<(String, i8), Credential>,
     /// Nonces are made of it.
     pub secret: Secret<Vec<u8>>,
     /// `connection.failed.authentication.delay.ms`.
@@ -72,6 +74,7 @@ impl SecuritySettings {
             controller_login: None,
             node_user: None,
             first_users: Vec::new(),
+            kafkas_first_users: BTreeMap::new(),
             secret: Secret::default(),
             refusal_delay_ms: at.number("connection.failed.authentication.delay.ms"),
             login_bytes_max: at.number("sasl.server.max.receive.size"),

@@ -63,6 +63,13 @@ impl Plan {
         }
     }
 
+    /// The same for a folder that Kafka has formatted. Only into a log that begins: the file stays, and a deleted user must not come back.
+    pub(in crate::controller) fn add_kafkas_first_users(&mut self) {
+        for ((name, mechanism), credential) in self.image.settings().security.kafkas_first_users.clone() {
+            self.push(credential_record(&name, mechanism, &credential));
+        }
+    }
+
     /// Adds a token, or replaces the one with its id.
     pub fn put_token(&mut self, token: Token) -> Result<(), Rejection> {
         self.push_all(vec![token.into()])

@@ -23,6 +23,7 @@ impl Plan {
                 .into_iter()
                 .chain([(ELR_VERSION, 1)])
                 .for_each(|(name, level)| self.push_level(name, level));
+            self.add_kafkas_first_users();
         }
         self.elect_all(Election::AsNeeded, |_| true);
     }

@@ -85,6 +85,8 @@ pub enum Command {
         #[arg(long)]
         dry_run: bool,
     },
+    /// Say which user a client's certificate is at each listener, by ssl.principal.mapping.rules.
+    Principal(crate::commands::principal::PrincipalArgs),
     /// Serve Kafka clients here over TCP, and speak to the brokers over QUIC.
     #[cfg_attr(not(feature = "gateway"), command(hide = true))]
     Gateway(GatewayArgs),

@@ -25,6 +25,9 @@ fn main() -> ExitCode {
         return ExitCode::from(2);
     }
     let command = Cli::command_of(args.clone()).unwrap_or_else(|error| cli::usage::explain(error, &args).exit());
+    if matches!(command, Command::Start(_) | Command::Script(_) | Command::Gateway(_)) {
+        node::sys::reserve_descriptors();
+    }
     logging::init();
     let ended = match command {
         Command::Start(args) => serve(&args),
@@ -33,6 +36,7 @@ fn main() -> ExitCode {
         Command::AcceptLoss { folders } => ExitCode::from(verify::accept_all(&folders).exit_code()),
         Command::Verify { dirs } => ExitCode::from(verify::verify_all(&dirs).exit_code()),
         Command::HandBack { paths, dry_run } => ExitCode::from(hand_back::hand_back(&paths, dry_run).exit_code()),
+        Command::Principal(args) => cli::io::on_process(|io| args.run(io)),
         Command::Version => {
             print!("{}", Cli::command().render_version());
             ExitCode::SUCCESS

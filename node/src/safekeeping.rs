@@ -28,6 +28,10 @@ pub fn begin(image: &MetadataImage, data_dirs: &[PathBuf]) {
             });
         }
     }
+    // A properties file eats single backslashes, which changes a pattern without a word.
+    for (name, listener) in settings.listeners.iter().filter(|(_, it)| it.rules.to_string() != "DEFAULT") {
+        tracing::info!("{name} makes users of certificates by {}", listener.rules);
+    }
     let mut offers = settings.listeners.values().flat_map(|it| &it.offers);
     if !has_users && settings.first_users.is_empty() && offers.any(|it| matches!(it.mechanism(), Mechanism::Scram(_))) {
         tracing::warn!(

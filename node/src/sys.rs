@@ -75,6 +75,14 @@ pub fn raise_descriptors() -> io::Result<usize> {
     Ok(usize::try_from(limit.rlim_cur).unwrap_or(usize::MAX))
 }
 
+/// Makes the kernel's table of descriptors large enough for a crowd of clients, for half a megabyte. Before any thread starts: with several,
+/// each doubling stops the one that needs it for tens of milliseconds.
+pub fn reserve_descriptors() {
+    let highest = raise_descriptors().unwrap_or(0).clamp(1, 1 << 16) - 1;
+    // SAFETY: calls without pointers; the descriptor that is closed is the one that was just made, or none.
+    unsafe { libc::close(libc::fcntl(libc::STDERR_FILENO, libc::F_DUPFD_CLOEXEC, highest as libc::c_int)) };
+}
+
 /// How many bytes this user may lock in memory; `None` without a limit.
 pub fn locked_memory() -> Option<u64> {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };

@@ -1,4 +1,5 @@
-//! Commands that serve clients and are no broker, one a module.
+//! Commands that are no broker, and need more than a client has, one a module.
 
 pub mod cluster;
 pub mod gateway;
+pub mod principal;

@@ -120,6 +120,11 @@ impl Trusted {
         Arc::new(store)
     }
 
+    /// That of the first.
+    pub fn first_subject(&self) -> Option<String> {
+        super::subject(self.0.first()?)
+    }
+
     /// Whether this very certificate is among them.
     pub fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
         self.0.iter().any(|one| one == certificate)

@@ -5,7 +5,10 @@ use std::str::FromStr;
 
 /// `DEFAULT`, or `RULE:pattern/replacement/` with `L` or `U` behind it; with commas between.
 #[derive(Clone, Debug)]
-pub struct MappingRules(Vec<Rule>);
+pub struct MappingRules {
+    rules: Vec<Rule>,
+    text: String,
+}
 
 #[derive(Clone, Debug)]
 enum Rule {
@@ -15,7 +18,14 @@ enum Rule {
 
 impl Default for MappingRules {
     fn default() -> Self {
-        MappingRules(vec![Rule::Default])
+        MappingRules { rules: vec![Rule::Default], text: "DEFAULT".to_owned() }
+    }
+}
+
+/// As they were read.
+impl std::fmt::Display for MappingRules {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.text)
     }
 }
 
@@ -23,7 +33,7 @@ impl FromStr for MappingRules {
     type Err = String;
 
     fn from_str(mut text: &str) -> Result<Self, String> {
-        let mut rules = Vec::new();
+        let (mut rules, all) = (Vec::new(), text);
         loop {
             text = text.trim_start_matches(|c: char| c == ',' || c.is_whitespace());
             let number = rules.len() + 1;
@@ -31,7 +41,7 @@ impl FromStr for MappingRules {
                 format!("rule {number}: expected DEFAULT, or RULE:PATTERN/REPLACEMENT/ with L, U or nothing behind it")
             };
             let (rule, rest) = match text.strip_prefix("RULE:") {
-                None if text.is_empty() => return Ok(MappingRules(rules)),
+                None if text.is_empty() => return Ok(MappingRules { rules, text: all.to_owned() }),
                 None => (Rule::Default, text.strip_prefix("DEFAULT").ok_or_else(wrong)?),
                 Some(rest) => {
                     let (pattern, rest) = until_slash(rest).ok_or_else(wrong)?;
@@ -59,7 +69,7 @@ impl FromStr for MappingRules {
 impl MappingRules {
     /// The name that the first rule which matches all of `subject` makes of it.
     pub fn apply(&self, subject: &str) -> Option<String> {
-        self.0.iter().find_map(|rule| match rule {
+        self.rules.iter().find_map(|rule| match rule {
             Rule::Default => Some(subject.to_owned()),
             Rule::Replace { whole, anywhere, replacement, case } => whole.is_match(subject).then(|| {
                 let name = replace_all(anywhere, subject, replacement);

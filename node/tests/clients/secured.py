@@ -56,7 +56,7 @@ class Provider(http.server.ThreadingHTTPServer):
 
             def do_GET(self):
                 provider.fetches += 1
-                self.answer({"keys": provider.keys})
+                self.send_error(503) if provider.is_down else self.answer({"keys": provider.keys})
 
             def do_POST(self):
                 self.rfile.read(int(self.headers["Content-Length"]))
@@ -67,6 +67,7 @@ class Provider(http.server.ThreadingHTTPServer):
 
         super().__init__(("127.0.0.1", 0), Handler)
         self.folder, self.url, self.fetches = folder, f"http://127.0.0.1:{self.server_port}/", 0
+        self.is_down = False
         self.rotate("first")
         threading.Thread(target=self.serve_forever, daemon=True).start()
 

@@ -13,7 +13,9 @@ from ours import Running, command, ours, wait_for
 pytestmark = pytest.mark.ours
 
 TOPIC, GROUP, CLUSTER, TRANSACTION = 2, 3, 4, 5
-ALL = 2
+ALL, CLUSTER_ACTION = 2, 9
+#: A consumer that says it is a broker must have the right of one.
+FOLLOWER = 77
 OPERATIONS = {TOPIC: [3, 4, 5, 6, 7, 8, 10, 11], GROUP: [3, 6, 8, 10, 11], CLUSTER: [5, 7, 8, 9, 10, 11, 12], TRANSACTION: [4, 8]}
 #: What each user has.
 RIGHTS = [[], *([(kind, it)] for kind, each in OPERATIONS.items() for it in each), [(GROUP, ALL), (TRANSACTION, ALL)],
@@ -49,6 +51,7 @@ def requests(user):
     fetched = topics("partitions", [{"partition": 0, "partitionMaxBytes": 1000}], "topic")
     return [
         ("FETCH", 12, {"topics": fetched}),
+        ("FETCH", 12, {"replicaId": FOLLOWER, "topics": fetched}),
         ("LIST_OFFSETS", 8, {"replicaId": -1, "topics": topics("partitions", [{**zero, "timestamp": -1}])}),
         ("PRODUCE", 11, {"acks": 1, "timeoutMs": 9000, "topicData": topics("partitionData", [{"index": 0, "records": batch(False)}])}),
         ("METADATA", 10, {"topics": [{"name": it} for it in names], "allowAutoTopicCreation": False, "includeTopicAuthorizedOperations": True,
@@ -184,16 +187,22 @@ def test_every_api_with_every_single_right(both):
     for port in ports:
         prepare(ask, port)
     different, denied = [], set()
-    for at, (api, version, _) in enumerate(requests("")):
+    for at, (api, version, body) in enumerate(requests("")):
         for user, rights in zip(USERS, RIGHTS, strict=True):
             theirs, mine = (plain(ask(port, user, *requests(user)[at])) for port in ports)
             denied |= {api} if DENIED & set(codes(theirs)) else set()
-            if api in OF_STATE:
+            if body.get("replicaId") == FOLLOWER and (CLUSTER, CLUSTER_ACTION) in rights:
+                continue  # A node that is alone has no followers.
+            if api in OF_STATE or body.get("replicaId") == FOLLOWER:
                 theirs, mine = (sorted(code for code in codes(it) if code in DENIED) for it in (theirs, mine))
             if theirs != mine:
                 different.append(f"{api} {version} with {rights}:\n  Kafka   {theirs}\n  Ringlog {mine}")
                 break
     assert not different, "\n".join(different)
+    rules = {"resourceTypeFilter": TOPIC, "resourceNameFilter": "refused", "patternTypeFilter": 1, "operation": 1, "permissionType": 1}
+    refused = {"resourceType": TOPIC, "resourceName": "refused", "resourcePatternType": 3, "principal": "User:x", "host": "*", "operation": 3, "permissionType": 3}
+    assert codes(ask(ports[1], USERS[0], "CREATE_ACLS", 3, {"creations": [refused]})) == [31]
+    assert not ask(ports[1], "admin", "DESCRIBE_ACLS", 3, rules | {"principalFilter": None, "hostFilter": None})["resources"]
     assert len(denied) > 45, "the requests reach Kafka's checks"
 
 

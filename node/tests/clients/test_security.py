@@ -1,10 +1,14 @@
 """TLS, SASL and quotas with real clients, and what a stranger or a mistake meets. Who may do what is test_rights.py."""
 import asyncio
 import base64
+import concurrent.futures
 import contextlib
+import hashlib
 import json
 import os
+import pathlib
 import re
+import resource
 import shutil
 import socket
 import ssl
@@ -19,7 +23,7 @@ from aiokafka import AIOKafkaProducer
 from aiokafka.abc import AbstractTokenProvider
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from ours import Running, command, ours, wait_for
-from secured import PASSWORD, Secured, issue
+from secured import PASSWORD, Secured, issue, jaas
 from test_rights import batch
 from test_their_suites import FRANZ_GO
 
@@ -156,12 +160,15 @@ def test_tokens_that_are_not_the_providers_and_keys_that_rotate(secured):
     for token in [provider.token({"alg": "none"}).rsplit(".", 1)[0] + ".", provider.token({"alg": "HS256"}), provider.token(aud="other"),
                   provider.token(iss="other"), provider.token(exp=int(time.time()) - 60), f"{other.rsplit('.', 1)[0]}.{good.rsplit('.', 1)[1]}", "x"]:
         assert not comes_in(token), token
-    fetches = provider.fetches
+    fetches, provider.is_down = provider.fetches, True
     assert not any(comes_in(provider.token({"kid": f"random{n}"})) for n in range(20))
+    wait_for(lambda: "it is tried again" in secured.said())
+    assert comes_in(good), "known keys count while their server is down"
     provider.rotate("second")
+    provider.is_down = False
     rotated = provider.token()
     wait_for(lambda: comes_in(rotated), seconds=70, every=0.5)
-    assert not comes_in(good) and provider.fetches <= fetches + 3
+    assert not comes_in(good) and provider.fetches <= fetches + 6
 
 
 def test_names_cannot_be_probed_and_nobody_acts_as_another(secured):
@@ -180,6 +187,19 @@ def test_names_cannot_be_probed_and_nobody_acts_as_another(secured):
     with socket.create_connection(("127.0.0.1", secured.ports["CLEAR"]), 30) as sock:
         sock.sendall(struct.pack(">i", 600_000))
         assert sock.recv(1) == b"", "a large frame is for who has logged in"
+
+
+def test_who_guesses_waits_longer_and_locks_nobody_out(secured):
+    def seconds(user, password):
+        begun = time.monotonic()
+        sock, [(code, _)] = log_in(secured, "PLAIN", f"\0{user}\0{password}")
+        sock.close()
+        assert (code == 0) == (password == PASSWORD)
+        return time.monotonic() - begun
+
+    with concurrent.futures.ThreadPoolExecutor(11) as pool:
+        assert sum(it >= 4.9 for it in pool.map(seconds, ["admin"] * 11, map(str, range(11)))) == 1
+    assert seconds("admin", PASSWORD) < 4.9
 
 
 def test_sessions_end_and_clients_log_in_again_under_load(secured):
@@ -242,10 +262,54 @@ def test_renewed_certificates_count_without_a_restart(secured):
             wait_for(lambda wanted=comes_in: wanted == (secured.ours(secured.way("NEW", certificate=str(guest)), "topics", "list", code=None).code == 0))
         issue(secured.home, "broker", "/CN=broker")
         second = wait_for(lambda: (now := serial()) != first and now)
+        for wrong, why in [(issue(secured.home, "wrong", "/CN=other"), "it is for CN=other"), (secured.home / "none.pem", "No such file")]:
+            refused = secured.admin("kafka-configs", "--alter", "--broker", 1, "--add-config", f"listener.name.new.ssl.keystore.location={wrong}", code=1)
+            assert why in refused.err and wrong.name.encode() not in secured.admin("kafka-configs", "--describe", "--broker", 1).out
         setting = f"listener.name.new.ssl.keystore.location={issue(secured.home, 'moved', '/CN=broker')}"
         secured.admin("kafka-configs", "--alter", "--broker", 1, "--add-config", setting)
         wait_for(lambda: serial() != second)
         assert send(old, 18, 0, b"").take("h") == 0
+    third = serial()
+    secured.terminate(), secured.start()
+    assert serial() == third, "the first client after a start is shown what was set at run time"
+
+
+def test_no_session_is_resumed_where_certificates_count(secured):
+    """Neither the listener's own, after which an authority may have been taken out, nor that of a listener which asks for none."""
+    client = context(secured.way("NEW"))
+
+    def visit(listener, session=None):
+        with client.wrap_socket(socket.create_connection(("127.0.0.1", secured.ports[listener]), 30), server_hostname="127.0.0.1", session=session) as sock:
+            assert send(sock, 18, 0, b"").take("h") == 0
+            return sock.session, sock.session_reused
+
+    open_session, _ = visit("OPEN")
+    assert visit("OPEN", open_session)[1]
+    assert not visit("NEW", open_session)[1] and not visit("NEW", visit("NEW")[0])[1] and not visit("OLD", visit("OLD")[0])[1]
+
+
+def test_openssl_changes_its_keys_and_asks_for_new_ones(secured):
+    line = ["openssl", "s_client", "-connect", f"127.0.0.1:{secured.ports['OPEN']}", "-msg", "-CAfile", secured.home / "ca.pem"]
+    request, said = struct.pack(">ihhih", 10, 18, 0, 0x41424344, -1), secured.home / "openssl.log"
+    with said.open("wb") as out, subprocess.Popen(["stdbuf", "-o0", *line], stdin=subprocess.PIPE, stdout=out, stderr=out, bufsize=0) as client:
+        for count in (1, 2):
+            client.stdin.write(b"K\n")
+            wait_for(lambda count=count: said.read_bytes().count(b"KEYUPDATE") == count)
+            client.stdin.write(request)
+            wait_for(lambda count=count: said.read_bytes().count(b"ABCD") == count)
+    assert len(re.findall(rb"<<< .*KeyUpdate", said.read_bytes())) == 2
+
+
+def test_a_command_says_who_a_certificate_is(secured, tmp_path):
+    """A properties file eats a single backslash."""
+    file, alice = tmp_path / "server.properties", secured.home / "alice.pem"
+    start = f"listeners=SSL://127.0.0.1:1\nssl.client.auth=required\nssl.keystore.location={alice}\nssl.truststore.location={alice}\n"
+    file.write_text(start + r"ssl.principal.mapping.rules=RULE:CN=(\\w+),.*/$1/L")
+    assert ours("principal", file, alice).out == b"SSL: User:alice\n"
+    file.write_text(start + r"ssl.principal.mapping.rules=RULE:CN=(\w+),.*/$1/L")
+    eaten = ours("principal", file, alice, code=1)
+    assert eaten.out == b"SSL: refused by RULE:CN=(w+),.*/$1/L\n" and "CN=Alice,O=Org" in eaten.err and "backslash" in eaten.err
+    assert "NEW makes users of certificates by RULE:^CN=(.*?),O=Org$/$1/L" in secured.said()
 
 
 def test_no_secret_is_told_and_no_value_of_a_client_is_resolved(secured):
@@ -274,6 +338,113 @@ def test_a_quota_holds_for_all_connections_of_a_client_together(secured):
         count += len(consumer.consume(50, 0.1))
     consumer.close()
     assert count == 800 and time.monotonic() - begun > 0.9
+
+
+def test_no_delay_outlasts_a_clients_patience(secured):
+    secured.admin("topics", "create", "slow")
+    secured.admin("kafka-configs", "--alter", "--client", "slow", "--add-config", "producer_byte_rate=1000")
+    throttles, errors = [], []
+    producer = Producer(librdkafka(secured.way("OPEN"), **{"client.id": "slow", "throttle_cb": lambda event: throttles.append(event.throttle_time)}))
+    producer.produce("slow", bytes(500_000), on_delivery=lambda error, _: errors.append(error))
+    assert (producer.flush(30), errors, max(throttles)) == (0, [None], 14)
+
+
+def test_before_a_login_nothing_large_is_read_and_a_crowd_of_handshakes_keeps_nobody_out(secured):
+    tags = b"\x80\xda\xc4\x09"  # twenty million
+    for frame in [struct.pack(">hhih", 18, 3, 7, -1) + tags, struct.pack(">hhih", 72, 0, 7, -1) + bytes(30)]:
+        with socket.create_connection(("127.0.0.1", secured.ports["CLEAR"]), 30) as sock:
+            sock.sendall(struct.pack(">i", len(frame)) + frame)
+            assert sock.recv(1) == b""
+    client, address = context(secured.way("OPEN")), ("127.0.0.1", secured.ports["OPEN"])
+    with contextlib.ExitStack() as stack:
+        settled = stack.enter_context(client.wrap_socket(socket.create_connection(address, 30), server_hostname="127.0.0.1"))
+        crowd = [stack.enter_context(socket.create_connection(address, 30)) for _ in range(300)]
+        hello = ssl.MemoryBIO()
+        with pytest.raises(ssl.SSLWantReadError):
+            client.wrap_bio(ssl.MemoryBIO(), hello, server_hostname="127.0.0.1").do_handshake()
+        hello = hello.read()
+        for sock in crowd:
+            sock.sendall(hello)
+        assert send(settled, 18, 0, b"").take("h") == 0 and all(sock.recv(1) == b"\x16" for sock in crowd)
+    status = pathlib.Path(f"/proc/{secured.process.pid}/status").read_text()
+    assert int(re.search(r"FDSize:\s+(\d+)", status)[1]) >= min(1 << 16, resource.getrlimit(resource.RLIMIT_NOFILE)[1]), "the table never has to grow"
+
+
+@pytest.mark.parametrize("is_cluster", [False, True])
+def test_the_user_of_kafkas_format_logs_in_until_it_is_deleted(tmp_path, is_cluster):
+    port, controller, file, client = servers.free_port(), servers.free_port(), tmp_path / "server.properties", tmp_path / "client"
+    settings = servers.kafka_properties(port, controller, tmp_path / "data") | {
+        "listeners": f"OUT://127.0.0.1:{port},PLAINTEXT://127.0.0.1:{servers.free_port()},CONTROLLER://127.0.0.1:{controller}",
+        "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,OUT:SASL_PLAINTEXT", "sasl.enabled.mechanisms": "SCRAM-SHA-256"}
+    servers.write_properties(file, settings)
+    servers.java("kafka.tools.StorageTool", "format", "-t", "Ringlog_client_suite_A", "-c", file, "--add-scram", "SCRAM-SHA-256=[name=first,password=p]")
+    if is_cluster:
+        (tmp_path / "data" / ".ringlog").mkdir()
+        (tmp_path / "data" / ".ringlog" / "member").write_text("version=1\n")
+    servers.write_properties(client, {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-256",
+                                      "sasl.jaas.config": jaas("SCRAM", 'username="first" password="p"')})
+    for code in (0, 4):
+        node = Running(command(file))
+        try:
+            wait_for(lambda node=node: any(it.startswith("ready") for it in node.lines), seconds=60)
+            ours("kafka-configs", "--bootstrap-server", f"127.0.0.1:{port}", "--command-config", client,
+                 "--alter", "--user", "first", "--delete-config", "SCRAM-SHA-256", code=code)
+            assert code == 0 or wait_for(lambda node=node: any("first has no credential" in it for it in node.errors))
+        finally:
+            node.interrupt(60)
+
+
+def test_a_renewed_certificate_counts_over_quic_too(tmp_path):
+    def fingerprint():
+        return hashlib.sha256(ssl.PEM_cert_to_DER_cert(re.search("-+BEGIN CERT.*", issue(tmp_path, "broker", "/CN=broker").read_text(), re.DOTALL)[0])).hexdigest()
+
+    port, old = servers.free_port(), fingerprint()
+    node = Running(command("--transport", "quic", "--listen", f"127.0.0.1:{port}", "--data-dir", tmp_path / "data",
+                           "--override", f"ssl.keystore.location={tmp_path / 'broker.pem'}"))
+    try:
+        wait_for(lambda: any(it.startswith("ready") for it in node.lines))
+        ours("topics", "list", "-b", f"quic://127.0.0.1:{port}#sha256:{old}")
+        new = fingerprint()
+        wait_for(lambda: any("has new certificates" in it for it in node.errors))
+        ours("topics", "list", "-b", f"quic://127.0.0.1:{port}#sha256:{new}")
+    finally:
+        node.stop()
+
+
+def test_the_first_request_after_a_start_meets_the_rules():
+    broker = servers.Ringlog(settings={"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found": "true"})
+    try:
+        ours("topics", "create", "t", "-b", broker.address)
+        ours("acls", "allow", "bob", "read", "--topic", "t", "-b", broker.address)
+        broker.kill(), broker.start()
+        answer, end = None, time.monotonic() + 30
+        while not answer and time.monotonic() < end:
+            # The port of a process that was killed takes connections for a moment longer.
+            with contextlib.suppress(ConnectionError):
+                answer = raw.ask(broker.address, 3, 1, raw.array([raw.string("t")]))
+        answer.array(lambda: (answer.take("i"), answer.string(), answer.take("i"), answer.string()))
+        assert [answer.take(it) for it in "iih"][1:] == [1, 29]
+    finally:
+        broker.stop()
+
+
+def test_a_start_warns_of_settings_that_do_not_do_what_they_seem_to(tmp_path):
+    own, file = issue(tmp_path, "broker", "/CN=broker"), tmp_path / "server.properties"
+    common = {"log.dirs": tmp_path / "data", "ssl.keystore.location": own,
+              "sasl.enabled.mechanisms": "SCRAM-SHA-512", "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
+    for settings, warnings in [
+        ({"ssl.client.auth": "required"}, ["set listener.name.sasl_ssl.ssl.client.auth", "SCRAM has no user yet", "nobody may change the access rules"]),
+        ({"super.users": "User:ANONYMOUS;User:CN=a, O=b", "allow.everyone.if.no.acl.found": "true"}, ["may do everything", "no blank behind its commas"]),
+    ]:
+        servers.write_properties(file, common | settings | {"listeners": f"SASL_SSL://127.0.0.1:{servers.free_port()},PLAINTEXT://127.0.0.1:{(port := servers.free_port())}"})
+        node = Running(command(file))
+        try:
+            wait_for(lambda node=node: any(it.startswith("ready") for it in node.lines))
+            wait_for(lambda node=node, warnings=warnings: all(it in "".join(node.errors) for it in warnings))
+            if "super.users" in settings:
+                assert "this is the first rule" in ours("acls", "allow", "bob", "read", "--topic", "t", "-b", f"127.0.0.1:{port}").err
+        finally:
+            node.interrupt(60)
 
 
 def test_a_secure_cluster_in_one_command(tmp_path):

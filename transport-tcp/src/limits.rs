@@ -39,3 +39,6 @@ pub(crate) const SPARE_BYTES_MAX: usize = 2 << 20;
 
 /// From one handshake to the next while clients are being served, in microseconds: time enough for a request, and 2,000 steps a second.
 pub(crate) const HANDSHAKE_PAUSE_US: u64 = 500;
+
+/// A receive over TLS has room for so many bytes while a frame has at least as much room yet to fill: few receives, and within the cache.
+pub(crate) const SEALED_RECEIVE_BYTES: usize = 256 << 10;

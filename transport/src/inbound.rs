@@ -143,6 +143,11 @@ impl Inbound {
         (head + arrived, head + len)
     }
 
+    /// Room that the unfinished frame has earned and not filled, in bytes.
+    pub fn awaited_bytes(&self) -> usize {
+        if let State::Body { buf, .. } = &self.state { buf.spare_len() } else { 0 }
+    }
+
     /// Memory held for the unfinished frame, in bytes.
     pub fn held_bytes(&self) -> usize {
         let body = match &self.state {

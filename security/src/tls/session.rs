@@ -431,7 +431,8 @@ mod tests {
         const DATA: u8 = 0x17;
         let (large, empty) = (vec![1; RECORD_BYTES + 1], vec![(DATA, &[][..]); 33]);
         // The type is the last byte that is not zero, so a type of zero pads.
-        let cases: [(&[(u8, &[u8])], Result<&[u8], &str>); 12] = [
+        type Case<'a> = (&'a [(u8, &'a [u8])], Result<&'a [u8], &'a str>);
+        let cases: [Case<'_>; 12] = [
             (&[(0, &[7, 0, DATA, 0, 0])], Ok(&[7, 0])),
             (&[(ALERT, &[1, 90]), (ALERT, &[1, 0]), (DATA, b"late")], Ok(b"")),
             (&[(0, &[0, 0])], Err("UnexpectedMessage")),

@@ -2,7 +2,7 @@
 
 use super::{Kind, TcpTransport, token};
 use crate::conn::{Phase, Tls};
-use crate::limits::{HEADS_MAX, SPARSE_MAX};
+use crate::limits::{HEADS_MAX, SEALED_RECEIVE_BYTES, SPARSE_MAX};
 use engine::io::{Op, RecvInto};
 use engine::mem::Buf;
 use engine::time::Mono;
@@ -134,6 +134,9 @@ impl TcpTransport {
         conn.awaits_head = conn.tls.is_none() && conn.wire.inbound.expects_large() && self.heads < HEADS_MAX;
         self.heads += usize::from(conn.awaits_head);
         let into = match conn.tls {
+            Some(_) if !confined && conn.wire.inbound.awaited_bytes() >= SEALED_RECEIVE_BYTES => {
+                RecvInto::Buf(Buf::with_capacity(SEALED_RECEIVE_BYTES))
+            }
             Some(_) => RecvInto::Any,
             None if conn.awaits_head => conn.wire.inbound.target_head(),
             None => conn.wire.inbound.target(confined),

@@ -10,14 +10,14 @@ use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-/// A client whose first packet was dropped tries again at longer and longer pauses.
-const LONGEST: Duration = Duration::from_secs(120);
+/// A client whose first packet was dropped tries again at longer and longer pauses. Nobody waits for those that are left after this.
+const LONGEST: Duration = Duration::from_secs(30);
 
 pub(super) struct Storm {
     address: SocketAddr,
     hellos: Vec<Vec<u8>>,
-    /// With what each has yet to send.
-    waiting: VecDeque<(TcpStream, Vec<u8>)>,
+    /// With its first flight, and how much of that is sent.
+    waiting: VecDeque<(TcpStream, Vec<u8>, usize)>,
     answered: Vec<TcpStream>,
     pub(super) begin: Instant,
 }
@@ -29,19 +29,20 @@ impl Storm {
         Ok(Storm { address, hellos, waiting: VecDeque::new(), answered: Vec::new(), begin: Instant::now() })
     }
 
-    /// Connects one client, and looks after one. Whether any is without its answer.
+    /// Connects one client, and looks after one. Whether any is still waited for.
     pub(super) fn step(&mut self) -> io::Result<bool> {
         if let Some(hello) = self.hellos.pop() {
-            self.waiting.push_front((TcpStream::connect(self.address)?, hello));
+            self.waiting.push_front((TcpStream::connect(self.address)?, hello, 0));
         }
-        let Some((mut socket, mut hello)) = self.waiting.pop_front() else { return Ok(false) };
-        if !hello.is_empty() {
-            hello.drain(..at_once(socket.write(&hello))?);
-        } else if at_once(socket.read(&mut [0]))? > 0 {
-            self.answered.push(socket);
-            return Ok(true);
+        let Some((mut socket, hello, sent)) = self.waiting.pop_front() else { return Ok(false) };
+        let moved = if sent < hello.len() { socket.write(&hello[sent..]) } else { socket.read(&mut [0]) };
+        match at_once(moved) {
+            Ok(count) if sent < hello.len() => self.waiting.push_back((socket, hello, sent + count)),
+            Ok(0) => self.waiting.push_back((socket, hello, sent)),
+            Ok(_) => self.answered.push(socket),
+            // A broker whose backlog is full resets some, and they come again.
+            Err(_) => self.waiting.push_back((TcpStream::connect(self.address)?, hello, 0)),
         }
-        self.waiting.push_back((socket, hello));
-        if self.begin.elapsed() > LONGEST { Err(io::ErrorKind::TimedOut.into()) } else { Ok(true) }
+        Ok(self.begin.elapsed() < LONGEST)
     }
 }

@@ -64,7 +64,8 @@ pub(crate) struct Gather<C> {
 #[derive(Debug)]
 pub(crate) struct Gathers<C> {
     /// By a number that is never reused.
-    by_id: BTreeMap<u64, Gather<C>>,
+    /// Boxed, because the oldest goes first, and all behind it in its node move up.
+    by_id: BTreeMap<u64, Box<Gather<C>>>,
     /// When each gives up waiting: (monotonic ms, gather).
     deadlines: BTreeSet<(u64, u64)>,
     next: u64,
@@ -89,12 +90,12 @@ impl<C> Gathers<C> {
         if let Some(deadline_ms) = gather.deadline_ms {
             self.deadlines.insert((deadline_ms, id));
         }
-        self.by_id.insert(id, gather);
+        self.by_id.insert(id, Box::new(gather));
         id
     }
 
     /// Takes a gather out: it is complete, late or no longer wanted.
-    fn close(&mut self, id: u64) -> Option<Gather<C>> {
+    fn close(&mut self, id: u64) -> Option<Box<Gather<C>>> {
         let gather = self.by_id.remove(&id)?;
         if let Some(deadline_ms) = gather.deadline_ms {
             self.deadlines.remove(&(deadline_ms, id));
@@ -332,12 +333,11 @@ impl<S: Store> Broker<S> {
 
     /// A connection is gone: its long polls wait for nothing any more.
     pub(crate) fn drop_polls(&mut self, conn: crate::ConnId) {
-        let of_conn = |gather: &&Gather<S::Chunk>| gather.origin.conn == conn;
         let polls: Vec<u64> = self
             .gathers
             .by_id
             .iter()
-            .filter(|(_, gather)| of_conn(gather) && matches!(gather.kind, GatherKind::Fetch(_)))
+            .filter(|(_, gather)| gather.origin.conn == conn && matches!(gather.kind, GatherKind::Fetch(_)))
             .map(|(id, _)| *id)
             .collect();
         for id in polls {

@@ -17,6 +17,7 @@ pub mod config;
 pub mod connections;
 pub mod controller;
 pub mod cores;
+pub mod counters;
 pub mod group;
 pub mod hand_back;
 pub mod log_dirs;

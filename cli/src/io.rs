@@ -15,6 +15,8 @@ pub struct Io<'a> {
     pub err: &'a mut dyn Write,
     /// Whether a person watches standard error as it comes.
     pub watched: bool,
+    /// Where a program that runs the command itself wants it to connect, whatever its options say.
+    pub cluster: Option<&'a crate::client::Settings>,
 }
 
 impl fmt::Debug for Io<'_> {
@@ -61,7 +63,7 @@ pub fn on_process(run: impl FnOnce(&mut Io<'_>) -> Outcome) -> std::process::Exi
     let mut out = BufWriter::with_capacity(OUT_BUFFER, stdout());
     let mut err = io::stderr();
     let watched = err.is_terminal();
-    let outcome = run(&mut Io { out: &mut out, err: &mut err, watched });
+    let outcome = run(&mut Io { out: &mut out, err: &mut err, watched, cluster: None });
     // What was printed before a failure stays printed, and comes before its words.
     let outcome = outcome.and(out.flush().map_err(Into::into));
     match outcome {

@@ -37,7 +37,7 @@ pub mod progress;
 pub mod properties;
 pub mod records;
 pub mod region;
-mod status;
+pub mod status;
 pub mod suggest;
 pub mod table;
 pub mod topic_filter;

@@ -36,7 +36,7 @@ mod tests {
         let (mut out, mut err) = (Vec::new(), Vec::new());
         let topics = Command::new("topics").about("List topics").subcommand(Command::new("list"));
         let program = Command::new("ringlog").subcommand(topics);
-        run(&args, program, &mut Io { out: &mut out, err: &mut err, watched: false }).unwrap();
+        run(&args, program, &mut Io { out: &mut out, err: &mut err, watched: false, cluster: None }).unwrap();
         let page = |name: &str| std::fs::read_to_string(args.dir.join(name)).unwrap();
         assert!(page("ringlog.1").contains("ringlog\\-topics(1)"));
         assert!(page("ringlog-topics.1").contains("List topics"));

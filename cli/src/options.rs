@@ -89,6 +89,9 @@ impl ClusterArgs {
 
     /// What to connect with, and the entries of the properties file whose keys are in `also_known`.
     pub fn settings(&self, io: &mut Io<'_>, also_known: &[&str]) -> Result<(Settings, Vec<Entry>), Failure> {
+        if let Some(lent) = io.cluster {
+            return Ok((lent.clone(), Vec::new()));
+        }
         let mut settings = Settings { signs: signs(io), ..Settings::default() };
         if let Ok(list) = std::env::var(BOOTSTRAP_VARIABLE) {
             settings.lead_to(&list).map_err(|e| Failure::usage(format!("${BOOTSTRAP_VARIABLE}: {e}")))?;

@@ -80,6 +80,7 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     let mut config = Config::load(args)?;
     notice::tell(&config.notices);
     let renewal = Renewal::start(&config.security, &config.statics).map_err(system("start a thread"))?;
+    let observed = crate::metrics::start(&config, renewal.clone()).map_err(system("start a thread"))?;
     let past = join::wait_for_cluster(&mut config, args.properties.as_deref())?;
     // Blocked before any thread starts, so that only the one that waits for them gets them.
     let signals = Signals::block().map_err(system("block signals"))?;
@@ -140,6 +141,7 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     settings.running = dirs.iter().map(|dir| Arc::clone(&dir.running)).collect();
     settings.live.zookeeper.clone_from(&zookeeper);
     settings.live.renewal = renewal;
+    settings.pushes.clone_from(&observed.pushes);
     let durability = durability_line(&config);
     let quic = Quic::prepare(&config, &sockets, &paths, &identity, shards, args.congestion.into())?;
     settings.live.renewal.iter().for_each(|renewal| renewal.add(&quic.renewables));
@@ -157,6 +159,7 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
         listeners: &addresses,
         controller,
         zookeeper: zookeeper.as_ref().map(|started| started.address.as_str()),
+        for_operators: &observed.addresses,
         transports: config.transports,
         quic: &quic,
         data_dirs: &settings.data_dirs,
@@ -173,6 +176,9 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     print(&report.text());
     match shards.serve() {
         Ok(contents) => {
+            if let Some((probes, stages)) = shards.observed.take() {
+                observed.attach(&config, &settings, probes, stages);
+            }
             if config.is_in_kafkas_place {
                 print(&format!("{}\n", report.in_kafkas_words()));
             }
@@ -280,6 +286,7 @@ fn settings(
         live: live(config)?,
         share_connections: !config.core_endpoints,
         security: config.security.clone(),
+        pushes: None,
         broker: Arc::new(broker),
     })
 }

@@ -26,6 +26,7 @@ pub mod log_dirs;
 pub mod logging;
 pub mod machine;
 pub mod metadata_log;
+pub mod metrics;
 pub mod output;
 pub mod peer_log;
 pub mod place;

@@ -7,7 +7,7 @@ use crate::output;
 use broker::loggers::{Level, Loggers, ROOT};
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock, PoisonError};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
@@ -17,6 +17,9 @@ const DEFAULT: &str = "info";
 
 /// The filter of the process, and what it started with.
 static FILTER: OnceLock<(reload::Handle<EnvFilter, Registry>, Started)> = OnceLock::new();
+
+/// What they were last set to.
+static CHANGED: Mutex<Option<Loggers>> = Mutex::new(None);
 
 /// What RUST_LOG said.
 #[derive(Debug, Default)]
@@ -53,9 +56,15 @@ pub fn loggers() -> Loggers {
     FILTER.get().map(|(_, started)| started.loggers.clone()).unwrap_or_default()
 }
 
+/// Those of now.
+pub fn current() -> Loggers {
+    CHANGED.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_else(loggers)
+}
+
 /// Gives the loggers these levels. Without [`init`], nothing is shown, whatever the levels.
 pub fn set(loggers: &Loggers) {
     let Some((handle, started)) = FILTER.get() else { return };
+    *CHANGED.lock().unwrap_or_else(PoisonError::into_inner) = Some(loggers.clone());
     let text = directives(&started.others, loggers);
     match EnvFilter::try_new(&text) {
         Ok(filter) => match handle.reload(filter) {

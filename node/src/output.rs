@@ -15,6 +15,9 @@ use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 /// Text that may wait to be written, in bytes: some ten thousand lines.
 const WAITING_MAX: usize = 1 << 20;
 
+/// What the console can show of it, in bytes.
+const RECENT_MAX: usize = 128 << 10;
+
 /// Longest that anybody waits for a reader, at the end of the process and where one stream is to come before the other.
 const READER: Duration = Duration::from_millis(500);
 
@@ -61,6 +64,8 @@ struct Waiting {
     is_writing: bool,
     /// Somebody waited in vain for that; nobody else has to.
     is_unread: bool,
+    /// The end of all that was said.
+    recent: std::collections::VecDeque<u8>,
 }
 
 impl Output {
@@ -78,12 +83,24 @@ impl Output {
     /// Says whole lines, without waiting.
     pub fn say(&self, lines: &[u8]) {
         let mut waiting = self.0.lock();
+        waiting.recent.extend(lines);
+        let old = waiting.recent.len().saturating_sub(RECENT_MAX);
+        waiting.recent.drain(..old);
         if waiting.dropped > 0 || waiting.text.len() + lines.len() > WAITING_MAX {
             waiting.dropped += count_lines(lines);
         } else {
             waiting.text.extend_from_slice(lines);
             self.0.changed.notify_all();
         }
+    }
+
+    /// The last whole lines that were said, without a terminal's colours.
+    pub fn recent(&self) -> String {
+        let bytes = Vec::from(self.0.lock().recent.clone());
+        let text = String::from_utf8_lossy(&bytes);
+        let text = if bytes.len() < RECENT_MAX { &text } else { text.split_once('\n').unwrap_or_default().1 };
+        let mut pieces = text.split("\x1b[");
+        pieces.next().into_iter().chain(pieces.map(|it| it.split_once('m').map_or(it, |(_, rest)| rest))).collect()
     }
 
     /// Waits until everything was written, or nobody has read for a moment.

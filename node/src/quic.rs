@@ -59,6 +59,8 @@ pub struct Quic {
     pub renewables: Vec<Renewable>,
 }
 
+type Remake = dyn Fn(&Stores) -> Result<Box<dyn FnOnce()>, TlsError> + Send + Sync;
+
 /// One side of handshakes at a listener, for [`renewal`](crate::renewal).
 #[derive(Clone)]
 pub struct Renewable {
@@ -67,7 +69,7 @@ pub struct Renewable {
     /// Other nodes have to believe it.
     pub is_of_nodes: bool,
     /// Makes it anew from stores; that counts when the result is called.
-    pub remake: Arc<dyn Fn(&Stores) -> Result<Box<dyn FnOnce()>, TlsError> + Send + Sync>,
+    pub remake: Arc<Remake>,
 }
 
 impl std::fmt::Debug for Renewable {

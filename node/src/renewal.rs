@@ -75,6 +75,16 @@ impl Renewal {
         watched.look();
     }
 
+    /// Each listener with the days until its certificate expires.
+    pub fn days_left(&self) -> Vec<(String, i64)> {
+        let watched = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let left = watched
+            .listeners
+            .iter()
+            .filter_map(|(it, _)| Some((it.name.clone(), it.stores.identity.as_ref()?.days_left())));
+        std::collections::BTreeMap::from_iter(left).into_iter().collect()
+    }
+
     /// Keeps these up to date too.
     pub fn add(&self, sides: &[Renewable]) {
         for (listener, _) in &mut self.0.lock().unwrap_or_else(PoisonError::into_inner).listeners {

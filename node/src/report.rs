@@ -17,6 +17,8 @@ pub struct Report<'a> {
     pub controller: Option<SocketAddr>,
     /// Where ZooKeeper's clients are served.
     pub zookeeper: Option<&'a str>,
+    /// What else listens, by name.
+    pub for_operators: &'a [(&'static str, String)],
     /// Over what.
     pub transports: Transports,
     /// How the broker is known over QUIC.
@@ -65,6 +67,7 @@ impl Report<'_> {
         if let Some(address) = self.zookeeper {
             line("ZooKeeper", format!("{address}, for reading only"));
         }
+        self.for_operators.iter().for_each(|(name, address)| line(name, address.clone()));
         if let Some(path) = &self.quic.made {
             line("certificate", format!("signed by itself, kept in {}", path.display()));
         }
@@ -138,6 +141,7 @@ mod tests {
             Choice { kind: Kind::Posix, why: "asked for with --io".into(), warning: None, rings: Rings::default() };
         let report = Report {
             controller: None,
+            for_operators: &[],
             zookeeper: None,
             listeners: &[("PLAINTEXT".into(), ([127, 0, 0, 1], 9092).into())],
             transports: Transports { tcp: true, quic: false },

@@ -12,6 +12,7 @@
 
 mod cluster;
 mod peers;
+mod probes;
 mod reads;
 mod stop;
 mod transports;
@@ -43,6 +44,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::mpsc::{Receiver, SyncSender};
 use stop::Phase;
 use transport::replies::Answer;
 use transport::{ConnId, Transport};
@@ -92,6 +94,9 @@ pub struct Shard {
     outside: Box<dyn FnMut(Outside)>,
     /// Why a log did not take what the start had to write.
     start_trouble: Option<String>,
+    /// Where operators look.
+    probes: Option<Receiver<crate::metrics::Probe>>,
+    pushes: Option<SyncSender<Box<broker::api::telemetry::Pushed>>>,
 }
 
 /// Record bytes in answers, and those of them that had to be copied.
@@ -133,6 +138,8 @@ impl Shard {
             dones,
             outside: Box::new(drop),
             start_trouble: None,
+            probes: None,
+            pushes: None,
         };
         let now = shard.clock(shard.io.now());
         shard.broker.start(now);
@@ -264,6 +271,8 @@ impl Shard {
         if matches!(self.phase, Phase::Closing(_)) {
             return Turn::Again;
         }
+        self.broker.time_requests(now.0 / 1_000);
+        self.answer_probes();
         self.inputs(now);
         self.settle(now);
         self.begin_reads();
@@ -419,6 +428,7 @@ impl Shard {
                     (self.outside)(Outside::Users);
                 }
             }
+            Effect::Telemetry(pushed) => drop(self.pushes.as_ref().map(|pushes| pushes.try_send(pushed))),
             Effect::Cluster(effect) => self.act_in_cluster(effect),
             Effect::Loggers(loggers) => (self.outside)(Outside::Loggers(loggers)),
         }

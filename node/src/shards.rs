@@ -12,6 +12,7 @@ use crate::driver::{self, Kind, OpenError, Rings};
 use crate::endpoints::{Bound, ControllerSockets, ShardSockets};
 use crate::links::{self, Links};
 use crate::live::{Live, Outside};
+use crate::metrics::Probe;
 use crate::output;
 use crate::quic::{Linking, Quic};
 use crate::recover::{self, Found, RecoverError};
@@ -63,6 +64,8 @@ pub struct ShardSettings {
     pub share_connections: bool,
     /// TLS of listeners and links.
     pub security: crate::config::protection::Security,
+    /// Takes the metrics that clients push.
+    pub pushes: Option<std::sync::mpsc::SyncSender<Box<broker::api::telemetry::Pushed>>>,
     /// The broker's settings.
     pub broker: Arc<BrokerSettings>,
 }
@@ -143,6 +146,8 @@ pub struct Shards {
     /// The highest producer id in any log.
     producer_id: Option<i64>,
     live: Live,
+    /// How each is asked for its counts, and how far all are; once they are up.
+    pub observed: Option<(Vec<crate::metrics::Way>, Arc<Stages>)>,
     /// What the driver said of itself.
     pub caps: Caps,
 }
@@ -172,12 +177,17 @@ impl Shards {
             ending: None,
             producer_id: None,
             live: settings.live.clone(),
+            observed: None,
             caps: Caps::default(),
         };
+        let mut probes = Vec::new();
         for (shard, links) in links::mesh(settings.shards).into_iter().enumerate() {
             let sockets = ShardSockets::of(sockets, shard).map_err(system("share a socket"))?;
             let (to_shard, inbox) = channel();
+            let (probe, probed) = channel();
+            probes.push(probe);
             let member = Member {
+                probed,
                 shard,
                 settings: settings.clone(),
                 links,
@@ -194,7 +204,7 @@ impl Shards {
                 .map_err(system("start a thread"))?;
             shards.orders.push(to_shard);
         }
-        shards.bring_up(settings, signals, to_main)?;
+        shards.bring_up(settings, signals, probes, to_main)?;
         Ok(shards)
     }
 
@@ -202,6 +212,7 @@ impl Shards {
         &mut self,
         settings: &ShardSettings,
         signals: Signals,
+        probes: Vec<Sender<Probe>>,
         to_main: Sender<Report>,
     ) -> Result<(), ShardsError> {
         let mut wakers: Vec<Option<Arc<dyn Waker>>> = vec![None; settings.shards];
@@ -213,6 +224,7 @@ impl Shards {
         }
         let wakers: Vec<_> = wakers.into_iter().flatten().collect();
         let stages = Arc::new(Stages::new(wakers.clone()));
+        self.observed = Some((probes.into_iter().zip(wakers.clone()).collect(), Arc::clone(&stages)));
         watch_signals(signals, Arc::clone(&stages), to_main)?;
         for (shard, inbox) in self.orders.iter().enumerate() {
             self.send(inbox, Order::Begin { wakers: wakers.clone(), stages: Arc::clone(&stages), scan: shard == 0 })?;
@@ -400,6 +412,7 @@ struct Member {
     quic: Option<(Server, usize)>,
     linking: Option<Linking>,
     inbox: Receiver<Order>,
+    probed: Receiver<Probe>,
     to_main: Sender<Report>,
 }
 
@@ -414,7 +427,7 @@ impl Member {
     }
 
     fn work(self) -> Result<(), ShardsError> {
-        let Member { shard, settings, links, sockets, controller, quic, linking, inbox, to_main } = self;
+        let Member { shard, settings, links, sockets, controller, quic, linking, inbox, probed, to_main } = self;
         if let Some(cores) = &settings.cores
             && let Err(error) = sys::pin_to(cores[shard])
         {
@@ -446,6 +459,7 @@ impl Member {
         let outside = to_main.clone();
         // Main is gone only when the process is.
         shard.tell_outside(move |change| drop(outside.send(Report::Outside(change))));
+        shard.observe(probed, settings.pushes.clone());
         if settings.share_connections {
             shard.share_connections();
         }

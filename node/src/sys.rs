@@ -83,6 +83,12 @@ pub fn reserve_descriptors() {
     unsafe { libc::close(libc::fcntl(libc::STDERR_FILENO, libc::F_DUPFD_CLOEXEC, highest as libc::c_int)) };
 }
 
+/// Lowers the priority of the calling thread, and of those that it starts, by so much niceness.
+pub fn give_way(niceness: i32) {
+    // SAFETY: a call without pointers. On Linux it concerns the one thread, and a refusal changes nothing.
+    unsafe { libc::nice(niceness) };
+}
+
 /// How many bytes this user may lock in memory; `None` without a limit.
 pub fn locked_memory() -> Option<u64> {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };

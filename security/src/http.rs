@@ -1,4 +1,4 @@
-//! The two questions that OAuth needs a server for. Both block.
+//! The two questions that OAuth needs a server for, and webhooks. All block.
 
 use crate::tls::{Trusted, provider};
 use std::io::Read;
@@ -15,6 +15,12 @@ pub(crate) struct Endpoint {
     url: String,
     /// `None`: the system's authorities.
     trusted: Option<Trusted>,
+}
+
+/// Sends a document of JSON to an `http:` or `https:` address.
+pub fn post_json(url: &str, document: &str) -> Result<(), String> {
+    let agent = Endpoint::new(url, None)?.agent()?;
+    body(agent.post(url).content_type("application/json").send(document)).map(drop)
 }
 
 impl Endpoint {

@@ -15,6 +15,7 @@ mod http;
 use aws_lc_rs::{constant_time, digest, hmac};
 use std::fmt;
 
+pub use http::post_json;
 pub use listener::{ListenerSecurity, Protocol};
 pub use settings::{Keys, SettingError};
 

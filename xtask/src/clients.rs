@@ -10,17 +10,19 @@ const AT_ONCE: &str = "4";
 
 /// Files whose tests wait for JVMs, heartbeats and terminals within limits of time, by the beginning of their names. As in
 /// `programs.rs`, tests of what is stored are not among them.
-const OF_THE_MACHINE: [&str; 20] = [
+const OF_THE_MACHINE: [&str; 22] = [
     "test_burrow",
     "test_cli",
     "test_cluster_tools",
     "test_configs",
     "test_connect",
+    "test_console",
     "test_consumer_protocol",
     "test_differential",
     "test_everyday",
     "test_groups",
     "test_heartbeats",
+    "test_metrics",
     "test_offsets.py::test_offsets_end_a_minute",
     "test_rights.py::test_the_tools",
     "test_security.py::test_a_quota",
@@ -34,7 +36,7 @@ const OF_THE_MACHINE: [&str; 20] = [
 ];
 
 /// Campaigns, as short as CI has time for.
-const SHORT: &[&str] = &["--transactions", "60", "--kills", "12"];
+const SHORT: &[&str] = &["--transactions", "60", "--kills", "12", "--topics", "1000"];
 
 const SUITE: &str = "node/tests/clients";
 
@@ -46,6 +48,13 @@ pub(crate) fn install(root: &Path) -> Result<(), String> {
 /// Lints the Python files that `ruff.toml` does not leave out.
 pub(crate) fn lint(root: &Path) -> Result<(), String> {
     run(root, &root.join(".cache/venv/bin/ruff").display().to_string(), &["check", "--no-cache"], &[])
+}
+
+/// Lints the console's page, and checks its types.
+pub(crate) fn lint_page(root: &Path) -> Result<(), String> {
+    let tool = |name: &str| root.join(".cache/npm/node_modules/.bin").join(name).display().to_string();
+    run(root, &tool("oxlint"), &["--deny-warnings", "console/page"], &[])?;
+    run(root, &tool("tsc"), &["--project", "console"], &[])
 }
 
 /// Builds the broker and runs the suite with `args` for pytest; all of it beside each other where nothing else is said.

@@ -20,6 +20,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("transport-quic", &["engine", "transport", "security", "marks"]),
     ("gateway", &["protocol", "transport-quic"]),
     ("zookeeper", &[]),
+    ("console", &["protocol", "security", "cli"]),
     (
         "node",
         &[
@@ -34,6 +35,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "transport-quic",
             "gateway",
             "zookeeper",
+            "console",
             "marks",
         ],
     ),

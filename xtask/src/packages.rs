@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 const MANIFEST: &str = "packaging/ringlog/Cargo.toml";
-/// Unpacked, in bytes: a little above what it has, so that growth is noticed. QUIC and TLS keep it from the goal of 15 MB.
-const SIZE_MAX: u64 = 17_500_000;
+/// Unpacked, in bytes: above what it has, so that growth is noticed. QUIC, TLS and the console keep it from the goal of 15 MB.
+const SIZE_MAX: u64 = 20_000_000;
 /// Who runs a broker that was installed without a package, where the tests are root: nobody.
 const NOBODY: &str = "65534";
 

@@ -13,6 +13,7 @@ const PARTS: &[Part] = &[
     Part { name: "install clients", needs: &[], work: Work::Waits, run: clients::install },
     Part { name: "text", needs: &[], work: Work::Waits, run: check::text },
     Part { name: "ruff", needs: &["install clients"], work: Work::Waits, run: clients::lint },
+    Part { name: "page", needs: &["install clients"], work: Work::Waits, run: clients::lint_page },
     Part { name: "build broker", needs: &[], work: Work::Computes, run: programs::build_broker },
     Part { name: "clients", needs: &["install clients", "build broker"], work: Work::Waits, run: clients::all },
     Part {

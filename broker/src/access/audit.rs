@@ -5,7 +5,7 @@ use super::java_address;
 use protocol::ApiKey;
 use security::acl::{Asker, Operation, Resource, Verdict};
 use security::printable;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 /// For so many milliseconds a line is not written again.
@@ -13,9 +13,9 @@ const QUIET_MS: u64 = 10_000;
 /// Most different lines of a shard in that time.
 const LINES_MAX: usize = 1_000;
 
-/// One shard's.
+/// One shard's, with the number of its refusals.
 #[derive(Debug, Default)]
-pub(crate) struct Audit(RefCell<Lately>);
+pub(crate) struct Audit(RefCell<Lately>, Cell<u64>);
 
 #[derive(Debug, Default)]
 struct Lately {
@@ -45,6 +45,7 @@ impl Audit {
         if verdict.allows() {
             return tracing::debug!("{}", line(question, verdict));
         }
+        self.1.update(|count| count + 1);
         self.on_time(now_ms);
         let (lately, line) = (&mut *self.0.borrow_mut(), line(question, verdict));
         if lately.lines.is_empty() {
@@ -59,6 +60,10 @@ impl Audit {
                 lately.lines.insert(line, 0);
             }
         }
+    }
+
+    pub(crate) fn denials(&self) -> u64 {
+        self.1.get()
     }
 
     /// When counts are due, in monotonic milliseconds.

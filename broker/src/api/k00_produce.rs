@@ -191,6 +191,15 @@ fn records_of<C: Chunk>(frame: &C, data: &PartitionProduceData<'_>) -> C {
 
 /// Answers once every part is in.
 pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>, acks: i16) {
+    let mut slots = gather.slots.iter();
+    for topic in &gather.topics {
+        let own = slots.by_ref().take(topic.partitions.len());
+        let failures = own.filter(|slot| !matches!(slot, Some(Tell::Produced(Ok(_))))).count();
+        if let Some(counts) = broker.counters.of(&broker.image, topic.id, &topic.name) {
+            counts.produces += 1;
+            counts.failed_produces += u64::from(failures > 0);
+        }
+    }
     if acks == 0 {
         return finish_silently(broker, gather);
     }

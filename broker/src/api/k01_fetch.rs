@@ -319,7 +319,17 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
     let mut responses: Vec<FetchableTopicResponse<'_>> = Vec::new();
     let mut slot = 0;
     for topic in &gather.topics {
-        let mut partitions = Vec::new();
+        let (mut partitions, own) = (Vec::new(), slot..slot + topic.partitions.len());
+        if let Some(counts) = broker.counters.of(&broker.image, topic.id, &topic.name) {
+            let bytes: u64 = records[own.clone()].iter().flatten().map(|piece| piece.len() as u64).sum();
+            if wait.is_replica {
+                counts.replicated_bytes += bytes;
+            } else {
+                counts.fetches += 1;
+                counts.failed_fetches += u64::from(fetched[own].iter().any(|it| it.code != ErrorCode::None));
+                counts.fetched_bytes += bytes;
+            }
+        }
         for index in &topic.partitions {
             if told.as_ref().is_none_or(|told| told[slot]) {
                 let mut data = encode(*index, slot, fetched[slot], &records[slot], wait.read_committed);

@@ -20,7 +20,7 @@ use protocol::client::Api;
 use protocol::messages::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use protocol::messages::keys::VERSIONS;
+use protocol::messages::keys::{TELEMETRY_VERSIONS, VERSIONS};
 use protocol::messages::{
     AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest,
     BrokerRegistrationRequest, ControllerRegistrationRequest, EnvelopeRequest,
@@ -79,6 +79,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let response = if named {
         if let Some(conn) = broker.connections.by_id.get_mut(&request.origin.conn) {
             conn.client.heartbeat_wait = HeartbeatWait::of(&body.client_software_name, &body.client_software_version);
+            conn.software =
+                Some(Box::new((body.client_software_name.to_string(), body.client_software_version.to_string())));
         }
         response(broker, &request.client, ErrorCode::None, request.header.version, broker.image.version())
     } else {
@@ -98,7 +100,7 @@ fn response<S: Store>(
     let lowest = |row: &ApiVersionRow| broker.settings.legacy_clients.advertised_min(row.key, row.min);
     let of_controllers = raft::VERSIONS.iter().chain(&OF_CONTROLLERS).filter(|_| client.is_at_controller);
     let known: BTreeMap<i16, &ApiVersionRow> =
-        VERSIONS.iter().chain(of_controllers).map(|row| (row.key as i16, row)).collect();
+        VERSIONS.iter().chain(TELEMETRY_VERSIONS).chain(of_controllers).map(|row| (row.key as i16, row)).collect();
     let served = known.into_values().filter(|known| super::of(broker, client, known.key).is_advertised());
     let in_cluster = |(name, min, max)| {
         let finalized = broker.image.levels().find(|(known, _)| *known == name).map_or(0, |(_, level)| level);

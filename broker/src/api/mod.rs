@@ -64,6 +64,8 @@ pub mod k67_allocate_producer_ids;
 pub mod k68_consumer_group_heartbeat;
 pub mod k69_consumer_group_describe;
 pub mod k70_controller_registration;
+pub mod k71_get_telemetry_subscriptions;
+pub mod k72_push_telemetry;
 pub mod k73_assign_replicas_to_dirs;
 pub mod k74_list_config_resources;
 pub mod k75_describe_topic_partitions;
@@ -74,6 +76,7 @@ mod denied;
 pub(crate) mod description;
 pub(crate) mod fetchers;
 mod mutations;
+pub mod telemetry;
 mod tokens;
 pub(crate) mod unserved;
 
@@ -114,7 +117,12 @@ impl<S: Store> Api<S> {
 
 /// What becomes of a key that this client sends to this node.
 pub(crate) fn of<S: Store>(broker: &Broker<S>, client: &Client, key: ApiKey) -> Api<S> {
+    let takes_telemetry = || !client.is_at_controller && broker.takes_telemetry();
     match broker.settings.cluster {
+        _ if key == ApiKey::GetTelemetrySubscriptions && takes_telemetry() => {
+            Api::Served(k71_get_telemetry_subscriptions::handle)
+        }
+        _ if key == ApiKey::PushTelemetry && takes_telemetry() => Api::Served(k72_push_telemetry::handle),
         None => row(key),
         Some(_) if client.is_at_controller => controller_row(key),
         Some(_) => cluster_row(key),

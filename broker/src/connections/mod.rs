@@ -4,6 +4,7 @@
 //! for, [`heartbeat_wait`] whether its client waits for news, `follower_wait` whether a follower's fetches do.
 
 pub mod client;
+pub mod door;
 pub(crate) mod follower_wait;
 pub mod heartbeat_wait;
 pub(crate) mod login;
@@ -19,7 +20,8 @@ use crate::serve::throttle::Throttle;
 use follower_wait::FollowerWait;
 use heartbeat_wait::OpenHeartbeat;
 use login::Login;
-use std::collections::BTreeMap;
+use protocol::ApiKey;
+use std::collections::{BTreeMap, VecDeque};
 use traffic::Traffic;
 
 /// One accepted connection.
@@ -37,12 +39,34 @@ pub(crate) struct Conn {
     pub(crate) login: Option<Box<Login>>,
     /// Once there are quotas.
     pub(crate) throttle: Option<Box<Throttle>>,
+    /// Its requests that have no answer yet: position, key, and since when in microseconds.
+    pub(crate) asked: VecDeque<(u64, ApiKey, u64)>,
+    /// Name and version, as its ApiVersions has said.
+    pub(crate) software: Option<Box<(String, String)>>,
+    /// Once it has asked which of its metrics are wanted.
+    pub(crate) pushes: Option<Box<crate::api::telemetry::Pushes>>,
 }
 
 impl Conn {
     pub(crate) fn new(client: Client) -> Conn {
         let (traffic, follower_wait) = (Traffic::default(), FollowerWait::default());
-        Conn { client, traffic, session: None, open_heartbeat: None, follower_wait, login: None, throttle: None }
+        Conn {
+            client,
+            traffic,
+            session: None,
+            open_heartbeat: None,
+            follower_wait,
+            login: None,
+            throttle: None,
+            asked: VecDeque::new(),
+            software: None,
+            pushes: None,
+        }
+    }
+
+    pub(crate) fn note_request(&mut self, seq: u64, frame: &[u8], now_us: u64) {
+        let key = frame.first_chunk().and_then(|key| ApiKey::try_from(i16::from_be_bytes(*key)).ok());
+        self.asked.extend(key.map(|key| (seq, key, now_us)));
     }
 
     /// Whether its listener asks for no login, or it has one that holds.

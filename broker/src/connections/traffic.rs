@@ -40,6 +40,7 @@ impl Traffic {
 #[derive(Debug)]
 pub struct MovedState {
     pub(crate) login: Option<Box<super::login::Login>>,
+    pub(crate) software: Option<Box<(String, String)>>,
     pub(crate) client: Client,
     /// Its fetch session, with its id.
     pub(crate) session: Option<(i32, Session)>,

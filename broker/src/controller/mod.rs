@@ -72,6 +72,7 @@ pub struct Controller {
     pub sessions: Sessions,
     random: Random,
     next_ticket: u64,
+    unclean_elections: u64,
     /// With everything that was staged. Never older than `durable`.
     newest: Arc<MetadataImage>,
     /// With everything that the log has for certain; what was published last.
@@ -93,6 +94,7 @@ impl Controller {
             sessions: Sessions::default(),
             random: Random::new(seed),
             next_ticket: 0,
+            unclean_elections: 0,
             newest: Arc::clone(&image),
             durable: image,
             in_flight: VecDeque::new(),
@@ -130,6 +132,11 @@ impl Controller {
         &self.newest
     }
 
+    /// How many leaders it has made of replicas that were not in sync.
+    pub fn unclean_elections(&self) -> u64 {
+        self.unclean_elections
+    }
+
     /// An empty change on top of the newest metadata.
     pub fn plan(&self) -> Plan {
         Plan::new(MetadataImage::clone(&self.newest))
@@ -151,6 +158,8 @@ impl Controller {
         let (records, image) = plan.finish()?;
         let ticket = ChangeTicket(self.next_ticket);
         self.next_ticket += 1;
+        let is_unclean = |record: &&crate::metadata::record::Record| matches!(record, crate::metadata::record::Record::PartitionChange(it) if it.leader_recovery_state == crate::metadata::image::RECOVERING);
+        self.unclean_elections += records.iter().filter(is_unclean).count() as u64;
         let batch = encode_batch(&self.newest, &records);
         self.newest = Arc::new(image);
         self.in_flight.push_back(Staged { ticket, image: Arc::clone(&self.newest), batch });

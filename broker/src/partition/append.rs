@@ -151,7 +151,8 @@ impl<S: Store> Partitions<S> {
                 if partition.is_replicated {
                     self.unsent.insert(key);
                 }
-                match store_taken(&mut self.store, partition, &mut ask.records, &taken, now_ms) {
+                match store_taken(&mut self.store, partition, &mut ask.records, &taken, &mut self.appended_ever, now_ms)
+                {
                     Ok(produced) => (partition.offsets.end, produced),
                     Err(AppendRefused::Busy) => {
                         marks::reached!("broker: an append waited for memory");
@@ -322,6 +323,7 @@ fn store_taken<S: Store>(
     partition: &mut Partition<S::Chunk>,
     records: &mut S::Chunk,
     taken: &Taken,
+    ever: &mut crate::counters::Appended,
     now_ms: i64,
 ) -> Result<Produced, AppendRefused> {
     let base_offset = partition.offsets.end;
@@ -333,6 +335,10 @@ fn store_taken<S: Store>(
         None => store.append_chunk(partition.log, records, facts)?,
     }
     partition.offsets.end = last_offset + 1;
+    for appended in [&mut partition.appended, ever] {
+        appended.records += u64::from(taken.last_offset_delta.unsigned_abs()) + 1;
+        appended.bytes += taken.bytes as u64;
+    }
     if let Some(sequenced) = &taken.sequenced {
         partition.producers.record(sequenced, base_offset, max_timestamp, now_ms);
         if taken.is_transactional {

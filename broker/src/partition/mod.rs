@@ -34,6 +34,7 @@ mod verify;
 
 pub use role::ReplicaState;
 
+use crate::counters::{Appended, ReplicaReading};
 use crate::io::{Now, ReadFault, ShardId};
 use crate::limits::PARKED_RETRY_MS;
 use crate::metadata::region::RegionRole;
@@ -109,6 +110,7 @@ pub(crate) struct Partitions<S: Store> {
     replays: BTreeMap<LogId, Replay>,
     /// Appends of our own that ended and whose asker was not called yet.
     appended: VecDeque<(CallBack, Result<(), ErrorCode>)>,
+    pub(crate) appended_ever: Appended,
     producers_checked_ms: u64,
     /// How often a coordinator was asked.
     questions: u64,
@@ -148,6 +150,7 @@ impl<S: Store> Partitions<S> {
             disk: Disk::new(),
             replays: BTreeMap::new(),
             appended: VecDeque::new(),
+            appended_ever: Appended::default(),
             producers_checked_ms: 0,
             questions: 0,
             now_ms: 0,
@@ -172,6 +175,20 @@ impl<S: Store> Partitions<S> {
     /// The storage below.
     pub(crate) fn store_mut(&mut self) -> &mut S {
         &mut self.store
+    }
+
+    /// See [`Broker::replicas`](crate::Broker::replicas).
+    pub(crate) fn readings(&self, after: Option<PartitionKey>, count: usize) -> Vec<ReplicaReading> {
+        use std::ops::Bound::{Excluded, Unbounded};
+        let all = self.by_key.range((after.map_or(Unbounded, Excluded), Unbounded)).take(count);
+        Vec::from_iter(all.map(|(key, partition)| ReplicaReading {
+            key: *key,
+            size_bytes: self.store.size_bytes(partition.log),
+            start: partition.offsets.start,
+            end: partition.offsets.end,
+            appended: partition.appended,
+            is_ailing: partition.is_offline || partition.health != state::Health::Good,
+        }))
     }
 
     /// The open partition that has this log.

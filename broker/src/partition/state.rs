@@ -118,6 +118,7 @@ pub(crate) struct Partition<C> {
     /// Fetches that wait for more, and what they want.
     pub(crate) watches: BTreeMap<PartTicket, FetchAsk>,
     pub(crate) snapshots: SnapshotClock,
+    pub(crate) appended: crate::counters::Appended,
 }
 
 /// When the next producer snapshot is due.
@@ -162,6 +163,7 @@ impl<C> Partition<C> {
             verifying: BTreeMap::new(),
             watches: BTreeMap::new(),
             snapshots: SnapshotClock::default(),
+            appended: Default::default(),
         }
     }
 

@@ -9,6 +9,7 @@ use crate::connections::login::Stage;
 use crate::connections::sessions::Sessions;
 use crate::connections::traffic::REQUEST_BYTES;
 use crate::connections::{Conn, Connections, MovedState};
+use crate::counters::Counters;
 use crate::io::{ConnId, Now, Origin, ShardId};
 use crate::metadata::MetadataImage;
 use crate::partition::Partitions;
@@ -48,6 +49,10 @@ pub struct Broker<S: Store> {
     pub(super) users: users::Kept,
     pub(crate) audit: Audit,
     pub(crate) granted: Granted,
+    pub(crate) counters: Counters,
+    /// For those alone, in monotonic microseconds.
+    pub(super) clock_us: u64,
+    pub(crate) patterns: api::telemetry::Patterns,
     /// Requests that wait for parts.
     pub(crate) gathers: Gathers<S::Chunk>,
     pub(crate) sessions: Sessions,
@@ -83,6 +88,9 @@ impl<S: Store> Broker<S> {
             users: users::Kept::new(me.0),
             audit: Audit::default(),
             granted: Granted::default(),
+            counters: Counters::default(),
+            clock_us: 0,
+            patterns: Default::default(),
             gathers: Gathers::new(),
             sessions: Sessions::new(slots.div_ceil(usize::from(shards)), settings.incarnation, me, shards),
             partitions: Partitions::new(store, Arc::clone(&settings)),
@@ -157,11 +165,11 @@ impl<S: Store> Broker<S> {
     pub fn depart(&mut self, conn: ConnId) -> Option<MovedState> {
         let known = self.connections.by_id.remove(&conn)?;
         let session = known.session.and_then(|id| Some((id, self.sessions.take(id)?)));
-        Some(MovedState { client: known.client, session, login: known.login })
+        Some(MovedState { client: known.client, session, login: known.login, software: known.software })
     }
 
     fn arrive(&mut self, conn: ConnId, state: MovedState) {
-        let mut known = Conn { login: state.login, ..Conn::new(state.client) };
+        let mut known = Conn { login: state.login, software: state.software, ..Conn::new(state.client) };
         if known.login.as_ref().is_some_and(|login| matches!(login.stage, Stage::Refused)) {
             self.control(conn, Control::End("it was turned away while it moved".to_owned()));
         }
@@ -191,7 +199,7 @@ impl<S: Store> Broker<S> {
 
     /// The next effect, until there is none.
     pub fn poll_effect(&mut self) -> Option<Effect<S::Chunk>> {
-        self.effects.pop_front()
+        self.effects.pop_front().inspect(|effect| self.count(effect))
     }
 
     /// When [`Input::Tick`] is due at the latest, in monotonic milliseconds.
@@ -249,6 +257,7 @@ impl<S: Store> Broker<S> {
         self.end_wait(conn, Ending::NextRequest);
         let Some(known) = self.connections.by_id.get_mut(&conn) else { return };
         let (origin, client, bytes) = (Origin { shard: self.me, conn, seq }, known.client.clone(), frame.len());
+        known.note_request(seq, &frame, self.clock_us);
         if !known.is_served(self.now) {
             return self.frame_without_login(origin, client, frame);
         }
@@ -266,7 +275,8 @@ impl<S: Store> Broker<S> {
 
     fn split_frame(&mut self, conn: ConnId, seq: u64, frame: S::Chunk, records: S::Chunk) {
         self.end_wait(conn, Ending::NextRequest);
-        let Some(known) = self.connections.by_id.get(&conn) else { return };
+        let Some(known) = self.connections.by_id.get_mut(&conn) else { return };
+        known.note_request(seq, &frame, self.clock_us);
         let (origin, client, bytes) =
             (Origin { shard: self.me, conn, seq }, known.client.clone(), frame.len() + records.len());
         if !known.is_served(self.now) {

@@ -157,6 +157,8 @@ pub enum Effect<C: Chunk> {
     Published,
     /// Our loggers have these levels from now on. On shard 0.
     Loggers(Loggers),
+    /// A client has sent its metrics.
+    Telemetry(Box<crate::api::telemetry::Pushed>),
     /// A message for another shard's broker.
     Send {
         /// To whom.

@@ -27,6 +27,16 @@ impl<S: Store> Broker<S> {
     /// Takes a new connection in, as its listener demands.
     pub(super) fn open_connection(&mut self, conn: ConnId, mut client: Client) {
         let (settings, subject) = (Arc::clone(&self.settings), client.identity.take());
+        if settings.security.door.is_at(client.local) {
+            let identity = settings.security.door.admit(client.peer);
+            client.identity = identity.clone().flatten();
+            client.local = settings.listeners.first().map_or(client.local, |first| first.bind);
+            self.connections.by_id.insert(conn, Conn::new(client));
+            if identity.is_none() {
+                self.turn_away(conn, 0, "this port is for the broker's own console".to_owned(), None);
+            }
+            return;
+        }
         let name = match &settings.cluster {
             Some(cluster) if client.is_at_controller => &cluster.controller_listener_name,
             _ => settings.listener_at(client.local),
@@ -275,6 +285,7 @@ impl<S: Store> Broker<S> {
                 (login.stage, login.ends_ms) = (Stage::Done, life_ms.map(|ms| self.now.mono_ms.saturating_add(ms)));
                 (response.auth_bytes, response.session_lifetime_ms) =
                     (message.into(), life_ms.map_or(0, u64::cast_signed));
+                self.counters.logins += 1;
                 tracing::debug!(peer = %client.peer, "User:{} has logged in", printable(&name));
                 client.identity = Some(Arc::new(Identity { principal: format!("User:{name}"), by_token }));
                 if let Some(ms) = login.deadline_ms.take() {
@@ -314,6 +325,7 @@ impl<S: Store> Broker<S> {
 
     /// Answer and end both wait, which slows down who guesses passwords.
     fn fail_login(&mut self, conn: ConnId, delay_ms: u64, why: &str, answer: Option<(u64, Vec<u8>)>) {
+        self.counters.failed_logins += 1;
         self.turn_away(conn, delay_ms, format!("its login fails: {why}"), answer);
     }
 }

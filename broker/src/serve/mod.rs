@@ -24,6 +24,7 @@ mod markers;
 pub mod message;
 pub(crate) mod metadata_snapshots;
 mod partitions;
+mod readings;
 mod respond;
 mod stores;
 pub(crate) mod throttle;

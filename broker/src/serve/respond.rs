@@ -91,7 +91,8 @@ pub(super) fn frame(
     header: &Header,
     encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
 ) -> Result<Writer, EncodeError> {
-    let mut writer = Writer::new();
+    // Most answers fit, and would else grow four times.
+    let mut writer = Writer::from_vec(Vec::with_capacity(96));
     writer.throttle(header.throttle_ms);
     let start = writer.begin_frame();
     ResponseHeader { correlation_id: header.correlation_id }.encode(&mut writer, header.key, header.version)?;

@@ -144,6 +144,7 @@ impl<S: Store> Broker<S> {
         let delay_ms = delay_ms.min(crate::limits::THROTTLE_MS_MAX) as i32;
         let (muted, until_ms) =
             (&mut known.throttle.get_or_insert_default().muted_until_ms, self.now.mono_ms + delay_ms as u64);
+        self.counters.throttled_ms += delay_ms as u64;
         let was_muted = muted.is_some();
         *muted = (*muted).max(Some(until_ms));
         if !was_muted {

@@ -37,6 +37,8 @@ pub struct SecuritySettings {
     pub first_users: Vec<(String, Salted)>,
     /// Those that Kafka's `format` has left for a log that is empty, by name and mechanism.
     pub kafkas_first_users: BTreeMap<(String, i8), Credential>,
+    /// See there.
+    pub door: Arc<crate::connections::door::Door>,
     /// Nonces are made of it.
     pub secret: Secret<Vec<u8>>,
     /// `connection.failed.authentication.delay.ms`.
@@ -75,6 +77,7 @@ impl SecuritySettings {
             node_user: None,
             first_users: Vec::new(),
             kafkas_first_users: BTreeMap::new(),
+            door: Arc::default(),
             secret: Secret::default(),
             refusal_delay_ms: at.number("connection.failed.authentication.delay.ms"),
             login_bytes_max: at.number("sasl.server.max.receive.size"),

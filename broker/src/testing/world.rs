@@ -358,6 +358,7 @@ impl World {
                 Effect::ReadDisk { ticket, log, range, .. } => {
                     self.disk[shard].push_back(Underway::Read { ticket, log, range });
                 }
+                Effect::Telemetry(_) => {}
                 Effect::TryStores { .. } => unreachable!("stores are files, which only tests of a whole node have"),
                 Effect::MeasureDirs { ticket } => self.disk[shard].push_back(Underway::Measure { ticket }),
                 Effect::FindTime { ticket, log, timestamp } => {

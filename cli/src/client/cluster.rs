@@ -149,7 +149,7 @@ impl Cluster {
 
     /// A topic by its name.
     pub fn topic(&self, name: &str) -> Option<&Topic> {
-        self.topics.iter().find(|topic| topic.name == name)
+        self.topics.binary_search_by(|topic| topic.name.as_str().cmp(name)).ok().map(|at| &self.topics[at])
     }
 
     /// Whether a topic that was asked for does not exist.
@@ -174,8 +174,9 @@ impl Cluster {
     /// The broker that leads a partition, or why nobody can be asked.
     pub fn leader(&self, topic: &str, partition: i32) -> Result<i32, Error> {
         let refuse = |code: ErrorCode| Error::Refused { what: format!("{topic}-{partition}"), code, message: None };
-        let found = self.require(topic)?.partitions.iter().find(|found| found.index == partition);
-        let found = found.ok_or_else(|| refuse(ErrorCode::UnknownTopicOrPartition))?;
+        let all = &self.require(topic)?.partitions;
+        let at = all.binary_search_by_key(&partition, |found| found.index);
+        let found = &all[at.map_err(|_| refuse(ErrorCode::UnknownTopicOrPartition))?];
         found.leader.ok_or_else(|| refuse(ErrorCode::LeaderNotAvailable))
     }
 }

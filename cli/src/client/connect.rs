@@ -4,10 +4,10 @@
 use super::address::Address;
 use super::connection::Connection;
 use super::error::{Cause, Error, Unreachable};
+use super::settings::Way;
 use super::versions::Served;
 use protocol::ErrorCode;
 use protocol::messages::ApiVersionsRequest;
-use security::client::Protection;
 use std::io;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::mpsc;
@@ -20,7 +20,7 @@ const SOFTWARE: &str = "ringlog-cli";
 pub(super) fn first(
     addresses: &[Address],
     client_id: &str,
-    protection: &Protection,
+    way: &Way,
     within: Duration,
 ) -> Result<Connection, Unreachable> {
     let end = Instant::now() + within;
@@ -29,7 +29,7 @@ pub(super) fn first(
         // What is left is shared, so that one address that swallows packets does not keep the others from being tried.
         let left = end.saturating_duration_since(Instant::now());
         let share = left / u32::try_from(addresses.len() - index).unwrap_or(u32::MAX);
-        match one(address, client_id, protection, share.max(Duration::from_millis(1))) {
+        match one(address, client_id, way, share.max(Duration::from_millis(1))) {
             Ok(connection) => return Ok(connection),
             Err(cause) => attempts.push((address.clone(), cause)),
         }
@@ -38,17 +38,15 @@ pub(super) fn first(
 }
 
 /// Connects to one address and asks what it serves.
-pub(super) fn one(
-    address: &Address,
-    client_id: &str,
-    protection: &Protection,
-    within: Duration,
-) -> Result<Connection, Cause> {
+pub(super) fn one(address: &Address, client_id: &str, way: &Way, within: Duration) -> Result<Connection, Cause> {
     let end = Instant::now() + within;
-    let stream = open(address, end, within)?;
+    let stream = match &way.door {
+        Some(door) => door().map_err(Cause::Io)?,
+        None => open(address, end, within)?,
+    };
     stream.set_nodelay(true).map_err(Cause::Io)?;
     stream.set_read_timeout(Some(within)).and_then(|()| stream.set_write_timeout(Some(within))).map_err(Cause::Io)?;
-    let stream = protection.open(stream, &address.host).map_err(|error| cause(error, within))?;
+    let stream = way.protection.open(stream, &address.host).map_err(|error| cause(error, within))?;
     let connection = Connection::new(stream, address.clone(), client_id);
     introduce(connection, end, within)
 }
@@ -174,14 +172,14 @@ mod tests {
     #[test]
     fn a_port_where_nothing_listens() {
         let address = address_of(&TcpListener::bind("127.0.0.1:0").unwrap());
-        assert!(matches!(one(&address, "t", &Protection::default(), SHORT), Err(Cause::RefusedConnection)));
+        assert!(matches!(one(&address, "t", &Way::default(), SHORT), Err(Cause::RefusedConnection)));
     }
 
     #[test]
     fn a_listener_that_says_nothing() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let start = Instant::now();
-        assert!(matches!(one(&address_of(&listener), "t", &Protection::default(), SHORT), Err(Cause::Timeout(_))));
+        assert!(matches!(one(&address_of(&listener), "t", &Way::default(), SHORT), Err(Cause::Timeout(_))));
         assert!(start.elapsed() < SHORT * 5, "{:?}", start.elapsed());
     }
 
@@ -190,7 +188,7 @@ mod tests {
         for bytes in
             [&b"HTTP/1.1 400 Bad Request\r\n\r\n"[..], b"", b"\x15\x03\x03\x00\x02\x02\x46", b"\0\0\0\x05\0\0\0\0\x07"]
         {
-            let got = one(&says(bytes), "t", &Protection::default(), SHORT * 10);
+            let got = one(&says(bytes), "t", &Way::default(), SHORT * 10);
             let Err(Cause::NotKafka(why)) = &got else { panic!("{bytes:?}: {got:?}") };
             assert_eq!(why.contains("web server"), bytes.starts_with(b"HTTP"), "{why}");
         }
@@ -198,7 +196,7 @@ mod tests {
 
     #[test]
     fn a_name_that_leads_nowhere() {
-        let got = one(&Address::new("no-such-host.invalid", 9092), "t", &Protection::default(), SHORT * 20);
+        let got = one(&Address::new("no-such-host.invalid", 9092), "t", &Way::default(), SHORT * 20);
         assert!(matches!(got, Err(Cause::Name(_))), "{got:?}");
     }
 
@@ -207,7 +205,7 @@ mod tests {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let refused = address_of(&TcpListener::bind("127.0.0.1:0").unwrap());
         let start = Instant::now();
-        let error = first(&[address_of(&silent), refused], "t", &Protection::default(), SHORT).unwrap_err();
+        let error = first(&[address_of(&silent), refused], "t", &Way::default(), SHORT).unwrap_err();
         assert!(
             matches!(error.attempts[0].1, Cause::Timeout(_)) && matches!(error.attempts[1].1, Cause::RefusedConnection)
         );

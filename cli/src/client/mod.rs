@@ -48,12 +48,11 @@ pub use offsets::{At, FoundOffset, Isolation};
 pub use pipe::{Pipe, await_any};
 pub use produce::{ProduceTo, Produced, produce_request};
 pub use protocol::client::{Answer, Api};
-pub use settings::{Notice, Settings, SettingsError, read_file};
+pub use settings::{Door, Notice, Settings, SettingsError, Way, read_file};
 pub use versions::Served;
 
 use crate::progress::Progress;
 use protocol::ErrorCode;
-use security::client::Protection;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
@@ -61,7 +60,7 @@ use std::time::Duration;
 #[derive(Debug)]
 pub struct Client {
     settings: Settings,
-    protection: Protection,
+    way: Way,
     /// Open connections by the address they were made to.
     connections: HashMap<Address, Connection>,
     /// The address whose connection answers questions that any broker can answer.
@@ -77,15 +76,15 @@ impl Client {
     /// # Errors
     /// [`Error::Unreachable`] with the cause for every address.
     pub fn connect(mut settings: Settings) -> Result<Client, Error> {
-        let protection = settings.protection().map_err(|error| Error::Setup(error.into()))?;
+        let own = || settings.protection().map(|protection| Way { protection, door: None });
+        let way = settings.way.clone().map_or_else(own, Ok).map_err(|error| Error::Setup(error.into()))?;
         if let Some(brokers) = &settings.quic {
             settings.bootstrap = vec![quic::local(brokers, &settings)?];
         }
-        let connection =
-            connect::first(&settings.bootstrap, &settings.client_id, &protection, settings.connect_timeout)?;
+        let connection = connect::first(&settings.bootstrap, &settings.client_id, &way, settings.connect_timeout)?;
         let home = connection.address().clone();
         let connections = HashMap::from([(home.clone(), connection)]);
-        Ok(Client { settings, protection, connections, home, brokers: BTreeMap::new(), endpoints: Endpoints::Brokers })
+        Ok(Client { settings, way, connections, home, brokers: BTreeMap::new(), endpoints: Endpoints::Brokers })
     }
 
     /// What the client was made with.
@@ -150,7 +149,7 @@ impl Client {
             if self.has_several_brokers() {
                 addresses.extend(self.brokers.values().filter(|known| !bootstrap.contains(known)).cloned());
             }
-            let connection = connect::first(&addresses, client_id, &self.protection, *connect_timeout)?;
+            let connection = connect::first(&addresses, client_id, &self.way, *connect_timeout)?;
             self.home = connection.address().clone();
             self.connections.insert(self.home.clone(), connection);
         }
@@ -194,7 +193,7 @@ impl Client {
     fn connection(&mut self, address: &Address) -> Result<&mut Connection, Error> {
         if !self.connections.contains_key(address) {
             let Settings { client_id, connect_timeout, .. } = &self.settings;
-            let made = connect::one(address, client_id, &self.protection, *connect_timeout)
+            let made = connect::one(address, client_id, &self.way, *connect_timeout)
                 .map_err(|cause| unreachable(address.clone(), cause))?;
             self.connections.insert(address.clone(), made);
         }

@@ -89,11 +89,10 @@ impl Client {
 
     /// Tries all addresses at once; for each, why no node answers there, if none does.
     pub fn probe(&self, addresses: &[&Address], within: Duration) -> Vec<Option<Cause>> {
-        let (name, protection) = (self.settings.client_id.as_str(), &self.protection);
+        let (name, way) = (self.settings.client_id.as_str(), &self.way);
         std::thread::scope(|scope| {
-            let begun = addresses
-                .iter()
-                .map(|address| scope.spawn(move || connect::one(address, name, protection, within).err()));
+            let begun =
+                addresses.iter().map(|address| scope.spawn(move || connect::one(address, name, way, within).err()));
             let begun: Vec<_> = begun.collect();
             begun
                 .into_iter()

@@ -56,8 +56,7 @@ impl Client {
     /// A connection of its own to a broker, for requests of one kind.
     pub fn pipe<Q: Api>(&mut self, broker: i32) -> Result<Pipe<Q>, Error> {
         let address = self.address_of(broker)?;
-        let connection =
-            connect::one(&address, &self.settings.client_id, &self.protection, self.settings.connect_timeout);
+        let connection = connect::one(&address, &self.settings.client_id, &self.way, self.settings.connect_timeout);
         Pipe::new(connection.map_err(|cause| super::unreachable(address, cause))?)
     }
 }

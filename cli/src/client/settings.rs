@@ -10,10 +10,11 @@ use security::{Keys, Protocol, Secret, SettingError};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Where, who, and for how long.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Settings {
     /// Addresses to try, first to last.
     pub bootstrap: Vec<Address>,
@@ -33,6 +34,26 @@ pub struct Settings {
     pub request_timeout: Duration,
     /// Who hears of requests that take longer than two seconds.
     pub signs: Signs,
+    /// In place of what the properties of TLS and SASL come to.
+    pub way: Option<Way>,
+}
+
+/// How connections are made.
+#[derive(Clone, Default)]
+pub struct Way {
+    /// What is shown to brokers.
+    pub protection: Protection,
+    /// Leads to the broker of this process, in place of every address.
+    pub door: Option<Door>,
+}
+
+/// Makes a connection.
+pub type Door = Arc<dyn Fn() -> std::io::Result<std::net::TcpStream> + Send + Sync>;
+
+impl fmt::Debug for Way {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Way")
+    }
 }
 
 impl Default for Settings {
@@ -47,6 +68,7 @@ impl Default for Settings {
             connect_timeout: Duration::from_secs(3),
             request_timeout: Duration::from_secs(30),
             signs: Signs::None,
+            way: None,
         }
     }
 }

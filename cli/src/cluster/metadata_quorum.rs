@@ -88,7 +88,7 @@ pub fn run(args: &QuorumArgs, io: &mut Io<'_>) -> Outcome {
             let directory = voter.directory_id()?;
             if !dry_run {
                 // Most of a server's settings mean nothing to a client, and deserve no notice here.
-                let quiet = &mut Io { out: io.out, err: &mut std::io::sink(), watched: io.watched };
+                let quiet = &mut Io { out: io.out, err: &mut std::io::sink(), watched: io.watched, cluster: None };
                 let mut client = args.cluster.connect(quiet)?;
                 let request = voter.request(directory, client.settings().request_timeout_ms());
                 let answer = client.active(&request, |response| response.error_code)?;

@@ -28,6 +28,8 @@ mod record;
 mod typing;
 
 pub use internal::base64;
+pub use partition::for_key;
+pub use record::Consumed;
 
 pub use own::{ConsumeArgs, ProduceArgs, consume, produce};
 
@@ -35,18 +37,19 @@ use crate::client::Fetched;
 use crate::failure::Failure;
 
 /// Hands keys and values of what was fetched from offset `from` on to `take`; the offset to go on at.
-pub(crate) fn records_of(
-    fetched: Fetched,
-    from: i64,
-    mut take: impl FnMut(&[u8], Option<&[u8]>),
-) -> Result<i64, Failure> {
+pub fn records_of(fetched: Fetched, from: i64, mut take: impl FnMut(&[u8], Option<&[u8]>)) -> Result<i64, Failure> {
+    each_record(fetched, from, |record| take(record.key.as_deref().unwrap_or_default(), record.value.as_deref()))
+}
+
+/// The same with whole records.
+pub fn each_record(fetched: Fetched, from: i64, mut take: impl FnMut(&Consumed<'_>)) -> Result<i64, Failure> {
     if let Some(error) = fetched.error {
         return Err(error.into());
     }
     let wrong = |error: decode::EachError<Failure>| Failure::failed(error.to_string());
     let mut chunk = decode::Chunk::open(fetched, from).map_err(|error| wrong(error.into()))?;
     let each = chunk.each(|record| {
-        take(record.key.as_deref().unwrap_or_default(), record.value.as_deref());
+        take(record);
         Ok(decode::Flow::Go)
     });
     each.map_err(wrong)?;

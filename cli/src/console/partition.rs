@@ -29,7 +29,7 @@ pub(crate) fn murmur2(bytes: &[u8]) -> u32 {
 
 /// The partition, of so many, that records with this key go to.
 #[must_use]
-pub(crate) fn for_key(key: &[u8], partitions: u32) -> u32 {
+pub fn for_key(key: &[u8], partitions: u32) -> u32 {
     (murmur2(key) & 0x7fff_ffff) % partitions
 }
 

@@ -5,17 +5,18 @@ use std::borrow::Cow;
 
 /// See the module. It borrows from the answer that it came in, so that reading it costs no allocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Consumed<'a> {
-    pub(crate) topic: &'a str,
-    pub(crate) partition: i32,
-    pub(crate) offset: i64,
+#[expect(missing_docs, reason = "a record has Kafka's fields")]
+pub struct Consumed<'a> {
+    pub topic: &'a str,
+    pub partition: i32,
+    pub offset: i64,
     /// Milliseconds since 1970; negative for none.
-    pub(crate) timestamp_ms: i64,
+    pub timestamp_ms: i64,
     /// Whether the broker gave the timestamp rather than the producer.
-    pub(crate) is_append_time: bool,
-    pub(crate) key: Option<Cow<'a, [u8]>>,
-    pub(crate) value: Option<Cow<'a, [u8]>>,
-    pub(crate) headers: Headers<'a>,
+    pub is_append_time: bool,
+    pub key: Option<Cow<'a, [u8]>>,
+    pub value: Option<Cow<'a, [u8]>>,
+    pub headers: Headers<'a>,
 }
 
 impl Consumed<'_> {

@@ -16,7 +16,7 @@ pub(crate) mod time;
 mod verdict;
 
 pub use own::{GroupsArgs, run};
-pub(crate) use read::assigned;
+pub use read::assigned;
 pub(crate) use reset::now_ms;
 pub(crate) use time::text as moment_text;
 

@@ -106,11 +106,11 @@ enum Action {
 /// Runs the command.
 pub fn run(args: &GroupsArgs, io: &mut Io<'_>) -> Outcome {
     match &args.action {
-        None if args.status => status::run(&args.look, &mut args.cluster.connect(io)?, io),
+        None if args.status => status::run(&args.look, &args.cluster, io),
         None => {
             Err(Failure::usage("nothing was asked for").hint("ringlog groups list, describe, status, reset, delete"))
         }
-        Some(Action::Status { cluster, groups, look }) => status::run(&look.and(groups), &mut cluster.connect(io)?, io),
+        Some(Action::Status { cluster, groups, look }) => status::run(&look.and(groups), cluster, io),
         Some(Action::List { cluster, output }) => list(&mut cluster.connect(io)?, *output, io),
         Some(Action::Describe { cluster, groups, output, watch }) => {
             let mut client = cluster.connect(io)?;

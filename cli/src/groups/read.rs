@@ -232,7 +232,7 @@ fn classic_member(member: &describe_groups::DescribedGroupMember<'_>) -> Member 
 }
 
 /// The partitions of a classic member's assignment. Bytes that are none belong to a client with a protocol of its own.
-pub(crate) fn assigned(bytes: &[u8]) -> Vec<Place> {
+pub fn assigned(bytes: &[u8]) -> Vec<Place> {
     let mut reader = Reader::new(bytes);
     let Ok(version) = reader.i16() else { return Vec::new() };
     let version = version.clamp(0, ConsumerProtocolAssignment::VERSIONS.max);

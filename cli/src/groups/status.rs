@@ -4,11 +4,12 @@ use super::read::{self, Group};
 use super::reset;
 use super::verdict::{self, Span};
 use crate::client::{Client, Error};
+use crate::exit::Exit;
 use crate::failure::{self, Failure, Outcome};
 use crate::io::Io;
-use crate::options::{Output, print_json};
+use crate::options::{ClusterArgs, Output, print_json};
 use crate::progress::counted;
-use crate::status::rules::Tolerance;
+use crate::status::rules::{Status, Tolerance};
 use crate::status::{Commit, GroupVerdict, Partition, judge_group};
 use crate::table::Table;
 use crate::watch::WatchArgs;
@@ -38,6 +39,9 @@ pub(super) struct StatusArgs {
     /// The share of the window, from 0 to 1, below which a partition is not judged.
     #[arg(long, value_name = "SHARE", default_value_t = 0.0)]
     minimum_complete: f32,
+    /// End as a check of Nagios does: 0 all is OK, 1 a group is WARN, 2 one is ERR, 3 it cannot be told.
+    #[arg(long, conflicts_with = "watch")]
+    check: bool,
     /// How to print it.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
@@ -46,6 +50,11 @@ pub(super) struct StatusArgs {
 }
 
 impl StatusArgs {
+    /// A check has one exit code for all that keeps it from a verdict.
+    fn untold(&self, failure: Failure) -> Failure {
+        if self.check { Failure { exit: Exit::Unreachable, ..failure } } else { failure }
+    }
+
     /// Looks at these groups, too.
     pub(super) fn and(&self, groups: &[String]) -> StatusArgs {
         StatusArgs { group: [self.group.as_slice(), groups].concat(), ..self.clone() }
@@ -68,11 +77,21 @@ struct Judged {
 }
 
 /// Runs the command.
-pub(super) fn run(args: &StatusArgs, client: &mut Client, io: &mut Io<'_>) -> Outcome {
-    args.watch.run(args.output == Output::Json, io, |io| look(args, client, io))
+pub(super) fn run(args: &StatusArgs, cluster: &ClusterArgs, io: &mut Io<'_>) -> Outcome {
+    let client = &mut cluster.connect(io).map_err(|failure| args.untold(failure))?;
+    let mut worst = Status::Ok;
+    let looked = args.watch.run(args.output == Output::Json, io, |io| look(args, client, &mut worst, io));
+    match worst {
+        Status::Ok => looked.map_err(|failure| args.untold(failure)),
+        _ if !args.check => looked,
+        _ => {
+            let exit = if worst == Status::Warn { Exit::Failed } else { Exit::Usage };
+            Err(Failure { exit, ..looked.err().unwrap_or(Failure::failed("")) })
+        }
+    }
 }
 
-fn look(args: &StatusArgs, client: &mut Client, io: &mut Io<'_>) -> Outcome {
+fn look(args: &StatusArgs, client: &mut Client, worst: &mut Status, io: &mut Io<'_>) -> Outcome {
     let is_all = args.group.is_empty() || args.group.iter().any(|group| group == "all");
     let mut known: Vec<String> = read::list(client, &[], &[])?.into_iter().map(|group| group.id).collect();
     known.sort();
@@ -81,13 +100,14 @@ fn look(args: &StatusArgs, client: &mut Client, io: &mut Io<'_>) -> Outcome {
     for name in &names {
         match judge_one(args, client, name) {
             // It may go while all are looked at.
-            Err(failure) if is_all && failure.exit == crate::exit::Exit::NotFound => {}
+            Err(failure) if is_all && failure.exit == Exit::NotFound => {}
             // What is wrong with one group is no reason to say nothing of the others.
             Err(failure) if is_all => failed.push(Failure { message: format!("group `{name}`: {failure}"), ..failure }),
             Err(failure) => return Err(failure.did_you_mean(name, known.iter().map(String::as_str))),
             Ok(one) => judged.push(one),
         }
     }
+    *worst = judged.iter().map(|one| one.verdict.status).max().unwrap_or(Status::Ok);
     if judged.is_empty() && failed.is_empty() {
         io.notice("the cluster has no groups");
     }

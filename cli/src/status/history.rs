@@ -11,7 +11,8 @@ const COMMIT_TYPES: std::ops::RangeInclusive<i16> = 0..=OffsetCommitKey::RECORD_
 
 /// What one record of `__consumer_offsets` tells about a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Entry {
+#[expect(missing_docs, reason = "the fields are those of the record")]
+pub enum Entry {
     /// A commit.
     Commit { group: String, topic: String, partition: i32, offset: i64, timestamp_ms: i64 },
     /// The commit was deleted or has expired.
@@ -22,7 +23,7 @@ pub(crate) enum Entry {
 
 /// Reads a record. None for what says nothing of commits: groups' members, and kinds that came later.
 #[must_use]
-pub(crate) fn read(key: &[u8], value: Option<&[u8]>) -> Option<Entry> {
+pub fn read(key: &[u8], value: Option<&[u8]>) -> Option<Entry> {
     let mut reader = Reader::new(key);
     let kind = reader.i16().ok()?;
     if kind == GroupMetadataKey::RECORD_TYPE {
@@ -43,7 +44,7 @@ pub(crate) fn read(key: &[u8], value: Option<&[u8]>) -> Option<Entry> {
 
 /// The windows of one group's partitions, fed with records in the order of their offsets.
 #[derive(Clone, Debug)]
-pub(crate) struct History {
+pub struct History {
     group: String,
     slots: usize,
     min_distance_ms: i64,
@@ -53,14 +54,14 @@ pub(crate) struct History {
 impl History {
     /// Of `group`, without any commit.
     #[must_use]
-    pub(crate) fn new(group: &str, slots: usize, min_distance_ms: i64) -> Self {
+    pub fn new(group: &str, slots: usize, min_distance_ms: i64) -> Self {
         Self { group: group.to_owned(), slots, min_distance_ms, windows: BTreeMap::new() }
     }
 
     /// Takes the next record, which may belong to any group.
     ///
     /// A deviation: Burrow ignores deleted commits; here they are forgotten, as nothing is left to be judged.
-    pub(crate) fn take(&mut self, entry: Entry) {
+    pub fn take(&mut self, entry: Entry) {
         match entry {
             Entry::Commit { group, topic, partition, offset, timestamp_ms } if group == self.group => {
                 let (slots, min_distance_ms) = (self.slots, self.min_distance_ms);
@@ -78,20 +79,20 @@ impl History {
 
     /// Every partition that has a commit, in order.
     #[must_use]
-    pub(crate) fn into_windows(self) -> BTreeMap<(String, i32), Window> {
+    pub fn into_windows(self) -> BTreeMap<(String, i32), Window> {
         self.windows
     }
 
     /// True when reading further back could not add anything for these partitions.
     #[must_use]
-    pub(crate) fn is_full_for(&self, partitions: &[(String, i32)]) -> bool {
+    pub fn is_full_for(&self, partitions: &[(String, i32)]) -> bool {
         partitions.iter().all(|partition| self.windows.get(partition).is_some_and(|window| window.complete() >= 1.0))
     }
 }
 
 /// The partition of `__consumer_offsets` that keeps a group: Java's `String.hashCode`, made positive as Kafka does.
 #[must_use]
-pub(crate) fn partition_of(group: &str, partitions: i32) -> i32 {
+pub fn partition_of(group: &str, partitions: i32) -> i32 {
     // `Utils.abs` has 0 for the one number whose absolute value is none.
     crate::java::string_hash(group).checked_abs().unwrap_or(0) % partitions
 }

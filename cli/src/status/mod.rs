@@ -12,9 +12,9 @@
 //! Here is no connection: what is read comes in as values. The command that reads and prints is [`crate::groups`].
 
 pub(crate) mod group;
-pub(crate) mod history;
-pub(crate) mod rules;
-pub(crate) mod window;
+pub mod history;
+pub mod rules;
+pub mod window;
 
 pub(crate) use group::{GroupVerdict, judge_group};
-pub(crate) use window::{Commit, Partition, Window};
+pub use window::{Commit, Partition, Window};

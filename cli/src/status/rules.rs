@@ -7,7 +7,7 @@ use std::fmt;
 
 /// How a partition or a group is doing; the numbers are Burrow's, and a higher one is worse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Status {
+pub enum Status {
     /// Nothing is wrong.
     Ok = 1,
     /// It reads, but falls behind.
@@ -37,7 +37,8 @@ impl fmt::Display for Status {
 
 /// The rule that decided, with the numbers that made it decide.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Reason {
+#[expect(missing_docs, reason = "the fields are the numbers of its sentence")]
+pub enum Reason {
     /// There is no commit to judge.
     NoCommits,
     /// The only commit is too young to say anything.
@@ -62,29 +63,29 @@ pub(crate) enum Reason {
 
 /// What the rules say of a partition.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Verdict {
+pub struct Verdict {
     /// The word.
-    pub(crate) status: Status,
+    pub status: Status,
     /// The rule behind it.
-    pub(crate) reason: Reason,
+    pub reason: Reason,
     /// The share of the window's slots that were filled.
-    pub(crate) complete: f32,
+    pub complete: f32,
 }
 
 /// What to let pass.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Tolerance {
+pub struct Tolerance {
     /// A lag up to this is none.
-    pub(crate) allowed_lag: u64,
+    pub allowed_lag: u64,
     /// A window that is filled less than this is not judged.
-    pub(crate) minimum_complete: f32,
+    pub minimum_complete: f32,
     /// A first commit that is no older is not judged. Burrow does not wait.
-    pub(crate) first_ms: i64,
+    pub first_ms: i64,
 }
 
 /// Judges one partition at `now_ms`.
 #[must_use]
-pub(crate) fn judge(partition: &Partition, now_ms: i64, tolerance: Tolerance) -> Verdict {
+pub fn judge(partition: &Partition, now_ms: i64, tolerance: Tolerance) -> Verdict {
     let commits = partition.window.commits();
     let complete = partition.window.complete();
     let (status, reason) = if commits.is_empty() {

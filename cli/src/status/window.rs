@@ -2,18 +2,18 @@
 
 /// One commit of a group for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Commit {
+pub struct Commit {
     /// The offset that was committed: the next one to read.
-    pub(crate) offset: i64,
+    pub offset: i64,
     /// When, in milliseconds since 1970.
-    pub(crate) timestamp_ms: i64,
+    pub timestamp_ms: i64,
     /// How many records the log held behind it then; none when that is not known.
-    pub(crate) lag: Option<u64>,
+    pub lag: Option<u64>,
 }
 
 /// The newest commits of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Window {
+pub struct Window {
     /// Oldest first; never more than `slots`.
     commits: Vec<Commit>,
     slots: usize,
@@ -23,7 +23,7 @@ pub(crate) struct Window {
 impl Window {
     /// An empty window of `slots` commits, none of which begins within `min_distance_ms` of the one before.
     #[must_use]
-    pub(crate) fn new(slots: usize, min_distance_ms: i64) -> Self {
+    pub fn new(slots: usize, min_distance_ms: i64) -> Self {
         assert!(slots > 0, "a window without slots shows nothing");
         Self { commits: Vec::new(), slots, min_distance_ms }
     }
@@ -32,7 +32,7 @@ impl Window {
     ///
     /// One that follows too closely replaces the newest and keeps its time, as in Burrow: otherwise a consumer that
     /// commits every record would fill the window within milliseconds.
-    pub(crate) fn push(&mut self, commit: Commit) {
+    pub fn push(&mut self, commit: Commit) {
         if let Some(newest) = self.commits.last_mut()
             && commit.timestamp_ms - newest.timestamp_ms < self.min_distance_ms
         {
@@ -48,32 +48,32 @@ impl Window {
 
     /// What is in it, oldest first.
     #[must_use]
-    pub(crate) fn commits(&self) -> &[Commit] {
+    pub fn commits(&self) -> &[Commit] {
         &self.commits
     }
 
     /// The same for whoever learns what the lag was at each commit's time.
-    pub(crate) fn commits_mut(&mut self) -> &mut [Commit] {
+    pub fn commits_mut(&mut self) -> &mut [Commit] {
         &mut self.commits
     }
 
     /// The share of its slots that hold a commit.
     #[must_use]
     #[expect(clippy::cast_precision_loss, reason = "a few slots")]
-    pub(crate) fn complete(&self) -> f32 {
+    pub fn complete(&self) -> f32 {
         if self.commits.len() == self.slots { 1.0 } else { self.commits.len() as f32 / self.slots as f32 }
     }
 }
 
 /// All that a verdict over a partition is made of.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Partition {
+pub struct Partition {
     /// Its last commits.
-    pub(crate) window: Window,
+    pub window: Window,
     /// Ends of the log now and one interval ago, two intervals ago …, in any order.
-    pub(crate) broker_offsets: Vec<i64>,
+    pub broker_offsets: Vec<i64>,
     /// Records between the last commit and the end of the log, now.
-    pub(crate) current_lag: u64,
+    pub current_lag: u64,
 }
 
 #[cfg(test)]

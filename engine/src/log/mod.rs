@@ -82,7 +82,9 @@ pub use recovery::{
     scan_data_dir, settle_moves,
 };
 pub use scan::{Damage, Stop};
-pub use set::{CompactionPace, CompactionTerms, FutureLog, LogSet, RelocateError, ShardDir, Shutdown, ShutdownError};
+pub use set::{
+    CompactionPace, CompactionTerms, DiskWork, FutureLog, LogSet, RelocateError, ShardDir, Shutdown, ShutdownError,
+};
 pub use shortage::Shortage;
 pub use tasks::{make_folder, read_through, read_whole, replace, unlink};
 pub use verify::{Advice, Finding, Verified, verify};

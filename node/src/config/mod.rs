@@ -5,6 +5,7 @@
 //! notices are returned, an error stops the start.
 
 pub(crate) mod cluster;
+pub mod console;
 pub mod environment;
 mod expected;
 mod folders;
@@ -189,6 +190,8 @@ pub struct Config {
     pub listen_backlog: Option<i32>,
     /// `core.endpoints`.
     pub core_endpoints: bool,
+    /// What operators see over HTTP.
+    pub console: console::Plan,
     /// `zookeeper.listener`.
     pub zookeeper: Option<crate::zookeeper::Plan>,
     /// `log.retention.check.interval.ms`.
@@ -279,9 +282,11 @@ impl Config {
             None => listeners::plan(&from)?,
         };
         let tls = if quic { tls::plan(&from, &listeners, &mut notices)? } else { Vec::new() };
-        let security = protection::plan(&from, cluster.as_ref(), &listeners, environment.jaas_file(), &mut notices)?;
+        let mut security =
+            protection::plan(&from, cluster.as_ref(), &listeners, environment.jaas_file(), &mut notices)?;
         listeners::warn(&from, &listeners, &security, &mut notices);
         Ok(Self {
+            console: console::plan(&from, &mut security)?,
             link_tls: tls::of_links(&from, cluster.as_ref(), &listeners, &mut notices)?,
             listeners,
             transports,
@@ -406,7 +411,7 @@ impl Gathered {
 
     /// Checks every setting. Those that nobody here knows stay: clients are shown that they were set.
     fn judge(&self, notices: &mut Vec<Notice>) -> Result<(), ConfigError> {
-        let plaintext = listeners::are_plaintext(self);
+        let plaintext = listeners::are_plaintext(self) && !console::has_tls(self);
         for (key, (value, place)) in &self.settings {
             let mut tell = |level, text: String| {
                 notices.push(Notice { level, place: place.clone(), key: key.clone(), text });

@@ -150,7 +150,9 @@ fn check_names(from: &Gathered, served: &[Listener]) -> Result<(), ConfigError> 
     let listed =
         ["controller.listener.names", "listener.security.protocol.map"].into_iter().filter_map(|key| from.value(key));
     let listed = listed.flat_map(|list| list.split(',')).filter_map(|item| item.split(':').next());
-    let names = Vec::from_iter(served.iter().map(|it| it.name.as_str()).chain(listed.map(str::trim)));
+    let names = Vec::from_iter(
+        served.iter().map(|it| it.name.as_str()).chain(listed.map(str::trim)).chain(super::console::NAMES),
+    );
     for key in from.settings.keys().filter(|key| super::is_of_protected_listeners(key)) {
         if let Some((name, _)) = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'))
             && !names.iter().any(|known| known.eq_ignore_ascii_case(name))

@@ -13,7 +13,9 @@ const SECRETS: &str = "/etc/kafka/secrets";
 /// Puts the values in. What cannot be found stops the start: in Kafka the text would stay, and become the password.
 pub(super) fn resolve(from: &mut Gathered) -> Result<(), ConfigError> {
     let is_meant = |value: &str| ["${file:", "${dir:", "${env:"].iter().any(|start| value.starts_with(start));
-    let is_needed = |key: &str| !listeners::are_plaintext(from) && from.value(key).is_some_and(is_meant);
+    let is_needed = |key: &str| {
+        (!listeners::are_plaintext(from) || super::console::has_tls(from)) && from.value(key).is_some_and(is_meant)
+    };
     let keys = Vec::from_iter(from.settings.keys().filter(|key| from.is_set(PROVIDERS) || is_needed(key)).cloned());
     for key in keys {
         let (mut rest, mut value) = (from.value(&key).unwrap_or_default(), String::new());

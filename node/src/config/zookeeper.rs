@@ -24,7 +24,7 @@ pub(super) fn plan(from: &Gathered, notices: &mut Vec<Notice>) -> Result<Option<
     Ok(Some(Plan { bind, chroot }))
 }
 
-fn host_and_port(address: &str) -> Option<(&str, u16)> {
+pub(super) fn host_and_port(address: &str) -> Option<(&str, u16)> {
     let (host, port) = address.rsplit_once(':')?;
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     Some((bare.or((!host.contains([':', ','])).then_some(host))?, port.parse().ok()?))

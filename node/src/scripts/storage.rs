@@ -176,7 +176,7 @@ mod tests {
         let words = line.split(' ').map(|word| if word == "FILE" { file.as_os_str() } else { word.as_ref() });
         let Line { args } = Line::parse_from(std::iter::once("kafka-storage".as_ref()).chain(words));
         let (mut out, mut err) = (Vec::new(), Vec::new());
-        run(&args, &mut Io { out: &mut out, err: &mut err, watched: false })?;
+        run(&args, &mut Io { out: &mut out, err: &mut err, watched: false, cluster: None })?;
         let text = |bytes| String::from_utf8(bytes).expect("text");
         Ok((text(out), text(err)))
     }

@@ -32,6 +32,7 @@ def pytest_addoption(parser):
     parser.addoption("--list-failed", metavar="FILE", help="where the tests that failed are written, one a line")
     parser.addoption("--kills", type=int, default=25, help="how often the crash test kills the broker")
     parser.addoption("--transactions", type=int, default=500, help="how many transactions each client makes")
+    parser.addoption("--topics", type=int, default=10_000, help="how many topics the console has to list")
     parser.addoption("--fire-seconds", type=int, default=8, help="how long groups are under fire")
     parser.addoption("--fire-seed", type=int, default=0, help="what happens to them and when; 0 draws one")
 
@@ -52,7 +53,7 @@ def pytest_terminal_summary(terminalreporter, exitstatus, config):
 
 #: Files whose tests take longest, which begin first: else everybody waits for them in the end.
 LONGEST = ["test_fire", "test_their_suites", "test_exactly_once", "test_cluster_kafka", "test_cluster", "test_regions",
-           "test_security", "test_rights", "test_offsets", "test_heartbeats",
+           "test_console", "test_security", "test_rights", "test_metrics", "test_offsets", "test_heartbeats",
            "test_connect", "test_streams", "test_cli_golden", "test_consumer_protocol"]
 
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs what the client suite, the rigs and the comparison with Kafka need, from the package registries: clients into .cache/ of
-# the checkout, and from Debian's packages the tools that are missing (Python, npm, Maven, a JDK, Go, kcat, XFS's tools). Does nothing
+# the checkout, and from Debian's packages the tools that are missing (Python, npm, Maven, a JDK, Go, kcat, Chromium, XFS's tools). Does nothing
 # where it is already there.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -15,7 +15,7 @@ sudo=; [ "$(id -u)" = 0 ] || sudo=sudo
 missing=()
 want() { PATH=$PATH:/usr/sbin:/sbin command -v "$1" >/dev/null || missing+=("$2"); }
 want kcat kcat; want python3 python3; want npm npm; want mvn maven; want javac default-jdk-headless; want mkfs.xfs xfsprogs
-want go golang-go
+want go golang-go; want chromium chromium
 python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)
 if [ ${#missing[@]} != 0 ]; then
   need apt-get "install by hand: ${missing[*]}"
@@ -65,20 +65,24 @@ with_pip() {
 with_others() {
   if ! current npm "$here/package.json"; then
     mkdir -p "$cache/npm" && cp "$here/package.json" "$cache/npm/"
-    npm install --prefix "$cache/npm" --no-audit --no-fund --silent
+    npm install --include=dev --prefix "$cache/npm" --no-audit --no-fund --silent
     stamp npm "$here/package.json"
   fi
-  if [ ! -x /usr/bin/Burrow ] && [ ! -x "$cache/legacy/burrow/usr/bin/Burrow" ]; then
-    # Debian's Burrow; unpacked and not installed, since the package would start a service.
-    need apt-get "fetches Burrow; unpack its package into $cache/legacy/burrow by hand"
-    need dpkg-deb "unpacks Burrow"
-    mkdir -p "$cache/legacy/burrow"
-    (cd "$cache/legacy" && { apt-get download -qq burrow >/dev/null 2>&1 || { $sudo apt-get update -qq && apt-get download -qq burrow >/dev/null; }; } && dpkg-deb -x burrow_*.deb burrow && rm burrow_*.deb)
-  fi
+  [ -x /usr/bin/Burrow ] || unpack burrow "$cache/legacy/burrow"
+  unpack prometheus "$cache/prometheus"
+}
+
+# One of Debian's packages, unpacked and not installed, since it would start a service.
+unpack() {
+  [ ! -d "$2/usr/bin" ] || return 0
+  need apt-get "fetches $1; unpack its package into $2 by hand"
+  need dpkg-deb "unpacks $1"
+  mkdir -p "$2"
+  (cd "$2" && { apt-get download -qq "$1" >/dev/null 2>&1 || { $sudo apt-get update -qq && apt-get download -qq "$1" >/dev/null; }; } && dpkg-deb -x "$1"_*.deb . && rm "$1"_*.deb)
 }
 
 # Each in a shell of its own, which ends at its first failure.
-export -f current stamp need environment with_maven with_pip with_others
+export -f current stamp need unpack environment with_maven with_pip with_others
 export here cache sudo
 pids=()
 for part in with_maven with_pip with_others; do

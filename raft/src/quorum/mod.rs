@@ -150,6 +150,16 @@ impl Quorum {
         self.log.membership().kraft_version
     }
 
+    /// The end of what is known to be committed.
+    pub fn high_watermark(&self) -> i64 {
+        self.high_watermark
+    }
+
+    /// The node that has this one's vote in the present epoch.
+    pub fn voted_for(&self) -> Option<i32> {
+        self.state.voted.map(|key| key.id)
+    }
+
     /// The log's end, with all that is on its way to the disk.
     pub fn log_end(&self) -> OffsetAndEpoch {
         self.log.end()

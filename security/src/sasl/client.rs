@@ -39,6 +39,13 @@ enum Proof {
 }
 
 impl Credentials {
+    /// Of a user who has typed both, for PLAIN or SCRAM.
+    pub fn of_user(mechanism: Mechanism, name: &str, password: &str) -> Result<Credentials, SettingError> {
+        let options =
+            [("username", name), ("password", password)].map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        Credentials::new(Keys::new(&options), mechanism, &options, jaas::KEY)
+    }
+
     /// By a client's `sasl.mechanism` and `sasl.jaas.config`, or librdkafka's `sasl.username` and `sasl.password`.
     pub fn of_client(keys: Keys<'_>) -> Result<Credentials, SettingError> {
         let mechanism = keys.get("sasl.mechanism").or(keys.get("sasl.mechanisms")).and_then(Mechanism::named);

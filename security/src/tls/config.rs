@@ -37,7 +37,8 @@ impl<T> Renewable<T> {
         Renewable(Arc::new(RwLock::new(Arc::new(value))))
     }
 
-    pub(crate) fn current(&self) -> Arc<T> {
+    /// What it is now.
+    pub fn current(&self) -> Arc<T> {
         Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 

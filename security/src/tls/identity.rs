@@ -120,6 +120,11 @@ impl Trusted {
         Arc::new(store)
     }
 
+    /// These, if any, and the certificates of `own`: what a node believes when it calls itself.
+    pub fn with_own(others: Option<&Trusted>, own: &Identity) -> Trusted {
+        Trusted(others.iter().flat_map(|it| it.0.iter().cloned()).chain(own.clone().into_parts().0).collect())
+    }
+
     /// That of the first.
     pub fn first_subject(&self) -> Option<String> {
         super::subject(self.0.first()?)

@@ -437,6 +437,7 @@ fn settings(setup: &Setup, incarnation: u64) -> ShardSettings {
     let paths: Vec<PathBuf> = folders.iter().map(PathBuf::from).collect();
     let broker = BrokerSettings { incarnation, log_dirs, ..setup.broker.clone() };
     ShardSettings {
+        pushes: None,
         shards: setup.shards,
         cores: None,
         driver: node::driver::Kind::Posix,

@@ -114,6 +114,10 @@ impl<S: Store> Broker<S> {
         (leader.leader_id == Some(self.settings.node_id)).then_some(leader.epoch)
     }
 
+    pub(super) fn quorum(&self) -> Option<&raft::Quorum> {
+        Some(&self.cluster.seat.as_ref()?.replica.quorum)
+    }
+
     /// Whether connections may be closed for a stop: see [`ClusterInput::Leave`].
     pub fn may_stop(&self) -> bool {
         self.settings.cluster.is_none() || self.cluster.has_left

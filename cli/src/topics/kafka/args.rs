@@ -233,7 +233,7 @@ mod tests {
         let args = args(line);
         let (mut out, mut err) = (Vec::new(), Vec::new());
         let action = args.action()?;
-        args.check(action, &mut Io { out: &mut out, err: &mut err, watched: false })?;
+        args.check(action, &mut Io { out: &mut out, err: &mut err, watched: false, cluster: None })?;
         Ok(action)
     }
 

@@ -57,6 +57,25 @@ pub struct ShardDir {
     pub incarnation: u64,
 }
 
+/// What a set has had its disks do, ever; and what waits for them now.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DiskWork {
+    /// Writes to segments.
+    pub writes: u64,
+    /// Their bytes.
+    pub written_bytes: u64,
+    /// Flushes of segments that were not part of a write.
+    pub flushes: u64,
+    /// Blocks written to journals, each with its flush.
+    pub journal_blocks: u64,
+    /// Their bytes.
+    pub journal_bytes: u64,
+    /// Any of these that failed.
+    pub failures: u64,
+    /// Appended and not yet written, in bytes.
+    pub unwritten_bytes: u64,
+}
+
 /// See the module.
 pub struct LogSet {
     io: Io,
@@ -92,6 +111,7 @@ pub struct LogSet {
     copied: u64,
     /// Bytes of begun blocks that were copied, for the next chunk or for a write of whole blocks, ever.
     edges: u64,
+    work: DiskWork,
     serial: u64,
     now: Mono,
     wall: Wall,
@@ -202,6 +222,7 @@ impl LogSet {
             written: Rc::default(),
             copied: 0,
             edges: 0,
+            work: DiskWork::default(),
             serial: 0,
             now,
             wall,
@@ -316,6 +337,11 @@ impl LogSet {
         log.epochs.end_offset_for(epoch, log.end)
     }
 
+    /// Counts of all its logs.
+    pub fn disk_work(&self) -> DiskWork {
+        DiskWork { written_bytes: self.written.get(), unwritten_bytes: self.unwritten, ..self.work }
+    }
+
     /// Bytes of tail memory of all logs.
     pub fn held_bytes(&self) -> usize {
         self.held
@@ -395,6 +421,16 @@ impl LogSet {
     /// Takes a completion of `Owner::Log`.
     pub fn handle(&mut self, done: Done) {
         let what = self.ops.end(done.token);
+        match (&what, &done.result) {
+            (LogOp::Reserve { .. }, _) => {}
+            (_, Err(_)) => self.work.failures += 1,
+            (LogOp::Write { .. }, _) => self.work.writes += 1,
+            (LogOp::Sync { .. }, _) => self.work.flushes += 1,
+            (LogOp::Journal { .. }, Ok(bytes)) => {
+                self.work.journal_blocks += 1;
+                self.work.journal_bytes += u64::from(*bytes);
+            }
+        }
         let id = match what {
             LogOp::Write { id, base, range } => {
                 self.write_done(id, base, &range, done.result);

@@ -1,0 +1,105 @@
+//! What GetTelemetrySubscriptions (71) and PushTelemetry (72) share: which metrics are wanted of a client (KIP-714).
+//!
+//! Deviations: both keys are served only while there is a subscription, so that clients of other brokers notice nothing. What is known of a
+//! client's pushes belongs to its connection, not to its instance id.
+
+use crate::request::Request;
+use crate::{Broker, Store};
+use protocol::Uuid;
+use regex::{Regex, RegexBuilder};
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+/// Between two pushes where no subscription says less, in milliseconds.
+const INTERVAL_MS: i32 = 300_000;
+/// Compiled patterns that a shard keeps.
+const PATTERNS_MAX: usize = 256;
+
+/// By their text; `None` for one that is too large.
+pub(crate) type Patterns = BTreeMap<String, Option<Regex>>;
+
+/// One connection's.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Pushes {
+    /// When it has last asked or pushed, in monotonic milliseconds.
+    pub(super) last_ms: u64,
+    pub(super) has_pushed: bool,
+    /// Its last push was refused, so it may ask at once.
+    pub(super) may_ask: bool,
+    pub(super) has_ended: bool,
+}
+
+/// What all subscriptions that mean a client come to.
+pub(super) struct Wanted {
+    /// Beginnings of names.
+    pub(super) metrics: BTreeSet<String>,
+    pub(super) interval_ms: i32,
+    /// Changes with the others.
+    pub(super) id: i32,
+}
+
+/// Metrics of a client, for the node's exporter.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pushed {
+    /// Whose.
+    pub instance: Uuid,
+    /// Its `client.id`.
+    pub client_id: String,
+    /// When the next are due, in milliseconds.
+    pub interval_ms: i32,
+    /// OTLP's `MetricsData`, not compressed.
+    pub metrics: Vec<u8>,
+}
+
+impl<S: Store> Broker<S> {
+    pub(crate) fn takes_telemetry(&self) -> bool {
+        self.image.client_metrics_names().next().is_some()
+            && self.settings.statics.get("metrics.listener").is_none_or(|it| !it.trim().is_empty())
+    }
+
+    pub(super) fn telemetry_bytes_max(&self) -> i32 {
+        const KEY: &str = "telemetry.max.bytes";
+        self.settings
+            .statics
+            .get(KEY)
+            .and_then(|it| it.trim().parse().ok())
+            .unwrap_or_else(|| crate::config::broker::default(KEY))
+    }
+
+    pub(super) fn wanted_of(&mut self, request: &Request<S::Chunk>, instance: Uuid) -> Wanted {
+        let software = self.connections.by_id.get(&request.origin.conn).and_then(|conn| conn.software.as_deref());
+        let fact = |selector: &str| match selector {
+            "client_id" => request.header.client_id.as_deref().unwrap_or_default().to_owned(),
+            "client_instance_id" => instance.to_string(),
+            "client_software_name" => software.map_or("unknown", |it| &it.0).to_owned(),
+            "client_software_version" => software.map_or("unknown", |it| &it.1).to_owned(),
+            "client_source_address" => crate::access::java_address(request.client.peer.ip()),
+            _ => request.client.peer.port().to_string(),
+        };
+        if self.patterns.len() > PATTERNS_MAX {
+            self.patterns.clear();
+        }
+        let (mut metrics, mut interval_ms) = (BTreeSet::new(), None::<i32>);
+        for values in self.image.client_metrics_names().filter_map(|name| self.image.client_metrics(name)) {
+            let list = |key: &str| {
+                values.get(key).map_or("", String::as_str).split(',').map(str::trim).filter(|it| !it.is_empty())
+            };
+            let is_meant = list("match").filter_map(|pair| pair.split_once('=')).all(|(selector, pattern)| {
+                let whole = || RegexBuilder::new(&format!("^(?:{})$", pattern.trim())).size_limit(1 << 20).build().ok();
+                let pattern = self.patterns.entry(pattern.to_owned()).or_insert_with(whole);
+                pattern.as_ref().is_some_and(|it| it.is_match(&fact(selector.trim())))
+            });
+            if is_meant {
+                metrics.extend(list("metrics").map(str::to_owned));
+                let own = values.get("interval.ms").and_then(|it| it.trim().parse().ok()).unwrap_or(INTERVAL_MS);
+                interval_ms = Some(interval_ms.map_or(own, |least| least.min(own)));
+            }
+        }
+        if metrics.contains("*") {
+            metrics.retain(|it| it == "*");
+        }
+        let (interval_ms, mut hasher) = (interval_ms.unwrap_or(INTERVAL_MS), DefaultHasher::new());
+        (&metrics, interval_ms, instance).hash(&mut hasher);
+        Wanted { metrics, interval_ms, id: hasher.finish() as i32 }
+    }
+}

@@ -1,0 +1,59 @@
+//! The way of a node's own console into a broker that is alone, whatever its listeners demand: a port on loopback that takes only the
+//! connections which this process has announced.
+
+use super::client::Identity;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+/// Who watches lag, and may do everything. No login comes to it, for those begin with `User:`.
+pub(crate) const WATCHER: &str = "Ringlog:watcher";
+
+/// Connections that were announced and have not come, as when the node had too many.
+const EXPECTED_MAX: usize = 128;
+
+/// As whom a connection comes in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Guest {
+    /// The node itself.
+    Watcher,
+    /// A person at a console without logins.
+    Anonymous,
+}
+
+/// Anything that is kept for its sake.
+pub trait Held: Send + std::fmt::Debug {}
+
+impl<T: Send + std::fmt::Debug> Held for T {}
+
+/// With a handle of its socket, which keeps the port from strangers until it has come.
+type Expected = (Guest, Box<dyn Held>);
+
+/// Shared by all shards and the console.
+#[derive(Debug, Default)]
+pub struct Door {
+    /// Set before a shard listens there.
+    pub address: OnceLock<SocketAddr>,
+    expected: Mutex<BTreeMap<SocketAddr, Expected>>,
+}
+
+impl Door {
+    /// The connection from `peer`, to which `socket` is bound, is this guest's.
+    pub fn expect(&self, peer: SocketAddr, guest: Guest, socket: Box<dyn Held>) {
+        let mut expected = self.expected.lock().unwrap_or_else(PoisonError::into_inner);
+        if expected.len() >= EXPECTED_MAX {
+            expected.pop_first();
+        }
+        expected.insert(peer, (guest, socket));
+    }
+
+    pub(crate) fn is_at(&self, local: SocketAddr) -> bool {
+        self.address.get() == Some(&local)
+    }
+
+    /// `None` for a stranger.
+    pub(crate) fn admit(&self, peer: SocketAddr) -> Option<Option<Arc<Identity>>> {
+        let (guest, _) = self.expected.lock().unwrap_or_else(PoisonError::into_inner).remove(&peer)?;
+        Some((guest == Guest::Watcher).then(|| Arc::new(Identity { principal: WATCHER.to_owned(), by_token: false })))
+    }
+}

@@ -1,0 +1,130 @@
+//! What a shard counts for operators. Plain numbers, written by one thread, which decide nothing.
+
+use crate::PartitionKey;
+use protocol::{ApiKey, Uuid};
+use std::collections::BTreeMap;
+
+/// The upper ends of a histogram's buckets, in microseconds. A last bucket has the rest.
+pub const BOUNDS_US: [u64; 14] =
+    [100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 1_000_000, 5_000_000, 30_000_000];
+
+/// From the turn in which a request was taken to that of its answer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Latency {
+    /// By bucket; each has its own requests alone.
+    pub counts: [u64; BOUNDS_US.len() + 1],
+    /// Of all.
+    pub sum_us: u64,
+}
+
+/// Of one topic, by the answers that have left this shard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TopicCounts {
+    /// Produce requests that named it.
+    pub produces: u64,
+    /// Those of which a partition failed.
+    pub failed_produces: u64,
+    /// The same two of consumers' fetches.
+    pub fetches: u64,
+    /// See `fetches`.
+    pub failed_fetches: u64,
+    /// Of records, to consumers.
+    pub fetched_bytes: u64,
+    /// The same to followers.
+    pub replicated_bytes: u64,
+}
+
+/// What producers have appended to a partition while this shard has had it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Appended {
+    /// Records.
+    pub records: u64,
+    /// As stored.
+    pub bytes: u64,
+}
+
+/// Counts of one shard, since its start.
+#[derive(Clone, Debug, Default)]
+pub struct Counters {
+    /// By the number of the key.
+    pub latencies: Vec<Latency>,
+    /// Of topics that exist.
+    pub topics: BTreeMap<Uuid, TopicCounts>,
+    /// To all partitions, those that are gone too.
+    pub appended: Appended,
+    /// Logins that were proven.
+    pub logins: u64,
+    /// Those that were refused.
+    pub failed_logins: u64,
+    /// What access rules have denied.
+    pub denials: u64,
+    /// Delays of quotas, in milliseconds.
+    pub throttled_ms: u64,
+    /// Leaders that this node's controller has made of replicas out of sync.
+    pub unclean_elections: u64,
+}
+
+/// One replica.
+#[derive(Clone, Copy, Debug)]
+pub struct ReplicaReading {
+    /// Which.
+    pub key: PartitionKey,
+    /// On its disk.
+    pub size_bytes: u64,
+    /// Its first offset.
+    pub start: i64,
+    /// The offset behind its last.
+    pub end: i64,
+    /// See there.
+    pub appended: Appended,
+    /// It is damaged, or takes no records.
+    pub is_ailing: bool,
+}
+
+/// This node's part in the quorum.
+#[derive(Clone, Copy, Debug)]
+#[expect(missing_docs, reason = "the words are Raft's")]
+pub struct QuorumReading {
+    pub state: raft::State,
+    pub leader: Option<i32>,
+    pub vote: Option<i32>,
+    pub epoch: i32,
+    pub log_end: i64,
+    pub high_watermark: i64,
+}
+
+impl Latency {
+    /// Adds another shard's.
+    pub fn add(&mut self, other: &Latency) {
+        self.counts.iter_mut().zip(other.counts).for_each(|(own, other)| *own += other);
+        self.sum_us += other.sum_us;
+    }
+}
+
+impl Counters {
+    pub(crate) fn answered(&mut self, key: ApiKey, took_us: u64) {
+        if self.latencies.len() <= key as usize {
+            self.latencies.resize(key as usize + 1, Latency::default());
+        }
+        let latency = &mut self.latencies[key as usize];
+        latency.counts[BOUNDS_US.iter().take_while(|bound| **bound < took_us).count()] += 1;
+        latency.sum_us += took_us;
+    }
+
+    /// Those of a topic; none for a name or an id that a client has made up.
+    pub(crate) fn of(
+        &mut self,
+        image: &crate::metadata::MetadataImage,
+        id: Uuid,
+        name: &str,
+    ) -> Option<&mut TopicCounts> {
+        let id = if id == Uuid::ZERO { image.topic(name)?.id } else { id };
+        if !self.topics.contains_key(&id) {
+            image.topic_by_id(id)?;
+            if self.topics.len() > 2 * image.topic_count() {
+                self.topics.retain(|id, _| image.topic_by_id(*id).is_some());
+            }
+        }
+        Some(self.topics.entry(id).or_default())
+    }
+}

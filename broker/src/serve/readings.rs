@@ -1,0 +1,50 @@
+//! What a shard tells of itself when an operator asks, and the counting that is no other file's business.
+
+use super::effects::Effect;
+use crate::counters::{Counters, QuorumReading, ReplicaReading};
+use crate::{Broker, PartitionKey, Store};
+
+impl<S: Store> Broker<S> {
+    /// Sets the clock by which requests are timed, once a turn.
+    pub fn time_requests(&mut self, mono_us: u64) {
+        self.clock_us = mono_us;
+    }
+
+    /// Times the request that an effect answers.
+    pub(super) fn count(&mut self, effect: &Effect<S::Chunk>) {
+        let (Effect::Reply { conn, seq, .. } | Effect::NoReply { conn, seq }) = effect else { return };
+        let Some(asked) = self.connections.by_id.get_mut(conn).map(|known| &mut known.asked) else { return };
+        if let Some((_, key, since_us)) = asked.iter().position(|it| it.0 == *seq).and_then(|at| asked.remove(at)) {
+            self.counters.answered(key, self.clock_us.saturating_sub(since_us));
+        }
+    }
+
+    /// A copy of all counts.
+    pub fn counters(&self) -> Counters {
+        Counters {
+            appended: self.partitions.appended_ever,
+            denials: self.audit.denials(),
+            unclean_elections: self.controller_host.controller.as_ref().map_or(0, |it| it.unclean_elections()),
+            ..self.counters.clone()
+        }
+    }
+
+    /// At most `count` replicas of this shard, from the one behind `after` on: many of them are read in several turns.
+    pub fn replicas(&self, after: Option<PartitionKey>, count: usize) -> Vec<ReplicaReading> {
+        self.partitions.readings(after, count)
+    }
+
+    /// On shard 0 of a cluster's node.
+    pub fn quorum_reading(&self) -> Option<QuorumReading> {
+        let quorum = self.quorum()?;
+        Some(QuorumReading {
+            state: quorum.state(),
+            // A node remembers its epoch's leader also while it looks for another.
+            leader: quorum.leader().leader_id.filter(|_| quorum.has_caught_up()),
+            vote: quorum.voted_for(),
+            epoch: quorum.leader().epoch,
+            log_end: quorum.log_end().offset,
+            high_watermark: quorum.high_watermark(),
+        })
+    }
+}

@@ -1,0 +1,43 @@
+// Settings of a topic or a broker, with what they would be by default.
+import { get, poll, post, session } from "./api.js";
+import { ask, field, h, searchable, table } from "./parts.js";
+
+/** @typedef {{source: string, value: string | null}} Valued */
+/** @typedef {Valued & {name: string, sensitive: boolean, read_only: boolean, synonyms: Valued[]}} Setting */
+
+const DEFAULT = "DEFAULT_CONFIG";
+
+/** @param {AbortSignal} signal @param {"topic" | "broker"} kind @param {string} name */
+export function configs(signal, kind, name) {
+  /** @type {Setting[]} */
+  let all = [];
+  const differing = h("input", { type: "checkbox", change: () => show() });
+  const text = (/** @type {Setting} */ it, /** @type {Valued | undefined} */ of) => (it.sensitive ? "(secret)" : of?.value ?? "–");
+  const differs = (/** @type {Setting} */ it) => it.source !== DEFAULT;
+  async function edit(/** @type {Setting} */ it) {
+    const value = h("input", { value: it.value ?? "", type: it.sensitive && "password" });
+    const back = h("input", { type: "checkbox", change: () => { value.disabled = back.checked; } });
+    const save = () => post("configure", { kind, name, setting: it.name, value: back.checked ? null : value.value });
+    if (await ask(it.name, "Save", [field("Value", value), field("Back to the default", back)], save)) await load();
+  }
+  const list = searchable("settings", (/** @type {Setting} */ it) => it.name, (rows) => table("Settings", [
+    ["Name", (it) => h(differs(it) ? "b" : "span", {}, it.name)], ["Value", (it) => h("code", {}, text(it, it))],
+    ["Default", (it) => differs(it) && h("code", {}, text(it, it.synonyms.find((other) => other.source === DEFAULT)))],
+    ["Set by", (it) => it.source.replace("_CONFIG", "").replaceAll("_", " ").toLowerCase()],
+    ["Change", (it) => (it.read_only ? h("span", { class: "faint" }, "by a restart") : h("button", { type: "button", "aria-label": `Edit ${it.name}`, click: () => edit(it) }, "Edit"))],
+  ], rows));
+  const show = () => list.set([...all.filter(differs), ...all.filter((it) => !differing.checked && !differs(it))]);
+  async function load() {
+    all = (await get("configs", { kind, name }, signal)).configs;
+    show();
+  }
+  const bar = h("div", { class: "bar" }, list.box, field("Only what is not the default", differing));
+  poll(signal, bar, 30, load);
+  return [bar, list.body];
+}
+
+/** @param {AbortSignal} signal @param {URLSearchParams} parameters */
+export function brokerConfigs(signal, parameters) {
+  const id = parameters.get("name") ?? String(session.node);
+  return [h("p", { class: "faint" }, `Of broker ${id}. A topic's settings are on its own page.`), configs(signal, "broker", id)];
+}

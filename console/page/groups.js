@@ -1,0 +1,74 @@
+// Consumer groups: how they keep up, and setting where one goes on.
+import { get, poll, post } from "./api.js";
+import { chart } from "./chart.js";
+import { ask, badge, duration, field, fill, form, h, link, moment, number, refresh, searchable, select, table } from "./parts.js";
+
+export function groups(/** @type {AbortSignal} */ signal) {
+  const list = searchable("groups", (/** @type {any} */ it) => `${it.group} ${it.verdict?.status}`, (rows) => table("Groups", [
+    ["Group", (it) => link("group", it.group)], ["Verdict", (it) => badge(it.verdict?.status)], ["State", (it) => it.state],
+    ["#Members", (it) => number(it.verdict?.members)], ["#Lag", (it) => number(it.verdict?.lag)], ["#Behind", (it) => duration(it.verdict?.lag_ms)],
+    ["Why", (it) => it.verdict?.reason],
+  ], rows, "There is no group yet. One appears when a consumer joins or commits."));
+  const bar = h("div", { class: "bar" }, list.box);
+  poll(signal, bar, 3, async () => list.set((await get("groups", {}, signal)).groups));
+  return [bar, list.body];
+}
+
+/** @param {AbortSignal} signal @param {URLSearchParams} parameters */
+export function group(signal, parameters) {
+  const [name, region, topic] = [parameters.get("name") ?? "", h("div"), select({ "": "All that it has committed" })];
+  poll(signal, region, 2, async () => {
+    /** @type {{state: string, type: string, coordinator: number, verdict: any, lags: [number, number][], offsets: any[], members: any[]}} */
+    const it = await get("group", { name }, signal);
+    const place = (/** @type {any} */ row) => `${row.partition} ${row.topic}`;
+    const judged = new Map(/** @type {any[]} */ (it.verdict?.partitions ?? []).map((row) => [place(row), row]));
+    const offered = new Set([...topic.options].map((option) => option.value));
+    topic.append(...[...new Set(it.offsets.map((row) => row.topic))].filter((own) => !offered.has(own)).map((value) => h("option", { value }, value)));
+    refresh(region,
+      h("p", {}, it.verdict && [badge(it.verdict.status), ` ${it.verdict.reason}. `], `${it.state}; ${it.type.toLowerCase()} protocol; coordinator ${it.coordinator}.`),
+      chart("Lag in records", it.lags, number), h("h2", {}, "Offsets"), table("Offsets", [
+        ["Topic", (row) => link("topic", row.topic)], ["#Partition", (row) => row.partition], ["#Committed", (row) => number(row.offset)],
+        ["#End", (row) => number(row.end)], ["#Lag", (row) => number(row.lag)], ["Verdict", (row) => badge(judged.get(place(row))?.status)],
+        ["Why", (row) => judged.get(place(row))?.reason],
+      ], it.offsets), h("h2", {}, "Members"), table("Members", [
+        ["Client", (row) => row.client], ["Host", (row) => row.host], ["#Partitions", (row) => row.assigned.length], ["Member id", (row) => row.member],
+      ], it.members));
+  });
+  const remove = async () => {
+    if (await ask(`Delete ${name}`, "Delete", [h("p", {}, "Its committed offsets go. It must have no members.")], () => post("delete-group", { name }))) location.hash = "#/groups";
+  };
+  return [region, reset(name, topic), h("p", {}, h("button", { type: "button", click: remove }, "Delete the group"))];
+}
+
+/** @param {string} name @param {HTMLSelectElement} topic */
+function reset(name, topic) {
+  const where = select({ earliest: "The oldest record", latest: "The end", time: "A time", offset: "An offset", shift: "Records forward or back" }, { change: () => choose() });
+  const amount = h("input", { type: "number", value: 0 });
+  const time = h("input", { type: "datetime-local", step: 1, value: moment(Date.now() - 3_600_000).slice(0, 19).replace(" ", "T") });
+  const [ofAmount, ofTime, plan] = [field("Number", amount), field("Time", time), h("div")];
+  const choose = () => { [ofAmount.hidden, ofTime.hidden] = [!["offset", "shift"].includes(where.value), where.value !== "time"]; };
+  function target() {
+    if (where.value === "time") return `@${new Date(time.value).toISOString()}`;
+    if (where.value === "offset" && Number(amount.value) < 0) throw new Error("An offset is 0 or more.");
+    return where.value === "offset" ? amount.value : where.value === "shift" ? `${Number(amount.value) < 0 ? "" : "+"}${amount.value}` : where.value;
+  }
+  const effect = (/** @type {number} */ step) => (step < 0 ? `${number(-step)} are read again` : step > 0 ? `${number(step)} are skipped` : "none");
+  const shown = (/** @type {string} */ title, /** @type {any[]} */ rows) => table(title, [
+    ["Topic", (it) => it.topic], ["#Partition", (it) => it.partition], ["#Before", (it) => number(it.before)], ["#After", (it) => number(it.offset)],
+    ["Effect", (it) => (it.before == null ? "it begins there" : effect(it.offset - it.before))],
+  ], rows);
+  async function preview() {
+    fill(plan);
+    const wish = { name, to: target(), topic: topic.value };
+    const apply = async () => {
+      const done = await post("reset", { ...wish, execute: true });
+      fill(plan, h("p", { class: "good", role: "status" }, "The offsets are set."), shown("What was done", done.offsets));
+    };
+    fill(plan, shown("What would happen", (await post("reset", wish)).offsets), form("Set these offsets", [], apply));
+  }
+  choose();
+  const steps = form("Show what would happen", [field("Of topic", topic), field("Go on at", where), ofAmount, ofTime], preview);
+  // A plan is that of the form as it was.
+  steps.addEventListener("input", () => fill(plan));
+  return [h("h2", {}, "Reset offsets"), h("p", { class: "faint" }, "Stop the group's consumers first. Nothing changes until you confirm what is shown."), steps, plan];
+}

@@ -1,0 +1,116 @@
+// Reading a topic's records, and writing one.
+import { call, parse, post } from "./api.js";
+import { bytes, field, fill, form, h, moment, number, problem, select, table } from "./parts.js";
+
+/** @typedef {{text?: string, base64?: string, bytes: number, cut: boolean} | null} Bytes */
+/** @typedef {{partition: number, offset: number, timestamp: number, key: Bytes, value: Bytes, headers: [string, Bytes][]}} Message */
+
+/** Text as it is, other bytes in hexadecimal. */
+function plain(/** @type {Bytes} */ it) {
+  if (!it) return "(null)";
+  const shown = it.text ?? `hex ${[...atob(it.base64 ?? "")].map((byte) => byte.charCodeAt(0).toString(16).padStart(2, "0")).join(" ")}`;
+  return it.cut ? `${shown} … (${bytes(it.bytes)} in all)` : shown || "(empty)";
+}
+
+/** JSON with a line for each field. Its tokens stay as they were written, so no number loses a digit. */
+function indented(/** @type {string} */ text) {
+  try {
+    JSON.parse(text);
+  } catch {
+    return text;
+  }
+  let depth = 0;
+  const line = (/** @type {number} */ step) => `\n${"  ".repeat(Math.min(40, (depth += step)))}`;
+  return text.replace(/"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g, (token) => {
+    if (token === "{" || token === "[") return token + line(1);
+    if (token === "}" || token === "]") return line(-1) + token;
+    return token === "," ? token + line(0) : token === ":" ? ": " : token.trim();
+  });
+}
+
+function opened(/** @type {Message} */ it) {
+  const whole = h("div");
+  const toggle = () => fill(whole, h("pre", {}, indented(plain(it.value))), (it.key?.bytes ?? 0) > 40 && h("pre", {}, `key: ${plain(it.key)}`),
+    it.headers.map(([name, value]) => h("pre", { class: "faint" }, `${name}: ${plain(value)}`)));
+  return h("details", { toggle }, h("summary", {}, h("code", {}, plain(it.value).slice(0, 200))), whole);
+}
+
+/** The lines of an answer, as many at a time as have come. */
+async function* lines(/** @type {Response} */ answer) {
+  const reader = answer.body?.pipeThrough(new TextDecoderStream()).getReader();
+  for (let rest = "", piece; (piece = await reader?.read()) && !piece.done; ) {
+    const all = (rest + piece.value).split("\n");
+    rest = all.pop() ?? "";
+    yield all.map(parse);
+  }
+}
+
+/** @param {AbortSignal} signal @param {string} topic */
+export function messages(signal, topic) {
+  const from = select({ newest: "Newest", oldest: "Oldest", offset: "An offset", time: "A time", live: "Live" }, { change: () => choose() });
+  const [offset, partition] = ["0", "all"].map((placeholder) => h("input", { type: "number", min: 0, placeholder }));
+  const time = h("input", { type: "datetime-local", step: 1, value: moment(Date.now() - 3_600_000).slice(0, 19).replace(" ", "T") });
+  const [ofOffset, ofTime] = [field("Offset", offset), field("Time", time)];
+  const limit = select({ 50: "50", 200: "200", 500: "500" });
+  const [key, value, header, path] = ["", "", "name=value", "$.user.id=7"].map((placeholder) => h("input", { placeholder }));
+  const [said, list, bar, scanned] = [h("span", { role: "status" }), h("div"), h("progress", { "aria-label": "Scanned" }), h("span", { class: "faint" })];
+  let running = new AbortController();
+  const stop = h("button", { type: "button", click: () => running.abort() }, "Stop");
+  const choose = () => { [ofOffset.hidden, ofTime.hidden] = [from.value !== "offset", from.value !== "time"]; };
+
+  async function search() {
+    running.abort();
+    const own = (running = new AbortController());
+    const [isLive, sign, most] = [from.value === "live", ["newest", "live"].includes(from.value) ? -1 : 1, Number(limit.value)];
+    const at = from.value === "time" ? new Date(time.value).getTime() : offset.value || 0;
+    const parameters = { topic, from: from.value, at, limit: most, partition: partition.value, key: key.value, value: value.value, header: header.value, path: path.value };
+    /** @type {(Message & {shown: HTMLElement})[]} */
+    let found = [];
+    const draw = (/** @type {string} */ empty) => fill(list, table("Messages", [
+      ["#Time", (it) => moment(it.timestamp)], ["#Partition", (it) => it.partition], ["#Offset", (it) => it.offset],
+      ["Key", (it) => h("code", {}, plain(it.key).slice(0, 40))], ["Value", (it) => it.shown],
+    ], found, empty));
+    [stop.hidden, bar.hidden] = [false, isLive];
+    fill(said, isLive ? "Waiting for new records. " : "Searching. ");
+    draw("");
+    /** @type {any} */
+    let end = problem("The broker has stopped answering. ");
+    try {
+      for await (const news of lines(await call("messages", parameters, { signal: AbortSignal.any([signal, own.signal]) }))) {
+        const records = news.filter((it) => it.record).map((it) => ({ ...it.record, shown: opened(it.record) }));
+        const order = (/** @type {Message} */ a, /** @type {Message} */ b) => sign * (a.timestamp - b.timestamp) || a.partition - b.partition || sign * (a.offset - b.offset);
+        found = (isLive ? [...records.reverse(), ...found] : [...found, ...records].sort(order)).slice(0, most);
+        if (records.length) draw("");
+        for (const { progress, error, end: isOver } of news) {
+          if (progress) [bar.max, bar.value] = [progress.total || 1, progress.scanned];
+          if (progress) fill(scanned, `${number(progress.scanned)}${isLive ? "" : ` of ${number(progress.total)}`} looked at, ${bytes(progress.bytes)}`);
+          if (error || isOver) end = error ? problem(`${error} `) : `${found.length} shown. `;
+        }
+      }
+    } catch (error) {
+      end = own.signal.aborted ? `Stopped; ${found.length} shown. ` : problem(error);
+    }
+    if (own !== running) return;
+    stop.hidden = bar.hidden = true;
+    fill(said, end);
+    if (!found.length) draw(typeof end === "string" ? "No record was found." : "");
+  }
+
+  choose();
+  search();
+  const fields = [field("From", from), ofOffset, ofTime, field("Partition", partition), field("At most", limit), field("Key contains", key), field("Value contains", value), field("Header", header), field("JSON path", path)];
+  return [form("Search", fields, async () => void search()), h("p", {}, bar, said, scanned, " ", stop), list];
+}
+
+export function produce(/** @type {string} */ topic) {
+  const [key, partition] = [h("input", { placeholder: "none" }), h("input", { type: "number", min: 0, placeholder: "by the key" })];
+  const [value, headers] = [h("textarea", { rows: 8 }), h("textarea", { rows: 2, placeholder: "name=value, a line each" })];
+  const isNull = h("input", { type: "checkbox", change: () => { value.disabled = isNull.checked; } });
+  async function send() {
+    const pairs = headers.value.split("\n").filter(Boolean).map((line) => [line.split("=")[0], line.split("=").slice(1).join("=")]);
+    const record = { topic, key: key.value || null, value: isNull.checked ? null : value.value, headers: pairs, partition: partition.value ? Number(partition.value) : null };
+    const written = await post("produce", record);
+    return `Written to partition ${written.partition} at offset ${written.offset}.`;
+  }
+  return [form("Send", [field("Key", key), field("Value", value), field("A tombstone", isNull), field("Headers", headers), field("Partition", partition)], send, "tall")];
+}

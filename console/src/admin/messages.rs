@@ -1,0 +1,321 @@
+//! Looking for records. The scan is here, beside the broker; the page gets what matches and how far it is, a line of JSON each, and ends it by
+//! hanging up. One fetch is under way at a time, so a scan takes turns with clients. Records of aborted transactions are left out.
+
+use super::Person;
+use crate::http::{Request, Response};
+use cli::client::{At, Client, Cluster, FetchFrom, FetchLimits, Isolation, Topics};
+use cli::console::Consumed;
+use cli::exit::Exit;
+use cli::failure::Failure;
+use memchr::memmem::Finder;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io::Write;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+/// Of all people at a time.
+const SCANS_MAX: usize = 8;
+const RECORDS_MAX: usize = 500;
+/// Of a key, a value or all headers, so much is shown.
+const SHOWN_BYTES: usize = 32 << 10;
+const PROGRESS: Duration = Duration::from_millis(200);
+
+static SCANS: AtomicUsize = AtomicUsize::new(0);
+
+/// What must all hold for a record.
+struct Filter {
+    key: Option<Finder<'static>>,
+    value: Option<Finder<'static>>,
+    /// A name, and a part of its value.
+    header: Option<(String, Finder<'static>)>,
+    /// A JSON pointer into the value, and what must stand there.
+    field: Option<(String, Option<String>)>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Start {
+    Newest,
+    Live,
+    Oldest,
+    Offset(i64),
+    Time(i64),
+}
+
+struct Scan {
+    client: Client,
+    cluster: Cluster,
+    topic: String,
+    filter: Filter,
+    limit: usize,
+    /// Offsets that were looked at, of so many; and their bytes.
+    progress: (i64, i64, usize),
+    told_at: Instant,
+    /// The places in the page's order of what was sent, no more than it shows.
+    shown: BTreeSet<(i64, i32, i64)>,
+}
+
+impl Drop for Scan {
+    fn drop(&mut self) {
+        SCANS.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+pub(super) fn search(person: &Person, request: &Request) -> Result<Response, Failure> {
+    let number = |name: &str| {
+        let parsed = |text: String| {
+            text.parse::<i64>()
+                .ok()
+                .filter(|it| *it >= 0)
+                .ok_or(format!("{name}: expected a number from 0 on, got `{text}`"))
+        };
+        request.parameter(name).map(parsed).transpose().map_err(Failure::usage)
+    };
+    let start = match (request.parameter("from").as_deref(), number("at")?) {
+        (None | Some("newest"), _) => Start::Newest,
+        (Some("live"), _) => Start::Live,
+        (Some("oldest"), _) => Start::Oldest,
+        (Some("offset"), Some(offset)) => Start::Offset(offset),
+        (Some("time"), Some(ms)) => Start::Time(ms),
+        _ => {
+            return Err(Failure::usage("expected from=newest, oldest or live; or from=offset or time, with at=NUMBER"));
+        }
+    };
+    let (topic, only, filter) =
+        (request.parameter("topic").unwrap_or_default(), number("partition")?, Filter::of(request)?);
+    let limit = (number("limit")?.unwrap_or(50) as usize).clamp(1, RECORDS_MAX);
+    let mut client = person.connect()?;
+    let cluster = client.metadata(Topics::Named(&[&topic]))?;
+    let all = cluster.require(&topic)?.partitions.iter().map(|it| it.index);
+    let partitions = Vec::from_iter(all.filter(|at| only.is_none_or(|only| only == i64::from(*at))));
+    if partitions.is_empty() {
+        return Err(Failure::not_found(format!("topic `{topic}` has no partition {}", only.unwrap_or(0))));
+    }
+    let is_crowded = SCANS.fetch_add(1, Ordering::Relaxed) >= SCANS_MAX;
+    let mut scan = Scan {
+        client,
+        cluster,
+        topic,
+        filter,
+        limit,
+        progress: (0, 0, 0),
+        told_at: Instant::now(),
+        shown: BTreeSet::new(),
+    };
+    if is_crowded {
+        return Err(Failure::new(
+            Exit::TimedOut,
+            format!("{SCANS_MAX} searches are under way; try again when one has ended"),
+        ));
+    }
+    Ok(Response::written("application/x-ndjson", move |out| {
+        let last = scan
+            .run(&partitions, start, out)
+            .map_or_else(|failure| super::error(&failure), |()| json!({ "end": true }));
+        scan.tell_progress(out)?;
+        writeln!(out, "{last}")
+    }))
+}
+
+impl Scan {
+    fn run(&mut self, partitions: &[i32], start: Start, out: &mut dyn Write) -> Result<(), Failure> {
+        let ends = self.offsets(partitions, At::Latest)?;
+        if start == Start::Live {
+            return self.follow(ends, out);
+        }
+        let mut starts =
+            self.offsets(partitions, if let Start::Time(ms) = start { At::Time(ms) } else { At::Earliest })?;
+        let ranges = Vec::from_iter(ends.into_iter().map(|(partition, end)| {
+            let from = starts.remove(&partition).filter(|from| *from >= 0).unwrap_or(end);
+            (partition, if let Start::Offset(offset) = start { from.max(offset) } else { from }.min(end), end)
+        }));
+        self.progress.1 = ranges.iter().map(|(_, from, end)| end - from).sum();
+        for (partition, first, end) in ranges {
+            // From the newest on, stretches that grow are read until they have had enough.
+            let (mut until, mut stretch, mut wanted) = (end, self.limit as i64, self.limit);
+            while until > first && wanted > 0 {
+                let from = if start == Start::Newest { (until - stretch).max(first) } else { first };
+                let found = self.read(partition, from, until, wanted, start == Start::Newest, out)?;
+                (until, stretch, wanted) = (from, (stretch * 4).min(1 << 18), wanted - found.len());
+                for (timestamp_ms, offset, record) in found {
+                    let sign = if start == Start::Newest { -1 } else { 1 };
+                    let place = (timestamp_ms.saturating_mul(sign), partition, offset * sign);
+                    self.shown.insert(place);
+                    if self.shown.len() <= self.limit || self.shown.pop_last() != Some(place) {
+                        writeln!(out, "{record}")?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn offsets(&mut self, partitions: &[i32], at: At) -> Result<BTreeMap<i32, i64>, Failure> {
+        let wanted = Vec::from_iter(partitions.iter().map(|partition| (&*self.topic, *partition, at)));
+        let found = self.client.list_offsets(&self.cluster, &wanted, Isolation::ReadCommitted)?;
+        found.into_iter().map(|row| Ok((row.partition, row.result?.0))).collect()
+    }
+
+    /// The first, or the last, `wanted` matches from `from` up to `until`, each with its time and offset.
+    fn read(
+        &mut self,
+        partition: i32,
+        mut from: i64,
+        until: i64,
+        wanted: usize,
+        keeps_last: bool,
+        out: &mut dyn Write,
+    ) -> Result<VecDeque<(i64, i64, Value)>, Failure> {
+        let (leader, mut found, mut bytes) = (self.cluster.leader(&self.topic, partition)?, VecDeque::new(), 64 << 10);
+        while from < until && (keeps_last || found.len() < wanted) {
+            let limits = FetchLimits {
+                max_wait: Duration::ZERO,
+                partition_max_bytes: bytes,
+                isolation: Isolation::ReadCommitted,
+                ..Default::default()
+            };
+            let Some(row) =
+                self.client.fetch(leader, &[FetchFrom { topic: &self.topic, partition, offset: from }], &limits)?.pop()
+            else {
+                break;
+            };
+            let is_at_end = row.last_stable_offset <= from;
+            self.progress.2 += row.records.len();
+            let next = cli::console::each_record(row, from, |record| {
+                if record.offset < until && (keeps_last || found.len() < wanted) && self.filter.takes(record) {
+                    found.push_back((record.timestamp_ms, record.offset, document(record)));
+                    found.drain(..found.len().saturating_sub(wanted));
+                }
+            })?;
+            if next == from && is_at_end {
+                break;
+            } else if next == from {
+                // The broker has no memory for a read from its disk just now.
+                std::thread::sleep(PROGRESS);
+            }
+            self.progress.0 += next.min(until) - from;
+            (from, bytes) = (next, (bytes * 2).min(1 << 20));
+            if self.told_at.elapsed() >= PROGRESS {
+                self.tell_progress(out)?;
+            }
+        }
+        Ok(found)
+    }
+
+    /// Until the page hangs up. Of more than it shows, the newest are sent, five times a second.
+    fn follow(&mut self, mut positions: BTreeMap<i32, i64>, out: &mut dyn Write) -> Result<(), Failure> {
+        let limits = FetchLimits {
+            max_wait: Duration::ZERO,
+            max_bytes: 8 << 20,
+            isolation: Isolation::ReadCommitted,
+            ..Default::default()
+        };
+        loop {
+            self.tell_progress(out)?;
+            let (mut by_leader, mut found) = (BTreeMap::<i32, Vec<FetchFrom<'_>>>::new(), VecDeque::new());
+            for (&partition, &offset) in &positions {
+                by_leader.entry(self.cluster.leader(&self.topic, partition)?).or_default().push(FetchFrom {
+                    topic: &self.topic,
+                    partition,
+                    offset,
+                });
+            }
+            for (leader, from) in by_leader {
+                for row in self.client.fetch(leader, &from, &limits)? {
+                    let Some(position) = positions.get_mut(&row.partition) else { continue };
+                    self.progress.2 += row.records.len();
+                    *position = cli::console::each_record(row, *position, |record| {
+                        self.progress.0 += 1;
+                        found.extend(self.filter.takes(record).then(|| document(record)));
+                        found.drain(..found.len().saturating_sub(self.limit));
+                    })?;
+                }
+            }
+            found.iter().try_for_each(|record| writeln!(out, "{record}"))?;
+            out.flush()?;
+            std::thread::sleep(PROGRESS);
+        }
+    }
+
+    fn tell_progress(&mut self, out: &mut dyn Write) -> std::io::Result<()> {
+        let (scanned, total, bytes) = self.progress;
+        self.told_at = Instant::now();
+        writeln!(out, "{}", json!({ "progress": { "scanned": scanned, "total": total, "bytes": bytes } }))
+            .and_then(|()| out.flush())
+    }
+}
+
+impl Filter {
+    fn of(request: &Request) -> Result<Filter, Failure> {
+        let finder = |text: &str| Finder::new(text).into_owned();
+        let header = request.parameter("header").map(|text| {
+            let (name, value) = text.split_once('=').unwrap_or((&text, ""));
+            (name.to_owned(), finder(value))
+        });
+        let [key, value] = ["key", "value"].map(|name| request.parameter(name).as_deref().map(finder));
+        Ok(Filter { key, value, header, field: request.parameter("path").as_deref().map(field).transpose()? })
+    }
+
+    fn takes(&self, record: &Consumed<'_>) -> bool {
+        let has = |part: &Finder<'_>, bytes: Option<&[u8]>| part.find(bytes.unwrap_or_default()).is_some();
+        let has_field = |(pointer, wanted): &(String, Option<String>)| {
+            let document: Option<Value> = record.value.as_deref().and_then(|bytes| serde_json::from_slice(bytes).ok());
+            let is_wanted = |found: &Value, wanted: &String| {
+                found == wanted || wanted.parse::<Value>().is_ok_and(|it| it == *found)
+            };
+            document
+                .as_ref()
+                .and_then(|it| it.pointer(pointer))
+                .is_some_and(|found| wanted.as_ref().is_none_or(|it| is_wanted(found, it)))
+        };
+        self.key.as_ref().is_none_or(|it| has(it, record.key.as_deref()))
+            && self.value.as_ref().is_none_or(|it| has(it, record.value.as_deref()))
+            && self.header.as_ref().is_none_or(|(name, part)| {
+                record.headers.iter().any(|(own, value)| own == name && has(part, value.as_deref()))
+            })
+            && self.field.as_ref().is_none_or(has_field)
+    }
+}
+
+/// `$.a.b[0]`, with `=VALUE` behind it or not.
+fn field(text: &str) -> Result<(String, Option<String>), Failure> {
+    let (path, wanted) = text
+        .split_once('=')
+        .map_or((text, None), |(path, wanted)| (path, Some(wanted.trim_start_matches('=').trim().to_owned())));
+    if path.contains(['*', '?', '(', '<', '>', '!']) || path.contains("..") {
+        return Err(Failure::usage(format!("{text}: expected a path such as $.items[0].id, or $.items[0].id=7")));
+    }
+    let steps = path.trim().trim_start_matches('$').split(['.', '[', ']']).filter(|it| !it.is_empty());
+    Ok((
+        steps
+            .map(|step| format!("/{}", step.trim_matches(['"', '\'']).replace('~', "~0").replace('/', "~1")))
+            .collect(),
+        wanted,
+    ))
+}
+
+fn document(record: &Consumed<'_>) -> Value {
+    let mut room = SHOWN_BYTES;
+    let headers = record.headers.iter().map_while(|(name, value)| {
+        room = room.checked_sub(name.len() + value.as_ref().map_or(0, |it| it.len()).min(1024) + 64)?;
+        Some(json!([name, shown(value.as_deref(), 1024)]))
+    });
+    let (key, value) = (shown(record.key.as_deref(), SHOWN_BYTES), shown(record.value.as_deref(), SHOWN_BYTES));
+    json!({ "record": {
+        "partition": record.partition, "offset": record.offset, "timestamp": record.timestamp_ms, "key": key, "value": value,
+        "headers": Value::from_iter(headers),
+    }})
+}
+
+/// As text if it is UTF-8, else as base64; cut after `most` bytes.
+fn shown(bytes: Option<&[u8]>, most: usize) -> Value {
+    let Some(bytes) = bytes else { return Value::Null };
+    match str::from_utf8(bytes) {
+        Ok(text) => {
+            json!({ "text": text[..text.floor_char_boundary(most)], "bytes": bytes.len(), "cut": bytes.len() > most })
+        }
+        Err(_) => {
+            json!({ "base64": cli::console::base64(&bytes[..bytes.len().min(most)]), "bytes": bytes.len(), "cut": bytes.len() > most })
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! `admin.listener`: the page, and who may ask what of it. What is asked is in `api` and `messages`.
+//!
+//! A person has a bearer token, never a cookie, so a foreign page cannot act in their name. With logins the token stands for a user's
+//! password, with which every request goes to the brokers. Without, reading is free on loopback, and changes need the token of the process.
+
+mod api;
+mod messages;
+
+use crate::http::{JSON, Request, Response};
+use crate::{Console, Guests, Ways, lock};
+use cli::client::{Client, Settings};
+use cli::exit::Exit;
+use cli::failure::Failure;
+use protocol::messages::DescribeClusterRequest;
+use security::acl::Operation;
+use security::sasl::client::Credentials;
+use serde_json::{Value, json};
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
+
+/// A login ends after so long.
+const SESSION: Duration = Duration::from_secs(12 * 3600);
+/// The oldest of more ends.
+const SESSIONS_MAX: usize = 256;
+/// Nothing is loaded from elsewhere, no text becomes code, and no other page frames this one.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
+                      form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
+
+macro_rules! files {
+    ($($kind:literal: $($name:literal)+,)+) => { &[$($(($name, $kind, include_str!(concat!("../../page/", $name)))),+),+] };
+}
+
+/// Name, type and content.
+const FILES: &[(&str, &str, &str)] = files! {
+    "text/html; charset=utf-8": "index.html",
+    "text/css; charset=utf-8": "style.css",
+    "image/svg+xml": "icon.svg",
+    "text/javascript; charset=utf-8": "main.js" "api.js" "parts.js" "chart.js" "cluster.js" "topics.js" "messages.js" "groups.js" "configs.js",
+};
+
+pub(crate) struct Sessions {
+    pub(crate) token: String,
+    /// Why the token is not in its file, once that was tried.
+    written: OnceLock<Option<String>>,
+    /// Oldest first, by their tokens.
+    open: Mutex<Vec<(String, Instant, Person)>>,
+}
+
+/// Who asks.
+#[derive(Clone)]
+struct Person {
+    /// Where there are logins.
+    user: Option<String>,
+    may_change: bool,
+    settings: Settings,
+}
+
+fn new_token() -> String {
+    security::word(&security::random::<32>(), 32)
+}
+
+impl Sessions {
+    pub(crate) fn new() -> Sessions {
+        Sessions { token: new_token(), written: OnceLock::new(), open: Mutex::default() }
+    }
+
+    fn person(&self, guests: &Guests, request: &Request) -> Option<Person> {
+        let is_shown = |token: &str| security::is_same(bearer(request).as_bytes(), token.as_bytes());
+        if guests.mechanisms.is_empty() {
+            return Some(Person { user: None, may_change: is_shown(&self.token), settings: guests.settings.clone() });
+        }
+        lock(&self.open)
+            .iter()
+            .find(|(token, since, _)| is_shown(token) && since.elapsed() < SESSION)
+            .map(|(.., it)| it.clone())
+    }
+
+    /// The brokers judge the password.
+    fn log_in(&self, guests: &Guests, request: &Request) -> Result<Value, Failure> {
+        let body: Value = serde_json::from_slice(&request.body).unwrap_or_default();
+        let [user, password] = ["user", "password"].map(|key| body[key].as_str().unwrap_or_default());
+        for mechanism in &guests.mechanisms {
+            let Ok(credentials) = Credentials::of_user(*mechanism, user, password) else { continue };
+            let mut settings = guests.settings.clone();
+            settings.way.get_or_insert_default().protection.login = Some(Arc::new(credentials));
+            // Who guesses is answered late.
+            match Client::connect(Settings { connect_timeout: Duration::from_secs(15), ..settings.clone() })
+                .map_err(Failure::from)
+            {
+                Err(failure) if failure.exit == Exit::Denied => continue,
+                connected => drop(connected?),
+            }
+            tracing::info!(peer = %request.peer, "console: User:{} has logged in", security::printable(user));
+            let (token, mut open) = (new_token(), lock(&self.open));
+            let ended = (open.len() + 1).saturating_sub(SESSIONS_MAX);
+            open.drain(..ended);
+            open.push((
+                token.clone(),
+                Instant::now(),
+                Person { user: Some(user.to_owned()), may_change: true, settings },
+            ));
+            return Ok(json!({ "token": token }));
+        }
+        tracing::warn!(peer = %request.peer, "console: the login of {} fails", security::printable(user));
+        Err(Failure::new(Exit::Denied, "the name or the password is wrong"))
+    }
+
+    /// Puts the token where only the broker's user can read it, the first time that a page needs it.
+    fn token_file(&self, ways: &Ways) -> Value {
+        let write = || {
+            let _ = std::fs::remove_file(&ways.token_file);
+            let file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(&ways.token_file);
+            file.and_then(|mut file| writeln!(file, "{}", self.token)).err().map(|error| error.to_string())
+        };
+        json!({ "path": ways.token_file.display().to_string(), "error": self.written.get_or_init(write) })
+    }
+}
+
+impl Person {
+    fn connect(&self) -> Result<Client, Failure> {
+        Ok(Client::connect(self.settings.clone())?)
+    }
+
+    /// For what the node tells by itself, and no broker would refuse.
+    fn needs(&self, operation: Operation) -> Result<(), Failure> {
+        let request = DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
+        let allowed = self.connect()?.any(&request)?.read().cluster_authorized_operations;
+        if allowed > 0 && allowed >> operation as u32 & 1 == 1 {
+            return Ok(());
+        }
+        Err(Failure::new(Exit::Denied, format!("this needs the right {operation} on the cluster")))
+    }
+}
+
+fn bearer(request: &Request) -> &str {
+    request.header("authorization").and_then(|it| it.strip_prefix("Bearer ")).unwrap_or_default().trim()
+}
+
+pub(crate) fn answer(console: &Arc<Console>, request: &Request) -> Response {
+    let mut response = guarded(console, request).unwrap_or_else(|failure| {
+        let status = match failure.exit {
+            Exit::Usage => 400,
+            Exit::Denied => 403,
+            Exit::NotFound => 404,
+            Exit::Failed | Exit::Done => 422,
+            Exit::Unreachable | Exit::TimedOut => 503,
+        };
+        Response::new(status, JSON, error(&failure).to_string())
+    });
+    response.headers.extend([
+        ("content-security-policy", POLICY),
+        ("cache-control", "no-store"),
+        ("referrer-policy", "no-referrer"),
+    ]);
+    response
+}
+
+/// Without the hints that are about a command line's options.
+fn error(failure: &Failure) -> Value {
+    json!({ "error": failure.message, "hints": Vec::from_iter(failure.hints.iter().filter(|it| !it.contains("--"))) })
+}
+
+fn document(document: Value) -> Response {
+    Response::new(200, JSON, document.to_string())
+}
+
+fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failure> {
+    let name = Some(request.path.trim_start_matches('/')).filter(|it| !it.is_empty()).unwrap_or("index.html");
+    if let Some((_, kind, content)) = FILES.iter().find(|(own, ..)| *own == name) {
+        return Ok(Response::new(200, kind, *content));
+    }
+    let denied = |why: &str| Failure::new(Exit::Denied, why);
+    let is_foreign = |origin: &str| origin.split_once("://").map(|(_, host)| host) != request.header("host");
+    match request.header("sec-fetch-site") {
+        Some("same-origin" | "none") => {}
+        None if !request.header("origin").is_some_and(is_foreign) => {}
+        _ => return Err(denied("another page may not ask the console")),
+    }
+    let ways = console.node.ways().ok_or_else(|| Failure::new(Exit::Unreachable, "the broker is starting"))?;
+    let guests = ways.guests.as_ref().map_err(|why| denied(why))?;
+    let (sessions, has_logins) = (&console.sessions, !guests.mechanisms.is_empty());
+    if !(has_logins || request.is_for_localhost() && request.peer.to_canonical().is_loopback()) {
+        return Err(denied("without logins the console is served as localhost or 127.0.0.1 only"));
+    }
+    let person = sessions.person(guests, request);
+    match (request.is_reading(), name) {
+        (true, "api/session") => {
+            return Ok(document(json!({
+                "version": env!("CARGO_PKG_VERSION"), "node": ways.node_id, "has_logins": has_logins,
+                "user": person.as_ref().and_then(|it| it.user.as_ref()), "may_change": person.as_ref().is_some_and(|it| it.may_change),
+            })));
+        }
+        (true, "api/token-file") if !has_logins => return Ok(document(sessions.token_file(&ways))),
+        (false, "api/login") => return sessions.log_in(guests, request).map(document),
+        (false, "api/logout") => {
+            lock(&sessions.open).retain(|(token, ..)| !security::is_same(token.as_bytes(), bearer(request).as_bytes()));
+            return Ok(document(json!({})));
+        }
+        _ => {}
+    }
+    let Some(person) = person.filter(|it| it.may_change || request.is_reading()) else {
+        let why = if has_logins {
+            "log in first".to_owned()
+        } else {
+            format!("a change needs the token in {}", sessions.token_file(&ways)["path"])
+        };
+        return Ok(Response::new(401, JSON, json!({ "error": why }).to_string()));
+    };
+    let response = match name.strip_prefix("api/") {
+        Some("messages") if request.is_reading() => messages::search(&person, request),
+        Some(route) if request.is_reading() => api::read(console, &person, route, request).map(document),
+        Some(route) => api::change(&person, route, request).map(document),
+        None if request.is_reading() => {
+            person.needs(Operation::Describe).map(|()| crate::public::read(console, request))
+        }
+        None => person.needs(Operation::Alter).map(|()| crate::burrow::answer(console, request)),
+    };
+    if !request.is_reading() {
+        let (who, outcome) =
+            (person.user.as_deref().unwrap_or("who has the token"), if response.is_ok() { "done" } else { "refused" });
+        let what = security::printable(&format!("{} {} {}", request.method, request.path, api::subject(request)));
+        tracing::info!(peer = %request.peer, "console: {}: {what}: {outcome}", security::printable(who));
+    }
+    response
+}

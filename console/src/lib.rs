@@ -1,0 +1,195 @@
+//! What operators see over HTTP, served by threads beside the shards.
+//!
+//! ```text
+//!  metrics.listener ─► public ─► /livez /readyz ────────► Node
+//!                             ─► /metrics ─► families ──► Node · telemetry · watch ─┐
+//!                             ─► /v3/… ────► burrow ────► watch ────────────────────┼─► Kafka's protocol
+//!  admin.listener ───► admin ──► the page, /api/… ──────► as the user ──────────────┘
+//! ```
+//! What is about this process comes from the [`Node`]. What is about the cluster is asked as any client would, so that every node has all of
+//! it, other clusters can be watched alike, and the broker's own rules decide what a person may see. Handlers block; `http` gives each a thread.
+
+pub mod exposition;
+
+mod admin;
+mod burrow;
+mod families;
+mod history;
+mod http;
+mod public;
+mod telemetry;
+mod watch;
+
+pub use http::Listener;
+pub use watch::Judging;
+
+use cli::client::Settings as ClientSettings;
+use exposition::Exposition;
+use history::History;
+use security::sasl::Mechanism;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, UNIX_EPOCH};
+use telemetry::Telemetry;
+use watch::Watch;
+
+/// The process that is shown. Every call may block.
+pub trait Node: Send + Sync {
+    /// How far it is.
+    fn health(&self) -> Health;
+    /// Its numbers now; `None` while it starts, or if a shard does not answer.
+    fn summary(&self) -> Option<Summary>;
+    /// Writes its own families: Ringlog's, and those with the names of Kafka's JMX exporter.
+    fn expose(&self, ours: bool, jmx: bool, out: &mut Exposition<'_>);
+    /// How its cluster is reached; `None` while it starts, and on a node that is only a controller.
+    fn ways(&self) -> Option<Ways>;
+    /// The last lines of its log.
+    fn log(&self) -> String;
+    /// The level of its log, as `tracing` spells it, after it was set to `new` if there is that.
+    fn log_level(&self, new: Option<&str>) -> String;
+}
+
+/// For probes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Health {
+    /// It serves clients.
+    Ready,
+    /// It lives, and serves none for this reason.
+    Unready(&'static str),
+    /// A shard does not answer.
+    Stuck,
+}
+
+/// How a node's cluster is reached.
+#[derive(Clone, Debug)]
+pub struct Ways {
+    /// This node's.
+    pub node_id: i32,
+    /// As the node itself.
+    pub watcher: ClientSettings,
+    /// As a person; or why that cannot be.
+    pub guests: Result<Guests, String>,
+    /// Where the token for changes is put.
+    pub token_file: PathBuf,
+}
+
+/// How people at the console come to the cluster.
+#[derive(Clone, Debug)]
+pub struct Guests {
+    /// Without a login.
+    pub settings: ClientSettings,
+    /// With which they may have a password there; none if they come as `User:ANONYMOUS`.
+    pub mechanisms: Vec<Mechanism>,
+}
+
+/// A node in a few numbers. Counts are those since its start.
+#[derive(Clone, Debug, Default)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Summary {
+    pub produced_bytes: u64,
+    pub fetched_bytes: u64,
+    pub produced_records: u64,
+    /// Each bucket's upper end in microseconds, and how many Produce requests fell into it.
+    pub produce_latency: Vec<(u64, u64)>,
+    pub topics: usize,
+    pub partitions: usize,
+    pub brokers: usize,
+    pub shards: Vec<ShardSummary>,
+    pub folders: Vec<Folder>,
+    /// Each with whether records or clients suffer now.
+    pub problems: Vec<(bool, String)>,
+}
+
+/// One shard of a [`Summary`].
+#[derive(Clone, Copy, Debug, Default)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct ShardSummary {
+    pub cpu_seconds: f64,
+    pub connections: usize,
+    pub requests: u64,
+    pub memory_bytes: usize,
+}
+
+/// One data folder.
+#[derive(Clone, Debug, Default)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Folder {
+    pub path: String,
+    pub is_online: bool,
+    pub total_bytes: u64,
+    pub free_bytes: u64,
+}
+
+/// What the configuration says.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// Of this cluster, in Burrow's routes.
+    pub cluster_name: String,
+    /// Further clusters, by name.
+    pub others: Vec<(String, ClientSettings)>,
+    /// How groups are judged.
+    pub judging: Judging,
+    /// Where changes of verdicts are posted.
+    pub webhook: Option<security::Secret<String>>,
+}
+
+/// Shared by all handlers.
+pub struct Console {
+    node: Arc<dyn Node>,
+    settings: Settings,
+    /// This cluster's first.
+    watches: Vec<Arc<Watch>>,
+    telemetry: Telemetry,
+    history: Mutex<History>,
+    sessions: admin::Sessions,
+}
+
+impl Console {
+    /// Nothing runs yet.
+    pub fn new(node: Arc<dyn Node>, settings: Settings) -> Arc<Console> {
+        let others = settings.others.iter().map(|(name, client)| (name, Some(client.clone())));
+        let clusters = std::iter::once((&settings.cluster_name, None)).chain(others);
+        let watches = clusters.map(|(name, client)| Watch::new(name, client, &node, &settings)).collect();
+        let (telemetry, history, sessions) = (Telemetry::default(), Mutex::default(), admin::Sessions::new());
+        Arc::new(Console { node, settings, watches, telemetry, history, sessions })
+    }
+
+    /// Serves for as long as the process lives. Every further thread is started from the calling one, and inherits its priority.
+    pub fn serve(self: Arc<Self>, metrics: Option<Listener>, admin: Option<Listener>) -> std::io::Result<()> {
+        if self.settings.webhook.is_some() {
+            self.watches.iter().for_each(Watch::begin);
+        }
+        let is_shown = admin.is_some();
+        let listeners = metrics.map(|it| (it, public::answer as http::Handler)).into_iter();
+        let sample = move |console: &Console| {
+            if let Some(summary) = is_shown.then(|| console.node.summary()).flatten() {
+                lock(&console.history).add(now_ms(), &summary);
+            }
+        };
+        http::serve(self, listeners.chain(admin.map(|it| (it, admin::answer as _))).collect(), history::STEP, sample)
+    }
+
+    /// What allows changes where there are no logins.
+    pub fn token(&self) -> &str {
+        &self.sessions.token
+    }
+
+    /// Takes what a client has pushed (KIP-714), without waiting for anybody.
+    pub fn take_telemetry(&self, instance: String, client_id: String, interval: Duration, otlp: &[u8]) {
+        self.telemetry.take(instance, client_id, interval, otlp);
+    }
+}
+
+impl std::fmt::Debug for Console {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Console")
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn now_ms() -> i64 {
+    UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64)
+}

@@ -1,0 +1,73 @@
+//! The routes of `metrics.listener`. None changes anything, and none shows a record.
+
+use crate::exposition::Exposition;
+use crate::http::{Request, Response, TEXT};
+use crate::{Console, Health, burrow, families};
+use std::sync::Arc;
+
+/// What `/metrics?families=` can name.
+const FAMILIES: [&str; 6] = ["ringlog", "jmx", "clients", "groups", "kafka_exporter", "burrow"];
+
+pub(crate) fn answer(console: &Arc<Console>, request: &Request) -> Response {
+    let is_browser = request.header("user-agent").is_some_and(|it| it.starts_with("Mozilla/"));
+    if request.local.ip().is_loopback() && is_browser && !request.is_for_localhost() {
+        return Response::new(403, TEXT, "a browser gets this port as localhost or 127.0.0.1 only\n");
+    } else if !request.is_reading() {
+        return Response::new(405, TEXT, "metrics.listener changes nothing; admin.listener does\n");
+    }
+    read(console, request)
+}
+
+/// Answers a GET.
+pub(crate) fn read(console: &Arc<Console>, request: &Request) -> Response {
+    let text = |is_well, text: &str| Response::new(if is_well { 200 } else { 503 }, TEXT, text.to_owned());
+    match request.path.as_str() {
+        "/livez" | "/readyz" => match console.node.health() {
+            Health::Ready => text(true, "ok\n"),
+            Health::Unready(why) => text(request.path == "/livez", &format!("{why}\n")),
+            Health::Stuck => text(false, "a shard does not answer\n"),
+        },
+        "/burrow/admin" => text(true, "GOOD"),
+        "/burrow/admin/ready" if console.node.health() == Health::Ready => text(true, "READY"),
+        "/burrow/admin/ready" => text(false, "STARTING"),
+        "/metrics" => metrics(console, request),
+        "/" => text(true, "Ringlog: /metrics /livez /readyz /v3/kafka\n"),
+        _ => burrow::answer(console, request),
+    }
+}
+
+fn metrics(console: &Arc<Console>, request: &Request) -> Response {
+    let asked = request.parameter("families").unwrap_or_else(|| FAMILIES.join(","));
+    if let Some(unknown) = asked.split(',').find(|name| !FAMILIES.contains(name)) {
+        return Response::new(
+            400,
+            TEXT,
+            format!("there are no families `{unknown}`; there are {}\n", FAMILIES.join(",")),
+        );
+    }
+    let [ours, jmx, clients, groups, exporter, burrow] = FAMILIES.map(|name| asked.split(',').any(|it| it == name));
+    let console = Arc::clone(console);
+    Response::written("text/plain; version=0.0.4; charset=utf-8", move |out| {
+        let mut out = Exposition::new(out);
+        if ours || jmx {
+            console.node.expose(ours, jmx, &mut out);
+        }
+        if clients {
+            console.telemetry.expose(&mut out);
+        }
+        if (groups || exporter || burrow) && console.node.ways().is_some() {
+            console.watches.iter().for_each(crate::Watch::begin);
+            let views = Vec::from_iter(console.watches.iter().map(|watch| (watch.name.as_str(), watch.view())));
+            if groups {
+                families::ours(&views, &mut out);
+            }
+            if let Some(view) = views[0].1.as_ref().filter(|_| exporter) {
+                families::of_kafka_exporter(view, &mut out);
+            }
+            if burrow {
+                families::of_burrow(&views, &mut out);
+            }
+        }
+        out.finish()
+    })
+}

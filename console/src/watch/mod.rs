@@ -1,0 +1,236 @@
+//! Watching the groups of one cluster: a thread follows what its coordinators write to `__consumer_offsets`, reads the ends of all logs, judges,
+//! and publishes a [`View`]. It begins when the first view is wanted, so a broker that nobody looks at pays nothing.
+
+mod ends;
+mod round;
+mod webhook;
+
+use crate::{Node, Settings, lock};
+use cli::client::{Cluster, Partition, Settings as ClientSettings};
+use cli::status::Window;
+use cli::status::rules::{Status, Verdict};
+use round::Watcher;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Condvar, Mutex, Once, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Between two rounds, at least and at most. In between it is so many times what a round takes, which keeps its cost below a percent.
+const PAUSE: (Duration, Duration, u32) = (Duration::from_secs(1), Duration::from_secs(10), 200);
+/// How long who asks waits for the first view.
+const FIRST_VIEW: Duration = Duration::from_secs(3);
+
+/// How groups are judged.
+#[derive(Clone, Copy, Debug)]
+pub struct Judging {
+    /// Commits of a partition that count.
+    pub intervals: usize,
+    /// Those that are closer count as one.
+    pub min_distance_ms: i64,
+    /// A lag up to this is none.
+    pub allowed_lag: u64,
+}
+
+/// A cluster at one moment.
+pub(crate) struct View {
+    pub(crate) seen_ms: i64,
+    pub(crate) cluster: Cluster,
+    /// Start and end of each partition that has told them, as topics and partitions stand in `cluster`.
+    pub(crate) offsets: Vec<Vec<Option<(i64, i64)>>>,
+    pub(crate) groups: BTreeMap<String, Group>,
+}
+
+pub(crate) struct Group {
+    /// OK, WARN or ERR.
+    pub(crate) status: Status,
+    pub(crate) members: usize,
+    /// In the order of topics and partitions.
+    pub(crate) rows: Vec<Row>,
+}
+
+/// A partition for which a group has committed.
+pub(crate) struct Row {
+    pub(crate) topic: Arc<str>,
+    pub(crate) partition: i32,
+    /// Never empty.
+    pub(crate) window: Arc<Window>,
+    pub(crate) lag: u64,
+    pub(crate) lag_ms: i64,
+    pub(crate) verdict: Verdict,
+    /// Host and client id of the member that has it.
+    pub(crate) owner: Option<Arc<(String, String)>>,
+}
+
+/// See the module.
+pub(crate) struct Watch {
+    pub(crate) name: String,
+    /// `None` for the node's own cluster.
+    pub(crate) client: Option<ClientSettings>,
+    node: Arc<dyn Node>,
+    judging: Judging,
+    webhook: Option<String>,
+    begun: Once,
+    shared: Mutex<Shared>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct Shared {
+    view: Option<Arc<View>>,
+    /// Why the last round has failed.
+    failure: Option<String>,
+    /// Groups, or a topic of them, that the next round is to forget.
+    forgotten: Vec<(String, Option<String>)>,
+    /// Each group's lag at moments, oldest first.
+    lags: BTreeMap<String, Vec<(u32, f32)>>,
+}
+
+impl View {
+    /// Each with its topic's name, and its start and end.
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = (&str, &Partition, Option<(i64, i64)>)> {
+        let topics = self.cluster.topics.iter().zip(&self.offsets);
+        topics.flat_map(|(topic, offsets)| {
+            topic.partitions.iter().zip(offsets).map(|(it, offsets)| (&*topic.name, it, *offsets))
+        })
+    }
+
+    pub(crate) fn offsets_of(&self, topic: &str) -> Option<&[Option<(i64, i64)>]> {
+        Some(&self.offsets[self.cluster.topics.binary_search_by(|it| it.name.as_str().cmp(topic)).ok()?])
+    }
+}
+
+impl Group {
+    pub(crate) fn lag(&self) -> u64 {
+        self.rows.iter().map(|row| row.lag).sum()
+    }
+
+    /// None of them is empty.
+    pub(crate) fn by_topic(&self) -> impl Iterator<Item = &[Row]> {
+        self.rows.chunk_by(|a, b| a.topic == b.topic)
+    }
+
+    /// What its worst partition says; of equal ones, that with most lag.
+    pub(crate) fn reason(&self) -> String {
+        let worst = self.rows.iter().max_by_key(|row| (row.verdict.status, row.lag));
+        worst.map_or("nothing was committed yet".to_owned(), |row| {
+            format!("{}-{}: {}", row.topic, row.partition, row.verdict.reason)
+        })
+    }
+}
+
+impl Row {
+    pub(crate) fn offset(&self) -> i64 {
+        self.window.commits().last().map_or(0, |commit| commit.offset)
+    }
+
+    pub(crate) fn is_complete(&self) -> bool {
+        self.verdict.complete >= 1.0
+    }
+}
+
+impl Watch {
+    pub(crate) fn new(
+        name: &str,
+        client: Option<ClientSettings>,
+        node: &Arc<dyn Node>,
+        settings: &Settings,
+    ) -> Arc<Watch> {
+        Arc::new(Watch {
+            name: name.to_owned(),
+            client,
+            node: Arc::clone(node),
+            judging: settings.judging,
+            webhook: settings.webhook.as_ref().map(|url| url.0.clone()),
+            begun: Once::new(),
+            shared: Mutex::default(),
+            changed: Condvar::new(),
+        })
+    }
+
+    pub(crate) fn begin(self: &Arc<Self>) {
+        self.begun.call_once(|| {
+            let watch = Arc::clone(self);
+            if let Err(error) = std::thread::Builder::new().name("watch".to_owned()).spawn(move || watch.run()) {
+                lock(&self.shared).failure = Some(format!("no thread can be started: {error}"));
+            }
+        });
+    }
+
+    /// The newest, which may be old if the cluster does not answer. Waits a moment for the first.
+    pub(crate) fn view(self: &Arc<Self>) -> Option<Arc<View>> {
+        self.begin();
+        let is_untried = |it: &mut Shared| it.view.is_none() && it.failure.is_none();
+        let waited = self.changed.wait_timeout_while(lock(&self.shared), FIRST_VIEW, is_untried);
+        waited.unwrap_or_else(PoisonError::into_inner).0.view.clone()
+    }
+
+    /// The same without waiting.
+    pub(crate) fn view_now(self: &Arc<Self>) -> Option<Arc<View>> {
+        self.begin();
+        lock(&self.shared).view.clone()
+    }
+
+    pub(crate) fn failure(&self) -> Option<String> {
+        lock(&self.shared).failure.clone()
+    }
+
+    /// Seconds since 1970, with the lag then.
+    pub(crate) fn lags_of(&self, group: &str) -> Vec<(u32, f32)> {
+        lock(&self.shared).lags.get(group).cloned().unwrap_or_default()
+    }
+
+    /// Until it commits again. The cluster keeps its offsets.
+    pub(crate) fn forget(&self, group: String, topic: Option<String>) {
+        let mut shared = lock(&self.shared);
+        if shared.view.as_ref().is_some_and(|view| view.groups.contains_key(&group)) {
+            shared.forgotten.push((group, topic));
+        }
+    }
+
+    fn run(&self) {
+        let mut watcher = Watcher::new(self.judging);
+        let mut webhook = self.webhook.clone().map(|url| webhook::Webhook::new(url, &self.name));
+        loop {
+            let begun = Instant::now();
+            let ways = self.node.ways();
+            let Some(settings) = self.client.as_ref().or(ways.as_ref().map(|it| &it.watcher)) else {
+                std::thread::sleep(PAUSE.0 / 10);
+                continue;
+            };
+            watcher.forget(std::mem::take(&mut lock(&self.shared).forgotten));
+            let is_first = lock(&self.shared).view.is_none();
+            match watcher.round(settings) {
+                Ok(view) => {
+                    if let Some(webhook) = &mut webhook {
+                        webhook.tell(&view, ways.filter(|_| self.client.is_none()).map(|it| it.node_id));
+                    }
+                    let shared = &mut *lock(&self.shared);
+                    note_lags(&mut shared.lags, &view);
+                    (shared.view, shared.failure) = (Some(Arc::new(view)), None);
+                }
+                Err(why) if lock(&self.shared).failure.replace(why.message.clone()).is_none() => {
+                    tracing::warn!("the groups of cluster {} cannot be judged for now: {why}", self.name);
+                }
+                Err(_) => {}
+            }
+            self.changed.notify_all();
+            // The first round has read all commits that there are.
+            std::thread::sleep(if is_first { PAUSE.0 } else { (begun.elapsed() * PAUSE.2).clamp(PAUSE.0, PAUSE.1) });
+        }
+    }
+}
+
+/// Keeps a day of each group in few points: the older they are, the further apart.
+fn note_lags(lags: &mut BTreeMap<String, Vec<(u32, f32)>>, view: &View) {
+    const POINTS_MAX: usize = 360;
+    const STEP_S: u32 = 5;
+    let now_s = (view.seen_ms / 1000) as u32;
+    lags.retain(|name, _| view.groups.contains_key(name));
+    for (name, group) in &view.groups {
+        let points = if let Some(points) = lags.get_mut(name) { points } else { lags.entry(name.clone()).or_default() };
+        if points.last().is_none_or(|(at_s, _)| at_s + STEP_S <= now_s) {
+            points.retain(|(at_s, _)| at_s + 86_400 >= now_s);
+            ends::thin(points, POINTS_MAX, |(at_s, _)| i64::from(now_s) - i64::from(*at_s));
+            points.push((now_s, group.lag() as f32));
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! The metrics of this node: by our names, and by those that Strimzi's rules give Kafka's beans. docs/metrics.md lists them.
+
+use super::probe::{Readings, ShardReading};
+use super::{Observed, Running};
+use broker::counters::{Appended, BOUNDS_US, ReplicaReading, TopicCounts};
+use console::exposition::Kind::{Counter, Gauge, Histogram, Untyped};
+use console::exposition::{Exposition, Kind};
+use protocol::{ApiKey, Uuid};
+use std::collections::BTreeMap;
+use std::fs;
+use std::time::UNIX_EPOCH;
+
+/// A name, its kind and help, and what gives its values.
+type Family<Value> = (&'static str, Kind, &'static str, Value);
+
+/// The number behind `key` in a file of /proc/self.
+fn of_proc(file: &str, key: &str) -> Option<u64> {
+    fs::read_to_string(format!("/proc/self/{file}"))
+        .ok()?
+        .lines()
+        .find_map(|line| line.strip_prefix(key)?.split_whitespace().next()?.parse().ok())
+}
+
+pub(super) fn of_process(observed: &Observed, is_serving: bool, out: &mut Exposition<'_>) {
+    out.family("ringlog_build_info", Gauge, "The version.").series(&[("version", &env!("CARGO_PKG_VERSION"))], 1);
+    out.family("ringlog_serving", Gauge, "1 if all shards have started and answer.").series(&[], u8::from(is_serving));
+    let cpu = nix::time::clock_gettime(nix::time::ClockId::CLOCK_PROCESS_CPUTIME_ID)
+        .map(|it| std::time::Duration::from(it).as_secs_f64());
+    let each: [Family<Option<f64>>; 5] = [
+        ("process_cpu_seconds_total", Counter, "Processor time.", cpu.ok()),
+        (
+            "process_resident_memory_bytes",
+            Gauge,
+            "Resident memory.",
+            of_proc("status", "VmRSS:").map(|kib| kib as f64 * 1024.0),
+        ),
+        ("process_open_fds", Gauge, "Open descriptors.", open_descriptors().map(|it| it as f64)),
+        ("process_max_fds", Gauge, "How many there may be.", of_proc("limits", "Max open files").map(|it| it as f64)),
+        (
+            "process_start_time_seconds",
+            Gauge,
+            "Since 1970.",
+            observed.started.duration_since(UNIX_EPOCH).ok().map(|it| it.as_secs() as f64),
+        ),
+    ];
+    for (name, kind, help, value) in each {
+        value.map(|value| out.family(name, kind, help).series(&[], value));
+    }
+}
+
+/// Since Linux 6.2 the folder's size is their number.
+fn open_descriptors() -> Option<u64> {
+    let told = fs::metadata("/proc/self/fd").ok().map(|it| it.len()).filter(|len| *len > 0);
+    told.or_else(|| Some(fs::read_dir("/proc/self/fd").ok()?.count() as u64))
+}
+
+pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(String, i64)], out: &mut Exposition<'_>) {
+    out.family(
+        "ringlog_request_duration_seconds",
+        Histogram,
+        "From taking a request to its answer; a fetch includes its wait.",
+    );
+    let keys = readings.shards.iter().map(|it| it.counters.latencies.len()).max().unwrap_or(0);
+    for key in (0..keys as i16).filter_map(|number| ApiKey::try_from(number).ok()) {
+        let latency = readings.latency(key);
+        if latency.counts.iter().any(|count| *count > 0) {
+            let buckets = BOUNDS_US.into_iter().map(|us| us as f64 / 1e6).zip(latency.counts);
+            out.histogram(
+                &[("api", &key.name())],
+                buckets,
+                latency.counts[BOUNDS_US.len()],
+                latency.sum_us as f64 / 1e6,
+            );
+        }
+    }
+    type OfShard = fn(&ShardReading) -> f64;
+    let each: [Family<OfShard>; 18] = [
+        ("shard_cpu_seconds_total", Counter, "Processor time of the shard's thread.", |it| it.cpu_seconds),
+        ("connections", Gauge, "Open connections of clients and of other brokers.", |it| it.connections as f64),
+        ("received_bytes_total", Counter, "From those.", |it| it.net.received_bytes as f64),
+        ("sent_bytes_total", Counter, "To those.", |it| it.net.sent_bytes as f64),
+        ("produced_records_total", Counter, "Records that producers have appended.", |it| {
+            it.counters.appended.records as f64
+        }),
+        ("produced_bytes_total", Counter, "Their size as stored.", |it| it.counters.appended.bytes as f64),
+        ("disk_writes_total", Counter, "Writes to segments.", |it| it.disk.writes as f64),
+        ("disk_written_bytes_total", Counter, "Their size.", |it| it.disk.written_bytes as f64),
+        ("disk_flushes_total", Counter, "Flushes of segments apart from writes.", |it| it.disk.flushes as f64),
+        ("disk_failures_total", Counter, "Writes and flushes that failed.", |it| it.disk.failures as f64),
+        ("disk_unwritten_bytes", Gauge, "Appended, and waiting for the disk.", |it| it.disk.unwritten_bytes as f64),
+        ("journal_writes_total", Counter, "Blocks of small batches that went through the journal.", |it| {
+            it.disk.journal_blocks as f64
+        }),
+        ("journal_written_bytes_total", Counter, "Their size.", |it| it.disk.journal_bytes as f64),
+        ("logins_total", Counter, "Logins by SASL that were proven.", |it| it.counters.logins as f64),
+        ("failed_logins_total", Counter, "Those that were refused.", |it| it.counters.failed_logins as f64),
+        ("denials_total", Counter, "What access rules have refused.", |it| it.counters.denials as f64),
+        ("throttled_seconds_total", Counter, "Delays that quotas have given clients.", |it| {
+            it.counters.throttled_ms as f64 / 1e3
+        }),
+        ("memory_wanted_bytes", Gauge, "What reads from disk wait for.", |it| it.memory_bytes[2] as f64),
+    ];
+    for (name, kind, help, value) in each {
+        out.family(&format!("ringlog_{name}"), kind, help);
+        readings.shards.iter().enumerate().for_each(|(shard, it)| _ = out.series(&[("shard", &shard)], value(it)));
+    }
+    for (name, help, is_budget) in [
+        ("ringlog_memory_bytes", "Held in buffers.", false),
+        ("ringlog_memory_budget_bytes", "What these may hold.", true),
+    ] {
+        out.family(name, Gauge, help);
+        for (shard, it) in readings.shards.iter().enumerate() {
+            let values = if is_budget { running.budgets } else { it.memory_bytes };
+            out.series(&[("shard", &shard), ("use", &"connections")], values[0])
+                .series(&[("shard", &shard), ("use", &"tails")], values[1]);
+        }
+    }
+    let (image, census, folders) = (readings.image(), readings.census(), readings.folders());
+    let (alive, fenced): (Vec<i32>, Vec<i32>) = image.brokers().into_iter().partition(|id| image.is_alive(*id));
+    for (name, help, value) in [
+        ("connections_max", "How many connections the node takes.", running.connections_max),
+        ("brokers", "Brokers of the cluster that serve.", alive.len()),
+        ("fenced_brokers", "Those that are registered and do not.", fenced.len()),
+        ("controller_known", "1 if this node knows of an active controller.", readings.controller().0.into()),
+        ("topics", "Of the cluster.", image.topic_count()),
+        ("partitions", "Of the cluster.", image.partition_count()),
+        ("offline_partitions", "Those without a leader.", census.all[0]),
+        ("under_replicated_partitions", "Those with a replica out of sync.", census.all[1]),
+        ("under_min_isr_partitions", "Those that refuse acks=all.", census.all[2]),
+        ("replicas", "On this node.", readings.replicas.len()),
+        (
+            "ailing_replicas",
+            "Those that are damaged or take no records.",
+            readings.replicas.iter().filter(|it| it.is_ailing).count(),
+        ),
+        ("leaders", "Partitions that this node leads.", census.leaders),
+    ] {
+        out.family(&format!("ringlog_{name}"), Gauge, help).series(&[], value);
+    }
+    type OfFolder = fn(&console::Folder) -> u64;
+    let each: [Family<OfFolder>; 3] = [
+        ("ringlog_disk_size_bytes", Gauge, "Of the folder's file system.", |it| it.total_bytes),
+        ("ringlog_disk_free_bytes", Gauge, "What is left there.", |it| it.free_bytes),
+        ("ringlog_disk_online", Gauge, "1 while the folder is in service.", |it| it.is_online.into()),
+    ];
+    for (name, kind, help, value) in each {
+        out.family(name, kind, help);
+        folders.iter().for_each(|it| _ = out.series(&[("folder", &it.path)], value(it)));
+    }
+    out.family("ringlog_certificate_left_seconds", Gauge, "Until the listener's certificate expires, in whole days.");
+    certificates.iter().for_each(|(listener, days)| _ = out.series(&[("listener", listener)], days * 86_400));
+}
+
+pub(super) fn of_jmx(readings: &Readings, out: &mut Exposition<'_>) {
+    let (image, census, counts) = (readings.image(), readings.census(), readings.topics());
+    let (own, is_controller) = (image.settings().node_id, readings.controller().1);
+    let mut appended: BTreeMap<Uuid, Appended> = BTreeMap::new();
+    for replica in &readings.replicas {
+        let sum = appended.entry(replica.key.topic).or_default();
+        (sum.records, sum.bytes) = (sum.records + replica.appended.records, sum.bytes + replica.appended.bytes);
+    }
+    let of = |id| (appended.get(&id).copied().unwrap_or_default(), counts.get(&id).copied().unwrap_or_default());
+    let topics = Vec::from_iter(
+        image.topics().map(|topic| (&topic.name, of(topic.id))).filter(|(_, all)| *all != Default::default()),
+    );
+    type OfTopic = fn(&(Appended, TopicCounts)) -> u64;
+    let each: [(&str, &str, OfTopic); 7] = [
+        ("messagesin", "Records that producers have appended.", |it| it.0.records),
+        ("bytesin", "Their size.", |it| it.0.bytes),
+        ("bytesout", "Size of the records that consumers got.", |it| it.1.fetched_bytes),
+        ("totalproducerequests", "Produce requests.", |it| it.1.produces),
+        ("failedproducerequests", "Those of which a partition failed.", |it| it.1.failed_produces),
+        ("totalfetchrequests", "Fetches of consumers.", |it| it.1.fetches),
+        ("failedfetchrequests", "Those of which a partition failed.", |it| it.1.failed_fetches),
+    ];
+    for (name, help, value) in each {
+        out.family(&format!("kafka_server_brokertopicmetrics_{name}_total"), Counter, help);
+        // As in Kafka, the series without a topic is the sum.
+        out.series(&[], topics.iter().map(|(_, all)| value(all)).sum::<u64>());
+        topics.iter().for_each(|(topic, all)| _ = out.series(&[("topic", topic)], value(all)));
+    }
+    let alive = image.brokers().into_iter().filter(|id| image.is_alive(*id)).count();
+    // Only the active controller tells these, so that a sum over nodes is right.
+    let once = |value: usize| if is_controller { value } else { 0 };
+    for (name, help, value) in [
+        ("server_replicamanager_partitioncount", "Replicas on this node.", readings.replicas.len()),
+        ("server_replicamanager_leadercount", "Partitions that it leads.", census.leaders),
+        ("server_replicamanager_underreplicatedpartitions", "Those with a replica out of sync.", census.led[1]),
+        ("server_replicamanager_underminisrpartitioncount", "Those that refuse acks=all.", census.led[2]),
+        ("controller_kafkacontroller_activecontrollercount", "1 on the active controller.", once(1)),
+        ("controller_kafkacontroller_offlinepartitionscount", "Partitions without a leader.", once(census.all[0])),
+        ("controller_kafkacontroller_activebrokercount", "Brokers that serve.", once(alive)),
+        ("controller_kafkacontroller_globaltopiccount", "Topics.", once(image.topic_count())),
+        ("controller_kafkacontroller_globalpartitioncount", "Partitions.", once(image.partition_count())),
+        (
+            "log_logmanager_offlinelogdirectorycount",
+            "Folders out of service.",
+            readings.folders().iter().filter(|it| !it.is_online).count(),
+        ),
+    ] {
+        out.family(&format!("kafka_{name}"), Gauge, help).series(&[], value);
+    }
+    out.family(
+        "kafka_controller_controllerstats_uncleanleaderelections_total",
+        Counter,
+        "Leaders that were not in sync.",
+    );
+    out.series(&[], readings.sum(|it| it.counters.unclean_elections));
+    out.family("kafka_server_socket_server_metrics_connection_count", Untyped, "Open connections of a shard.");
+    readings
+        .shards
+        .iter()
+        .enumerate()
+        .for_each(|(shard, it)| _ = out.series(&[("network_processor", &shard)], it.connections));
+    for (name, key) in [("read", "read_bytes:"), ("write", "write_bytes:")] {
+        let family = format!("kafka_server_kafkaserver_linux_disk_{name}_bytes");
+        of_proc("io", key)
+            .map(|bytes| out.family(&family, Untyped, "As the kernel counts them for the process.").series(&[], bytes));
+    }
+    // Of a replica, with how many more are in sync than are needed, if this node leads.
+    type OfReplica = fn(&ReplicaReading, Option<i64>) -> i64;
+    let each: [(&str, &str, OfReplica); 5] = [
+        ("kafka_log_log_size", "Bytes of the replica.", |it, _| it.size_bytes as i64),
+        ("kafka_log_log_logstartoffset", "Its first offset.", |it, _| it.start),
+        ("kafka_log_log_logendoffset", "The offset behind its last.", |it, _| it.end),
+        ("kafka_cluster_partition_underminisr", "1 on a leader that refuses acks=all.", |_, spare| {
+            spare.is_some_and(|it| it < 0).into()
+        }),
+        ("kafka_cluster_partition_atminisr", "1 on a leader that has no replica to spare.", |_, spare| {
+            (spare == Some(0)).into()
+        }),
+    ];
+    let replicas = Vec::from_iter(readings.replicas.iter().filter_map(|replica| {
+        let topic = image.topic_by_id(replica.key.topic)?;
+        let led = topic.partition(replica.key.index).filter(|it| it.leader == own);
+        Some((&topic.name, replica, led.map(|it| it.isr.len() as i64 - topic.min_isr(it) as i64)))
+    }));
+    for (name, help, value) in each {
+        out.family(name, Gauge, help);
+        replicas.iter().for_each(|(topic, it, spare)| {
+            _ = out.series(&[("partition", &it.key.index), ("topic", topic)], value(it, *spare))
+        });
+    }
+    let Some(quorum) = readings.shards[0].quorum else { return };
+    let state = format!("{:?}", quorum.state).to_ascii_lowercase();
+    out.family("kafka_server_raftmetrics_current_state", Gauge, "This node's part in the quorum.")
+        .series(&[("current_state", &state)], 1);
+    for (name, help, value) in [
+        ("current_leader", "The leader's id, or -1.", quorum.leader.unwrap_or(-1).into()),
+        ("current_vote", "Who has this node's vote, or -1.", quorum.vote.unwrap_or(-1).into()),
+        ("current_epoch", "The quorum's epoch.", quorum.epoch.into()),
+        ("log_end_offset", "The end of the metadata log here.", quorum.log_end),
+        ("high_watermark", "The end of what is committed of it.", quorum.high_watermark),
+    ] {
+        out.family(&format!("kafka_server_raftmetrics_{name}"), Gauge, help).series(&[], value);
+    }
+}

@@ -1,0 +1,190 @@
+//! This process as the `console` crate shows it. Shards count in plain numbers of their own; who asks sends each a [`Probe`], and adds up.
+//! `families` writes the sums for Prometheus, `summary` for people; `ways` is how the console comes to the brokers.
+
+mod families;
+mod probe;
+mod summary;
+mod ways;
+
+pub use probe::{Probe, ShardReading, Way};
+
+use crate::config::Config;
+use crate::config::console::Port;
+use crate::renewal::Renewal;
+use crate::stages::Stages;
+use crate::{listen, logging, output, sys};
+use broker::BrokerSettings;
+use broker::api::telemetry::Pushed;
+use console::exposition::Exposition;
+use console::{Console, Health, Listener, Node, Summary, Ways};
+use probe::{Probes, Readings};
+use std::io::{self, IsTerminal};
+use std::net::SocketAddr;
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, SystemTime};
+
+/// The console's threads give way to shards that share their cores, and still get a tenth.
+const NICENESS: i32 = 10;
+/// Pushes of clients that wait to be decoded; further ones are lost.
+const PUSHES_MAX: usize = 16;
+
+/// See the module.
+pub struct Observed {
+    started: SystemTime,
+    renewal: Option<Arc<Renewal>>,
+    /// Once all shards serve.
+    running: OnceLock<Running>,
+}
+
+struct Running {
+    probes: Arc<Probes>,
+    stages: Arc<Stages>,
+    ways: Option<Ways>,
+    /// Of one shard: what connections, tails and reads from disk may hold.
+    budgets: [usize; 3],
+    connections_max: usize,
+}
+
+/// What runs for operators.
+pub struct Started {
+    observed: Arc<Observed>,
+    /// Name and address of each listener, for the start's report.
+    pub addresses: Vec<(&'static str, String)>,
+    /// Takes what clients push.
+    pub pushes: Option<SyncSender<Box<Pushed>>>,
+}
+
+/// Listens at once, so that probes are answered while logs are recovered. A port that cannot be had is no reason not to start.
+pub fn start(config: &Config, renewal: Option<Arc<Renewal>>) -> io::Result<Started> {
+    let observed = Arc::new(Observed { started: SystemTime::now(), renewal, running: OnceLock::new() });
+    let is_broker = config.cluster.as_ref().is_none_or(|cluster| cluster.is_broker);
+    let (metrics, admin) = (
+        config.console.metrics.as_ref().and_then(bind),
+        config.console.admin.as_ref().filter(|_| is_broker).and_then(bind),
+    );
+    let mut started = Started { observed: Arc::clone(&observed), addresses: Vec::new(), pushes: None };
+    if metrics.is_none() && admin.is_none() && config.console.settings.webhook.is_none() {
+        return Ok(started);
+    }
+    let console = Console::new(observed, config.console.settings.clone());
+    let url = |it: &Listener| {
+        Ok::<_, io::Error>(format!("http{}://{}", if it.tls.is_some() { "s" } else { "" }, it.socket.local_addr()?))
+    };
+    if let Some(admin) = &admin {
+        // A terminal is a person's; a file or a journal may be anybody's.
+        let token = if io::stdout().is_terminal() { format!("#token={}", console.token()) } else { String::new() };
+        started.addresses.push(("console", format!("{}/{token}", url(admin)?)));
+    }
+    if let Some(metrics) = &metrics {
+        started.addresses.push(("metrics", format!("{}/metrics", url(metrics)?)));
+        let ((pushes, pushed), console) = (sync_channel::<Box<Pushed>>(PUSHES_MAX), Arc::clone(&console));
+        started.pushes = Some(pushes);
+        sys::spawn_undisturbed("telemetry", move || {
+            sys::give_way(NICENESS);
+            for it in pushed {
+                let interval = Duration::from_millis(it.interval_ms.unsigned_abs().into());
+                console.take_telemetry(it.instance.to_string(), it.client_id, interval, &it.metrics);
+            }
+        })?;
+    }
+    sys::spawn_undisturbed("console", move || {
+        sys::give_way(NICENESS);
+        if let Err(error) = console.serve(metrics, admin) {
+            tracing::error!("there are no metrics and no console until the next start: {error}");
+        }
+    })?;
+    Ok(started)
+}
+
+fn bind(port: &Port) -> Option<Listener> {
+    let any = |error| if port.is_default { listen::bind(SocketAddr::new(port.bind.ip(), 0)) } else { Err(error) };
+    let bound = listen::bind(port.bind).or_else(any).inspect_err(|error| {
+        let why =
+            if let listen::ListenError::Bind { error, .. } = error { error.to_string() } else { error.to_string() };
+        tracing::warn!(
+            "{}: cannot listen on {}: {why}. The broker serves without it; choose another address",
+            port.key,
+            port.bind
+        );
+    });
+    Some(Listener { socket: bound.ok()?, tls: port.tls.clone() })
+}
+
+impl Started {
+    /// The shards serve from now on.
+    pub fn attach(
+        &self,
+        config: &Config,
+        settings: &crate::shards::ShardSettings,
+        probes: Vec<probe::Way>,
+        stages: Arc<Stages>,
+    ) {
+        let (probes, broker): (_, &BrokerSettings) = (Arc::new(Probes(probes)), &settings.broker);
+        let ways = ways::of(config, broker, &probes, settings.data_dirs[0].join(".ringlog/console-token"));
+        let budgets = [settings.limits.budget_bytes, settings.log_limits.tail_cache_bytes, settings.cold_bytes];
+        let connections_max = settings.live.admission.limits_of(std::net::Ipv4Addr::UNSPECIFIED.into()).0;
+        let _ = self.observed.running.set(Running { probes, stages, ways, budgets, connections_max });
+    }
+}
+
+impl Observed {
+    fn read(&self, with_replicas: bool) -> Option<(&Running, Readings)> {
+        let running = self.running.get()?;
+        Some((running, running.probes.read(with_replicas)?))
+    }
+
+    /// Each listener with when its certificate expires, in days from now.
+    fn certificates(&self) -> Vec<(String, i64)> {
+        self.renewal.as_ref().map(|it| it.days_left()).unwrap_or_default()
+    }
+}
+
+impl Node for Observed {
+    fn health(&self) -> Health {
+        let Some(running) = self.running.get() else { return Health::Unready("starting") };
+        if running.stages.is_stop_requested() {
+            return Health::Unready("stopping");
+        }
+        match running.probes.read(false) {
+            None => Health::Stuck,
+            Some(readings) if readings.is_fenced() => {
+                Health::Unready("fenced: the controller does not hear from this broker")
+            }
+            Some(_) => Health::Ready,
+        }
+    }
+
+    fn summary(&self) -> Option<Summary> {
+        self.read(true).map(|(running, readings)| summary::of(&readings, running, &self.certificates()))
+    }
+
+    fn expose(&self, ours: bool, jmx: bool, out: &mut Exposition<'_>) {
+        let read = self.read(true);
+        families::of_process(self, read.is_some(), out);
+        let Some((running, readings)) = read else { return };
+        if ours {
+            families::ours(&readings, running, &self.certificates(), out);
+        }
+        if jmx {
+            families::of_jmx(&readings, out);
+        }
+    }
+
+    fn ways(&self) -> Option<Ways> {
+        self.running.get().filter(|it| !it.stages.is_stop_requested())?.ways.clone()
+    }
+
+    fn log(&self) -> String {
+        output::err().recent()
+    }
+
+    fn log_level(&self, new: Option<&str>) -> String {
+        if let Some(loggers) =
+            new.and_then(|level| logging::current().with(broker::loggers::ROOT, &level.to_ascii_uppercase()).ok())
+        {
+            logging::set(&loggers);
+        }
+        logging::current().root().name().to_ascii_lowercase()
+    }
+}

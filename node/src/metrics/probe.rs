@@ -1,0 +1,165 @@
+//! Questions to the shards from other threads, and their answers taken together.
+
+use crate::store::Folder;
+use broker::PartitionKey;
+use broker::counters::{Counters, Latency, QuorumReading, ReplicaReading, TopicCounts};
+use broker::metadata::MetadataImage;
+use engine::io::Waker;
+use engine::log::DiskWork;
+use protocol::{ApiKey, Uuid};
+use std::collections::BTreeMap;
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::sync::mpsc::{Sender, channel};
+use std::time::Duration;
+use transport::Tally;
+
+/// A shard that is silent for so long is stuck.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// What a shard is asked.
+#[derive(Debug)]
+pub enum Probe {
+    /// Its counts.
+    Read(Sender<ShardReading>),
+    /// Some of its replicas, from the one behind this on; none when there are no more.
+    Replicas(Option<PartitionKey>, Sender<Vec<ReplicaReading>>),
+    /// To listen at the [door](broker::connections::door).
+    Listen(TcpListener),
+}
+
+/// How one shard is asked.
+pub type Way = (Sender<Probe>, Arc<dyn Waker>);
+
+/// One shard at one moment.
+#[derive(Debug)]
+#[expect(missing_docs, reason = "each is described at its type")]
+pub struct ShardReading {
+    pub image: Arc<MetadataImage>,
+    pub counters: Counters,
+    pub quorum: Option<QuorumReading>,
+    pub net: Tally,
+    pub disk: DiskWork,
+    pub folders: Vec<Folder>,
+    pub connections: usize,
+    /// What connections and tails hold, and what reads from disk wait for.
+    pub memory_bytes: [usize; 3],
+    pub cpu_seconds: f64,
+}
+
+pub(super) struct Probes(pub(super) Vec<Way>);
+
+/// Of all shards; at least one.
+pub(super) struct Readings {
+    pub(super) shards: Vec<ShardReading>,
+    /// Those of topics that the image has.
+    pub(super) replicas: Vec<ReplicaReading>,
+}
+
+/// What the metadata says of partitions.
+#[derive(Default)]
+pub(super) struct Census {
+    /// Of the whole cluster: without a leader, with a replica out of sync, with fewer in sync than `acks=all` needs.
+    pub(super) all: [usize; 3],
+    /// The same of those that this node leads.
+    pub(super) led: [usize; 3],
+    pub(super) leaders: usize,
+}
+
+impl Probes {
+    pub(super) fn tell(&self, shard: usize, probe: Probe) {
+        let (probes, waker) = &self.0[shard];
+        let _ = probes.send(probe);
+        waker.wake();
+    }
+
+    fn ask<T>(&self, shard: usize, probe: impl FnOnce(Sender<T>) -> Probe) -> Option<T> {
+        let (answer, answered) = channel();
+        self.tell(shard, probe(answer));
+        answered.recv_timeout(PATIENCE).ok()
+    }
+
+    pub(super) fn read(&self, with_replicas: bool) -> Option<Readings> {
+        let shards: Vec<ShardReading> =
+            (0..self.0.len()).map(|shard| self.ask(shard, Probe::Read)).collect::<Option<_>>()?;
+        let mut replicas = Vec::new();
+        for shard in (0..self.0.len()).filter(|_| with_replicas) {
+            let mut after = None;
+            loop {
+                let part = self.ask(shard, |answer| Probe::Replicas(after, answer))?;
+                let Some(last) = part.last() else { break };
+                after = Some(last.key);
+                replicas.extend(part.into_iter().filter(|it| shards[0].image.topic_by_id(it.key.topic).is_some()));
+            }
+        }
+        Some(Readings { shards, replicas })
+    }
+}
+
+impl Readings {
+    pub(super) fn image(&self) -> &MetadataImage {
+        &self.shards[0].image
+    }
+
+    pub(super) fn sum(&self, of: impl Fn(&ShardReading) -> u64) -> u64 {
+        self.shards.iter().map(of).sum()
+    }
+
+    pub(super) fn is_fenced(&self) -> bool {
+        let settings = self.image().settings();
+        settings.cluster.as_ref().is_some_and(|it| it.is_broker) && !self.image().is_alive(settings.node_id)
+    }
+
+    /// Whether this node knows of an active controller, and whether it is that itself.
+    pub(super) fn controller(&self) -> (bool, bool) {
+        self.shards[0].quorum.map_or((true, true), |it| (it.leader.is_some(), it.state == raft::State::Leader))
+    }
+
+    pub(super) fn latency(&self, key: ApiKey) -> Latency {
+        let mut sum = Latency::default();
+        self.shards.iter().filter_map(|it| it.counters.latencies.get(key as usize)).for_each(|it| sum.add(it));
+        sum
+    }
+
+    pub(super) fn topics(&self) -> BTreeMap<Uuid, TopicCounts> {
+        let mut all: BTreeMap<Uuid, TopicCounts> = BTreeMap::new();
+        for (id, own) in self.shards.iter().flat_map(|it| &it.counters.topics) {
+            let sum = all.entry(*id).or_default();
+            sum.produces += own.produces;
+            sum.failed_produces += own.failed_produces;
+            sum.fetches += own.fetches;
+            sum.failed_fetches += own.failed_fetches;
+            sum.fetched_bytes += own.fetched_bytes;
+        }
+        all
+    }
+
+    pub(super) fn census(&self) -> Census {
+        let (mut census, own) = (Census::default(), self.image().settings().node_id);
+        for (topic, it) in self.image().topics().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
+            let facts = [
+                it.leader < 0,
+                it.isr.len() + it.adding_replicas.len() < it.replicas.len(),
+                it.isr.len() < topic.min_isr(it),
+            ];
+            census.leaders += usize::from(it.leader == own);
+            for (at, holds) in facts.into_iter().enumerate() {
+                census.all[at] += usize::from(holds);
+                census.led[at] += usize::from(holds && it.leader == own);
+            }
+        }
+        census
+    }
+
+    /// Asks the file systems; blocks.
+    pub(super) fn folders(&self) -> Vec<console::Folder> {
+        let folder = |(at, folder): (usize, &Folder)| {
+            let is_online = self.shards.iter().all(|shard| shard.folders.get(at).is_some_and(|it| it.is_online));
+            let volume = nix::sys::statvfs::statvfs(&folder.path).ok();
+            let (total_bytes, free_bytes) = volume
+                .map_or((0, 0), |it| (it.blocks() * it.fragment_size(), it.blocks_available() * it.fragment_size()));
+            console::Folder { path: folder.path.display().to_string(), is_online, total_bytes, free_bytes }
+        };
+        self.shards[0].folders.iter().enumerate().map(folder).collect()
+    }
+}

@@ -1,0 +1,107 @@
+//! How the console comes to the brokers. The watcher of lag comes as the node: by the door where it is alone, else as brokers reach each
+//! other. A person comes by a listener that a client of this machine could use too, so the console gives nobody more than they have.
+
+use super::probe::{Probe, Probes};
+use crate::config::Config;
+use crate::config::protection::Certified;
+use broker::BrokerSettings;
+use broker::connections::door::{Door, Guest};
+use broker::settings::ListenerSettings;
+use cli::client::{Address, Settings, Way};
+use console::{Guests, Ways};
+use security::client::Protection;
+use security::listener::Certificates;
+use security::sasl::Mechanism;
+use security::tls::config::Connector;
+use security::tls::{Stores, Trusted};
+use security::{Keys, ListenerSecurity};
+use socket2::{Domain, Socket, Type};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+/// How long a person's request may take, with all its tries.
+const PATIENCE: Duration = Duration::from_secs(8);
+
+/// `None` for a node that is only a controller.
+pub(super) fn of(config: &Config, broker: &BrokerSettings, probes: &Arc<Probes>, token_file: PathBuf) -> Option<Ways> {
+    let opening = Arc::new(Mutex::new(()));
+    let by_door = |guest| {
+        let (door, probes, opening) = (Arc::clone(&broker.security.door), Arc::clone(probes), Arc::clone(&opening));
+        Way { protection: Protection::default(), door: Some(Arc::new(move || enter(&door, &probes, &opening, guest))) }
+    };
+    let watcher = match &broker.cluster {
+        None => settings(broker.listeners.first()?, by_door(Guest::Watcher)),
+        Some(cluster) => {
+            let listener = broker.listeners.iter().find(|it| it.name == cluster.inter_broker_listener_name)?;
+            settings(listener, Way { protection: config.security.to_brokers.clone(), door: None })
+        }
+    };
+    let listeners = || broker.listeners.iter().filter_map(|it| Some((it, &**config.security.listeners.get(&it.name)?)));
+    let passwords = |it: &ListenerSecurity| {
+        Vec::from_iter(it.offers.iter().map(|it| it.mechanism()).filter(|it| *it != Mechanism::Bearer))
+    };
+    // The console has no certificate of a person to show.
+    let with_login = listeners().find(|(_, it)| {
+        !passwords(it).is_empty() && it.certificates != Certificates::Required && config.transports.tcp
+    });
+    let guests = match with_login.or_else(|| listeners().find(|(_, it)| !it.has_login())) {
+        None => Err("the console logs in by SCRAM or PLAIN, and no listener offers that over TCP to clients without a certificate".to_owned()),
+        Some((listener, _)) if with_login.is_none() && broker.cluster.is_none() => {
+            Ok(Guests { settings: settings(listener, by_door(Guest::Anonymous)), mechanisms: Vec::new() })
+        }
+        Some((listener, security)) => {
+            let certified = config.security.certified.iter().find(|it| it.name == listener.name && it.acceptor.is_some());
+            certified.map(|it| connector(config, it)).transpose().map(|tls| Guests {
+                settings: settings(listener, Way { protection: Protection { tls, login: None }, door: None }),
+                mechanisms: passwords(security),
+            })
+        }
+    };
+    Some(Ways { node_id: broker.node_id, watcher, guests, token_file })
+}
+
+/// Believes what the listener believes, and its own certificate; shows none.
+fn connector(config: &Config, listener: &Certified) -> Result<Connector, String> {
+    let Stores { identity, trusted } = &listener.stores;
+    let trusted = identity.as_ref().map(|own| Trusted::with_own(trusted.as_ref(), own));
+    Connector::with(Keys::of_listener(&config.statics, &listener.name), &Stores { identity: None, trusted })
+        .map_err(|it| it.to_string())
+}
+
+/// Begins at the address that clients are told, which a certificate names.
+fn settings(listener: &ListenerSettings, way: Way) -> Settings {
+    let own = if listener.bind.ip().is_unspecified() {
+        SocketAddr::new(Ipv4Addr::LOCALHOST.into(), listener.bind.port())
+    } else {
+        listener.bind
+    };
+    let (host, port) = listener.endpoint(own);
+    let (bootstrap, client_id) = (vec![Address::new(host, port)], "ringlog-console".to_owned());
+    Settings { bootstrap, client_id, request_timeout: PATIENCE, way: Some(way), ..Settings::default() }
+}
+
+/// The door is opened when it is first needed.
+fn enter(door: &Door, probes: &Probes, opening: &Mutex<()>, guest: Guest) -> io::Result<TcpStream> {
+    let any = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), 0);
+    let address = {
+        let _alone = opening.lock().unwrap_or_else(PoisonError::into_inner);
+        match door.address.get() {
+            Some(address) => *address,
+            None => {
+                let listener = TcpListener::bind(any)?;
+                let address = *door.address.get_or_init(|| listener.local_addr().unwrap_or(any));
+                probes.tell(0, Probe::Listen(listener));
+                address
+            }
+        }
+    };
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
+    socket.bind(&any.into())?;
+    let own = socket.local_addr()?.as_socket().unwrap_or(any);
+    door.expect(own, guest, Box::new(socket.try_clone()?));
+    socket.connect_timeout(&address.into(), PATIENCE)?;
+    Ok(socket.into())
+}

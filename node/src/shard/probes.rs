@@ -1,0 +1,55 @@
+//! What other threads ask of a shard for operators, answered between two turns' work.
+
+use super::Shard;
+use crate::metrics::{Probe, ShardReading};
+use broker::api::telemetry::Pushed;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, SyncSender};
+use std::time::Duration;
+
+/// Replicas that are read in one turn: some tens of microseconds.
+const REPLICAS_AT_ONCE: usize = 500;
+
+impl Shard {
+    /// Answers `probes` from now on, and gives what clients push to `pushes`.
+    pub fn observe(&mut self, probes: Receiver<Probe>, pushes: Option<SyncSender<Box<Pushed>>>) {
+        (self.probes, self.pushes) = (Some(probes), pushes);
+    }
+
+    pub(super) fn answer_probes(&mut self) {
+        while let Some(probe) = self.probes.as_ref().and_then(|probes| probes.try_recv().ok()) {
+            // Who has asked may have given up.
+            match probe {
+                Probe::Read(answer) => drop(answer.send(self.reading())),
+                Probe::Replicas(after, answer) => drop(answer.send(self.broker.replicas(after, REPLICAS_AT_ONCE))),
+                Probe::Listen(listener) if matches!(self.phase, super::Phase::Serving) => {
+                    match self.io.with_driver(|driver| driver.adopt_listener(listener)) {
+                        Ok(id) => self.listen(id),
+                        Err(error) => {
+                            tracing::error!("the console cannot reach the broker until the next start: {error}")
+                        }
+                    }
+                }
+                Probe::Listen(_) => {}
+            }
+        }
+    }
+
+    fn reading(&self) -> ShardReading {
+        let (counts, store) = (self.counts(), self.broker.store());
+        let wires =
+            self.transports.tcp.spent_bytes().max(self.transports.quic.as_ref().map_or(0, |it| it.spent_bytes()));
+        let cpu = nix::time::clock_gettime(nix::time::ClockId::CLOCK_THREAD_CPUTIME_ID);
+        ShardReading {
+            image: Arc::clone(self.broker.image()),
+            counters: self.broker.counters(),
+            quorum: self.broker.quorum_reading(),
+            net: counts.net,
+            disk: store.logs.disk_work(),
+            folders: store.dirs().to_vec(),
+            connections: counts.connections,
+            memory_bytes: [wires, store.logs.held_bytes(), self.wanted_bytes],
+            cpu_seconds: cpu.map_or(0.0, |it| Duration::from(it).as_secs_f64()),
+        }
+    }
+}

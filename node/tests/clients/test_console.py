@@ -1,0 +1,327 @@
+"""The console in Debian's Chromium. After every test: the page has thrown nothing, broken no rule of its policy, and asked no other origin."""
+import json
+import os
+import re
+import shutil
+import ssl
+import time
+
+import pytest
+import servers
+from confluent_kafka import Consumer, Producer
+from ours import ours, wait_for
+from playwright.sync_api import expect, sync_playwright
+from secured import issue, jaas
+from watched import Watched, commit, create, http, produce, series
+
+pytestmark = pytest.mark.ours
+expect.set_options(timeout=30_000)
+
+HOSTILE = '<img src=x onerror="window.hacked=1"></td><script>window.hacked=1</script>&#/?%'
+BEGIN_MS = int(time.time()) * 1000 - 600_000
+PAGES = {"": "Overview", "topics": "Topics", "groups": "Groups", "map": "Partitions", "brokers": "Brokers", "cluster": "Cluster", "configs": "Configuration",
+         "log": "Log", "topic?name=orders": "Topic orders", "topic?name=orders&tab=Produce": "Topic orders", "group?name=billing": "Group billing"}
+
+
+@pytest.fixture(scope="module")
+def browser():
+    with sync_playwright() as playwright:
+        options = ["--no-sandbox", "--disable-gpu", "--disable-background-networking", "--host-resolver-rules=MAP * 127.0.0.1"]
+        yield playwright.chromium.launch(executable_path=shutil.which("chromium"), args=options)
+
+
+@pytest.fixture(scope="module")
+def shop():
+    """Ten topics. `orders` has 300 records of JSON, a second apart, in two partitions in turn; `billing` is stuck at 100 of the first."""
+    with Watched({"burrow.min.distance.ms": 0}) as broker:
+        create(broker.address, ["orders", "odd", *(f"topic-{n}" for n in range(8))], 2)
+        produce(broker.address, "orders", [{"key": f"key-{n}", "value": json.dumps({"n": n, "user": {"name": f"user{n % 7}"}}), "partition": n % 2,
+                                            "headers": {"trace": f"t{n}."}, "timestamp": BEGIN_MS + n * 1000} for n in range(300)])
+        for group in ("billing", "billing", HOSTILE):
+            commit(broker.address, group, "orders", {0: 100, 1: 150})
+        yield broker
+
+
+@pytest.fixture(scope="module")
+def tab(browser):
+    return browser.new_context(timezone_id="UTC", ignore_https_errors=True).new_page()
+
+
+class Console:
+    def __init__(self, page, broker):
+        self.page, self.broker, self.main = page, broker, page.locator("main")
+
+    def open(self, place, broker=None, token=False):
+        self.broker = broker or self.broker
+        if not self.page.url.startswith(self.broker.console):
+            self.page.goto(self.broker.console)
+        self.page.evaluate("token => sessionStorage.setItem('token', token)", self.broker.token() if token else "")
+        self.page.evaluate("place => { document.querySelector('main').replaceChildren(); history.replaceState(null, '', place); dispatchEvent(new Event('hashchange')); }", f"#/{place}")
+        expect(self.page.locator("h1")).to_be_visible()
+        return self
+
+    def set(self, **fields):
+        for label, value in fields.items():
+            control = self.page.locator("label", has_text=re.compile(f"^{label.replace('_', ' ')}")).locator("input, select, textarea").last
+            control.select_option(label=value) if control.evaluate("it => it.tagName") == "SELECT" else control.fill(str(value))
+        return self
+
+    def press(self, name):
+        self.page.get_by_role("button", name=name, exact=True).last.click()
+        return self
+
+    def says(self, text):
+        expect(self.page.locator("body")).to_contain_text(text)
+        return self
+
+    def column(self, table, number):
+        return self.page.get_by_role("table", name=table, exact=True).locator(f"tbody td:nth-child({number})")
+
+
+@pytest.fixture
+def console(tab, shop):
+    faults, own = [], Console(tab, shop)
+    listeners = {"pageerror": lambda error: faults.append(error),
+                 "console": lambda line: faults.extend([line.text] * ("Content Security" in line.text or "Trusted" in line.text)),
+                 "request": lambda request: faults.extend([request.url] * (not request.url.startswith((own.broker.console, shop.console))))}
+    for event, listener in listeners.items():
+        tab.on(event, listener)
+    yield own
+    assert not tab.evaluate("window.hacked")
+    for event, listener in listeners.items():
+        tab.remove_listener(event, listener)
+    assert not faults
+
+
+@pytest.mark.parametrize("place", PAGES)
+def test_a_page_is_accessible_in_light_and_dark_and_fits_a_phone(console, place):
+    page = console.open(place).page
+    expect(page.locator("h1")).to_have_text(PAGES[place])
+    expect(console.main.locator("table, .card, textarea").first).to_be_visible()
+    if not page.evaluate("'axe' in window"):
+        page.evaluate((servers.CACHE / "npm/node_modules/axe-core/axe.min.js").read_text())
+    for scheme, width in [("dark", 360), ("light", 1280)]:
+        page.emulate_media(color_scheme=scheme), page.set_viewport_size({"width": width, "height": 800})
+        if folder := os.environ.get("RINGLOG_SCREENSHOTS"):
+            page.wait_for_timeout(2500), page.screenshot(path=f"{folder}/{re.sub(r'[^a-zA-Z]+', '-', place)}-{scheme}.png")
+        assert page.evaluate("document.documentElement.scrollWidth") <= width
+        found = page.evaluate("axe.run({exclude: ['tbody tr:nth-child(n+4)']}, {preload: false, resultTypes: ['violations']}).then(it => it.violations)")
+        assert not [(it["id"], it["nodes"][0]["html"]) for it in found if it["impact"] in ("serious", "critical")]
+
+
+def test_the_whole_page_is_small(shop):
+    assert sum(len(http(f"{shop.console}/{it.name}").text) for it in (servers.ROOT / "console" / "page").iterdir()) in range(30_000, 300_000)
+
+
+def test_the_overview_gives_its_reason_and_draws_lines(console):
+    console.open("").says("Needs attention").says("groups that do not keep up")
+    expect(console.main.locator(".counts b")).to_have_text(["1", "10", "20", "2"])
+    expect(console.page.get_by_role("img", name="Produced: now")).to_be_visible()
+
+
+def test_shards_folders_and_the_quorum_are_shown(console):
+    expect(console.open("brokers").says(str(console.broker.folder)).column("Shards", 1)).to_have_text(["0", "1"])
+    console.open("cluster").says("Node 1 is the controller").says("Healthy")
+
+
+def test_ten_topics_are_found_by_the_keyboard_alone(console):
+    page = console.open("topics").says("10 topics").page
+    page.keyboard.press("/"), page.keyboard.type("ORD")
+    expect(console.says("1 of 10 topics").column("Topics", 1)).to_have_text(["orders"])
+    for _ in range(4):
+        page.keyboard.press("Tab")
+    page.keyboard.press("Enter")
+    expect(page).to_have_title("Topic orders · Ringlog")
+    page.go_back()
+    expect(page).to_have_title("Topics · Ringlog")
+
+
+def test_internal_topics_are_shown_on_demand(console):
+    console.open("topics").says("10 topics").page.get_by_label("Internal ones too").check()
+    console.says("__consumer_offsets")
+
+
+def test_the_map_has_a_square_for_each_partition(console):
+    expect(console.open("map").page.get_by_role("img", name="OK, leader 1")).to_have_count(20)
+
+
+def test_a_topic_tells_its_offsets(console):
+    expect(console.open("topic?name=orders&tab=Partitions").column("Partitions", 7)).to_have_text(["150", "150"])
+
+
+@pytest.mark.parametrize(("fields", "numbers"), [
+    ({}, range(299, 249, -1)),
+    ({"From": "Oldest"}, range(50)),
+    ({"From": "An offset", "Offset": 148}, range(296, 300)),
+    ({"From": "An offset", "Offset": 9999}, []),
+    ({"From": "A time", "Time": time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(BEGIN_MS / 1000 + 297)).removesuffix(":00")}, range(297, 300)),
+    ({"Partition": 1, "At_most": "200"}, range(299, 0, -2)),
+    ({"Key_contains": "key-29"}, [*range(299, 289, -1), 29]),
+    ({"Value_contains": '"n": 7,'}, [7]),
+    ({"Header": "trace=t42."}, [42]),
+    ({"JSON_path": "$.user.name=user3", "From": "Oldest"}, range(3, 300, 7)),
+    ({"JSON_path": "$.n=5"}, [5]),
+], ids=lambda it: "-".join(it) if isinstance(it, dict) else "")
+def test_records_are_found(console, fields, numbers):
+    console.open("topic?name=orders").says("50 shown").set(**fields).press("Search").says(f"{len(numbers)} shown")
+    expect(console.column("Messages", 4)).to_have_text([f"key-{n}" for n in numbers])
+
+
+def test_a_wrong_search_and_what_is_not_there_are_explained(console):
+    console.open("topic?name=orders").set(JSON_path="$..n").press("Search").says("expected a path such as")
+    console.set(JSON_path="", Partition=9).press("Search").says("has no partition 9")
+    console.open("topic?name=none").says("UNKNOWN_TOPIC_OR_PARTITION").open("group?name=none").says("GROUP_ID_NOT_FOUND").open("none").says("There is no such page")
+
+
+def test_odd_records_stay_text_and_aborted_ones_stay_out(console):
+    values = [HOSTILE, b"\xff\x00", None, "é" * 100_000, '{"id":12345678901234567890,"s":"a, b"}']
+    ours("configs", "set", "topic", "odd", f"message.timestamp.after.max.ms={2**63 - 1}", "-b", console.broker.address)
+    produce(console.broker.address, "odd", [{"key": HOSTILE, "value": it, "headers": {HOSTILE: HOSTILE}, "partition": 0, "timestamp": 2**62} for it in values])
+    aborted = Producer({"bootstrap.servers": console.broker.address, "transactional.id": "t"})
+    aborted.init_transactions(30), aborted.begin_transaction(), aborted.produce("odd", b"aborted", partition=0), aborted.flush(30), aborted.abort_transaction(30)
+    for summary in console.open("topic?name=odd").says("5 shown").main.locator("summary").all():
+        summary.click()
+    console.says(f"{HOSTILE}: {HOSTILE}").says("hex ff 00").says("(null)").says("(200 kB in all)").says('"id": 12345678901234567890, "s": "a, b"')
+    assert console.main.locator("img, script").count() == 0
+
+
+def test_a_hostile_group_name_stays_text_in_lists_addresses_and_the_log(console):
+    console.open("groups", token=True).page.get_by_role("link", name=HOSTILE).click()
+    expect(console.page.locator("h1")).to_have_text(f"Group {HOSTILE}")
+    console.press("Show what would happen").says("are read again").open("log").set(Search="onerror").says("console: who has the token: POST /api/reset")
+
+
+def test_a_change_asks_for_the_token_and_the_record_is_seen(console):
+    console.open("topic?name=topic-0&tab=Produce").set(Key="k", Value="hello\nworld", Headers="a=b=c").press("Send")
+    console.says("console-token").set(Token="wrong").press("Unlock").says("That is not the token")
+    console.set(Token=console.broker.token()).press("Unlock").says("at offset 0")
+    console.page.get_by_role("link", name="Messages").click()
+    console.says("1 shown").main.locator("summary").click()
+    console.says("a: b=c")
+    ours("produce", "topic-0", "--key", "k", "-b", console.broker.address, stdin=b"again")
+    assert sorted(series(console.broker.scrape("jmx"), "kafka_log_log_logendoffset", topic="topic-0")) == [0, 2], "a key goes where other producers put it"
+
+
+def test_the_printed_address_unlocks_and_leaves_no_token_in_the_history(console):
+    console.open("topics").page.goto(f"{console.broker.console}/#token={console.broker.token()}")
+    expect(console.page).to_have_url(f"{console.broker.console}/#/")
+    console.page.goto(f"{console.broker.console}/#/topic?name=topic-1&tab=Produce")
+    console.page.get_by_label("A tombstone").check()
+    console.set(Partition=1).press("Send").says("Written to partition 1").set(Partition=5).press("Send").says("UNKNOWN_TOPIC_OR_PARTITION")
+
+
+def test_a_live_tail_shows_what_comes_until_it_is_stopped(console):
+    produce(console.broker.address, "topic-2", [b"before"])
+    console.open("topic?name=topic-2").says("1 shown").set(From="Live", Value_contains="e").press("Search").says("Waiting for new").says("0 looked at,")
+    produce(console.broker.address, "topic-2", [b"one", b"two", b"three"])
+    expect(console.column("Messages", 5)).to_have_text(["three", "one"])
+    console.press("Stop").says("Stopped; 2 shown")
+    fetches = [0, -1]
+    wait_for(lambda: fetches.append(series(console.broker.scrape("jmx"), "kafka_server_brokertopicmetrics_totalfetchrequests_total", topic="topic-2")) or fetches[-1] == fetches[-2], every=0.6)
+
+
+def test_a_topic_is_made_and_deleted(console):
+    console.open("topics", token=True).press("Create a topic").set(Name="no good").press("Create").says("INVALID_TOPIC")
+    console.set(Name="-made", Partitions=3).press("Create").says("No record was found").page.get_by_role("link", name="Partitions").last.click()
+    expect(console.column("Partitions", 1)).to_have_count(3)
+    console.press("Delete the topic").set(Type="other").press("Delete").says("That is not its name").set(Type="-made").press("Delete").says("10 topics")
+
+
+def test_a_setting_is_changed_shown_beside_its_default_and_taken_back(console):
+    console.open("topic?name=topic-3&tab=Settings", token=True).press("Edit retention.ms").set(Value="soon").press("Save").says("INVALID_CONFIG")
+    console.set(Value="1d").press("Save").says("86400000").page.get_by_label("Only what is not").check()
+    expect(console.column("Settings", 2)).to_have_text(["86400000"])
+    console.press("Edit retention.ms").page.get_by_label("Back to the default").check()
+    console.press("Save").says("0 settings")
+    expect(console.open("configs").set(Search="burrow.min").column("Settings", 3)).to_have_text(["1000"])
+
+
+def test_a_group_has_a_verdict_with_its_reason_and_lag_over_time(console):
+    console.open("groups").set(Search="billing err").says("1 of 2 groups").says("50 records wait")
+    expect(console.open("group?name=billing").column("Offsets", 5)).to_have_text(["50", "0"])
+    expect(console.page.get_by_role("img", name="Lag in records: now 50")).to_be_visible()
+
+
+def test_a_reset_is_shown_first_and_done_on_confirmation(console):
+    def committed():
+        return [it["offset"] for it in json.loads(ours("groups", "describe", "reset", "-b", console.broker.address, "-o", "json").out)["groups"][0]["offsets"]]
+
+    commit(console.broker.address, "reset", "orders", {0: 10, 1: 20})
+    console.open("group?name=reset", token=True).set(Go_on="Records forward or back", Number=-15).press("Show what would happen")
+    expect(console.column("What would happen", 5)).to_have_text(["10 are read again", "15 are read again"])
+    assert committed() == [10, 20]
+    expect(console.set(Go_on="A time").page.get_by_role("button", name="Set these offsets")).to_have_count(0)
+    console.set(Time=time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(BEGIN_MS / 1000 + 100)).removesuffix(":00"))
+    console.press("Show what would happen").press("Set these offsets").says("The offsets are set")
+    assert committed() == [50, 50]
+    console.press("Delete the group").press("Delete").says("2 groups")
+
+
+def test_a_group_with_members_is_not_reset(console):
+    consumer = Consumer({"bootstrap.servers": console.broker.address, "group.id": "busy", "client.id": HOSTILE, "enable.auto.commit": False})
+    try:
+        consumer.subscribe(["topic-4"])
+        wait_for(lambda: consumer.poll(0.1) or consumer.assignment())
+        expect(console.open("group?name=busy", token=True).column("Members", 1)).to_have_text([HOSTILE])
+        console.press("Show what would happen").says("stop its consumers first")
+    finally:
+        consumer.close()
+        ours("groups", "delete", "busy", "-b", console.broker.address, code=None)
+
+
+def test_the_theme_is_chosen_and_kept(console):
+    def background():
+        return console.page.evaluate("getComputedStyle(document.body).backgroundColor")
+
+    before = console.open("log") and background()
+    console.press("Light or dark").page.reload()
+    assert console.says("has logged lately") and background() != before
+    console.page.evaluate("localStorage.clear()"), console.page.reload()
+
+
+def test_a_broker_that_is_killed_is_missed_and_found_again(console):
+    console.open("topic?name=topic-5").says("0 shown").set(From="Live").press("Search").says("Waiting for new")
+    console.broker.kill()
+    expect(console.page.get_by_role("button", name="Stop")).to_be_hidden()
+    console.page.get_by_role("link", name="Topics").click()
+    console.says("The broker does not answer").broker.start()
+    expect(console.says("10 topics").page.locator("#banner")).to_be_empty()
+
+
+def test_no_topic_and_very_many(console, request):
+    count = request.config.getoption("--topics")
+    with Watched({"durability": "none"}) as broker:
+        console.open("topics", broker).says("There is no topic yet").open("groups").says("There is no group yet").open("").says("Healthy")
+        create(broker.address, [f"t{n:05}" for n in range(count)])
+        expect(console.open("topics").says(f"{count:,} topics").column("Topics", 1)).to_have_count(200)
+        expect(console.press("Show more").column("Topics", 1)).to_have_count(600)
+        expect(console.set(Search=f"t{count - 1:05}").column("Topics", 1)).to_have_count(1)
+        broker.kill()
+
+
+def test_with_logins_a_person_has_the_rights_of_their_user(console, tmp_path):
+    own, port, admin = issue(tmp_path, "broker", "/CN=broker"), servers.free_port(), tmp_path / "admin"
+    with Watched({"listeners": f"SASL_SSL://127.0.0.1:{port}", "listener.security.protocol.map": "SASL_SSL:SASL_SSL", "ssl.keystore.location": own,
+                  "sasl.enabled.mechanisms": "SCRAM-SHA-512,PLAIN", "super.users": "User:admin", "admin.listener": f"https://127.0.0.1:{servers.free_port()}",
+                  "listener.name.sasl_ssl.plain.sasl.jaas.config": jaas("PLAIN", 'user_admin="s3cret"'),
+                  "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}, port=port) as broker:
+        servers.write_properties(admin, {"bootstrap.servers": broker.address, "security.protocol": "SASL_SSL", "ssl.truststore.location": tmp_path / "ca.pem",
+                                         "sasl.mechanism": "PLAIN", "sasl.username": "admin", "sasl.password": "s3cret"})
+        for line in ["topics create open", "topics create closed", "acls allow bob read --topic open", "groups reset g --to 0 -t closed --execute"]:
+            ours(*line.split(), "--command-config", admin)
+        ours("kafka-configs", "--alter", "--user", "bob", "--add-config", "SCRAM-SHA-512=[password=s3cret-b]", "--bootstrap-server", broker.address, "--command-config", admin)
+        trust = ssl.create_default_context(cafile=tmp_path / "ca.pem")
+        assert [http(f"{broker.console}/{it}", context=trust).status for it in ("api/topics", "api/log", "metrics", "api/token-file")] == [401] * 4
+        wait_for(lambda: series(broker.scrape(), "kafka_consumergroup_lag", consumergroup="g") == [0])
+        assert series(broker.scrape(), "ringlog_certificate_left_seconds", listener="ADMIN")[0] > 80 * 86400
+
+        console.open("topics", broker).set(User="bob", Password="wrong").press("Log in").says("the name or the password is wrong")
+        expect(console.set(Password="s3cret-b").press("Log in").column("Topics", 1)).to_have_text(["open"])
+        for place, told in [("topic?name=closed", "TOPIC_AUTHORIZATION_FAILED"), ("log", "needs the right"), ("group?name=g", "GROUP_AUTHORIZATION_FAILED"),
+                            ("groups", "There is no group"), ("", "needs the right"), ("topic?name=open&tab=Produce", "Headers")]:
+            console.page.goto(f"{broker.console}/#/{place}")
+            console.says(told)
+        token = console.press("Send").says("TOPIC_AUTHORIZATION_FAILED").page.evaluate("sessionStorage.token")
+        console.press("Log out bob").set(User="admin", Password="s3cret").press("Log in").press("Send").says("at offset 0")
+        assert http(f"{broker.console}/api/topics", context=trust, authorization=f"Bearer {token}").status == 401
+        assert "s3cret" not in broker.said() and 'console: bob: POST /api/produce topic="open": refused' in broker.said()

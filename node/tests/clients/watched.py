@@ -1,0 +1,101 @@
+"""A broker as operators reach it over HTTP, and the groups and records that they look at."""
+import collections
+import contextlib
+import json
+import re
+import struct
+import urllib.error
+import urllib.request
+
+import raw
+import servers
+from confluent_kafka import Producer
+from ours import wait_for
+
+Answer = collections.namedtuple("Answer", "status text headers")
+
+
+def http(url, method="GET", body=None, context=None, **headers):
+    data = json.dumps(body).encode() if isinstance(body, dict) else body
+    request = urllib.request.Request(url, data, {name.replace("_", "-"): value for name, value in headers.items()}, method=method)
+    try:
+        answer = urllib.request.urlopen(request, timeout=60, context=context)
+    except urllib.error.HTTPError as error:
+        answer = error
+    with answer:
+        return Answer(answer.status, answer.read().decode(), answer.headers)
+
+
+def address_in(said, name):
+    """What the last start has printed for `console` or `metrics`."""
+    return re.findall(rf"^  {name} +(https?://[^/]+)", said, re.MULTILINE)[-1]
+
+
+def series(text, name, **labels):
+    """The values of a family's series that have these labels."""
+    lines = (re.fullmatch(rf"{name}(?:\{{(.*)\}})? (\S+)", line) for line in text.splitlines())
+    return [float(line[2]) for line in lines if line and all(re.search(rf'(^|,){key}="{re.escape(str(it))}"', line[1] or "") for key, it in labels.items())]
+
+
+def commit(address, group, topic, offsets):
+    """From outside the group; `offsets` by partition."""
+    rows = raw.array([struct.pack(">iq", partition, offset) + raw.string("") for partition, offset in offsets.items()])
+    body = raw.string(group) + struct.pack(">i", -1) + raw.string("") + struct.pack(">q", -1) + raw.array([raw.string(topic) + rows])
+
+    def is_taken():
+        found = raw.ask(address, 10, 0, raw.string(group))
+        code, _, host, port = found.take("h"), found.take("i"), found.string(), found.take("i")
+        return code == 0 and raw.ask(f"{host}:{port}", 8, 2, body).data[-2:] == b"\0\0"
+    wait_for(is_taken)
+
+
+def produce(address, topic, records):
+    """Each is the keywords of librdkafka's `produce`, or a value for partition 0."""
+    producer, errors = Producer({"bootstrap.servers": address, "message.max.bytes": 2 << 20}), []
+    for record in records:
+        producer.produce(topic, on_delivery=lambda error, _: errors.append(error), **(record if isinstance(record, dict) else {"value": record, "partition": 0}))
+    assert producer.flush(60) == 0 and not any(errors), errors
+
+
+def create(address, names, partitions=1):
+    for at in range(0, len(names), 1000):
+        topics = [raw.string(name) + struct.pack(">ih", partitions, 1) + raw.array([]) * 2 for name in names[at:at + 1000]]
+        answer = raw.ask(address, 19, 2, raw.array(topics) + struct.pack(">i?", 60_000, False))
+        answer.take("i")
+        assert not any(code for _, code, _ in answer.array(lambda answer=answer: (answer.string(), answer.take("h"), answer.string())))
+
+
+class Watched(servers.Ringlog):
+    """With ports of its own for both listeners."""
+
+    transport, shards = "tcp", 2
+
+    def __init__(self, settings=None, port=None):
+        ports = {f"{name}.listener": f"127.0.0.1:{servers.free_port()}" for name in ("metrics", "admin")}
+        super().__init__(["--shards", str(self.shards)], port=port, settings=ports | {"offsets.topic.num.partitions": 3, "group.initial.rebalance.delay.ms": 0} | (settings or {}))
+
+    def start(self):
+        before = self.said().count("ready: ") if self.process else 0
+        super().start()
+        wait_for(lambda: self.said().count("ready: ") > before, every=0.02)
+        with contextlib.suppress(IndexError):
+            self.metrics, self.console = address_in(self.said(), "metrics"), address_in(self.said(), "console")
+
+    def said(self):
+        return self.log_path.read_text()
+
+    def scrape(self, families=""):
+        return http(f"{self.metrics}/metrics?families={families}").text
+
+    def burrow(self, path):
+        return json.loads(http(f"{self.metrics}/v3/kafka/{path}").text)
+
+    def token(self):
+        with open(json.loads(http(f"{self.console}/api/token-file").text)["path"]) as file:
+            return file.read().strip()
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.stop()

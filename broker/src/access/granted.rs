@@ -12,9 +12,9 @@ use std::sync::Arc;
 /// Permissions that a shard keeps; a new one takes the place that its hash names.
 const PLACES: usize = 4096;
 
-/// One shard's.
+/// One shard's: the rules, what they have allowed, and the place that was asked for last.
 #[derive(Debug, Default)]
-pub(crate) struct Granted(RefCell<(Arc<Acls>, Vec<Option<Grant>>)>);
+pub(crate) struct Granted(RefCell<(Arc<Acls>, Vec<Option<Grant>>, usize)>);
 
 #[derive(Debug)]
 struct Grant {
@@ -35,19 +35,24 @@ impl Granted {
         topic: &str,
         decide: impl FnOnce() -> bool,
     ) -> bool {
-        let (known, grants) = &mut *self.0.borrow_mut();
+        let (known, grants, last) = &mut *self.0.borrow_mut();
         if !Arc::ptr_eq(known, rules) || grants.is_empty() {
             *known = Arc::clone(rules);
             grants.clear();
             grants.resize_with(PLACES, || None);
         }
-        let seed = usize::from(client.peer.port()) ^ (key as usize) << 8;
-        let hash = topic.bytes().fold(seed, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
-        let (place, host) = (&mut grants[hash % PLACES], client.peer.ip());
+        let host = client.peer.ip();
         let address = |identity: &Option<Arc<Identity>>| identity.as_ref().map(Arc::as_ptr);
         let is_same = |it: &Grant| {
             (address(&it.identity), it.host, it.key, &*it.topic) == (address(&client.identity), host, key, topic)
         };
+        // A connection's requests come in a row, so most need no hash.
+        if grants[*last].as_ref().is_some_and(is_same) {
+            return true;
+        }
+        let seed = usize::from(client.peer.port()) ^ (key as usize) << 8;
+        *last = topic.bytes().fold(seed, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into())) % PLACES;
+        let place = &mut grants[*last];
         if place.as_ref().is_some_and(is_same) {
             return true;
         }

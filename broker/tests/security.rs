@@ -222,7 +222,7 @@ fn the_most_specific_quota_counts_for_all_shards_together() {
         (("user", Some("admin")), ("client-id", Some("test")), ("user", None), ("client-id", None));
     let entities: [&[_]; 8] =
         [&[client], &[test], &[user], &[user, client], &[user, test], &[admin], &[admin, client], &[admin, test]];
-    for (rate, entity) in (1_000..).step_by(100).zip(entities) {
+    for (rate, entity) in (4_200..).step_by(100).zip(entities) {
         set_quota(&mut world, entity, "producer_byte_rate", f64::from(rate));
         for shard in 0..3 {
             let conn = session(&mut world, shard, "admin");
@@ -232,7 +232,7 @@ fn the_most_specific_quota_counts_for_all_shards_together() {
                 answer,
             )
             .unwrap();
-            let expect_ms = (shard + 1) as i32 * request.len() as i32 * 1_000 / rate - 10_000;
+            let expect_ms = ((shard + 1) as i32 * request.len() as i32 * 1_000 / rate - 10_000).min(14_000);
             assert!((answer.read().throttle_time_ms - expect_ms).abs() <= 1, "{entity:?}");
             assert_eq!(world.controls.last(), Some(&(conn, Control::Mute(true))));
         }

@@ -15,6 +15,8 @@ DELIBERATE = [
      "Kafka formats with eligible leader replicas, which write a default for the whole cluster; one node has no use for them"),
     (r"config of the broker (core\..*|legacy\.clients|log\.scrub\..*|group\.(members\.bytes\.max|heartbeat\.hold\.ms)|zookeeper\.listener|region\..*|inter\.broker\.transport)",
      "settings of ours"),
+    (r"config of the broker ((admin|metrics)\.listener|burrow\..*)", "settings of ours"),
+    (r"versions of (GET_TELEMETRY_SUBSCRIPTIONS|PUSH_TELEMETRY)", "a subscription exists, and Kafka has no receiver without a plugin"),
     (r"config of the broker log\.dir", "where the data is; Kafka shows a default that does not count"),
     (r"config of topic (flush\.ms|retention\.ms|segment\.jitter\.ms|segment\.ms)|value of (retention|flush)\.ms of TOPIC 't''*",
      "set for the broker in another unit or under another name: that is told, while Kafka shows the value and calls it a default"),

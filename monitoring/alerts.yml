@@ -143,7 +143,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Group {{ $labels.group }} has stopped, stalled or gone back."
-          action: "`ringlog groups status GROUP` names the partition and the reason. Restart its consumer, or delete a group that is no longer used."
+          action: "`ringlog groups status GROUP` names the partition and the reason. Restart its consumer; delete a group that is no longer used, or with `groups delete-offsets` a topic that it has left."
       - alert: RinglogGroupFallsBehind
         expr: max by (cluster, group) (ringlog_group_status) == 2
         for: 15m

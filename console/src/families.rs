@@ -25,7 +25,7 @@ pub(crate) fn ours(views: &Views<'_>, out: &mut Exposition<'_>) {
     out.family(
         "ringlog_cluster_seen_timestamp_seconds",
         Gauge,
-        "When all offsets of the cluster were last read; 0 if never.",
+        "When all offsets of the cluster were last read; 0 if not lately.",
     );
     for (cluster, view) in views {
         out.series(&[("cluster", cluster)], view.as_ref().map_or(0, |it| it.seen_ms / 1000));

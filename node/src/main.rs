@@ -24,7 +24,17 @@ fn main() -> ExitCode {
         eprintln!("error: there is no command `{}`\nhint: did you mean `{meant}`?", word.display());
         return ExitCode::from(2);
     }
-    let command = Cli::command_of(args.clone()).unwrap_or_else(|error| cli::usage::explain(error, &args).exit());
+    let command = match Cli::command_of(args.clone()).map_err(|error| cli::usage::explain(error, &args)) {
+        Ok(command) => command,
+        // For a check, 2 means that a group is ill.
+        Err(error)
+            if error.use_stderr() && ["groups", "--check"].iter().all(|word| args.iter().any(|it| it == word)) =>
+        {
+            let _ = error.print();
+            return ExitCode::from(3);
+        }
+        Err(error) => error.exit(),
+    };
     if matches!(command, Command::Start(_) | Command::Script(_) | Command::Gateway(_)) {
         node::sys::reserve_descriptors();
     }

@@ -36,12 +36,7 @@ pub use own::{ConsumeArgs, ProduceArgs, consume, produce};
 use crate::client::Fetched;
 use crate::failure::Failure;
 
-/// Hands keys and values of what was fetched from offset `from` on to `take`; the offset to go on at.
-pub fn records_of(fetched: Fetched, from: i64, mut take: impl FnMut(&[u8], Option<&[u8]>)) -> Result<i64, Failure> {
-    each_record(fetched, from, |record| take(record.key.as_deref().unwrap_or_default(), record.value.as_deref()))
-}
-
-/// The same with whole records.
+/// Hands the records of what was fetched from offset `from` on to `take`; the offset to go on at.
 pub fn each_record(fetched: Fetched, from: i64, mut take: impl FnMut(&Consumed<'_>)) -> Result<i64, Failure> {
     if let Some(error) = fetched.error {
         return Err(error.into());

@@ -8,7 +8,7 @@ use protocol::messages::{DeleteGroupsRequest, OffsetCommitRequest, OffsetDeleteR
 use std::collections::BTreeMap;
 
 /// Commits offsets for a group without members.
-pub(crate) fn commit(client: &mut Client, id: &str, offsets: &[(Place, i64)]) -> Result<(), Error> {
+pub fn commit(client: &mut Client, id: &str, offsets: &[(Place, i64)]) -> Result<(), Error> {
     let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition<'_>>> = BTreeMap::new();
     for ((topic, partition), offset) in offsets {
         topics.entry(topic).or_default().push(OffsetCommitRequestPartition {

@@ -15,10 +15,12 @@ mod table;
 pub(crate) mod time;
 mod verdict;
 
+pub use change::commit;
 pub use own::{GroupsArgs, run};
 pub use read::assigned;
 pub(crate) use reset::now_ms;
 pub(crate) use time::text as moment_text;
+pub use verdict::with_lags;
 
 use crate::client::{Client, Error};
 use plan::Place;

@@ -233,12 +233,16 @@ fn classic_member(member: &describe_groups::DescribedGroupMember<'_>) -> Member 
 
 /// The partitions of a classic member's assignment. Bytes that are none belong to a client with a protocol of its own.
 pub fn assigned(bytes: &[u8]) -> Vec<Place> {
+    /// A member chooses the bytes, and each partition costs a copy of its topic's name.
+    const PARTITIONS_MAX: usize = 100_000;
+    const NAME_BYTES_MAX: usize = 249;
     let mut reader = Reader::new(bytes);
     let Ok(version) = reader.i16() else { return Vec::new() };
     let version = version.clamp(0, ConsumerProtocolAssignment::VERSIONS.max);
     let Ok(assignment) = ConsumerProtocolAssignment::decode(&mut reader, version) else { return Vec::new() };
-    let rows = assignment.assigned_partitions.iter();
-    rows.flat_map(|row| row.partitions.iter().map(|partition| (row.topic.to_string(), *partition))).collect()
+    let rows = assignment.assigned_partitions.iter().filter(|row| row.topic.len() <= NAME_BYTES_MAX);
+    let places = rows.flat_map(|row| row.partitions.iter().map(|partition| (row.topic.to_string(), *partition)));
+    places.take(PARTITIONS_MAX).collect()
 }
 
 /// Every committed offset of a group.

@@ -74,6 +74,8 @@ struct Judged {
     group: Group,
     partitions: Vec<(String, i32, Partition)>,
     verdict: GroupVerdict,
+    /// Partitions that are left out, because they do not tell their end.
+    silent: Vec<(String, i32)>,
 }
 
 /// Runs the command.
@@ -118,6 +120,14 @@ fn look(args: &StatusArgs, client: &mut Client, worst: &mut Status, io: &mut Io<
         }
         Output::Table => judged.iter().try_for_each(|one| table(one, io))?,
     }
+    for one in &judged {
+        let Some((topic, partition)) = one.silent.first() else { continue };
+        let (group, count) = (&one.group.id, counted(one.silent.len() as u64, "partition"));
+        let text = format!(
+            "group `{group}`: the verdict leaves out {count} whose end no leader tells, such as {topic}-{partition}"
+        );
+        if args.check { failed.push(Failure::failed(text)) } else { io.notice(text) }
+    }
     failure::all(failed)
 }
 
@@ -132,12 +142,13 @@ fn judge_one(args: &StatusArgs, client: &mut Client, name: &str) -> Result<Judge
         min_distance: Duration::from_secs_f64(args.min_distance),
     };
     let now_ms = reset::now_ms();
-    let partitions = verdict::partitions(client, name, span, now_ms)?;
+    let mut silent = Vec::new();
+    let partitions = verdict::partitions(client, name, span, now_ms, &mut silent)?;
     let (allowed_lag, minimum_complete) = (args.allowed_lag, args.minimum_complete);
     let first_ms = FIRST_INTERVALS * i64::try_from(span.interval.as_millis()).unwrap_or(0);
     let tolerance = Tolerance { allowed_lag, minimum_complete, first_ms };
     let verdict = judge_group(&partitions, now_ms, tolerance);
-    Ok(Judged { group, partitions, verdict })
+    Ok(Judged { group, partitions, verdict, silent })
 }
 
 fn table(judged: &Judged, io: &mut Io<'_>) -> Outcome {

@@ -7,9 +7,8 @@
 use super::plan::Place;
 use super::{lag, read, reset};
 use crate::client::{At, Client, Cluster, Error, FetchFrom, FetchLimits, Isolation};
-use crate::console::records_of;
 use crate::failure::Failure;
-use crate::status::history::{self, History};
+use crate::status::history::{self, Commits, History};
 use crate::status::{Partition, Window};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,12 +31,13 @@ pub(crate) struct Span {
     pub(crate) min_distance: Duration,
 }
 
-/// The partitions of a group with their windows, in order.
+/// The partitions of a group with their windows, in order. Those that exist and do not tell their end are added to `silent`.
 pub(crate) fn partitions(
     client: &mut Client,
     group: &str,
     span: Span,
     now_ms: i64,
+    silent: &mut Vec<Place>,
 ) -> Result<Vec<(String, i32, Partition)>, Failure> {
     let committed = read::committed(client, group)?;
     let places: Vec<Place> = committed.keys().cloned().collect();
@@ -51,8 +51,13 @@ pub(crate) fn partitions(
     let past = past_ends(client, &cluster, &ends, span, now_ms)?;
     let mut partitions = Vec::new();
     for (place, committed) in committed {
-        // A topic that was deleted has nothing left to read.
-        let Some(&end) = ends.get(&place) else { continue };
+        let Some(&end) = ends.get(&place) else {
+            // A topic that was deleted has nothing left to read.
+            let exists =
+                cluster.topic(&place.0).is_some_and(|topic| topic.partitions.iter().any(|it| it.index == place.1));
+            silent.extend(exists.then_some(place));
+            continue;
+        };
         let window = windows.remove(&place).unwrap_or_else(|| Window::new(span.slots, 0));
         let current_lag = u64::try_from(end - committed.offset).unwrap_or(0);
         let broker_offsets = past.get(&place).cloned().unwrap_or_default();
@@ -91,24 +96,23 @@ fn read_commits(
     client: &mut Client,
     cluster: &Cluster,
     partition: i32,
-    mut from: i64,
+    from: i64,
     end: i64,
     into: &mut History,
 ) -> Result<(), Failure> {
-    while from < end {
+    let mut commits = Commits::at(from);
+    while commits.next < end {
+        let from = commits.next;
         let leader = cluster.leader(OFFSETS_TOPIC, partition)?;
         let wanted = FetchFrom { topic: OFFSETS_TOPIC, partition, offset: from };
         for row in client.fetch(leader, &[wanted], &FetchLimits::default())? {
-            let next = records_of(row, from, |key, value| {
-                history::read(key, value).into_iter().for_each(|entry| into.take(entry));
-            })?;
+            commits.read(row, |entry| into.take(entry))?;
             // Compaction leaves gaps, but never at the end that was just named.
-            if next <= from {
+            if commits.next <= from {
                 let text =
                     format!("{OFFSETS_TOPIC}-{partition} gives nothing from offset {from} on, and ends at {end}");
                 return Err(Failure::failed(text));
             }
-            from = next;
         }
     }
     Ok(())
@@ -141,7 +145,7 @@ fn ends_at(
 }
 
 /// Gives each commit the lag of its time: one question for the first of every window, one for the second, and so on.
-fn with_lags(
+pub fn with_lags(
     client: &mut Client,
     cluster: &Cluster,
     windows: &mut BTreeMap<Place, Window>,

@@ -1,8 +1,10 @@
 //! Commits out of the records of `__consumer_offsets`: which belong to a group, and in which order.
 
 use super::window::{Commit, Window};
+use crate::client::Fetched;
+use crate::failure::Failure;
 use protocol::Reader;
-use protocol::messages::group_metadata_record::GroupMetadataKey;
+use protocol::batch::{BatchError, ControlRecord, Limits, iter_batches};
 use protocol::messages::offset_commit_record::{OffsetCommitKey, OffsetCommitValue};
 use std::collections::BTreeMap;
 
@@ -15,21 +17,73 @@ const COMMIT_TYPES: std::ops::RangeInclusive<i16> = 0..=OffsetCommitKey::RECORD_
 pub enum Entry {
     /// A commit.
     Commit { group: String, topic: String, partition: i32, offset: i64, timestamp_ms: i64 },
-    /// The commit was deleted or has expired.
+    /// The commit was deleted, also with its group, or has expired; or it is of offset -1, which means none.
     Forgotten { group: String, topic: String, partition: i32 },
-    /// The group was deleted.
-    Deleted { group: String },
 }
 
-/// Reads a record. None for what says nothing of commits: groups' members, and kinds that came later.
-#[must_use]
-pub fn read(key: &[u8], value: Option<&[u8]>) -> Option<Entry> {
+/// Reads one partition of `__consumer_offsets` as its coordinator does: what a transaction commits counts from its marker on, and holds up
+/// nobody else's commits meanwhile.
+#[derive(Debug, Default)]
+pub struct Commits {
+    /// Where to fetch next, without regard to transactions.
+    pub next: i64,
+    /// By producer, then by the record's key.
+    open: BTreeMap<i64, BTreeMap<Vec<u8>, Entry>>,
+}
+
+impl Commits {
+    /// From this offset on.
+    #[must_use]
+    pub fn at(next: i64) -> Self {
+        Self { next, open: BTreeMap::new() }
+    }
+
+    /// Hands out what the answer to such a fetch adds.
+    pub fn read(&mut self, fetched: Fetched, mut take: impl FnMut(Entry)) -> Result<(), Failure> {
+        fetched.error.map_or(Ok(()), Err)?;
+        let from = self.next;
+        let damaged = |cause: BatchError| {
+            Failure::failed(format!(
+                "{}-{}: a batch at or after offset {from} is damaged: {cause}",
+                fetched.topic, fetched.partition
+            ))
+        };
+        for batch in iter_batches(&fetched.records) {
+            let batch = match batch {
+                // The answer ended within it.
+                Err(_) if self.next > from => break,
+                batch => batch.map_err(damaged)?,
+            };
+            batch.check_crc().map_err(damaged)?;
+            for record in &batch.records(&Limits::default()).map_err(damaged)? {
+                let record = record.map_err(damaged)?;
+                let Some(key) = record.key.filter(|_| record.offset >= self.next) else { continue };
+                if batch.is_control() {
+                    let ended = self.open.remove(&batch.producer_id());
+                    let committed =
+                        ended.filter(|_| matches!(ControlRecord::decode_key(key), Ok(ControlRecord::Commit)));
+                    committed.into_iter().flat_map(BTreeMap::into_values).for_each(&mut take);
+                } else if let Some(entry) = read(key, record.value) {
+                    if batch.is_transactional() {
+                        self.open.entry(batch.producer_id()).or_default().insert(key.to_vec(), entry);
+                    } else {
+                        // The later record wins, whichever is committed later.
+                        self.open.values_mut().for_each(|open| drop(open.remove(key)));
+                        take(entry);
+                    }
+                }
+            }
+            self.next = self.next.max(batch.next_offset());
+        }
+        Ok(())
+    }
+}
+
+/// Reads a record. None for what says nothing of commits: groups' members, and kinds that came later. A group's own
+/// tombstone is among them, for a change of its protocol writes one too.
+fn read(key: &[u8], value: Option<&[u8]>) -> Option<Entry> {
     let mut reader = Reader::new(key);
     let kind = reader.i16().ok()?;
-    if kind == GroupMetadataKey::RECORD_TYPE {
-        let key = GroupMetadataKey::decode(&mut reader, 0).ok()?;
-        return value.is_none().then(|| Entry::Deleted { group: key.group.to_string() });
-    }
     if !COMMIT_TYPES.contains(&kind) {
         return None;
     }
@@ -39,6 +93,9 @@ pub fn read(key: &[u8], value: Option<&[u8]>) -> Option<Entry> {
     let mut reader = Reader::new(value);
     let version = reader.i16().ok()?;
     let value = OffsetCommitValue::decode(&mut reader, version).ok()?;
+    if value.offset < 0 {
+        return Some(Entry::Forgotten { group, topic, partition });
+    }
     Some(Entry::Commit { group, topic, partition, offset: value.offset, timestamp_ms: value.commit_timestamp })
 }
 
@@ -72,7 +129,6 @@ impl History {
             Entry::Forgotten { group, topic, partition } if group == self.group => {
                 self.windows.remove(&(topic, partition));
             }
-            Entry::Deleted { group } if group == self.group => self.windows.clear(),
             _ => {}
         }
     }
@@ -148,7 +204,7 @@ mod tests {
         let windows = history.clone().into_windows();
         let offsets: Vec<_> = windows[&("t".to_owned(), 0)].commits().iter().map(|commit| commit.offset).collect();
         assert_eq!(offsets, [2, 3]);
-        history.take(Entry::Deleted { group: "g".into() });
+        history.take(read(&key("g", "t", 0), Some(&value(-1, 40))).expect("none from now on"));
         assert!(history.into_windows().is_empty());
     }
 

@@ -16,6 +16,8 @@ use std::time::{Duration, Instant};
 
 /// Between two rounds, at least and at most. In between it is so many times what a round takes, which keeps its cost below a percent.
 const PAUSE: (Duration, Duration, u32) = (Duration::from_secs(1), Duration::from_secs(10), 200);
+/// A view that is older, in milliseconds, is none: its verdicts would be taken for today's.
+const STALE_MS: i64 = 45_000;
 /// How long who asks waits for the first view.
 const FIRST_VIEW: Duration = Duration::from_secs(3);
 
@@ -155,18 +157,19 @@ impl Watch {
         });
     }
 
-    /// The newest, which may be old if the cluster does not answer. Waits a moment for the first.
+    /// The newest; `None` if the cluster has not answered for long. Waits a moment for the first.
     pub(crate) fn view(self: &Arc<Self>) -> Option<Arc<View>> {
         self.begin();
         let is_untried = |it: &mut Shared| it.view.is_none() && it.failure.is_none();
         let waited = self.changed.wait_timeout_while(lock(&self.shared), FIRST_VIEW, is_untried);
-        waited.unwrap_or_else(PoisonError::into_inner).0.view.clone()
+        drop(waited.unwrap_or_else(PoisonError::into_inner));
+        self.view_now()
     }
 
     /// The same without waiting.
     pub(crate) fn view_now(self: &Arc<Self>) -> Option<Arc<View>> {
         self.begin();
-        lock(&self.shared).view.clone()
+        lock(&self.shared).view.clone().filter(|it| crate::now_ms() - it.seen_ms < STALE_MS)
     }
 
     pub(crate) fn failure(&self) -> Option<String> {

@@ -5,7 +5,7 @@ use super::{Group, Judging, Row, View};
 use crate::now_ms;
 use cli::client::{At, Client, Cluster, Error, FetchFrom, FetchLimits, Isolation, Settings, Topics};
 use cli::failure::Failure;
-use cli::status::history::{self, Entry};
+use cli::status::history::{Commits, Entry};
 use cli::status::rules::{Status, Tolerance, judge};
 use cli::status::{Commit, Partition, Window};
 use protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest, ListGroupsRequest};
@@ -17,22 +17,27 @@ use std::time::Duration;
 pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// Burrow looks at the ends of logs so often, and remembers as many looks as commits.
 const BURROWS_INTERVAL_MS: i64 = 10_000;
+/// A first commit is not judged for so many milliseconds: by Burrow's rules every consumer would begin as STALL.
+const FIRST_MS: i64 = 6 * BURROWS_INTERVAL_MS;
 /// A broker that does not answer holds up a round for so long.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// Groups that are described in one request.
 const GROUPS_AT_ONCE: usize = 200;
 
 type Place = (Arc<str>, i32);
+/// By topic: its id, and start and ends of each partition.
+type Logs = BTreeMap<String, (Uuid, Vec<(i64, Ends)>)>;
 
 /// What is carried from round to round.
 pub(super) struct Watcher {
     judging: Judging,
     client: Option<Client>,
-    /// The next offset of each partition of `__consumer_offsets`.
-    positions: BTreeMap<i32, i64>,
+    /// By partition of `__consumer_offsets`.
+    commits: BTreeMap<i32, Commits>,
+    /// When the ends of logs were last read.
+    looked_ms: Option<i64>,
     windows: BTreeMap<String, BTreeMap<Place, Arc<Window>>>,
-    /// By topic: its id, and start and ends of each partition.
-    logs: BTreeMap<String, (Uuid, Vec<(i64, Ends)>)>,
+    logs: Logs,
 }
 
 #[derive(Default)]
@@ -43,7 +48,8 @@ struct Members {
 
 impl Watcher {
     pub(super) fn new(judging: Judging) -> Watcher {
-        Watcher { judging, client: None, positions: BTreeMap::new(), windows: BTreeMap::new(), logs: BTreeMap::new() }
+        let (commits, windows, logs) = Default::default();
+        Watcher { judging, client: None, commits, looked_ms: None, windows, logs }
     }
 
     pub(super) fn forget(&mut self, all: Vec<(String, Option<String>)>) {
@@ -64,6 +70,7 @@ impl Watcher {
         // Commits first: against an older end a lag would seem smaller than it is.
         self.read_commits(&mut client, &cluster)?;
         self.read_offsets(&mut client, &cluster)?;
+        self.give_lags(&mut client, &cluster);
         let members = members(&mut client, &cluster)?;
         self.client = Some(client);
         Ok(self.view(cluster, members))
@@ -74,7 +81,7 @@ impl Watcher {
         let limits = FetchLimits {
             max_wait: Duration::ZERO,
             max_bytes: 2 << 20,
-            isolation: Isolation::ReadCommitted,
+            isolation: Isolation::ReadUncommitted,
             ..Default::default()
         };
         for leader in cluster.brokers.iter().map(|it| it.id) {
@@ -86,35 +93,30 @@ impl Watcher {
                 let from = |partition: &i32| FetchFrom {
                     topic: OFFSETS_TOPIC,
                     partition: *partition,
-                    offset: self.positions.get(partition).copied().unwrap_or(0),
+                    offset: self.commits.get(partition).map_or(0, |it| it.next),
                 };
                 let (rows, mut has_moved) =
                     (client.fetch(leader, &Vec::from_iter(ends.keys().map(from)), &limits)?, false);
                 for row in rows {
-                    let (partition, from) = (row.partition, self.positions.get(&row.partition).copied().unwrap_or(0));
-                    let end = row.last_stable_offset.min(ends.remove(&partition).unwrap_or(0));
-                    let (next, end) = match row.error.as_ref().and_then(Error::code) {
-                        Some(ErrorCode::OffsetOutOfRange) => {
-                            let found = client.list_offsets(
-                                cluster,
-                                &[(OFFSETS_TOPIC, partition, At::Earliest)],
-                                Isolation::default(),
-                            )?;
-                            (
-                                found.into_iter().next().map_or(Ok(from), |it| it.result.map(|(start, _)| start))?,
-                                i64::MAX,
-                            )
-                        }
-                        _ => {
-                            let take = |key: &[u8], value: Option<&[u8]>| {
-                                history::read(key, value).into_iter().for_each(|it| self.take(it))
-                            };
-                            (cli::console::records_of(row, from, take)?, end)
-                        }
+                    let partition = row.partition;
+                    let mut commits = self.commits.remove(&partition).unwrap_or_default();
+                    let (from, mut end) = (commits.next, row.high_watermark.min(ends.remove(&partition).unwrap_or(0)));
+                    let read = if row.error.as_ref().and_then(Error::code) == Some(ErrorCode::OffsetOutOfRange) {
+                        let found = client.list_offsets(
+                            cluster,
+                            &[(OFFSETS_TOPIC, partition, At::Earliest)],
+                            Isolation::default(),
+                        );
+                        let start =
+                            found.and_then(|rows| rows.into_iter().next().map_or(Ok(from), |it| Ok(it.result?.0)));
+                        start.map(|start| (commits, end) = (Commits::at(start), i64::MAX)).map_err(Failure::from)
+                    } else {
+                        commits.read(row, |entry| self.take(entry))
                     };
-                    self.positions.insert(partition, next);
-                    has_moved |= next != from;
-                    ends.extend((next < end).then_some((partition, end)));
+                    has_moved |= commits.next != from;
+                    ends.extend((commits.next < end).then_some((partition, end)));
+                    self.commits.insert(partition, commits);
+                    read?;
                 }
                 ends.retain(|_, _| has_moved);
             }
@@ -129,13 +131,12 @@ impl Watcher {
                 let window = self.windows.entry(group).or_default().entry((topic.into(), partition));
                 let window = window.or_insert_with(|| Arc::new(Window::new(intervals, min_distance_ms)));
                 // Clients choose both numbers, and the rules subtract them.
-                let (offset, timestamp_ms) = (offset.max(-1), timestamp_ms.clamp(0, i64::MAX / 2));
+                let timestamp_ms = timestamp_ms.clamp(0, i64::MAX / 2);
                 Arc::make_mut(window).push(Commit { offset: offset.min(i64::MAX / 2), timestamp_ms, lag: None });
             }
             Entry::Forgotten { group, topic, partition } => {
                 self.windows.get_mut(&group).map(|windows| windows.remove(&(topic.into(), partition)));
             }
-            Entry::Deleted { group } => drop(self.windows.remove(&group)),
         }
     }
 
@@ -169,22 +170,49 @@ impl Watcher {
         Ok(())
     }
 
+    /// Gives new commits the lag of their time; against today's end it would seem to shrink from one to the next. Between the last two looks
+    /// a log is taken to have grown evenly. For older commits the brokers are asked, as `ringlog groups status` does.
+    fn give_lags(&mut self, client: &mut Client, cluster: &Cluster) {
+        let now_ms = now_ms();
+        let before_ms = self.looked_ms.replace(now_ms);
+        for windows in self.windows.values_mut() {
+            let (mut old, mut old_ends) = (BTreeMap::new(), BTreeMap::new());
+            for (place, window) in windows.iter_mut().filter(|(_, it)| it.commits().iter().any(|it| it.lag.is_none())) {
+                let Some(ends) = ends_of(&self.logs, place) else { continue };
+                let (Some(end), Some(before)) = (ends.now(), ends.at(before_ms.unwrap_or(now_ms))) else { continue };
+                let mut has_old = false;
+                for commit in Arc::make_mut(window).commits_mut().iter_mut().filter(|it| it.lag.is_none()) {
+                    let since_ms = before_ms.filter(|ms| commit.timestamp_ms > ms - BURROWS_INTERVAL_MS);
+                    let later =
+                        since_ms.map_or(0.0, |ms| (now_ms - commit.timestamp_ms) as f64 / (now_ms - ms).max(1) as f64);
+                    let then = end - ((end - before) as f64 * later.clamp(0.0, 1.0)) as i64;
+                    commit.lag = Some((then - commit.offset).max(0).unsigned_abs());
+                    has_old |= since_ms.is_none();
+                }
+                if has_old && window.commits().last().is_some_and(|it| it.offset < end) {
+                    old.insert((place.0.to_string(), place.1), Window::clone(window));
+                    old_ends.insert((place.0.to_string(), place.1), end);
+                }
+            }
+            if cli::groups::with_lags(client, cluster, &mut old, &old_ends).is_ok() {
+                windows
+                    .extend(old.into_iter().map(|((topic, partition), it)| ((topic.into(), partition), Arc::new(it))));
+            }
+        }
+    }
+
     fn view(&mut self, cluster: Cluster, mut members: BTreeMap<String, Members>) -> View {
         let (now_ms, judging) = (now_ms(), self.judging);
-        let tolerance = Tolerance { allowed_lag: judging.allowed_lag, ..Tolerance::default() };
+        let tolerance = Tolerance { allowed_lag: judging.allowed_lag, first_ms: FIRST_MS, ..Tolerance::default() };
         let lately_ms = now_ms - BURROWS_INTERVAL_MS * (judging.intervals as i64 - 1);
         self.windows.retain(|_, windows| !windows.is_empty());
         let mut groups = BTreeMap::new();
-        for (name, windows) in &mut self.windows {
+        for (name, windows) in &self.windows {
             let Members { count, owners } = members.remove(name).unwrap_or_default();
-            let row = |(place, window): (&Place, &mut Arc<Window>)| {
-                let (_, ends) = self.logs.get(&*place.0)?.1.get(usize::try_from(place.1).ok()?)?;
+            let row = |(place, window): (&Place, &Arc<Window>)| {
+                let ends = ends_of(&self.logs, place)?;
                 let (end, last) = (ends.now()?, *window.commits().last()?);
                 let lag_of = |offset: i64| (end - offset).max(0).unsigned_abs();
-                if last.lag.is_none() {
-                    let new = Arc::make_mut(window).commits_mut().iter_mut().filter(|it| it.lag.is_none());
-                    new.for_each(|it| it.lag = Some(lag_of(it.offset)));
-                }
                 let (lag, broker_offsets) = (lag_of(last.offset), ends.at(lately_ms).into_iter().collect());
                 let verdict = judge(
                     &Partition { window: Window::clone(window), broker_offsets, current_lag: lag },
@@ -195,7 +223,7 @@ impl Watcher {
                 let (topic, owner) = (Arc::clone(&place.0), owners.get(place).cloned());
                 Some(Row { topic, partition: place.1, window: Arc::clone(window), lag, lag_ms, verdict, owner })
             };
-            let rows = Vec::from_iter(windows.iter_mut().filter_map(row));
+            let rows = Vec::from_iter(windows.iter().filter_map(row));
             let status = rows.iter().map(|row| row.verdict.status).max().unwrap_or(Status::Ok).min(Status::Err);
             groups.insert(name.clone(), Group { status, members: count, rows });
         }
@@ -212,6 +240,10 @@ impl Watcher {
     }
 }
 
+fn ends_of<'a>(logs: &'a Logs, (topic, partition): &Place) -> Option<&'a Ends> {
+    Some(&logs.get(&**topic)?.1.get(usize::try_from(*partition).ok()?)?.1)
+}
+
 /// Of all groups of consumers that have any.
 fn members(client: &mut Client, cluster: &Cluster) -> Result<BTreeMap<String, Members>, Error> {
     let mut all: BTreeMap<String, Members> = BTreeMap::new();
@@ -219,9 +251,12 @@ fn members(client: &mut Client, cluster: &Cluster) -> Result<BTreeMap<String, Me
         let (members, owner) =
             (all.entry(group.to_owned()).or_default(), Arc::new((host.to_owned(), client_id.to_owned())));
         members.count += 1;
-        members
-            .owners
-            .extend(places.into_iter().map(|(topic, partition)| ((topic.into(), partition), Arc::clone(&owner))));
+        let exists = |(topic, partition): &(String, i32)| {
+            cluster.topic(topic).is_some_and(|it| usize::try_from(*partition).is_ok_and(|at| at < it.partitions.len()))
+        };
+        members.owners.extend(
+            places.into_iter().filter(exists).map(|(topic, partition)| ((topic.into(), partition), Arc::clone(&owner))),
+        );
     };
     for broker in cluster.brokers.iter().map(|it| it.id) {
         let listed = client.broker(broker, &ListGroupsRequest::default())?;

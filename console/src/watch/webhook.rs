@@ -10,8 +10,8 @@ use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
 /// After a failure nothing is posted for so long, in milliseconds.
 const RETRY_MS: i64 = 5_000;
-/// A single commit with records behind it is STALL by Burrow's rules. For so many milliseconds that is a consumer that begins.
-const BEGINNING_MS: i64 = 60_000;
+/// Of a group's name, so many characters stand in the text.
+const NAME_MAX: usize = 200;
 
 pub(super) struct Webhook {
     url: String,
@@ -19,22 +19,32 @@ pub(super) struct Webhook {
     /// What the receiver knows; a group that is not in here is OK.
     told: BTreeMap<String, Status>,
     /// What a thread has posted so far, so that a slow receiver holds up no round.
-    posting: Option<Receiver<Result<(String, Status), String>>>,
+    posting: Option<Receiver<(String, Result<Status, String>)>>,
+    /// The group whose post has failed last. The others come before it, for the receiver may refuse that one alone.
+    refused: String,
     retry_at_ms: i64,
 }
 
 impl Webhook {
     pub(super) fn new(url: String, cluster: &str) -> Webhook {
-        Webhook { url, cluster: cluster.to_owned(), told: BTreeMap::new(), posting: None, retry_at_ms: 0 }
+        Webhook {
+            url,
+            cluster: cluster.to_owned(),
+            told: BTreeMap::new(),
+            posting: None,
+            refused: String::new(),
+            retry_at_ms: 0,
+        }
     }
 
     /// In its own cluster, `node` speaks for the groups that it coordinates: so one node does for each.
     pub(super) fn tell(&mut self, view: &View, node: Option<i32>) {
         while let Some(posting) = &self.posting {
             match posting.try_recv() {
-                Ok(Ok((group, Status::Ok))) => drop(self.told.remove(&group)),
-                Ok(Ok((group, status))) => drop(self.told.insert(group, status)),
-                Ok(Err(why)) => {
+                Ok((group, Ok(Status::Ok))) => drop(self.told.remove(&group)),
+                Ok((group, Ok(status))) => drop(self.told.insert(group, status)),
+                Ok((group, Err(why))) => {
+                    self.refused = group;
                     if view.seen_ms > self.retry_at_ms + 12 * RETRY_MS {
                         tracing::warn!(
                             "burrow.webhook.url takes nothing, and is tried again: {}",
@@ -55,15 +65,21 @@ impl Webhook {
         let gone = self.told.keys().filter(|name| !view.groups.contains_key(*name)).map(|name| (name, None));
         let mut changes = Vec::new();
         for (name, group) in view.groups.iter().map(|(name, group)| (name, Some(group))).chain(gone) {
-            let (status, previous) =
-                (group.map_or(Status::Ok, |it| status(it, view.seen_ms)), self.told.get(name).copied());
+            let (status, previous) = (group.map_or(Status::Ok, status), self.told.get(name).copied());
             // Who has raised an alarm also ends it.
             if status != previous.unwrap_or(Status::Ok) && (is_ours(name) || previous.is_some()) {
                 let reason = group.map_or("the group is gone".to_owned(), Group::reason);
+                let text = format!(
+                    "group {} of cluster {} is {status}: {reason}",
+                    &name[..name.floor_char_boundary(NAME_MAX)],
+                    self.cluster
+                );
+                // Chat services take these for markup.
+                let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
                 let document = json!({
                     "cluster": self.cluster, "group": name, "status": status.to_string(), "previous": previous.unwrap_or(Status::Ok).to_string(),
                     "totallag": group.map_or(0, Group::lag), "reason": reason, "timestamp": view.seen_ms,
-                    "text": format!("group {name} of cluster {} is {status}: {reason}", self.cluster),
+                    "text": text,
                 });
                 changes.push((name.clone(), status, document.to_string()));
             }
@@ -71,11 +87,12 @@ impl Webhook {
         if changes.is_empty() || view.seen_ms < self.retry_at_ms {
             return;
         }
+        changes.sort_by_key(|(group, ..)| *group <= self.refused);
         let ((done, posting), url) = (channel(), self.url.clone());
         let post = move || {
             for (group, status, document) in changes {
-                let posted = security::post_json(&url, &document).map(|()| (group, status));
-                if (posted.is_err(), done.send(posted).is_err()) != (false, false) {
+                let posted = security::post_json(&url, &document).map(|()| status);
+                if (posted.is_err(), done.send((group, posted)).is_err()) != (false, false) {
                     return;
                 }
             }
@@ -84,10 +101,8 @@ impl Webhook {
     }
 }
 
-fn status(group: &Group, now_ms: i64) -> Status {
-    let judged = group
-        .rows
-        .iter()
-        .filter(|row| !matches!(row.window.commits(), [only] if now_ms - only.timestamp_ms < BEGINNING_MS));
+/// A lag that has grown over two or three commits is no news.
+fn status(group: &Group) -> Status {
+    let judged = group.rows.iter().filter(|row| row.verdict.status != Status::Warn || row.is_complete());
     judged.map(|row| row.verdict.status).max().unwrap_or(Status::Ok).min(Status::Err)
 }

@@ -74,7 +74,8 @@ export async function poll(signal, region, seconds, work) {
     let pause = seconds;
     try {
       if (isFirst || !document.hidden) {
-        await work();
+        const slow = setTimeout(() => signal.aborted || banner.textContent || fill(banner, "Waiting for the cluster."), 3000);
+        await work().finally(() => clearTimeout(slow));
         fill(banner);
         note.remove();
       }

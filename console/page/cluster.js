@@ -16,7 +16,7 @@ export function overview(/** @type {AbortSignal} */ signal) {
   async function load() {
     const all = await get("overview", { seconds: span.value }, signal);
     const counts = [["brokers", "brokers"], ["topics", "topics"], ["partitions", "map"], ["groups", "groups"]];
-    const cards = counts.map(([name, page]) => h("a", { class: "card", href: `#/${page}` }, h("b", {}, number(all[name])), name));
+    const cards = counts.map(([name, page]) => h("a", { class: "card", href: `#/${page}` }, h("b", {}, number(all[name])), all[name] === 1 ? name.slice(0, -1) : name));
     refresh(state, verdict(all.problems, "Every partition has a leader and its replicas in sync, and the disks have room."), h("div", { class: "grid counts" }, cards));
     const rate = (/** @type {number} */ value) => `${bytes(value)}/s`;
     refresh(charts,
@@ -41,7 +41,7 @@ export function brokers(/** @type {AbortSignal} */ signal) {
     refresh(all, table("Brokers", [
       ["#Id", (it) => it.id], ["Address", (it) => it.address], ["Rack", (it) => it.rack ?? "–"], ["State", (it) => badge(it.state)],
       ["#Leads", (it) => number(it.leads)], ["#Replicas", (it) => number(it.replicas)],
-      ["Settings", (it) => h("a", { href: address("configs", { name: it.id }) }, `of ${it.id}`)],
+      ["Settings", (it) => h("a", { href: address("configs", { name: it.id }) }, `Settings of ${it.id}`)],
     ], /** @type {any[]} */ (nodes).filter((it) => it.roles.includes("broker"))));
   });
   poll(signal, own, 2, async () => {

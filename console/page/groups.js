@@ -22,6 +22,11 @@ export function group(signal, parameters) {
     const it = await get("group", { name }, signal);
     const place = (/** @type {any} */ row) => `${row.partition} ${row.topic}`;
     const judged = new Map(/** @type {any[]} */ (it.verdict?.partitions ?? []).map((row) => [place(row), row]));
+    // A verdict is some seconds old. After a reset it is about other offsets.
+    if (!it.members.length && it.offsets.some((row) => (judged.get(place(row))?.offset ?? row.offset) !== row.offset)) {
+      it.verdict = null;
+      judged.clear();
+    }
     const offered = new Set([...topic.options].map((option) => option.value));
     topic.append(...[...new Set(it.offsets.map((row) => row.topic))].filter((own) => !offered.has(own)).map((value) => h("option", { value }, value)));
     refresh(region,
@@ -60,11 +65,12 @@ function reset(name, topic) {
   async function preview() {
     fill(plan);
     const wish = { name, to: target(), topic: topic.value };
+    const rows = /** @type {any[]} */ ((await post("plan-reset", wish)).offsets);
     const apply = async () => {
-      const done = await post("reset", { ...wish, execute: true });
-      fill(plan, h("p", { class: "good", role: "status" }, "The offsets are set."), shown("What was done", done.offsets));
+      await post("reset", { ...wish, offsets: rows.map((it) => `${it.topic} ${it.partition} ${it.offset}`).join("\n") });
+      fill(plan, h("p", { class: "good", role: "status" }, "The offsets are set."), shown("What was done", rows));
     };
-    fill(plan, shown("What would happen", (await post("reset", wish)).offsets), form("Set these offsets", [], apply));
+    fill(plan, shown("What would happen", rows), form("Set these offsets", [], apply));
   }
   choose();
   const steps = form("Show what would happen", [field("Of topic", topic), field("Go on at", where), ofAmount, ofTime], preview);

@@ -54,6 +54,7 @@ export function messages(signal, topic) {
   const limit = select({ 50: "50", 200: "200", 500: "500" });
   const [key, value, header, path] = ["", "", "name=value", "$.user.id=7"].map((placeholder) => h("input", { placeholder }));
   const [said, list, bar, scanned] = [h("span", { role: "status" }), h("div"), h("progress", { "aria-label": "Scanned" }), h("span", { class: "faint" })];
+  const notes = h("div", { role: "status" });
   let running = new AbortController();
   const stop = h("button", { type: "button", click: () => running.abort() }, "Stop");
   const choose = () => { [ofOffset.hidden, ofTime.hidden] = [from.value !== "offset", from.value !== "time"]; };
@@ -72,6 +73,8 @@ export function messages(signal, topic) {
     ], found, empty));
     [stop.hidden, bar.hidden] = [false, isLive];
     fill(said, isLive ? "Waiting for new records. " : "Searching. ");
+    fill(scanned);
+    fill(notes);
     draw("");
     /** @type {any} */
     let end = problem("The broker has stopped answering. ");
@@ -81,7 +84,8 @@ export function messages(signal, topic) {
         const order = (/** @type {Message} */ a, /** @type {Message} */ b) => sign * (a.timestamp - b.timestamp) || a.partition - b.partition || sign * (a.offset - b.offset);
         found = (isLive ? [...records.reverse(), ...found] : [...found, ...records].sort(order)).slice(0, most);
         if (records.length) draw("");
-        for (const { progress, error, end: isOver } of news) {
+        for (const { progress, note, error, end: isOver } of news) {
+          if (note) notes.append(h("p", { class: "warn" }, note));
           if (progress) [bar.max, bar.value] = [progress.total || 1, progress.scanned];
           if (progress) fill(scanned, `${number(progress.scanned)}${isLive ? "" : ` of ${number(progress.total)}`} looked at, ${bytes(progress.bytes)}`);
           if (error || isOver) end = error ? problem(`${error} `) : `${found.length} shown. `;
@@ -99,7 +103,7 @@ export function messages(signal, topic) {
   choose();
   search();
   const fields = [field("From", from), ofOffset, ofTime, field("Partition", partition), field("At most", limit), field("Key contains", key), field("Value contains", value), field("Header", header), field("JSON path", path)];
-  return [form("Search", fields, async () => void search()), h("p", {}, bar, said, scanned, " ", stop), list];
+  return [form("Search", fields, async () => void search()), h("p", {}, bar, said, scanned, " ", stop), notes, list];
 }
 
 export function produce(/** @type {string} */ topic) {
@@ -107,6 +111,7 @@ export function produce(/** @type {string} */ topic) {
   const [value, headers] = [h("textarea", { rows: 8 }), h("textarea", { rows: 2, placeholder: "name=value, a line each" })];
   const isNull = h("input", { type: "checkbox", change: () => { value.disabled = isNull.checked; } });
   async function send() {
+    if (headers.value.split("\n").some((line) => line && !line.includes("="))) throw new Error("A header is name=value.");
     const pairs = headers.value.split("\n").filter(Boolean).map((line) => [line.split("=")[0], line.split("=").slice(1).join("=")]);
     const record = { topic, key: key.value || null, value: isNull.checked ? null : value.value, headers: pairs, partition: partition.value ? Number(partition.value) : null };
     const written = await post("produce", record);

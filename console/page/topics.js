@@ -28,7 +28,7 @@ export function topics(/** @type {AbortSignal} */ signal) {
   const worst = (/** @type {Topic} */ it) => ["offline", "under-replicated", "OK"].find((word) => it.partitions.some((row) => state(row) === word));
   const { bar, body } = listed(signal, (rows) => table("Topics", [
     ["Topic", (it) => link("topic", it.name)], ["State", (it) => badge(worst(it))], ["#Partitions", (it) => number(it.partitions.length)],
-    ["#Replicas", (it) => it.partitions[0]?.[1].length], ["#Offsets kept", (it) => number(it.records)],
+    ["#Replicas", (it) => it.partitions[0]?.[1].length], ["#Records, at most", (it) => number(it.records)],
   ], rows, "There is no topic yet. Create one here, or let a producer do it."));
   bar.append(h("button", { type: "button", click: create }, "Create a topic"));
   return [bar, body];
@@ -87,7 +87,7 @@ export function map(/** @type {AbortSignal} */ signal) {
     const [word, broker] = [state(row), by.value === "0" ? row[0] : row[1][0]];
     const title = `partition ${at}: ${word}, leader ${row[0] ?? "none"}, replicas ${row[1].join(" ")}, in sync ${row[2].join(" ")}`;
     const element = h("span", { class: `cell ${{ OK: "", offline: "bad", "under-replicated": "warn" }[word]}`, title, role: "img", "aria-label": title }, broker ?? "×");
-    element.style.setProperty("--hue", String(73 + (broker ?? 0) * 137));
+    element.style.setProperty("--hue", String(70 + (((broker ?? 0) * 137) % 220)));
     return element;
   }
   const cells = (/** @type {Topic} */ it) => h("div", { class: "cells" }, it.partitions.slice(0, CELLS_MAX).map(cell), it.partitions.length > CELLS_MAX && `and ${it.partitions.length - CELLS_MAX} more`);

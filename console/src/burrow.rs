@@ -114,7 +114,7 @@ fn module(console: &Console, kind: &str, name: &str) -> Option<String> {
 }
 
 fn set_level(console: &Console, told: Told<'_>) -> Response {
-    let Ok(document) = serde_json::from_slice::<serde_json::Value>(&told.0.body) else {
+    let Ok(document) = told.0.document() else {
         return told.error(400, "could not decode message body");
     };
     let level = match document["level"].as_str().unwrap_or_default().to_ascii_lowercase().as_str() {

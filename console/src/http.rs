@@ -7,6 +7,9 @@ use hyper::header::{HeaderMap, HeaderValue};
 use hyper::{Method, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use security::tls::config::Acceptor;
+use serde_json::Value;
+use serde_json::value::RawValue;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, BufWriter, Write};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
@@ -17,20 +20,26 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
-/// Of one listener at a time. They take descriptors that the logs' files may need.
+/// Of one listener at a time, for they take descriptors that the logs' files may need. The oldest makes room for a new one, so that no
+/// crowd keeps a probe out.
 const CONNECTIONS_MAX: usize = 64;
 /// For a handshake, a request's head, its body, and for taking a piece of an answer. An idle connection ends after that, too.
 const PATIENCE: Duration = Duration::from_secs(20);
 const BODY_BYTES_MAX: usize = 2 << 20;
+/// Of a request's fields, each but a text: parsed, JSON may take a hundred times its size.
+const FIELD_BYTES_MAX: usize = 16 << 10;
+const FIELDS_MAX: usize = 16;
 const HEAD_BYTES_MAX: usize = 64 << 10;
 /// A long answer leaves in pieces of this size, of which two may wait.
 const PIECE_BYTES: usize = 128 << 10;
 
-/// A port that is bound.
+/// A port.
 #[derive(Debug)]
 pub struct Listener {
-    /// It listens already.
-    pub socket: std::net::TcpListener,
+    /// Which.
+    pub address: SocketAddr,
+    /// `None` while another process has the port; it is taken once it is free.
+    pub socket: Option<std::net::TcpListener>,
     /// For `https://`.
     pub tls: Option<Acceptor>,
 }
@@ -77,6 +86,19 @@ impl Request {
         Some(decoded(&value.replace('+', " "))).filter(|value| !value.is_empty())
     }
 
+    /// The body, which is an object of few fields.
+    pub(crate) fn document(&self) -> Result<Value, String> {
+        let wrong = |error: serde_json::Error| format!("expected an object of JSON: {error}");
+        let fields: BTreeMap<&str, &RawValue> = serde_json::from_slice(&self.body).map_err(wrong)?;
+        let is_large = |it: &&RawValue| it.get().len() > FIELD_BYTES_MAX && !it.get().starts_with('"');
+        if fields.len() > FIELDS_MAX || fields.values().any(is_large) {
+            return Err(format!(
+                "expected at most {FIELDS_MAX} fields, each a text or of at most {FIELD_BYTES_MAX} bytes"
+            ));
+        }
+        fields.into_iter().map(|(name, it)| Ok((name, it.get().parse::<Value>().map_err(wrong)?))).collect()
+    }
+
     pub(crate) fn segments(&self) -> Vec<String> {
         self.path.trim_matches('/').split('/').map(decoded).collect()
     }
@@ -120,9 +142,8 @@ pub(crate) fn serve(
 ) -> io::Result<()> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_all().thread_name("console").thread_keep_alive(2 * step).build()?.block_on(async {
-        for (Listener { socket, tls }, handler) in listeners {
-            socket.set_nonblocking(true)?;
-            tokio::spawn(accept(tokio::net::TcpListener::from_std(socket)?, tls, handler, Arc::clone(&console)));
+        for (listener, handler) in listeners {
+            tokio::spawn(accept(listener, handler, Arc::clone(&console)));
         }
         loop {
             sleep(step).await;
@@ -133,29 +154,43 @@ pub(crate) fn serve(
 }
 
 async fn accept(
-    listener: tokio::net::TcpListener,
-    tls: Option<Acceptor>,
+    Listener { address: local, socket, tls }: Listener,
     handler: Handler,
     console: Arc<Console>,
 ) -> io::Result<()> {
-    let (places, local) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), listener.local_addr()?);
-    while let Ok(place) = Arc::clone(&places).acquire_owned().await {
+    let listener = match socket {
+        Some(socket) => socket.set_nonblocking(true).and_then(|()| tokio::net::TcpListener::from_std(socket))?,
+        None => loop {
+            sleep(Duration::from_secs(1)).await;
+            if let Ok(listener) = tokio::net::TcpListener::bind(local).await {
+                tracing::info!("{local} has become free, and is served");
+                break listener;
+            }
+        },
+    };
+    let (places, mut open) =
+        (Arc::new(Semaphore::new(CONNECTIONS_MAX)), VecDeque::<tokio::task::JoinHandle<()>>::new());
+    loop {
         let Ok((socket, peer)) = listener.accept().await else {
             sleep(Duration::from_millis(100)).await;
             continue;
         };
+        open.retain(|it| !it.is_finished());
+        if places.available_permits() == 0 {
+            open.pop_front().inspect(|it| it.abort());
+        }
+        let place = Arc::clone(&places).acquire_owned().await.map_err(io::Error::other)?;
         let _ = socket.set_nodelay(true);
         // A handler keeps the place while it works, so that who hangs up cannot start any number of them.
         let conn = Conn { console: Arc::clone(&console), handler, peer: peer.ip(), local, _place: Arc::new(place) };
         let tls = tls.as_ref().map(|it| tokio_rustls::TlsAcceptor::from(it.current()));
-        tokio::spawn(async move {
+        open.push_back(tokio::spawn(async move {
             let Some(tls) = tls else { return conn.converse(socket).await };
             if let Ok(Ok(socket)) = timeout(PATIENCE, tls.accept(socket)).await {
                 conn.converse(socket).await;
             }
-        });
+        }));
     }
-    Ok(())
 }
 
 #[derive(Clone)]

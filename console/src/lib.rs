@@ -43,6 +43,8 @@ pub trait Node: Send + Sync {
     fn expose(&self, ours: bool, jmx: bool, out: &mut Exposition<'_>);
     /// How its cluster is reached; `None` while it starts, and on a node that is only a controller.
     fn ways(&self) -> Option<Ways>;
+    /// Whether an access rule that means this user is for one host only.
+    fn has_rule_by_host(&self, user: &str) -> bool;
     /// The last lines of its log.
     fn log(&self) -> String;
     /// The level of its log, as `tracing` spells it, after it was set to `new` if there is that.

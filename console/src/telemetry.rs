@@ -90,21 +90,25 @@ fn points(data: &[u8]) -> Option<Points> {
     Some(all)
 }
 
-/// Those that are text, with keys that Prometheus takes.
+/// Those that are text or whole numbers, with keys that Prometheus takes.
 fn attributes(point: &[u8]) -> Option<BTreeMap<String, String>> {
     let mut all = BTreeMap::new();
     each(point, 7, &mut |pair| {
         let key = short(first(pair, 1)?.unwrap_or_default())
             .to_ascii_lowercase()
             .replace(|c: char| !c.is_ascii_alphanumeric(), "_");
-        let value = first(first(pair, 2)?.unwrap_or_default(), 1)?.unwrap_or_default();
+        let value = match first(pair, 2)?.unwrap_or_default() {
+            // Field 3, a whole number: so librdkafka names a broker.
+            [0x18, number @ ..] => varint(&mut &*number)?.cast_signed().to_string(),
+            any => short(first(any, 1)?.unwrap_or_default()),
+        };
         // To Prometheus an empty label is none, which would make two series one.
         if key.starts_with(|c: char| c.is_ascii_lowercase())
             && !TAKEN.contains(&&*key)
             && !value.is_empty()
             && all.len() < LABELS_MAX
         {
-            all.insert(key, short(value));
+            all.insert(key, value);
         }
         Some(())
     })?;
@@ -159,10 +163,20 @@ mod tests {
     #[test]
     fn numbers_are_read_and_no_bytes_do_harm() {
         let pair = |key: &[u8]| field(7, &[field(1, key), field(2, &field(1, b"t"))].concat());
-        let point =
-            [&pair(b"Topic.x")[..], &pair(b"job"), &pair(b"__name__"), &[4 << 3 | 1], &2.5_f64.to_le_bytes()].concat();
+        let point = [
+            &pair(b"Topic.x")[..],
+            &field(7, &[field(1, b"n"), field(2, &[3 << 3, 5])].concat()),
+            &pair(b"job"),
+            &pair(b"__name__"),
+            &[4 << 3 | 1],
+            &2.5_f64.to_le_bytes(),
+        ]
+        .concat();
         let data = field(1, &field(2, &field(2, &[field(1, b"lag"), field(5, &field(1, &point))].concat())));
-        let key = ("lag".to_owned(), BTreeMap::from([("topic_x".to_owned(), "t".to_owned())]));
+        let key = (
+            "lag".to_owned(),
+            BTreeMap::from([("n".to_owned(), "5".to_owned()), ("topic_x".to_owned(), "t".to_owned())]),
+        );
         assert_eq!(points(&data), Some(Points::from([(key, 2.5)])));
         for at in 1..data.len() {
             assert_eq!(points(&data[..at]), None);

@@ -101,7 +101,7 @@ fn verdict(group: &Group, topics: &BTreeSet<String>, with_rows: bool) -> Value {
     }
     let rows = group.rows.iter().filter(|_| with_rows).map(|row| {
         let (status, reason) = (row.verdict.status.to_string(), row.verdict.reason.to_string());
-        json!({ "topic": &*row.topic, "partition": row.partition, "status": status, "reason": reason })
+        json!({ "topic": &*row.topic, "partition": row.partition, "offset": row.offset(), "status": status, "reason": reason })
     });
     json!({
         "status": group.status.to_string(), "reason": group.reason(), "lag": group.lag(), "members": group.members,
@@ -156,14 +156,13 @@ fn topic(person: &Person, name: &str) -> Result<Value, Failure> {
 
 /// What a change is about, for the log. Values may be secrets or records, and are left out.
 pub(super) fn subject(request: &Request) -> String {
-    let body: Value = serde_json::from_slice(&request.body).unwrap_or_default();
-    let named = ["name", "topic", "setting", "to", "execute"].into_iter().filter(|key| !body[key].is_null());
+    let body = request.document().unwrap_or_default();
+    let named = ["name", "topic", "setting", "to"].into_iter().filter(|key| !body[key].is_null());
     Vec::from_iter(named.map(|key| format!("{key}={}", body[key]))).join(" ")
 }
 
 pub(super) fn change(person: &Person, route: &str, request: &Request) -> Result<Value, Failure> {
-    let body: Value =
-        serde_json::from_slice(&request.body).map_err(|error| Failure::usage(format!("expected JSON: {error}")))?;
+    let body = request.document().map_err(Failure::usage)?;
     let text = |key: &str| body[key].as_str().unwrap_or_default();
     let option = |key: &str| Some(text(key)).filter(|it| !it.is_empty()).map(|value| format!("--{key}={value}"));
     let with = |command: &[&str], options: &[&str]| {
@@ -174,8 +173,20 @@ pub(super) fn change(person: &Person, route: &str, request: &Request) -> Result<
         "create-topic" => with(&["topics", "create"], &["partitions", "replication-factor"]),
         "delete-topic" => with(&["topics", "delete"], &[]),
         "delete-group" => with(&["groups", "delete"], &[]),
-        "reset" if body["execute"] == true => with(&["groups", "reset", "-ojson", "--execute"], &["to", "topic"]),
-        "reset" => with(&["groups", "reset", "-ojson"], &["to", "topic"]),
+        "plan-reset" => with(&["groups", "reset", "-ojson"], &["to", "topic"]),
+        // To the very offsets that were shown: an end or a time may mean others by now.
+        "reset" => {
+            let row = |line: &str| {
+                let [topic, partition, offset] = <[&str; 3]>::try_from(Vec::from_iter(line.splitn(3, ' '))).ok()?;
+                Some(((topic.to_owned(), partition.parse().ok()?), offset.parse().ok()?))
+            };
+            let offsets: Option<Vec<_>> = text("offsets").lines().map(row).collect();
+            let offsets = offsets
+                .filter(|it| !it.is_empty())
+                .ok_or_else(|| Failure::usage("expected lines of topic, partition and offset"))?;
+            cli::groups::commit(&mut person.connect()?, text("name"), &offsets)?;
+            Ok(json!({}))
+        }
         "configure" => match body["value"].as_str() {
             Some(value) => run(
                 person,

@@ -8,6 +8,7 @@ use cli::console::Consumed;
 use cli::exit::Exit;
 use cli::failure::Failure;
 use memchr::memmem::Finder;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::Write;
@@ -19,6 +20,10 @@ const SCANS_MAX: usize = 8;
 const RECORDS_MAX: usize = 500;
 /// Of a key, a value or all headers, so much is shown.
 const SHOWN_BYTES: usize = 32 << 10;
+/// A larger value matches no JSON path: looking into it takes some times its size.
+const JSON_BYTES_MAX: usize = 4 << 20;
+/// A live view asks for new partitions and leaders at every so many turns.
+const REFRESH_TURNS: u64 = 10;
 const PROGRESS: Duration = Duration::from_millis(200);
 
 static SCANS: AtomicUsize = AtomicUsize::new(0);
@@ -29,9 +34,11 @@ struct Filter {
     value: Option<Finder<'static>>,
     /// A name, and a part of its value.
     header: Option<(String, Finder<'static>)>,
-    /// A JSON pointer into the value, and what must stand there.
-    field: Option<(String, Option<String>)>,
+    field: Option<Field>,
 }
+
+/// Names and indexes that lead into a value of JSON, and what must stand there.
+struct Field(Vec<String>, Option<String>);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Start {
@@ -110,7 +117,7 @@ pub(super) fn search(person: &Person, request: &Request) -> Result<Response, Fai
     }
     Ok(Response::written("application/x-ndjson", move |out| {
         let last = scan
-            .run(&partitions, start, out)
+            .run(&partitions, only.is_none(), start, out)
             .map_or_else(|failure| super::error(&failure), |()| json!({ "end": true }));
         scan.tell_progress(out)?;
         writeln!(out, "{last}")
@@ -118,13 +125,33 @@ pub(super) fn search(person: &Person, request: &Request) -> Result<Response, Fai
 }
 
 impl Scan {
-    fn run(&mut self, partitions: &[i32], start: Start, out: &mut dyn Write) -> Result<(), Failure> {
-        let ends = self.offsets(partitions, At::Latest)?;
-        if start == Start::Live {
-            return self.follow(ends, out);
+    fn run(&mut self, partitions: &[i32], is_all: bool, start: Start, out: &mut dyn Write) -> Result<(), Failure> {
+        let (partitions, offline): (Vec<i32>, Vec<i32>) =
+            partitions.iter().partition(|it| self.cluster.leader(&self.topic, **it).is_ok());
+        let ends = self.offsets(&partitions, At::Latest, Isolation::ReadCommitted)?;
+        let written = self.offsets(&partitions, At::Latest, Isolation::ReadUncommitted)?;
+        // Asked again, for what came between the two questions waits behind nothing.
+        let stable = self.offsets(&partitions, At::Latest, Isolation::ReadCommitted)?;
+        let held: i64 = written.values().zip(stable.values()).map(|(written, stable)| (written - stable).max(0)).sum();
+        if let Some(first) = offline.first() {
+            writeln!(
+                out,
+                "{}",
+                json!({ "note": format!("Partitions without a leader are left out: {}, such as {first}.", offline.len()) })
+            )?;
         }
-        let mut starts =
-            self.offsets(partitions, if let Start::Time(ms) = start { At::Time(ms) } else { At::Earliest })?;
+        if held > 0 {
+            writeln!(
+                out,
+                "{}",
+                json!({ "note": format!("Offsets that wait behind an open transaction are left out: {held}.") })
+            )?;
+        }
+        if start == Start::Live {
+            return self.follow(ends, is_all, out);
+        }
+        let first = if let Start::Time(ms) = start { At::Time(ms) } else { At::Earliest };
+        let mut starts = self.offsets(&partitions, first, Isolation::ReadCommitted)?;
         let ranges = Vec::from_iter(ends.into_iter().map(|(partition, end)| {
             let from = starts.remove(&partition).filter(|from| *from >= 0).unwrap_or(end);
             (partition, if let Start::Offset(offset) = start { from.max(offset) } else { from }.min(end), end)
@@ -150,9 +177,9 @@ impl Scan {
         Ok(())
     }
 
-    fn offsets(&mut self, partitions: &[i32], at: At) -> Result<BTreeMap<i32, i64>, Failure> {
+    fn offsets(&mut self, partitions: &[i32], at: At, isolation: Isolation) -> Result<BTreeMap<i32, i64>, Failure> {
         let wanted = Vec::from_iter(partitions.iter().map(|partition| (&*self.topic, *partition, at)));
-        let found = self.client.list_offsets(&self.cluster, &wanted, Isolation::ReadCommitted)?;
+        let found = self.client.list_offsets(&self.cluster, &wanted, isolation)?;
         found.into_iter().map(|row| Ok((row.partition, row.result?.0))).collect()
     }
 
@@ -203,22 +230,25 @@ impl Scan {
     }
 
     /// Until the page hangs up. Of more than it shows, the newest are sent, five times a second.
-    fn follow(&mut self, mut positions: BTreeMap<i32, i64>, out: &mut dyn Write) -> Result<(), Failure> {
+    fn follow(&mut self, mut positions: BTreeMap<i32, i64>, is_all: bool, out: &mut dyn Write) -> Result<(), Failure> {
         let limits = FetchLimits {
             max_wait: Duration::ZERO,
             max_bytes: 8 << 20,
             isolation: Isolation::ReadCommitted,
             ..Default::default()
         };
-        loop {
+        for turn in 1_u64.. {
+            if turn % REFRESH_TURNS == 0 {
+                let known = self.cluster.require(&self.topic)?.partitions.len();
+                self.cluster = self.client.metadata(Topics::Named(&[&self.topic]))?;
+                let new = self.cluster.require(&self.topic)?.partitions.iter().skip(known);
+                positions.extend(new.filter(|_| is_all).map(|it| (it.index, 0)));
+            }
             self.tell_progress(out)?;
             let (mut by_leader, mut found) = (BTreeMap::<i32, Vec<FetchFrom<'_>>>::new(), VecDeque::new());
             for (&partition, &offset) in &positions {
-                by_leader.entry(self.cluster.leader(&self.topic, partition)?).or_default().push(FetchFrom {
-                    topic: &self.topic,
-                    partition,
-                    offset,
-                });
+                let Ok(leader) = self.cluster.leader(&self.topic, partition) else { continue };
+                by_leader.entry(leader).or_default().push(FetchFrom { topic: &self.topic, partition, offset });
             }
             for (leader, from) in by_leader {
                 for row in self.client.fetch(leader, &from, &limits)? {
@@ -235,6 +265,7 @@ impl Scan {
             out.flush()?;
             std::thread::sleep(PROGRESS);
         }
+        Ok(())
     }
 
     fn tell_progress(&mut self, out: &mut dyn Write) -> std::io::Result<()> {
@@ -253,45 +284,62 @@ impl Filter {
             (name.to_owned(), finder(value))
         });
         let [key, value] = ["key", "value"].map(|name| request.parameter(name).as_deref().map(finder));
-        Ok(Filter { key, value, header, field: request.parameter("path").as_deref().map(field).transpose()? })
+        Ok(Filter { key, value, header, field: request.parameter("path").as_deref().map(Field::of).transpose()? })
     }
 
     fn takes(&self, record: &Consumed<'_>) -> bool {
         let has = |part: &Finder<'_>, bytes: Option<&[u8]>| part.find(bytes.unwrap_or_default()).is_some();
-        let has_field = |(pointer, wanted): &(String, Option<String>)| {
-            let document: Option<Value> = record.value.as_deref().and_then(|bytes| serde_json::from_slice(bytes).ok());
-            let is_wanted = |found: &Value, wanted: &String| {
-                found == wanted || wanted.parse::<Value>().is_ok_and(|it| it == *found)
-            };
-            document
-                .as_ref()
-                .and_then(|it| it.pointer(pointer))
-                .is_some_and(|found| wanted.as_ref().is_none_or(|it| is_wanted(found, it)))
-        };
         self.key.as_ref().is_none_or(|it| has(it, record.key.as_deref()))
             && self.value.as_ref().is_none_or(|it| has(it, record.value.as_deref()))
             && self.header.as_ref().is_none_or(|(name, part)| {
                 record.headers.iter().any(|(own, value)| own == name && has(part, value.as_deref()))
             })
-            && self.field.as_ref().is_none_or(has_field)
+            && self.field.as_ref().is_none_or(|it| it.is_in(record.value.as_deref().unwrap_or_default()))
     }
 }
 
-/// `$.a.b[0]`, with `=VALUE` behind it or not.
-fn field(text: &str) -> Result<(String, Option<String>), Failure> {
-    let (path, wanted) = text
-        .split_once('=')
-        .map_or((text, None), |(path, wanted)| (path, Some(wanted.trim_start_matches('=').trim().to_owned())));
-    if path.contains(['*', '?', '(', '<', '>', '!']) || path.contains("..") {
-        return Err(Failure::usage(format!("{text}: expected a path such as $.items[0].id, or $.items[0].id=7")));
+impl Field {
+    /// `$.a['b.c'][0]`, with `=VALUE` behind it or not.
+    fn of(text: &str) -> Result<Field, Failure> {
+        let wrong = || Failure::usage(format!("{text}: expected a path such as $.items[0].id, or $.items[0].id=7"));
+        let (mut rest, mut steps) = (text.trim().trim_start_matches('$'), Vec::new());
+        while !rest.is_empty() && !rest.starts_with('=') {
+            let (step, behind) = if let Some(quoted) = rest.strip_prefix("['").or(rest.strip_prefix("[\"")) {
+                quoted.split_once(&format!("{}]", &rest[1..2])).ok_or_else(wrong)?
+            } else {
+                let bare = rest.strip_prefix(['.', '[']).unwrap_or(rest);
+                let (step, behind) = bare.split_at(bare.find(['.', '[', ']', '=']).unwrap_or(bare.len()));
+                if step.trim().is_empty() || step.contains(['*', '?', '(', '<', '>', '!']) {
+                    return Err(wrong());
+                }
+                (step.trim(), behind.strip_prefix(']').unwrap_or(behind))
+            };
+            steps.push(step.to_owned());
+            rest = behind.trim_start();
+        }
+        Ok(Field(steps, rest.starts_with('=').then(|| rest.trim_start_matches('=').trim().to_owned())))
     }
-    let steps = path.trim().trim_start_matches('$').split(['.', '[', ']']).filter(|it| !it.is_empty());
-    Ok((
-        steps
-            .map(|step| format!("/{}", step.trim_matches(['"', '\'']).replace('~', "~0").replace('/', "~1")))
-            .collect(),
-        wanted,
-    ))
+
+    fn is_in(&self, value: &[u8]) -> bool {
+        fn within<'a>(outer: &'a RawValue, step: &String) -> Option<&'a RawValue> {
+            if outer.get().starts_with('[') {
+                serde_json::from_str::<Vec<&RawValue>>(outer.get()).ok()?.get(step.parse::<usize>().ok()?).copied()
+            } else {
+                serde_json::from_str::<BTreeMap<String, &RawValue>>(outer.get()).ok()?.remove(step)
+            }
+        }
+        let whole = (value.len() <= JSON_BYTES_MAX).then(|| serde_json::from_slice::<&RawValue>(value).ok()).flatten();
+        let Some(found) = whole.and_then(|whole| self.0.iter().try_fold(whole, within)).map(RawValue::get) else {
+            return false;
+        };
+        // 7 is 7.0; of long numbers every digit counts.
+        let number = |text: &str| text.parse::<f64>().ok().filter(|_| text.len() < 16);
+        self.1.as_ref().is_none_or(|wanted| {
+            found == wanted
+                || serde_json::from_str::<String>(found).is_ok_and(|text| text == *wanted)
+                || number(found).is_some_and(|it| Some(it) == number(wanted))
+        })
+    }
 }
 
 fn document(record: &Consumed<'_>) -> Value {
@@ -317,5 +365,23 @@ fn shown(bytes: Option<&[u8]>, most: usize) -> Value {
         Err(_) => {
             json!({ "base64": cli::console::base64(&bytes[..bytes.len().min(most)]), "bytes": bytes.len(), "cut": bytes.len() > most })
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_finds_what_it_names_and_no_neighbour() {
+        let value = br#"{"a.b": 1, "a": {"b": 2}, "n": 7.0, "long": 123456789012345678901234, "list": [{"s": "x=y"}]}"#;
+        let finds = |path: &str| Field::of(path).expect("a path").is_in(value);
+        assert!(
+            ["$['a.b']=1", "a.b == 2", "$.n=7", "$.long=123456789012345678901234", "$.list[0].s=x=y", "$.a"]
+                .into_iter()
+                .all(finds)
+        );
+        assert!(!["$.a.b=1", "$.long=123456789012345678901235", "$.list[1]", "$.n.x"].into_iter().any(finds));
+        assert!(["$..n", "$.list[*]", "$['a", "$.n>1", "]"].into_iter().all(|path| Field::of(path).is_err()));
     }
 }

@@ -16,12 +16,14 @@ use security::acl::Operation;
 use security::sasl::client::Credentials;
 use serde_json::{Value, json};
 use std::io::Write;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::unix::fs::OpenOptionsExt;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 /// A login ends after so long.
 const SESSION: Duration = Duration::from_secs(12 * 3600);
+const LOGIN_BYTES_MAX: usize = 4096;
 /// The oldest of more ends.
 const SESSIONS_MAX: usize = 256;
 /// Nothing is loaded from elsewhere, no text becomes code, and no other page frames this one.
@@ -79,7 +81,10 @@ impl Sessions {
 
     /// The brokers judge the password.
     fn log_in(&self, guests: &Guests, request: &Request) -> Result<Value, Failure> {
-        let body: Value = serde_json::from_slice(&request.body).unwrap_or_default();
+        if request.body.len() > LOGIN_BYTES_MAX {
+            return Err(Failure::usage(format!("a login has at most {LOGIN_BYTES_MAX} bytes")));
+        }
+        let body = request.document().map_err(Failure::usage)?;
         let [user, password] = ["user", "password"].map(|key| body[key].as_str().unwrap_or_default());
         for mechanism in &guests.mechanisms {
             let Ok(credentials) = Credentials::of_user(*mechanism, user, password) else { continue };
@@ -208,6 +213,13 @@ fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failur
         };
         return Ok(Response::new(401, JSON, json!({ "error": why }).to_string()));
     };
+    let is_here =
+        [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()].contains(&request.peer.to_canonical());
+    if !is_here && console.node.has_rule_by_host(person.user.as_deref().unwrap_or("ANONYMOUS")) {
+        return Err(denied(
+            "an access rule for this user names a host, and brokers see the console's; open it on the broker's machine",
+        ));
+    }
     let response = match name.strip_prefix("api/") {
         Some("messages") if request.is_reading() => messages::search(&person, request),
         Some(route) if request.is_reading() => api::read(console, &person, route, request).map(document),
@@ -215,11 +227,15 @@ fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failur
         None if request.is_reading() => {
             person.needs(Operation::Describe).map(|()| crate::public::read(console, request))
         }
-        None => person.needs(Operation::Alter).map(|()| crate::burrow::answer(console, request)),
+        None => person
+            .needs(if request.method == "DELETE" { Operation::Alter } else { Operation::AlterConfigs })
+            .map(|()| crate::burrow::answer(console, request)),
     };
-    if !request.is_reading() {
-        let (who, outcome) =
-            (person.user.as_deref().unwrap_or("who has the token"), if response.is_ok() { "done" } else { "refused" });
+    if !request.is_reading() && name != "api/plan-reset" {
+        let (who, outcome) = (
+            person.user.as_deref().unwrap_or("who has the token"),
+            if response.as_ref().is_ok_and(|it| it.status == 200) { "done" } else { "refused" },
+        );
         let what = security::printable(&format!("{} {} {}", request.method, request.path, api::subject(request)));
         tracing::info!(peer = %request.peer, "console: {}: {what}: {outcome}", security::printable(who));
     }

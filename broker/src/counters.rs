@@ -48,7 +48,7 @@ pub struct Appended {
 pub struct Counters {
     /// By the number of the key.
     pub latencies: Vec<Latency>,
-    /// Of topics that exist.
+    /// Those of topics that are gone are added up under the id 0 in time, so that a sum never shrinks.
     pub topics: BTreeMap<Uuid, TopicCounts>,
     /// To all partitions, those that are gone too.
     pub appended: Appended,
@@ -101,6 +101,18 @@ impl Latency {
     }
 }
 
+impl TopicCounts {
+    /// Adds another shard's, or another topic's.
+    pub fn add(&mut self, other: &TopicCounts) {
+        self.produces += other.produces;
+        self.failed_produces += other.failed_produces;
+        self.fetches += other.fetches;
+        self.failed_fetches += other.failed_fetches;
+        self.fetched_bytes += other.fetched_bytes;
+        self.replicated_bytes += other.replicated_bytes;
+    }
+}
+
 impl Counters {
     pub(crate) fn answered(&mut self, key: ApiKey, took_us: u64) {
         if self.latencies.len() <= key as usize {
@@ -122,7 +134,9 @@ impl Counters {
         if !self.topics.contains_key(&id) {
             image.topic_by_id(id)?;
             if self.topics.len() > 2 * image.topic_count() {
-                self.topics.retain(|id, _| image.topic_by_id(*id).is_some());
+                let mut gone = TopicCounts::default();
+                self.topics.extract_if(.., |id, _| image.topic_by_id(*id).is_none()).for_each(|(_, it)| gone.add(&it));
+                self.topics.insert(Uuid::ZERO, gone);
             }
         }
         Some(self.topics.entry(id).or_default())

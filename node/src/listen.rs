@@ -126,7 +126,7 @@ fn patiently<T>(bind: impl Fn() -> io::Result<T>) -> io::Result<T> {
 
 /// All IPv6 addresses bring those of IPv4 along, whatever the system's default is (`net.ipv6.bindv6only`). A system without IPv6
 /// has the latter.
-fn bind_once(address: SocketAddr) -> io::Result<TcpListener> {
+pub(crate) fn bind_once(address: SocketAddr) -> io::Result<TcpListener> {
     if address.ip() != IpAddr::from(Ipv6Addr::UNSPECIFIED) {
         return TcpListener::bind(address);
     }

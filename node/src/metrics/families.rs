@@ -163,6 +163,10 @@ pub(super) fn of_jmx(readings: &Readings, out: &mut Exposition<'_>) {
     let topics = Vec::from_iter(
         image.topics().map(|topic| (&topic.name, of(topic.id))).filter(|(_, all)| *all != Default::default()),
     );
+    let (records, bytes) =
+        (readings.sum(|it| it.counters.appended.records), readings.sum(|it| it.counters.appended.bytes));
+    let mut ever = (Appended { records, bytes }, TopicCounts::default());
+    counts.values().for_each(|it| ever.1.add(it));
     type OfTopic = fn(&(Appended, TopicCounts)) -> u64;
     let each: [(&str, &str, OfTopic); 7] = [
         ("messagesin", "Records that producers have appended.", |it| it.0.records),
@@ -175,8 +179,8 @@ pub(super) fn of_jmx(readings: &Readings, out: &mut Exposition<'_>) {
     ];
     for (name, help, value) in each {
         out.family(&format!("kafka_server_brokertopicmetrics_{name}_total"), Counter, help);
-        // As in Kafka, the series without a topic is the sum.
-        out.series(&[], topics.iter().map(|(_, all)| value(all)).sum::<u64>());
+        // As in Kafka, the series without a topic is the sum, with topics that are gone.
+        out.series(&[], value(&ever));
         topics.iter().for_each(|(topic, all)| _ = out.series(&[("topic", topic)], value(all)));
     }
     let alive = image.brokers().into_iter().filter(|id| image.is_alive(*id)).count();

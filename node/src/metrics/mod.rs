@@ -60,24 +60,22 @@ pub fn start(config: &Config, renewal: Option<Arc<Renewal>>) -> io::Result<Start
     let observed = Arc::new(Observed { started: SystemTime::now(), renewal, running: OnceLock::new() });
     let is_broker = config.cluster.as_ref().is_none_or(|cluster| cluster.is_broker);
     let (metrics, admin) = (
-        config.console.metrics.as_ref().and_then(bind),
-        config.console.admin.as_ref().filter(|_| is_broker).and_then(bind),
+        config.console.metrics.as_ref().map(|port| bind(port, config)),
+        config.console.admin.as_ref().filter(|_| is_broker).map(|port| bind(port, config)),
     );
     let mut started = Started { observed: Arc::clone(&observed), addresses: Vec::new(), pushes: None };
     if metrics.is_none() && admin.is_none() && config.console.settings.webhook.is_none() {
         return Ok(started);
     }
     let console = Console::new(observed, config.console.settings.clone());
-    let url = |it: &Listener| {
-        Ok::<_, io::Error>(format!("http{}://{}", if it.tls.is_some() { "s" } else { "" }, it.socket.local_addr()?))
-    };
-    if let Some(admin) = &admin {
+    let url = |it: &Listener| format!("http{}://{}", if it.tls.is_some() { "s" } else { "" }, it.address);
+    if let Some(admin) = admin.as_ref().filter(|it| it.socket.is_some()) {
         // A terminal is a person's; a file or a journal may be anybody's.
         let token = if io::stdout().is_terminal() { format!("#token={}", console.token()) } else { String::new() };
-        started.addresses.push(("console", format!("{}/{token}", url(admin)?)));
+        started.addresses.push(("console", format!("{}/{token}", url(admin))));
     }
     if let Some(metrics) = &metrics {
-        started.addresses.push(("metrics", format!("{}/metrics", url(metrics)?)));
+        started.addresses.extend(metrics.socket.is_some().then(|| ("metrics", format!("{}/metrics", url(metrics)))));
         let ((pushes, pushed), console) = (sync_channel::<Box<Pushed>>(PUSHES_MAX), Arc::clone(&console));
         started.pushes = Some(pushes);
         sys::spawn_undisturbed("telemetry", move || {
@@ -97,18 +95,26 @@ pub fn start(config: &Config, renewal: Option<Arc<Renewal>>) -> io::Result<Start
     Ok(started)
 }
 
-fn bind(port: &Port) -> Option<Listener> {
-    let any = |error| if port.is_default { listen::bind(SocketAddr::new(port.bind.ip(), 0)) } else { Err(error) };
-    let bound = listen::bind(port.bind).or_else(any).inspect_err(|error| {
-        let why =
-            if let listen::ListenError::Bind { error, .. } = error { error.to_string() } else { error.to_string() };
+/// Without waiting for a port: that would delay the start of every second node of a machine.
+fn bind(port: &Port, config: &Config) -> Listener {
+    let controller = config.cluster.as_ref().and_then(|it| it.controller.as_ref()).map(|it| it.bind);
+    let mut own =
+        config.listeners.iter().map(|it| it.bind).chain(controller).chain(config.zookeeper.as_ref().map(|it| it.bind));
+    let any = || listen::bind_once(SocketAddr::new(port.bind.ip(), 0));
+    let bound = match port.is_default {
+        true if own.any(|it| it.port() == port.bind.port()) => any(),
+        true => listen::bind_once(port.bind).or_else(|_| any()),
+        false => listen::bind_once(port.bind),
+    };
+    let socket = bound.inspect_err(|error| {
         tracing::warn!(
-            "{}: cannot listen on {}: {why}. The broker serves without it; choose another address",
+            "{}: cannot listen on {}: {error}. The broker serves without it, and keeps trying",
             port.key,
             port.bind
         );
     });
-    Some(Listener { socket: bound.ok()?, tls: port.tls.clone() })
+    let address = socket.as_ref().ok().and_then(|it| it.local_addr().ok()).unwrap_or(port.bind);
+    Listener { address, socket: socket.ok(), tls: port.tls.clone() }
 }
 
 impl Started {
@@ -173,6 +179,13 @@ impl Node for Observed {
 
     fn ways(&self) -> Option<Ways> {
         self.running.get().filter(|it| !it.stages.is_stop_requested())?.ways.clone()
+    }
+
+    fn has_rule_by_host(&self, user: &str) -> bool {
+        let is_meant = |principal: &str| principal.strip_prefix("User:").is_some_and(|it| it == user || it == "*");
+        self.read(false).is_none_or(|(_, readings)| {
+            readings.image().clients().acls.iter().any(|(_, acl)| acl.host != "*" && is_meant(&acl.principal))
+        })
     }
 
     fn log(&self) -> String {

@@ -124,12 +124,7 @@ impl Readings {
     pub(super) fn topics(&self) -> BTreeMap<Uuid, TopicCounts> {
         let mut all: BTreeMap<Uuid, TopicCounts> = BTreeMap::new();
         for (id, own) in self.shards.iter().flat_map(|it| &it.counters.topics) {
-            let sum = all.entry(*id).or_default();
-            sum.produces += own.produces;
-            sum.failed_produces += own.failed_produces;
-            sum.fetches += own.fetches;
-            sum.failed_fetches += own.failed_fetches;
-            sum.fetched_bytes += own.fetched_bytes;
+            all.entry(*id).or_default().add(own);
         }
         all
     }

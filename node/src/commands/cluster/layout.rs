@@ -113,7 +113,10 @@ impl Layout {
             let has_no_key =
                 text.lines().any(|line| line == format!("{LINKS}=quic")) && !text.contains("ssl.keystore.");
             // Its key is made only when all files are good.
-            let checked = if has_no_key { with(&text, LINKS, "tcp") } else { text.clone() };
+            let mut checked = if has_no_key { with(&text, LINKS, "tcp") } else { text.clone() };
+            if args.secure && is_new {
+                checked = ["admin.listener", "metrics.listener"].iter().fold(checked, |text, key| with(&text, key, ""));
+            }
             Config::from_parts(&StartArgs::default(), Some((&node.properties, checked.as_bytes())))
                 .map_err(|error| Failure::failed(error.to_string()))?;
             if has_no_key && !args.secure {

@@ -127,6 +127,9 @@ fn announce(layout: &Layout, nodes: &[Process], io: &mut Io<'_>) -> Outcome {
         let (id, pid) = (node.files.id, node.pid().unwrap_or_default());
         writeln!(io.out, "node {id}: {}, process {pid}, log {}", layout.reached_at(id), node.files.log.display())?;
     }
+    for (id, url) in nodes.iter().filter_map(|node| Some((node.files.id, node.console()?))) {
+        writeln!(io.out, "console of {id}: {url}")?;
+    }
     let all = layout.ids().map(|id| layout.reached_at(id).to_string()).collect::<Vec<_>>().join(",");
     let mut login = String::new();
     if let Some(path) = layout.client_file() {

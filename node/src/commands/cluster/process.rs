@@ -144,6 +144,11 @@ impl Process {
         last.fold(format!("its log is {}", self.files.log.display()), |text, line| text + "\n  " + line)
     }
 
+    /// Where its console is, as its last start has said.
+    pub(super) fn console(&self) -> Option<String> {
+        Some(self.said().lines().filter_map(|line| line.strip_prefix("  console ")).next_back()?.trim().to_owned())
+    }
+
     fn said(&self) -> String {
         let mut bytes = Vec::new();
         // A log that was taken away says nothing.

@@ -1,10 +1,12 @@
 """The console in Debian's Chromium. After every test: the page has thrown nothing, broken no rule of its policy, and asked no other origin."""
+import contextlib
 import json
 import os
 import re
 import shutil
 import ssl
 import time
+from http.client import HTTPSConnection
 
 import pytest
 import servers
@@ -178,7 +180,8 @@ def test_odd_records_stay_text_and_aborted_ones_stay_out(console):
     ours("configs", "set", "topic", "odd", f"message.timestamp.after.max.ms={2**63 - 1}", "-b", console.broker.address)
     produce(console.broker.address, "odd", [{"key": HOSTILE, "value": it, "headers": {HOSTILE: HOSTILE}, "partition": 0, "timestamp": 2**62} for it in values])
     aborted = Producer({"bootstrap.servers": console.broker.address, "transactional.id": "t"})
-    aborted.init_transactions(30), aborted.begin_transaction(), aborted.produce("odd", b"aborted", partition=0), aborted.flush(30), aborted.abort_transaction(30)
+    aborted.init_transactions(30), aborted.begin_transaction(), aborted.produce("odd", b"aborted", partition=0), aborted.flush(30)
+    console.open("topic?name=odd").says("behind an open transaction are left out: 1"), aborted.abort_transaction(30)
     for summary in console.open("topic?name=odd").says("5 shown").main.locator("summary").all():
         summary.click()
     console.says(f"{HOSTILE}: {HOSTILE}").says("hex ff 00").says("(null)").says("(200 kB in all)").says('"id": 12345678901234567890, "s": "a, b"')
@@ -188,7 +191,8 @@ def test_odd_records_stay_text_and_aborted_ones_stay_out(console):
 def test_a_hostile_group_name_stays_text_in_lists_addresses_and_the_log(console):
     console.open("groups", token=True).page.get_by_role("link", name=HOSTILE).click()
     expect(console.page.locator("h1")).to_have_text(f"Group {HOSTILE}")
-    console.press("Show what would happen").says("are read again").open("log").set(Search="onerror").says("console: who has the token: POST /api/reset")
+    console.set(Go_on="Records forward or back", Number=0).press("Show what would happen").press("Set these offsets").says("The offsets are set")
+    console.open("log").set(Search="onerror").says("console: who has the token: POST /api/reset")
 
 
 def test_a_change_asks_for_the_token_and_the_record_is_seen(console):
@@ -215,7 +219,9 @@ def test_a_live_tail_shows_what_comes_until_it_is_stopped(console):
     console.open("topic?name=topic-2").says("1 shown").set(From="Live", Value_contains="e").press("Search").says("Waiting for new").says("0 looked at,")
     produce(console.broker.address, "topic-2", [b"one", b"two", b"three"])
     expect(console.column("Messages", 5)).to_have_text(["three", "one"])
-    console.press("Stop").says("Stopped; 2 shown")
+    ours("kafka-topics", "--alter", "--topic", "topic-2", "--partitions", 3, "--bootstrap-server", console.broker.address)
+    produce(console.broker.address, "topic-2", [{"value": b"new place", "partition": 2}])
+    console.says("new place").press("Stop").says("Stopped; 3 shown")
     fetches = [0, -1]
     wait_for(lambda: fetches.append(series(console.broker.scrape("jmx"), "kafka_server_brokertopicmetrics_totalfetchrequests_total", topic="topic-2")) or fetches[-1] == fetches[-2], every=0.6)
 
@@ -254,6 +260,11 @@ def test_a_reset_is_shown_first_and_done_on_confirmation(console):
     console.set(Time=time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(BEGIN_MS / 1000 + 100)).removesuffix(":00"))
     console.press("Show what would happen").press("Set these offsets").says("The offsets are set")
     assert committed() == [50, 50]
+    commit(console.broker.address, "reset", "topic-6", {0: 0})
+    console.set(Of_topic="topic-6", Go_on="The end").press("Show what would happen").says("it begins there")
+    produce(console.broker.address, "topic-6", [b"unseen"])
+    console.press("Set these offsets").says("The offsets are set")
+    assert sorted(committed()) == [0, 0, 50, 50], "what came after the plan was shown is not skipped"
     console.press("Delete the group").press("Delete").says("2 groups")
 
 
@@ -324,4 +335,10 @@ def test_with_logins_a_person_has_the_rights_of_their_user(console, tmp_path):
         token = console.press("Send").says("TOPIC_AUTHORIZATION_FAILED").page.evaluate("sessionStorage.token")
         console.press("Log out bob").set(User="admin", Password="s3cret").press("Log in").press("Send").says("at offset 0")
         assert http(f"{broker.console}/api/topics", context=trust, authorization=f"Bearer {token}").status == 401
+        ours("kafka-acls", "--add", "--deny-principal", "User:bob", "--deny-host", "127.0.0.2", "--topic", "open", "--bootstrap-server", broker.address, "--command-config", admin)
+        token = json.loads(http(f"{broker.console}/api/login", "POST", {"user": "bob", "password": "s3cret-b"}, trust).text)["token"]
+        for source, status in [("127.0.0.1", 200), ("127.0.0.2", 403)]:
+            with contextlib.closing(HTTPSConnection(broker.console[8:], source_address=(source, 0), context=trust)) as far:
+                far.request("GET", "/api/topics", headers={"authorization": f"Bearer {token}"})
+                assert far.getresponse().status == status
         assert "s3cret" not in broker.said() and 'console: bob: POST /api/produce topic="open": refused' in broker.said()

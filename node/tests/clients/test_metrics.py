@@ -14,7 +14,7 @@ import pytest
 import raw
 import servers
 from clusters import Cluster, Node
-from confluent_kafka import Consumer
+from confluent_kafka import Consumer, Producer, TopicPartition
 from ours import Running, command, ours, wait_for
 from watched import Watched, address_in, commit, create, http, produce, series
 
@@ -72,6 +72,9 @@ def test_counts_are_those_of_what_was_done(watched):
     assert grown("ringlog_request_duration_seconds_sum", api="Produce") > 0
     assert series(text, "kafka_consumergroup_lag", consumergroup="billing") == series(text, "ringlog_group_lag_records", group="billing") == [6]
     wait_for(lambda: series(watched.scrape("groups"), "ringlog_group_lag_seconds", group="billing")[0] >= 1)
+    ours("topics", "delete", "counted", "-b", watched.address)
+    for name in ("messagesin", "bytesout", "totalproducerequests"):
+        assert series(watched.scrape(), f"kafka_server_brokertopicmetrics_{name}_total")[0] >= series(text, f"kafka_server_brokertopicmetrics_{name}_total")[0]
     assert "kafka_" not in watched.scrape("ringlog") and "there are ringlog,jmx" in watched.scrape("jvm")
 
 
@@ -161,6 +164,7 @@ def test_owners_and_members_of_both_protocols(watched, protocol):
     try:
         wait_for(lambda: consumer.poll(0.1) or watched.burrow(f"local/consumer/{protocol}").get("topics", {}).get("orders", [{}])[0].get("client_id") == "reader")
         assert series(watched.scrape(), "kafka_consumergroup_members", consumergroup=protocol) == [1]
+        assert series(watched.scrape(), "kafka_consumergroup_current_offset", consumergroup=protocol) == [10]
     finally:
         consumer.close()
         ours("groups", "delete", protocol, "-b", watched.address)
@@ -171,7 +175,50 @@ def test_a_check_for_cron_ends_by_the_verdict(watched):
     check = ["groups", "status", "--min-distance", 0, "--check", "-b"]
     assert b"ERR" in ours(*check, watched.address, "billing", code=2).out
     ours(*check, watched.address, HOSTILE), ours(*check, watched.address, "none", code=3), ours(*check, f"127.0.0.1:{servers.free_port()}", code=3)
-    ours("groups", "status", "--min-distance", 0, "-b", watched.address, "billing")
+    ours("groups", "status", "--min-distance", 0, "-b", watched.address, "billing"), ours(*check, watched.address, "--window", "x", code=3)
+
+
+def test_a_transactions_commits_count_from_its_end_and_hold_up_nobody():
+    with Watched({"offsets.topic.num.partitions": 1}) as broker:
+        def committed(group):
+            return series(broker.scrape("kafka_exporter"), "kafka_consumergroup_current_offset", consumergroup=group)
+
+        create(broker.address, ["t"]), produce(broker.address, "t", [b"v"] * 9), commit(broker.address, "copier", "t", {0: 1})
+        producer, copier = Producer({"bootstrap.servers": broker.address, "transactional.id": "x"}), Consumer({"bootstrap.servers": broker.address, "group.id": "copier"})
+        producer.init_transactions(30)
+        for offset, end in [(5, producer.abort_transaction), (7, producer.commit_transaction)]:
+            producer.begin_transaction(), producer.send_offsets_to_transaction([TopicPartition("t", 0, offset)], copier.consumer_group_metadata(), 30)
+            commit(broker.address, "other", "t", {0: offset})
+            wait_for(lambda offset=offset: committed("other") == [offset])
+            assert committed("copier") == [1] == series(broker.scrape("groups"), "ringlog_group_status", group="copier"), "a first commit is not judged"
+            end(30)
+        copier.close(), commit(broker.address, "other", "t", {0: -1})
+        wait_for(lambda: (committed("copier"), committed("other")) == ([7], []))
+
+
+def test_who_falls_behind_is_seen_by_old_commits_and_by_many_between_two_looks():
+    with Watched({"burrow.min.distance.ms": 0}) as broker:
+        create(broker.address, ["t"])
+        producer, offsets = Producer({"bootstrap.servers": broker.address, "linger.ms": 0}), iter(range(1, 10**6))
+
+        def fall_behind():
+            for _ in range(10):
+                [producer.produce("t", b"v") for _ in range(30)], producer.flush(30), time.sleep(0.02)
+                commit(broker.address, "slow", "t", {0: next(offsets)}), time.sleep(0.1)
+            return broker.burrow("local/consumer/slow/status")["status"]
+
+        assert fall_behind()["status"] == "WARN"
+        wait_for(lambda: (it := fall_behind())["status"] == "WARN" and it["maxlag"]["start"]["offset"] > 10)
+
+
+def test_neither_a_crowd_nor_a_large_document_keeps_a_probe_out(watched):
+    crowd = [socket.create_connection(("127.0.0.1", int(watched.metrics.rsplit(":", 1)[1])), 30) for _ in range(70)]
+    assert http(f"{watched.metrics}/livez").status == 200
+    crowd[0].settimeout(5)
+    assert crowd[0].recv(1) == b""
+    [it.close() for it in crowd]
+    large, token = {"name": [{"": 0}] * 100_000}, {"authorization": f"Bearer {watched.token()}"}
+    assert "4096 bytes" in http(f"{watched.console}/api/login", "POST", large).text and "16 fields" in http(f"{watched.console}/api/produce", "POST", large, **token).text
 
 
 def test_another_cluster_is_judged_and_each_change_is_posted_once_it_is_taken(watched, tmp_path):
@@ -200,7 +247,7 @@ def test_another_cluster_is_judged_and_each_change_is_posted_once_it_is_taken(wa
             assert http(f"{other.metrics}/v3/kafka/gone/consumer").status == 503 and "s3cret" not in other.said()
         hook.shutdown()
     assert [(it["cluster"], it["group"], it["previous"], it["status"]) for it in posted] == [
-        *[("far", "billing", "OK", "ERR")] * 2, ("far", "hooked", "OK", "ERR"), ("far", "hooked", "ERR", "OK")]
+        ("far", "billing", "OK", "ERR"), ("far", "hooked", "OK", "ERR"), ("far", "billing", "OK", "ERR"), ("far", "hooked", "ERR", "OK")]
 
 
 def test_clients_push_their_own_metrics(watched, tmp_path):
@@ -252,10 +299,13 @@ def test_strangers_get_nothing_by_a_foreign_page_a_foreign_name_or_the_door(watc
     ours("topics", "list", "-b", f"127.0.0.1:{door}", code=3)
 
 
-def test_a_taken_port_stops_nothing_and_a_careless_one_stops_the_start(watched, tmp_path):
-    with Watched({"metrics.listener": watched.metrics[7:], "admin.listener": ""}) as second:
+def test_a_taken_port_stops_nothing_and_a_careless_one_stops_the_start(tmp_path):
+    holder = socket.create_server(("127.0.0.1", port := servers.free_port()))
+    with holder, Watched({"metrics.listener": f"127.0.0.1:{port}", "admin.listener": ""}) as second:
         assert "metrics.listener: cannot listen" in second.said() and "  console " not in second.said()
-        ours("topics", "list", "-b", second.address)
+        ours("topics", "list", "-b", second.address), holder.close()
+        wait_for(lambda: "has become free" in second.said())
+        assert http(f"http://127.0.0.1:{port}/readyz").status == 200
     for setting, told in [("admin.listener=0.0.0.0:0", "could read every record"), ("metrics.listener=9404", "HOST:PORT"), ("burrow.clusters=a", "NAME=FILE"),
                           ("metrics.listener=https://127.0.0.1:0", "ssl.keystore.location"), ("burrow.webhook.url=s3cret", "(secret)")]:
         assert told in ours("--data-dir", tmp_path / "data", "--listen", "127.0.0.1:0", "--override", setting, code=1).err
@@ -275,12 +325,16 @@ def test_every_node_of_a_cluster_knows_all_lag_and_sees_a_death(tmp_path):
         wait_for(lambda: each("ringlog_group_lag_records", group="g") == [[6]] * 3)
         assert sorted(each("kafka_controller_kafkacontroller_activecontrollercount")) == [[0], [0], [1]]
         assert sum(map(len, each("kafka_server_raftmetrics_current_state", current_state="follower"))) == 2
+        ours("topics", "create", "single", "-p", 3, "-r", 1, "-b", nodes[0].address), commit(nodes[0].address, "h", "single", {0: 0, 1: 0, 2: 0})
         nodes[2].kill(), urls.pop()
         killed = time.time()
         wait_for(lambda: each("ringlog_fenced_brokers") == [[1]] * 2 and min(each("ringlog_under_min_isr_partitions")) >= [3], seconds=60)
         wait_for(lambda: min(each("ringlog_cluster_seen_timestamp_seconds")) > [killed], seconds=60)
         problems = json.loads(http(f"{address_in(nodes[0].said(), 'console')}/api/overview").text)["problems"]
         assert {"harm": False, "text": "broker 3 is down, or cut off from the controller"} in problems and any(it["harm"] for it in problems)
+        assert "leaves out 1 partition" in ours("groups", "status", "h", "--check", "-b", nodes[0].address, code=3).err
+        searched = http(f"{address_in(nodes[0].said(), 'console')}/api/messages?topic=single").text
+        assert "without a leader are left out: 1" in searched and '"end":true' in searched
         nodes[1].kill(), urls.pop()
         wait_for(lambda: each("ringlog_controller_known") == [[0]], seconds=60)
 

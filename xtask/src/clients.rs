@@ -36,7 +36,7 @@ const OF_THE_MACHINE: [&str; 22] = [
 ];
 
 /// Campaigns, as short as CI has time for.
-const SHORT: &[&str] = &["--transactions", "60", "--kills", "12", "--topics", "1000"];
+const SHORT: &[&str] = &["--short", "--transactions", "60", "--kills", "12", "--topics", "1000"];
 
 const SUITE: &str = "node/tests/clients";
 
@@ -72,13 +72,13 @@ pub(crate) fn all(root: &Path) -> Result<(), String> {
     )
 }
 
-/// Every client once, groups and a few kills, through a gateway; then the faults of a cluster whose links run over QUIC. The
+/// Every client once, groups and a few kills, through a gateway; then the commonest faults of a cluster whose links run over QUIC. The
 /// whole suite a second time would take too long.
 pub(crate) fn over_quic(root: &Path) -> Result<(), String> {
     let chosen = "(test_matrix.py and lz4) or test_everyday.py or test_groups.py or test_crash.py";
-    side_by_side(root, "quic", &["--kills", "5", "-n", "2", "--durations", "5", "-k", chosen])?;
+    side_by_side(root, "quic", &["--short", "--kills", "5", "-n", "2", "--durations", "5", "-k", chosen])?;
     let faults = format!("{SUITE}/test_cluster.py");
-    pytest(root, &[&faults, "--links", "quic", "-n", "2"])
+    pytest(root, &[&faults, "--links", "quic", "-n", "2", "-k", "killed or damaged or majority"])
 }
 
 /// Tests that depend on the machine and fail beside others run once more, one by one; that they pass then is told.

@@ -5,9 +5,9 @@ use crate::check::run;
 use crate::test;
 use std::path::Path;
 
-/// Seeds of CI's campaign: the same ones each time, so that what fails there failed because of the change. Some have QUIC, which
-/// `sim/tests/cluster.rs` sees to.
-const BRIEF_SEEDS: &str = "12";
+/// Seeds of CI's campaign: the same ones each time, so that what fails there failed because of the change. `sim/tests/cluster.rs` runs
+/// more of them, QUIC among them, in short.
+const BRIEF_SEEDS: &str = "4";
 
 /// Clusters cost more: a few short ones, each twice to see that a seed repeats its run.
 const BRIEF_NODES: &[&str] = &["--nodes", "--seeds", "3", "--seconds", "8", "--twice"];

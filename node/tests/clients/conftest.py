@@ -10,6 +10,7 @@ The whole suite runs in several processes at a time, each with a `broker` of its
 """
 import itertools
 import os
+import re
 import signal
 import time
 
@@ -30,6 +31,7 @@ def pytest_addoption(parser):
                      help="quic starts every Ringlog without TCP, behind a gateway")
     parser.addoption("--links", choices=["tcp", "quic"], default="tcp", help="what the nodes of a cluster speak to each other")
     parser.addoption("--list-failed", metavar="FILE", help="where the tests that failed are written, one a line")
+    parser.addoption("--short", action="store_true", help="leaves out the tests that SECOND_OF_A_KIND names")
     parser.addoption("--kills", type=int, default=25, help="how often the crash test kills the broker")
     parser.addoption("--transactions", type=int, default=500, help="how many transactions each client makes")
     parser.addoption("--topics", type=int, default=10_000, help="how many topics the console has to list")
@@ -56,8 +58,21 @@ LONGEST = ["test_fire", "test_their_suites", "test_exactly_once", "test_cluster_
            "test_console", "test_security", "test_rights", "test_metrics", "test_offsets", "test_heartbeats",
            "test_connect", "test_streams", "test_cli_golden", "test_consumer_protocol"]
 
+#: What CI has no time for, each with what it runs of that kind.
+SECOND_OF_A_KIND = {
+    r"test_(cli_golden|everyday)\.py::\w+\[kafka\]": "the same lines against Ringlog; these show that they are Kafka's",
+    r"test_the_smoke_test_of_streams|test_streams\.py::test_word_count$": "test_streams_counts_each_word_once",
+    r"test_connect\.py::test_distributed": "test_standalone and test_connect_reads_each_line_once",
+    r"test_under_fire\[(java-consumer|java-cooperative|kafkajs|kafka-python|aiokafka)\]": "Java, librdkafka in both protocols, and a mixed group",
+    r"test_kafkas_folder_is_served_and_given_back\[stopped\]": "the folder of a Kafka that was killed",
+    r"test_legacy\.py::test_java\[0\.1[01]\.": "Java's clients 0.9, 0.10.2 and 2.0",
+}
+
 
 def pytest_collection_modifyitems(config, items):
+    for pattern, stays in SECOND_OF_A_KIND.items() if config.getoption("--short") else ():
+        for item in (item for item in items if re.search(pattern, item.nodeid)):
+            item.add_marker(pytest.mark.skip(reason=f"--short runs only {stays}"))
     items.sort(key=lambda item: LONGEST.index(item.module.__name__) if item.module.__name__ in LONGEST else len(LONGEST))
     for item in items:
         fixtures = [known[-1] for known in item._fixtureinfo.name2fixturedefs.values()]

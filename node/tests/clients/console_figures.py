@@ -18,6 +18,8 @@ from watched import Watched, create, http
 
 TURNS, PARTITIONS, GROUPS, TOPICS = 5, 10_000, 1_000, 10_000
 BROKER_CORE, OTHER_CORE = min(os.sched_getaffinity(0)), max(os.sched_getaffinity(0))
+UNTIL_SHOWN = """selector => new Promise(function look(done) {
+    document.querySelector(selector) ? requestAnimationFrame(() => done(performance.now())) : requestAnimationFrame(() => look(done)) })"""
 
 
 class Pinned(Watched):
@@ -58,9 +60,9 @@ def p99_ms(broker, topic, meanwhile=None):
             meanwhile(has_ended)
     beside = threading.Thread(target=repeat)
     beside.start()
-    result = broker.bench("--topic", topic, "--rate", 2000, "--batch", 1, "--connections", 4, "--seconds", 5, "--warm-up", 0.3)
+    result = broker.bench("--topic", topic, "--rate", 2000, "--batch", 1, "--connections", 4, "--seconds", 5, "--warm-up", 0)
     has_ended.set(), beside.join()
-    return result["latency_us"]["p99"] / 1e3
+    return result["writes"]["p99_us"] / 1e3
 
 
 def in_turns(broker, topic, meanwhile):
@@ -105,7 +107,7 @@ def pages(browser):
             with browser.new_context() as context:
                 page = context.new_page()
                 page.goto(f"{broker.console}/#/{place}", wait_until="commit")
-                shown = page.wait_for_function(f"document.querySelector('{selector}') && performance.now()").json_value()
+                shown = page.evaluate(UNTIL_SHOWN, selector)
                 time.sleep(0.5)
                 return page.evaluate("performance.getEntriesByName('first-contentful-paint')[0].startTime"), shown
 
@@ -120,10 +122,10 @@ def pages(browser):
 
 
 def main(page):
-    rows = [*scrapes(), *searches()]
     with sync_playwright() as playwright:
         options = ["--no-sandbox", "--disable-gpu", "--disable-background-networking", "--host-resolver-rules=MAP * 127.0.0.1"]
-        rows += pages(playwright.chromium.launch(executable_path=shutil.which("chromium"), args=options))
+        rows = list(pages(playwright.chromium.launch(executable_path=shutil.which("chromium"), args=options)))
+    rows = [*scrapes(), *searches(), *rows]
     table = "\n".join(f"| {what} | {goal} | {got} | {'met' if is_met else '**missed**'} |" for what, goal, got, is_met in rows)
     processor = pathlib.Path("/proc/cpuinfo").read_text().split("model name")[1].split("\n")[0].strip("\t :")
     pathlib.Path(page).write_text(f"""# What metrics and the console cost

@@ -13,6 +13,7 @@
 //! it is [`HISTORY_BYTES`].
 
 use super::{Codec, CompressError, HELD_BYTES};
+use std::cell::Cell;
 
 /// How far back a copy may reach.
 const HISTORY_BYTES: usize = 4 << 20;
@@ -21,6 +22,11 @@ const COPY_BYTES_MAX: usize = 64;
 
 const _: () =
     assert!(HISTORY_BYTES + (1 << 20) < HELD_BYTES, "pieces are large enough to make up for moving the history");
+
+thread_local! {
+    /// The last block's window. An allocator may give the next one other pages while it still keeps these.
+    static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// See the module. It holds [`HELD_BYTES`].
 pub(super) struct LargeBlock<'a> {
@@ -40,7 +46,10 @@ impl<'a> LargeBlock<'a> {
     pub(super) fn new(block: &'a [u8], plain_len: usize) -> Self {
         let varint_len = block.iter().take_while(|byte| **byte >= 0x80).count() + 1;
         let rest = block.get(varint_len..).unwrap_or_default();
-        LargeBlock { rest, left: plain_len, literal: 0, window: Vec::with_capacity(HELD_BYTES), position: 0 }
+        let mut window = SPARE.take();
+        window.clear();
+        window.reserve_exact(HELD_BYTES);
+        LargeBlock { rest, left: plain_len, literal: 0, window, position: 0 }
     }
 
     /// The next plain bytes; none at the end.
@@ -122,6 +131,12 @@ impl<'a> LargeBlock<'a> {
         let (taken, rest) = self.rest.split_at_checked(len).ok_or(TRUNCATED)?;
         self.rest = rest;
         Ok(taken)
+    }
+}
+
+impl Drop for LargeBlock<'_> {
+    fn drop(&mut self) {
+        let _ = SPARE.try_with(|spare| spare.set(std::mem::take(&mut self.window)));
     }
 }
 

@@ -313,13 +313,13 @@ def test_a_taken_port_stops_nothing_and_a_careless_one_stops_the_start(tmp_path)
 
 def test_every_node_of_a_cluster_knows_all_lag_and_sees_a_death(tmp_path):
     nodes = [Node(tmp_path, number) for number in (1, 2, 3)]
-    with Cluster(nodes, {"metrics.listener": "127.0.0.1:0", "admin.listener": "127.0.0.1:0", "min.insync.replicas": 3}).start():
+    with Cluster(nodes, {"metrics.listener": "127.0.0.1:0", "admin.listener": "127.0.0.1:0"}).start():
         urls = [address_in(node.said(), "metrics") for node in nodes]
 
         def each(name, **labels):
             return [series(http(f"{url}/metrics").text, name, **labels) for url in urls]
 
-        ours("topics", "create", "spread", "-p", 3, "-r", 3, "-b", nodes[0].address)
+        ours("topics", "create", "spread", "-p", 3, "-r", 3, "--config", "min.insync.replicas=3", "-b", nodes[0].address)
         produce(nodes[0].address, "spread", [{"value": b"v", "partition": at % 3} for at in range(9)])
         commit(nodes[0].address, "g", "spread", {0: 1, 1: 1, 2: 1})
         wait_for(lambda: each("ringlog_group_lag_records", group="g") == [[6]] * 3)

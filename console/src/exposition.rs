@@ -1,13 +1,66 @@
 //! Prometheus' text format, written as it is sent.
 
-use std::fmt::{Display, Write as _};
+use crate::http::PIECE_BYTES;
+use std::fmt::Write as _;
 use std::io::{self, Write};
+use std::sync::Arc;
 
 /// Most series of one family in one answer. What is beyond is counted in `ringlog_dropped_series`.
 pub const SERIES_MAX: usize = 100_000;
 
 /// A label's name and value.
-pub type Label<'a> = (&'a str, &'a dyn Display);
+pub type Label<'a> = (&'a str, &'a dyn Shown);
+
+/// What can be a value, or a label's. `Display` took half of a scrape's time.
+pub trait Shown {
+    /// Appends it as the format has it.
+    fn show(&self, line: &mut String);
+}
+
+impl Shown for str {
+    fn show(&self, line: &mut String) {
+        if self.bytes().any(|byte| matches!(byte, b'\\' | b'"' | b'\n')) {
+            line.push_str(&self.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"));
+        } else {
+            line.push_str(self);
+        }
+    }
+}
+
+impl Shown for f64 {
+    fn show(&self, line: &mut String) {
+        let _ = write!(line, "{self}");
+    }
+}
+
+impl Shown for String {
+    fn show(&self, line: &mut String) {
+        self.as_str().show(line);
+    }
+}
+
+impl Shown for Arc<str> {
+    fn show(&self, line: &mut String) {
+        (**self).show(line);
+    }
+}
+
+impl<T: Shown + ?Sized> Shown for &T {
+    fn show(&self, line: &mut String) {
+        (**self).show(line);
+    }
+}
+
+macro_rules! shown_as_integers {
+    ($($integer:ty)+) => {$(
+        impl Shown for $integer {
+            fn show(&self, line: &mut String) {
+                line.push_str(itoa::Buffer::new().format(*self));
+            }
+        }
+    )+};
+}
+shown_as_integers!(u8 i32 i64 u64 usize);
 
 /// Families follow each other: [`family`](Self::family), then its series. A failed write is remembered.
 pub struct Exposition<'a> {
@@ -15,7 +68,8 @@ pub struct Exposition<'a> {
     /// The present family's name, and its head until it has a series.
     name: String,
     head: String,
-    line: String,
+    /// Whole lines that have yet to leave.
+    lines: String,
     series: usize,
     dropped: usize,
     written: io::Result<()>,
@@ -33,8 +87,8 @@ pub enum Kind {
 
 impl<'a> Exposition<'a> {
     pub(crate) fn new(out: &'a mut dyn Write) -> Self {
-        let (name, head, line) = Default::default();
-        Exposition { out, name, head, line, series: 0, dropped: 0, written: Ok(()) }
+        let (name, head, lines) = Default::default();
+        Exposition { out, name, head, lines, series: 0, dropped: 0, written: Ok(()) }
     }
 
     /// Begins one. It is left out if it gets no series.
@@ -46,7 +100,7 @@ impl<'a> Exposition<'a> {
     }
 
     /// One series of the present family.
-    pub fn series(&mut self, labels: &[Label<'_>], value: impl Display) -> &mut Self {
+    pub fn series(&mut self, labels: &[Label<'_>], value: impl Shown) -> &mut Self {
         self.write("", labels, None, &value);
         self
     }
@@ -63,30 +117,27 @@ impl<'a> Exposition<'a> {
         self.write("_count", labels, None, &(count + rest));
     }
 
-    fn write(&mut self, suffix: &str, labels: &[Label<'_>], last: Option<Label<'_>>, value: &dyn Display) {
+    fn write(&mut self, suffix: &str, labels: &[Label<'_>], last: Option<Label<'_>>, value: &dyn Shown) {
         self.series += 1;
         if self.series > SERIES_MAX || self.written.is_err() {
             self.dropped += 1;
             return;
         }
-        let line = &mut self.line;
-        line.clear();
-        line.extend([&std::mem::take(&mut self.head), &self.name, suffix]);
-        let mut before = '{';
+        let lines = &mut self.lines;
+        lines.extend([&self.head, &self.name, suffix]);
+        self.head.clear();
+        let mut before = "{";
         for (name, value) in labels.iter().chain(&last) {
-            line.push(std::mem::replace(&mut before, ','));
-            line.push_str(name);
-            line.push_str("=\"");
-            let at = line.len();
-            let _ = write!(line, "{value}");
-            if line.as_bytes()[at..].iter().any(|byte| matches!(byte, b'\\' | b'"' | b'\n')) {
-                let escaped = line.split_off(at).replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-                line.push_str(&escaped);
-            }
-            line.push('"');
+            lines.extend([std::mem::replace(&mut before, "\","), name, "=\""]);
+            value.show(lines);
         }
-        let _ = writeln!(line, "{} {value}", if before == ',' { "}" } else { "" });
-        self.written = self.out.write_all(line.as_bytes());
+        lines.push_str(if before == "{" { " " } else { "\"} " });
+        value.show(lines);
+        lines.push('\n');
+        if lines.len() >= PIECE_BYTES {
+            self.written = self.out.write_all(lines.as_bytes());
+            lines.clear();
+        }
     }
 
     pub(crate) fn finish(mut self) -> io::Result<()> {
@@ -97,7 +148,7 @@ impl<'a> Exposition<'a> {
             "Series that this answer lacks, because their family has too many.",
         );
         self.series(&[], dropped);
-        self.written
+        self.written.and_then(|()| self.out.write_all(self.lines.as_bytes()))
     }
 }
 

@@ -60,7 +60,10 @@ pub(crate) fn ours(views: &Views<'_>, out: &mut Exposition<'_>) {
 pub(crate) fn of_kafka_exporter(view: &View, out: &mut Exposition<'_>) {
     out.family("kafka_brokers", Gauge, "Brokers that serve.").series(&[], view.cluster.brokers.len());
     out.family("kafka_broker_info", Gauge, "One for each of them.");
-    view.cluster.brokers.iter().for_each(|it| _ = out.series(&[("address", &it.address), ("id", &it.id)], 1));
+    view.cluster
+        .brokers
+        .iter()
+        .for_each(|it| _ = out.series(&[("address", &it.address.to_string()), ("id", &it.id)], 1));
     out.family("kafka_topic_partitions", Gauge, "Partitions of the topic.");
     view.cluster.topics.iter().for_each(|it| _ = out.series(&[("topic", &it.name)], it.partitions.len()));
     type Value = fn(&Partition, Option<(i64, i64)>) -> Option<i64>;

@@ -30,8 +30,8 @@ const BODY_BYTES_MAX: usize = 2 << 20;
 const FIELD_BYTES_MAX: usize = 16 << 10;
 const FIELDS_MAX: usize = 16;
 const HEAD_BYTES_MAX: usize = 64 << 10;
-/// A long answer leaves in pieces of this size, of which two may wait.
-const PIECE_BYTES: usize = 128 << 10;
+/// A long answer leaves in pieces of about this size, of which two may wait.
+pub(crate) const PIECE_BYTES: usize = 128 << 10;
 
 /// A port.
 #[derive(Debug)]
@@ -44,7 +44,17 @@ pub struct Listener {
     pub tls: Option<Acceptor>,
 }
 
-pub(crate) type Handler = fn(&Arc<Console>, &Request) -> Response;
+/// What a listener answers.
+#[derive(Clone, Copy)]
+pub(crate) struct Handler {
+    /// By its path, what needs no thread: each of those may cost a huge page.
+    pub(crate) file: fn(&str) -> Option<File>,
+    pub(crate) answer: fn(&Arc<Console>, &Request) -> Response,
+}
+
+/// Headers and content.
+pub(crate) type File = (Headers, &'static str);
+type Headers = Vec<(&'static str, &'static str)>;
 
 pub(crate) struct Request {
     pub(crate) method: Method,
@@ -60,7 +70,7 @@ pub(crate) struct Request {
 
 pub(crate) struct Response {
     pub(crate) status: u16,
-    pub(crate) headers: Vec<(&'static str, &'static str)>,
+    pub(crate) headers: Headers,
     body: Content,
 }
 
@@ -223,6 +233,10 @@ impl Conn {
         let (head, body) = request.into_parts();
         let body = timeout(PATIENCE, Limited::new(body, BODY_BYTES_MAX).collect()).await?.map(|all| all.to_bytes());
         let ((tell, told), (pieces, taken)) = (oneshot::channel(), mpsc::channel(2));
+        if let Some((headers, content)) = (self.handler.file)(head.uri.path()) {
+            let _ = pieces.try_send(Bytes::from_static(content.as_bytes()));
+            return response(200, headers, Some(content.len()), Pieces(taken));
+        }
         tokio::task::spawn_blocking(move || {
             let conn = self;
             let (path, query) = (head.uri.path().to_owned(), head.uri.query().unwrap_or_default().to_owned());
@@ -236,7 +250,7 @@ impl Conn {
                 local: conn.local,
             };
             let Response { status, headers, body } = match body {
-                Ok(body) => (conn.handler)(&conn.console, &request(body)),
+                Ok(body) => (conn.handler.answer)(&conn.console, &request(body)),
                 Err(_) => Response::new(413, JSON, r#"{"error":"a request may have 2 MiB"}"#),
             };
             let _ =
@@ -250,15 +264,19 @@ impl Conn {
             drop(out.into_parts());
         });
         let (status, headers, len) = told.await.map_err(io::Error::other)?;
-        let mut response = hyper::Response::new(Pieces(taken));
-        *response.status_mut() = StatusCode::from_u16(status).map_err(io::Error::other)?;
-        let all = response.headers_mut();
-        for (name, value) in headers.into_iter().chain([("x-content-type-options", "nosniff")]) {
-            all.insert(name, HeaderValue::from_static(value));
-        }
-        all.extend(len.map(|len| (hyper::header::CONTENT_LENGTH, len.into())));
-        Ok(response)
+        response(status, headers, len, Pieces(taken))
     }
+}
+
+fn response(status: u16, headers: Headers, len: Option<usize>, body: Pieces) -> io::Result<hyper::Response<Pieces>> {
+    let mut response = hyper::Response::new(body);
+    *response.status_mut() = StatusCode::from_u16(status).map_err(io::Error::other)?;
+    let all = response.headers_mut();
+    for (name, value) in headers.into_iter().chain([("x-content-type-options", "nosniff")]) {
+        all.insert(name, HeaderValue::from_static(value));
+    }
+    all.extend(len.map(|len| (hyper::header::CONTENT_LENGTH, len.into())));
+    Ok(response)
 }
 
 /// A handler's end of an answer.
@@ -266,7 +284,7 @@ struct Sink(mpsc::Sender<Bytes>, mpsc::Sender<()>);
 
 impl Write for Sink {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let piece = &bytes[..bytes.len().min(PIECE_BYTES)];
+        let piece = &bytes[..bytes.len().min(2 * PIECE_BYTES)];
         let sent =
             tokio::runtime::Handle::current().block_on(self.0.send_timeout(Bytes::copy_from_slice(piece), PATIENCE));
         if let Err(mpsc::error::SendTimeoutError::Timeout(_)) = sent {

@@ -39,6 +39,8 @@ pub trait Node: Send + Sync {
     fn health(&self) -> Health;
     /// Its numbers now; `None` while it starts, or if a shard does not answer.
     fn summary(&self) -> Option<Summary>;
+    /// How many records producers have appended since its start.
+    fn produced(&self) -> u64;
     /// Writes its own families: Ringlog's, and those with the names of Kafka's JMX exporter.
     fn expose(&self, ours: bool, jmx: bool, out: &mut Exposition<'_>);
     /// How its cluster is reached; `None` while it starts, and on a node that is only a controller.
@@ -162,13 +164,14 @@ impl Console {
             self.watches.iter().for_each(Watch::begin);
         }
         let is_shown = admin.is_some();
-        let listeners = metrics.map(|it| (it, public::answer as http::Handler)).into_iter();
+        let listeners = metrics.map(|it| (it, http::Handler { file: |_| None, answer: public::answer })).into_iter();
+        let admin = admin.map(|it| (it, http::Handler { file: admin::file, answer: admin::answer }));
         let sample = move |console: &Console| {
             if let Some(summary) = is_shown.then(|| console.node.summary()).flatten() {
                 lock(&console.history).add(now_ms(), &summary);
             }
         };
-        http::serve(self, listeners.chain(admin.map(|it| (it, admin::answer as _))).collect(), history::STEP, sample)
+        http::serve(self, listeners.chain(admin).collect(), history::STEP, sample)
     }
 
     /// What allows changes where there are no logins.

@@ -1,7 +1,9 @@
 //! Looking for records. The scan is here, beside the broker; the page gets what matches and how far it is, a line of JSON each, and ends it by
-//! hanging up. One fetch is under way at a time, so a scan takes turns with clients. Records of aborted transactions are left out.
+//! hanging up. One fetch is under way at a time, and while producers write to this node a scan rests for most of the time. Records
+//! of aborted transactions are left out.
 
 use super::Person;
+use crate::Console;
 use crate::http::{Request, Response};
 use cli::client::{At, Client, Cluster, FetchFrom, FetchLimits, Isolation, Topics};
 use cli::console::Consumed;
@@ -12,6 +14,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::Write;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -25,6 +28,9 @@ const JSON_BYTES_MAX: usize = 4 << 20;
 /// A live view asks for new partitions and leaders at every so many turns.
 const REFRESH_TURNS: u64 = 10;
 const PROGRESS: Duration = Duration::from_millis(200);
+/// Beside producers a scan fetches no more than this, and then rests so many times as long as that took.
+const MODEST_BYTES: i32 = 256 << 10;
+const RESTS: u32 = 4;
 
 static SCANS: AtomicUsize = AtomicUsize::new(0);
 
@@ -50,6 +56,11 @@ enum Start {
 }
 
 struct Scan {
+    console: Arc<Console>,
+    /// Of the login, with which it ends.
+    token: Option<String>,
+    /// The node's count of produced records, and whether that has grown since the look before.
+    produced: (u64, bool),
     client: Client,
     cluster: Cluster,
     topic: String,
@@ -68,7 +79,7 @@ impl Drop for Scan {
     }
 }
 
-pub(super) fn search(person: &Person, request: &Request) -> Result<Response, Failure> {
+pub(super) fn search(console: &Arc<Console>, person: &Person, request: &Request) -> Result<Response, Failure> {
     let number = |name: &str| {
         let parsed = |text: String| {
             text.parse::<i64>()
@@ -100,6 +111,9 @@ pub(super) fn search(person: &Person, request: &Request) -> Result<Response, Fai
     }
     let is_crowded = SCANS.fetch_add(1, Ordering::Relaxed) >= SCANS_MAX;
     let mut scan = Scan {
+        console: Arc::clone(console),
+        token: person.user.as_ref().map(|_| super::bearer(request).to_owned()),
+        produced: (console.node.produced(), false),
         client,
         cluster,
         topic,
@@ -195,6 +209,7 @@ impl Scan {
     ) -> Result<VecDeque<(i64, i64, Value)>, Failure> {
         let (leader, mut found, mut bytes) = (self.cluster.leader(&self.topic, partition)?, VecDeque::new(), 64 << 10);
         while from < until && (keeps_last || found.len() < wanted) {
+            let begun = Instant::now();
             let limits = FetchLimits {
                 max_wait: Duration::ZERO,
                 partition_max_bytes: bytes,
@@ -221,8 +236,15 @@ impl Scan {
                 std::thread::sleep(PROGRESS);
             }
             self.progress.0 += next.min(until) - from;
-            (from, bytes) = (next, (bytes * 2).min(1 << 20));
+            let (_, has_producers) = self.produced;
+            (from, bytes) = (next, (bytes * 2).min(if has_producers { MODEST_BYTES } else { 1 << 20 }));
+            if has_producers {
+                std::thread::sleep((begun.elapsed() * RESTS).min(PROGRESS));
+            }
             if self.told_at.elapsed() >= PROGRESS {
+                let produced = self.console.node.produced();
+                self.produced = (produced, produced > self.produced.0);
+                self.check_login()?;
                 self.tell_progress(out)?;
             }
         }
@@ -244,6 +266,7 @@ impl Scan {
                 let new = self.cluster.require(&self.topic)?.partitions.iter().skip(known);
                 positions.extend(new.filter(|_| is_all).map(|it| (it.index, 0)));
             }
+            self.check_login()?;
             self.tell_progress(out)?;
             let (mut by_leader, mut found) = (BTreeMap::<i32, Vec<FetchFrom<'_>>>::new(), VecDeque::new());
             for (&partition, &offset) in &positions {
@@ -266,6 +289,11 @@ impl Scan {
             std::thread::sleep(PROGRESS);
         }
         Ok(())
+    }
+
+    fn check_login(&self) -> Result<(), Failure> {
+        let is_open = self.token.as_ref().is_none_or(|token| self.console.sessions.is_open(token));
+        if is_open { Ok(()) } else { Err(Failure::new(Exit::Denied, "the login has ended")) }
     }
 
     fn tell_progress(&mut self, out: &mut dyn Write) -> std::io::Result<()> {

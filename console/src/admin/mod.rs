@@ -6,7 +6,7 @@
 mod api;
 mod messages;
 
-use crate::http::{JSON, Request, Response};
+use crate::http::{File, JSON, Request, Response};
 use crate::{Console, Guests, Ways, lock};
 use cli::client::{Client, Settings};
 use cli::exit::Exit;
@@ -29,6 +29,10 @@ const SESSIONS_MAX: usize = 256;
 /// Nothing is loaded from elsewhere, no text becomes code, and no other page frames this one.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
                       form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
+
+/// Of every answer.
+const GUARDS: [(&str, &str); 3] =
+    [("content-security-policy", POLICY), ("cache-control", "no-store"), ("referrer-policy", "no-referrer")];
 
 macro_rules! files {
     ($($kind:literal: $($name:literal)+,)+) => { &[$($(($name, $kind, include_str!(concat!("../../page/", $name)))),+),+] };
@@ -77,6 +81,11 @@ impl Sessions {
             .iter()
             .find(|(token, since, _)| is_shown(token) && since.elapsed() < SESSION)
             .map(|(.., it)| it.clone())
+    }
+
+    /// Whether the login with this token still holds.
+    fn is_open(&self, token: &str) -> bool {
+        lock(&self.open).iter().any(|(own, since, _)| own == token && since.elapsed() < SESSION)
     }
 
     /// The brokers judge the password.
@@ -154,12 +163,14 @@ pub(crate) fn answer(console: &Arc<Console>, request: &Request) -> Response {
         };
         Response::new(status, JSON, error(&failure).to_string())
     });
-    response.headers.extend([
-        ("content-security-policy", POLICY),
-        ("cache-control", "no-store"),
-        ("referrer-policy", "no-referrer"),
-    ]);
+    response.headers.extend(GUARDS);
     response
+}
+
+pub(crate) fn file(path: &str) -> Option<File> {
+    let name = Some(path.trim_start_matches('/')).filter(|it| !it.is_empty()).unwrap_or("index.html");
+    let (_, kind, content) = FILES.iter().find(|(own, ..)| *own == name)?;
+    Some(([("content-type", *kind)].into_iter().chain(GUARDS).collect(), content))
 }
 
 /// Without the hints that are about a command line's options.
@@ -172,10 +183,7 @@ fn document(document: Value) -> Response {
 }
 
 fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failure> {
-    let name = Some(request.path.trim_start_matches('/')).filter(|it| !it.is_empty()).unwrap_or("index.html");
-    if let Some((_, kind, content)) = FILES.iter().find(|(own, ..)| *own == name) {
-        return Ok(Response::new(200, kind, *content));
-    }
+    let name = request.path.trim_start_matches('/');
     let denied = |why: &str| Failure::new(Exit::Denied, why);
     let is_foreign = |origin: &str| origin.split_once("://").map(|(_, host)| host) != request.header("host");
     match request.header("sec-fetch-site") {
@@ -221,7 +229,7 @@ fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failur
         ));
     }
     let response = match name.strip_prefix("api/") {
-        Some("messages") if request.is_reading() => messages::search(&person, request),
+        Some("messages") if request.is_reading() => messages::search(console, &person, request),
         Some(route) if request.is_reading() => api::read(console, &person, route, request).map(document),
         Some(route) => api::change(&person, route, request).map(document),
         None if request.is_reading() => {

@@ -165,6 +165,10 @@ impl Node for Observed {
         self.read(true).map(|(running, readings)| summary::of(&readings, running, &self.certificates()))
     }
 
+    fn produced(&self) -> u64 {
+        self.read(false).map_or(0, |(_, readings)| readings.sum(|it| it.counters.appended.records))
+    }
+
     fn expose(&self, ours: bool, jmx: bool, out: &mut Exposition<'_>) {
         let read = self.read(true);
         families::of_process(self, read.is_some(), out);

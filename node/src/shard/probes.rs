@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::Duration;
 
 /// Replicas that are read in one turn: some tens of microseconds.
-const REPLICAS_AT_ONCE: usize = 500;
+const REPLICAS_AT_ONCE: usize = 200;
 
 impl Shard {
     /// Answers `probes` from now on, and gives what clients push to `pushes`.

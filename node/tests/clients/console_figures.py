@@ -18,6 +18,7 @@ from watched import Watched, create, http
 
 TURNS, PARTITIONS, GROUPS, TOPICS = 5, 10_000, 1_000, 10_000
 BROKER_CORE, OTHER_CORE = min(os.sched_getaffinity(0)), max(os.sched_getaffinity(0))
+VERDICTS = {True: "met", False: "**missed**", None: ""}
 UNTIL_SHOWN = """selector => new Promise(function look(done) {
     document.querySelector(selector) ? requestAnimationFrame(() => done(performance.now())) : requestAnimationFrame(() => look(done)) })"""
 
@@ -96,6 +97,8 @@ def searches():
         rate = size / 1e6 / statistics.median(download(url)[0] for _ in range(TURNS))
         yield f"a search through {size / 1e9:.1f} GB of 1 KB records, broker's share included", "500 MB/s", f"{rate:,.0f} MB/s", rate >= 500
         yield "p99 of produce while it runs", "within 10 %", *in_turns(broker, "small", lambda _: download(url))
+        spin = ["taskset", "-c", str(BROKER_CORE), "nice", "-n", "10", "timeout", "1", "sha256sum", "/dev/zero"]
+        yield "for comparison, while another process fills the core at that priority", "", in_turns(broker, "small", lambda _: subprocess.run(spin, check=False))[0], None
 
 
 def pages(browser):
@@ -126,7 +129,7 @@ def main(page):
         options = ["--no-sandbox", "--disable-gpu", "--disable-background-networking", "--host-resolver-rules=MAP * 127.0.0.1"]
         rows = list(pages(playwright.chromium.launch(executable_path=shutil.which("chromium"), args=options)))
     rows = [*scrapes(), *searches(), *rows]
-    table = "\n".join(f"| {what} | {goal} | {got} | {'met' if is_met else '**missed**'} |" for what, goal, got, is_met in rows)
+    table = "\n".join(f"| {what} | {goal} | {got} | {VERDICTS[is_met]} |" for what, goal, got, is_met in rows)
     processor = pathlib.Path("/proc/cpuinfo").read_text().split("model name")[1].split("\n")[0].strip("\t :")
     pathlib.Path(page).write_text(f"""# What metrics and the console cost
 

@@ -341,4 +341,11 @@ def test_with_logins_a_person_has_the_rights_of_their_user(console, tmp_path):
             with contextlib.closing(HTTPSConnection(broker.console[8:], source_address=(source, 0), context=trust)) as far:
                 far.request("GET", "/api/topics", headers={"authorization": f"Bearer {token}"})
                 assert far.getresponse().status == status
+        bob = {"context": trust, "authorization": f"Bearer {token}"}
+        assert "needs the right" in http(f"{broker.console}/v3/admin/loglevel", "POST", {"level": "debug"}, **bob).text
+        with contextlib.closing(HTTPSConnection(broker.console[8:], context=trust, timeout=30)) as tail:
+            tail.request("GET", "/api/messages?topic=open&from=live", headers={"authorization": bob["authorization"]})
+            lines = tail.getresponse()
+            http(f"{broker.console}/api/logout", "POST", {}, **bob)
+            assert b"the login has ended" in lines.read()
         assert "s3cret" not in broker.said() and 'console: bob: POST /api/produce topic="open": refused' in broker.said()

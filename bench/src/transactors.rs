@@ -113,8 +113,11 @@ impl Producer<'_> {
             }
             (index, builder.build())
         });
-        let parts =
-            batches.iter().map(|(index, it)| PartitionProduceData { index: *index, records: Records::Bytes(it) });
+        let parts = batches.iter().map(|(index, it)| PartitionProduceData {
+            index: *index,
+            records: Records::Bytes(it),
+            mirror_at: -1,
+        });
         let topic = TopicProduceData { name: self.topic.into(), partition_data: parts.collect(), ..Default::default() };
         let transactional_id = Some(id.as_str().into());
         let produce = ProduceRequest { transactional_id, acks: -1, timeout_ms: 30_000, topic_data: vec![topic] };

@@ -117,7 +117,7 @@ fn a_transactional_id_does_not_make_a_batch_transactional() {
     world.topic("t", 1, &[]);
     let conn = world.connect(0);
     let set = records(NOW_MS, &["a"]);
-    let partition_data = vec![PartitionProduceData { index: 0, records: Records::Bytes(&set) }];
+    let partition_data = vec![PartitionProduceData { index: 0, records: Records::Bytes(&set), mirror_at: -1 }];
     let topic = TopicProduceData { name: "t".into(), topic_id: Uuid::ZERO, partition_data };
     let request =
         ProduceRequest { transactional_id: Some("tx".into()), acks: -1, timeout_ms: 1000, topic_data: vec![topic] };

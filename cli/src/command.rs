@@ -4,8 +4,8 @@ use crate::applet::Applet;
 use crate::failure::Outcome;
 use crate::io::{self, Io};
 use crate::{
-    acls, complete, completions, configs, console, groups, links, log_dirs, manuals, offsets, records, region, topics,
-    transactions,
+    acls, complete, completions, configs, console, groups, links, log_dirs, manuals, mirror, offsets, records, region,
+    topics, transactions,
 };
 use clap::Subcommand;
 use std::process::ExitCode;
@@ -35,6 +35,8 @@ pub enum Command {
     Transactions(transactions::TransactionsArgs),
     /// Let a cluster follow another one far away, look at it, and promote it.
     Region(region::RegionArgs),
+    /// Copy topics and group offsets from another cluster, with the same offsets, and cut over.
+    Mirror(mirror::MirrorArgs),
     /// Link the tools with Kafka's names into a folder.
     InstallLinks(links::InstallLinksArgs),
     /// Print a script that completes commands and options in a shell.
@@ -64,6 +66,7 @@ impl Command {
             Command::LogDirs(args) => log_dirs::run(&args, io),
             Command::Transactions(args) => transactions::run(&args, io),
             Command::Region(args) => region::run(&args, io),
+            Command::Mirror(args) => mirror::run(&args, io),
             Command::InstallLinks(args) => links::run(&args, &program, io),
             Command::Completions(args) => completions::run(&args, &program, io),
             Command::Manuals(args) => manuals::run(&args, program, io),

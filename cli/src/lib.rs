@@ -31,6 +31,7 @@ pub mod java;
 pub mod links;
 pub mod log_dirs;
 pub mod manuals;
+pub mod mirror;
 pub mod offsets;
 pub mod options;
 pub mod progress;

@@ -35,7 +35,7 @@ pub fn requests() -> Vec<Vec<u8>> {
 pub fn large_produces() -> Vec<Vec<u8>> {
     let request = |version: i16, bytes: usize| {
         let records = vec![9; bytes];
-        let partition = PartitionProduceData { index: 5, records: Records::Bytes(&records) };
+        let partition = PartitionProduceData { index: 5, records: Records::Bytes(&records), mirror_at: -1 };
         let topic =
             TopicProduceData { name: "orders".into(), topic_id: Uuid([7; 16]), partition_data: vec![partition] };
         let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 1000, topic_data: vec![topic] };

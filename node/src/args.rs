@@ -31,6 +31,7 @@ const EXAMPLES: &str = "Examples:
   ringlog cluster start --nodes 3               three nodes on this machine
   ringlog dump-log ringlog-data/orders-0/00000000000000000000.log
   ringlog verify /var/lib/ringlog
+  ringlog migrate plan server.properties        how a running Kafka would be replaced, node by node
   ringlog hand-back server.properties           go (back) to Kafka with the same data folder
   ringlog topics create orders --partitions 3
   ringlog kafka-topics --bootstrap-server 127.0.0.1:9092 --describe
@@ -93,6 +94,9 @@ pub enum Command {
     /// Start a cluster on this machine, or show how any cluster is.
     #[command(subcommand)]
     Cluster(ClusterCommand),
+    /// Replace a running Kafka node by node, each on its own data folders, or go back.
+    #[command(subcommand)]
+    Migrate(crate::commands::migrate::MigrateCommand),
     /// What talks to a running cluster.
     #[command(flatten)]
     Client(cli::Command),
@@ -106,8 +110,8 @@ pub enum Command {
 /// How to start a broker.
 #[derive(Clone, Debug, Default, Args)]
 pub struct StartArgs {
-    /// The node is one of a cluster, even if its file names no other.
-    #[arg(skip)]
+    /// The node is one of a cluster, even if its file names no other. The data folder remembers it.
+    #[arg(long = "join")]
     pub is_member: bool,
     /// A file with Kafka's property names (server.properties).
     #[arg(value_name = "server.properties")]

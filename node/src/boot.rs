@@ -118,6 +118,9 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
         tracing::warn!("CLUSTER_ID: the data is that of cluster {}, not {id}; the data counts", identity.cluster_id);
     }
     if let Some(cluster) = &mut config.cluster {
+        if !paths[0].join(join::MEMBER).exists() {
+            crate::cluster::files::inherit(&paths).map_err(system("keep Kafka's high watermarks"))?;
+        }
         past.mark(&paths[0]).map_err(system("write .ringlog/member"))?;
         cluster.directory_ids = directory_ids(&places, &identity)?;
         cluster.metadata_directory = places.paths().iter().position(|path| *path == paths[0]).unwrap_or(0);

@@ -28,7 +28,7 @@ const RESERVE: &str = "reserve";
 /// Several times what a start has to write.
 const RESERVE_BYTES: usize = 256 << 10;
 /// Kafka leaves it when it stops cleanly, and we remove it at a start: while it is there, Kafka was here last.
-const KAFKA_WAS_HERE: &str = ".kafka_cleanshutdown";
+pub(crate) const KAFKA_WAS_HERE: &str = ".kafka_cleanshutdown";
 
 /// Locked for as long as a driver may still write, see [`DataDir::running`].
 const RUNNING: &str = "running";

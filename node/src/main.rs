@@ -53,6 +53,7 @@ fn main() -> ExitCode {
         }
         Command::Gateway(args) => args.run(),
         Command::Cluster(command) => command.run(),
+        Command::Migrate(command) => cli::io::on_process(|io| command.run(io)),
         Command::Client(command) => command.main(Cli::command()),
         Command::Script(script) => match script.run() {
             Todo::Start(args) => serve(&args),

@@ -128,11 +128,16 @@ pub fn lock_whole(file: &File) -> io::Result<Result<(), HeldBy>> {
 
 /// The other process that has taken the file with [`lock_whole`], if the kernel knows of one.
 pub fn lock_holder(file: &File) -> Option<i32> {
+    held_by(file)?.pid
+}
+
+/// Whether another process has taken the file. One in another container has no number here.
+pub fn held_by(file: &File) -> Option<HeldBy> {
     let mut holder = whole_file_lock();
     // SAFETY: the kernel reads and writes `holder`, which lives across the call; the descriptor is open.
     let asked = check(unsafe { libc::fcntl(file.as_raw_fd(), libc::F_GETLK, &raw mut holder) });
-    let is_held = asked.is_ok() && i32::from(holder.l_type) != libc::F_UNLCK && holder.l_pid > 0;
-    is_held.then_some(holder.l_pid)
+    let is_held = asked.is_ok() && i32::from(holder.l_type) != libc::F_UNLCK;
+    is_held.then_some(HeldBy { pid: Some(holder.l_pid).filter(|pid| *pid > 0) })
 }
 
 fn whole_file_lock() -> libc::flock {

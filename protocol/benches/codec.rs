@@ -11,7 +11,7 @@ use protocol::{Reader, Records, RequestHeader, Uuid, Writer};
 /// A Produce frame with one record set of 1 KiB in each of `partitions`.
 fn produce_frame(version: i16, partitions: i32) -> Vec<u8> {
     let records = [7; 1024];
-    let partition = |index| produce::PartitionProduceData { index, records: Records::Bytes(&records) };
+    let partition = |index| produce::PartitionProduceData { index, records: Records::Bytes(&records), mirror_at: -1 };
     let by_id = version >= 13;
     let topic = produce::TopicProduceData {
         name: if by_id { "" } else { "orders" }.into(),

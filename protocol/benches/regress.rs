@@ -53,7 +53,7 @@ fn checks(c: &mut Criterion<CpuTime>) {
 
 fn produce_frame(partitions: i32) -> Vec<u8> {
     let records = [7; 1024];
-    let partition = |index| produce::PartitionProduceData { index, records: Records::Bytes(&records) };
+    let partition = |index| produce::PartitionProduceData { index, records: Records::Bytes(&records), mirror_at: -1 };
     let topic = produce::TopicProduceData {
         topic_id: Uuid([9; 16]),
         partition_data: (0..partitions).map(partition).collect(),

@@ -113,7 +113,8 @@ mod tests {
     const ID: Uuid = Uuid([7; 16]);
 
     fn request(version: i16, topics: usize, partitions: usize, transactional: bool, records: &[u8]) -> Vec<u8> {
-        let data = |index| PartitionProduceData { index: index as i32, records: Records::Bytes(records) };
+        let data =
+            |index| PartitionProduceData { index: index as i32, records: Records::Bytes(records), mirror_at: -1 };
         let topic = TopicProduceData {
             name: "orders".into(),
             topic_id: ID,

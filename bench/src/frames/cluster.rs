@@ -47,7 +47,8 @@ pub fn elect_preferred() -> Result<Vec<u8>, EncodeError> {
 
 /// A Produce request, acks=all, with the same records for each of `partitions`, which are in order.
 pub fn produce_to_each(partitions: &[&Led], records: &[u8]) -> Result<Vec<u8>, EncodeError> {
-    let data = |led: &&Led| PartitionProduceData { index: led.partition, records: Records::Bytes(records) };
+    let data =
+        |led: &&Led| PartitionProduceData { index: led.partition, records: Records::Bytes(records), mirror_at: -1 };
     let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|of_topic| TopicProduceData {
         name: of_topic[0].topic.as_str().into(),
         partition_data: of_topic.iter().map(data).collect(),

@@ -34,7 +34,11 @@ pub fn produce(topic: &str, partition: i32, acks: i16, records: &[u8]) -> Result
         timeout_ms: 30_000,
         topic_data: vec![TopicProduceData {
             name: topic.into(),
-            partition_data: vec![PartitionProduceData { index: partition, records: Records::Bytes(records) }],
+            partition_data: vec![PartitionProduceData {
+                index: partition,
+                records: Records::Bytes(records),
+                mirror_at: -1,
+            }],
             ..Default::default()
         }],
     };

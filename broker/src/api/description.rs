@@ -13,9 +13,6 @@ use crate::metadata::{MetadataImage, TopicImage};
 use protocol::messages::describe_configs::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
 use std::collections::BTreeSet;
 
-/// Set only where a person asked for it.
-const SHOWN_WHERE_SET: &str = "durability";
-
 /// Kafka's number for the type of a value that nobody knows.
 const UNKNOWN_TYPE: i8 = 0;
 
@@ -38,7 +35,9 @@ pub(crate) fn topic_entries(image: &MetadataImage, topic: &TopicImage) -> Vec<To
         let (value, source) = image.layers().topic_value(key, &topic.overrides);
         TopicEntry { name: key.name, value: shown(key.kind, &value), source }
     });
-    entries.filter(|entry| entry.name != SHOWN_WHERE_SET || entry.source != Source::Default).collect()
+    entries
+        .filter(|entry| !crate::config::topic::OWN.contains(&entry.name) || entry.source != Source::Default)
+        .collect()
 }
 
 /// Describes what an image says.
@@ -263,7 +262,7 @@ impl Describe<'_> {
 
 /// Some keys are shown only where somebody set them.
 fn is_shown(entry: &Entry) -> bool {
-    let quiet = entry.name == SHOWN_WHERE_SET || !broker::is_listed(&entry.name);
+    let quiet = crate::config::topic::OWN.contains(&&*entry.name) || !broker::is_listed(&entry.name);
     !quiet || entry.config_source != Source::Default as i8
 }
 

@@ -17,6 +17,8 @@
 //! | CORRUPT_MESSAGE, INVALID_RECORD, MESSAGE_TOO_LARGE, RECORD_LIST_TOO_LARGE, UNSUPPORTED_COMPRESSION_TYPE, INVALID_TIMESTAMP | the record set itself |
 //! | UNKNOWN_SERVER_ERROR | its records do not decompress, or not in Kafka's consumers |
 //! | OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH | idempotent producers |
+//! | POLICY_VIOLATION | a producer's batch for a mirrored topic, or a mirror's for another |
+//! | OFFSET_OUT_OF_RANGE, FENCED_LEADER_EPOCH, CLUSTER_AUTHORIZATION_FAILED | a mirror's batches: see `partition::mirror` |
 //! | KAFKA_STORAGE_ERROR | disk full, or the log was fenced by an I/O error |
 //! | NOT_LEADER_OR_FOLLOWER | another broker leads, or none |
 //! | NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND | acks=all, and the ISR is or became too small; or the transaction's coordinator does not answer |
@@ -157,6 +159,8 @@ fn add_topic<S: Store>(
     parts.topic(name, id);
     for partition in &data.partition_data {
         let place = topic.as_ref().map_err(|code| *code).and_then(|topic| broker.locate(topic, partition.index));
+        let mirror_at = Some(partition.mirror_at).filter(|at| *at >= 0);
+        let place = if mirror_at.is_some() { broker.access(request).as_node().cluster().and(place) } else { place };
         match (terms.refused, place) {
             (Some(failure), _) => parts.told(partition.index, Tell::Produced(Err(failure.clone()))),
             (None, Err(code)) => parts.told(partition.index, Tell::Produced(Err(code.into()))),
@@ -169,7 +173,8 @@ fn add_topic<S: Store>(
                     1 => Acks::Leader,
                     _ => Acks::All,
                 };
-                let ask = ProduceAsk { records, acks, zstd_allowed, message_set, enlisting: terms.enlisting.cloned() };
+                let enlisting = terms.enlisting.cloned();
+                let ask = ProduceAsk { records, acks, zstd_allowed, message_set, enlisting, mirror_at };
                 parts.ask(owner, key, Ask::Produce(ask));
             }
         }

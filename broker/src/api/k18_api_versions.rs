@@ -82,7 +82,11 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             conn.software =
                 Some(Box::new((body.client_software_name.to_string(), body.client_software_version.to_string())));
         }
-        response(broker, &request.client, ErrorCode::None, request.header.version, broker.image.version())
+        let ringlog = if body.client_software_name == "ringlog" { 1 + i8::from(broker.has_joined()) } else { 0 };
+        ApiVersionsResponse {
+            ringlog,
+            ..response(broker, &request.client, ErrorCode::None, request.header.version, broker.image.version())
+        }
     } else {
         ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..ApiVersionsResponse::default() }
     };

@@ -4,14 +4,13 @@
 //! metadata read ─► registration ─► it is in the image ─► all shards have their roles ─► unfenced ─► controlled shutdown
 //! ```
 
-use super::incarnation_id;
 use super::links::{Call, CallError};
+use super::{Predecessors, incarnation_id};
 use crate::io::Timer;
 use crate::limits::CONTROLLER_RETRY_MS;
 use crate::log_dirs::LogDir;
 use crate::metadata::{MetadataImage, features};
 use crate::settings::{BrokerSettings, ClusterSettings};
-use crate::store::Durability;
 use protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
     ControllerRegistrationRequest, broker_registration, controller_registration,
@@ -29,8 +28,7 @@ const LEAVE_MS_MAX: u64 = 20_000;
 #[derive(Debug)]
 pub(crate) struct Member {
     pub(crate) incarnation: Uuid,
-    /// Those of earlier processes on the same data folders.
-    earlier: Vec<Uuid>,
+    past: Predecessors,
     /// Once the image has the registration.
     pub(crate) epoch: Option<i64>,
     /// Registrations and heartbeats that are not answered yet.
@@ -44,10 +42,10 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    pub(crate) fn new(settings: &BrokerSettings, earlier: Vec<Uuid>) -> Member {
+    pub(crate) fn new(settings: &BrokerSettings, past: Predecessors) -> Member {
         Member {
             incarnation: incarnation_id(settings),
-            earlier,
+            past,
             epoch: None,
             unanswered: 0,
             sent_ms: None,
@@ -97,18 +95,7 @@ impl Member {
     /// The registration, by metadata that is up to date.
     pub(crate) fn registration(&self, image: &MetadataImage, cluster: &ClusterSettings) -> Call {
         let (settings, broker_id) = (image.settings(), image.settings().node_id);
-        // Logs that flush before they acknowledge lose nothing in a crash, so unlike Kafka this needs no clean stop.
-        let mut unsynced = image
-            .topics()
-            .filter(|topic| topic.settings.durability != Durability::Fsync)
-            .flat_map(|topic| &topic.partitions);
-        let may_have_lost =
-            unsynced.any(|partition| partition.replicas.len() > 1 && partition.replicas.contains(&broker_id));
-        let previous = image.broker(broker_id).filter(|last| {
-            !may_have_lost
-                && self.earlier.contains(&last.incarnation_id)
-                && last.log_dirs.iter().all(|id| cluster.directory_ids.contains(id))
-        });
+        let previous = self.past.vouches_for(image, &cluster.directory_ids);
         let listeners = settings.listeners.iter().map(|listener| {
             let (host, port) = listener.endpoint(listener.bind);
             broker_registration::Listener {
@@ -132,7 +119,7 @@ impl Member {
             rack: settings.rack.clone().map(Into::into),
             is_migrating_zk_broker: false,
             log_dirs: directories(settings, cluster).map(|(_, id)| id).collect(),
-            previous_broker_epoch: previous.map_or(-1, |last| last.broker_epoch),
+            previous_broker_epoch: previous.unwrap_or(-1),
         })
     }
 

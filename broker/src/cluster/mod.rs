@@ -10,6 +10,7 @@ pub(crate) mod metadata_replica;
 use crate::controller::random::Random;
 use crate::metadata::{MetadataImage, random_uuid};
 use crate::settings::BrokerSettings;
+use crate::store::Durability;
 use protocol::Uuid;
 use raft::{Address, DiskOp, OffsetAndEpoch, QuorumState};
 use std::sync::Arc;
@@ -72,8 +73,33 @@ pub struct FoundMetadata {
     pub log_start: i64,
     /// Whole batches.
     pub log: Vec<u8>,
-    /// The last processes that had these data folders.
+    /// Who had the data folders before.
+    pub predecessors: Predecessors,
+}
+
+/// The processes that had a node's data folders.
+#[derive(Clone, Debug, Default)]
+pub struct Predecessors {
+    /// The last of ours.
     pub incarnations: Vec<Uuid>,
+    /// The broker epoch with which a Kafka stopped cleanly there.
+    pub kafka_epoch: Option<i64>,
+}
+
+impl Predecessors {
+    /// The epoch of this broker's registration in `image`, if the folders with these ids have all that it has acknowledged.
+    pub fn vouches_for(&self, image: &MetadataImage, directory_ids: &[Uuid]) -> Option<i64> {
+        let id = image.settings().node_id;
+        // Logs that flush before they acknowledge lose nothing in a crash, so unlike Kafka this needs no clean stop.
+        let mut unsynced = image
+            .topics()
+            .filter(|topic| topic.settings.durability != Durability::Fsync)
+            .flat_map(|topic| &topic.partitions);
+        let may_have_lost = unsynced.any(|partition| partition.replicas.len() > 1 && partition.replicas.contains(&id));
+        let last = image.broker(id).filter(|last| last.log_dirs.iter().all(|id| directory_ids.contains(id)))?;
+        let is_ours = !may_have_lost && self.incarnations.contains(&last.incarnation_id);
+        (is_ours || self.kafka_epoch == Some(last.broker_epoch)).then_some(last.broker_epoch)
+    }
 }
 
 /// What this process registers as.

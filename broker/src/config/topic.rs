@@ -1,4 +1,4 @@
-//! The configuration keys of a topic: Kafka 4.3.1's thirty-three and our own `durability`, each with its type, rule,
+//! The configuration keys of a topic: Kafka 4.3.1's thirty-three and [our own](OWN), each with its type, rule,
 //! default, the broker keys that stand in where the topic says nothing, and what it means.
 //!
 //! What the values come to for one topic is in [`topic_settings`](super::topic_settings).
@@ -101,7 +101,7 @@ const fn key(
 }
 
 /// Keys that Kafka does not have.
-pub const OWN: &[&str] = &["durability"];
+pub const OWN: &[&str] = &["durability", "mirror.source"];
 
 /// All keys, sorted by name: Kafka 4.3.1's `LogConfig` and [`OWN`].
 pub const KEYS: &[TopicKey] = &[
@@ -291,6 +291,15 @@ pub const KEYS: &[TopicKey] = &[
         "1",
         &[same("min.insync.replicas")],
         "In-sync replicas that a write with acks=all needs, at most as many as the partition has; with fewer it is refused.",
+    ),
+    key(
+        "mirror.source",
+        Kind::String,
+        Rule::Any,
+        "",
+        &[],
+        "The cluster and topic that `ringlog mirror` copies into this one, which refuses producers until `ringlog mirror cutover` \
+         removes the setting. Not a setting of Kafka.",
     ),
     key(
         "preallocate",

@@ -78,6 +78,8 @@ pub struct TopicSettings {
     pub min_cleanable_dirty_ratio: f64,
     pub min_compaction_lag_ms: i64,
     pub min_insync_replicas: i32,
+    /// `mirror.source` is set.
+    pub is_mirrored: bool,
     pub preallocate: bool,
     pub remote_log_copy_disable: bool,
     pub remote_log_delete_on_disable: bool,
@@ -125,6 +127,7 @@ impl TopicSettings {
             min_cleanable_dirty_ratio: look.decimal("min.cleanable.dirty.ratio"),
             min_compaction_lag_ms: look.long("min.compaction.lag.ms"),
             min_insync_replicas: look.int("min.insync.replicas"),
+            is_mirrored: !look.text("mirror.source").is_empty(),
             preallocate: look.flag("preallocate"),
             remote_log_copy_disable: look.flag("remote.log.copy.disable"),
             remote_log_delete_on_disable: look.flag("remote.log.delete.on.disable"),

@@ -36,6 +36,8 @@ pub struct AppendRules {
     pub delete_retention_ms: i64,
     /// Recompress to this codec and level; `None` keeps the producer's.
     pub codec: Option<(Codec, Option<i32>)>,
+    /// It takes batches of a mirror, and none of producers.
+    pub is_mirrored: bool,
 }
 
 impl AppendRules {
@@ -60,6 +62,7 @@ impl AppendRules {
             keys_required: settings.cleanup_policy.compact,
             delete_retention_ms: settings.delete_retention_ms,
             codec,
+            is_mirrored: settings.is_mirrored,
         }
     }
 }
@@ -75,6 +78,7 @@ impl Default for AppendRules {
             keys_required: false,
             delete_retention_ms: 86_400_000,
             codec: None,
+            is_mirrored: false,
         }
     }
 }

@@ -108,6 +108,9 @@ impl<S: Store> Partitions<S> {
             self.tell_produced(ticket, Err(failure));
             return Outcome::Settled;
         }
+        if ask.mirror_at.is_some() || partition.rules.is_mirrored {
+            return self.try_mirror(now, ticket, key, ask);
+        }
         if ask.message_set {
             match up_convert(&mut self.store, &self.settings, &ask.records, &partition.rules) {
                 // If it is zstd by now, that is the topic's choice and not the client's.
@@ -165,11 +168,24 @@ impl<S: Store> Partitions<S> {
                 }
             }
         };
-        let (queue, done) = match ask.acks {
+        self.acknowledge(ticket, key, ask.acks, end, produced)
+    }
+
+    /// Tells the asker once the log below `end` is as safe as `acks` say.
+    pub(super) fn acknowledge(
+        &mut self,
+        ticket: PartTicket,
+        key: PartitionKey,
+        acks: Acks,
+        end: i64,
+        produced: Produced,
+    ) -> Outcome {
+        let Some(partition) = self.by_key.get_mut(&key) else { return Outcome::Settled };
+        let (queue, done) = match acks {
             Acks::Leader => (&mut partition.flushing, partition.offsets.durable),
             Acks::All | Acks::None => (&mut partition.pending, partition.high_watermark),
         };
-        if ask.acks != Acks::None && end > done && !marks::planted!("broker: acknowledge what is appended") {
+        if acks != Acks::None && end > done && !marks::planted!("broker: acknowledge what is appended") {
             wait(queue, end, Waiter::Produce(ticket, produced));
         } else {
             self.tell_produced(ticket, Ok(produced));
@@ -349,7 +365,7 @@ fn store_taken<S: Store>(
     Ok(Produced { base_offset, append_time_ms: taken.append_time_ms, log_start: partition.offsets.start })
 }
 
-fn storage_failure(refused: AppendRefused) -> Failure {
+pub(super) fn storage_failure(refused: AppendRefused) -> Failure {
     Failure { code: ErrorCode::KafkaStorageError, message: Some(refused.to_string()), records: Vec::new() }
 }
 

@@ -101,6 +101,8 @@ pub struct ProduceAsk<C> {
     pub message_set: bool,
     /// Where the request has a transactional id.
     pub enlisting: Option<Enlisting>,
+    /// The records are a [mirror's](super::mirror), and this is where the log has to end.
+    pub mirror_at: Option<i64>,
 }
 
 /// How a partition comes to be in the transaction of a batch.

@@ -11,6 +11,7 @@ use crate::metadata::region::{first_epoch, generation_of};
 use crate::replication::session::{is_setback, place};
 use crate::store::{AppendRefused, Store, VerbatimRefused};
 use protocol::ErrorCode;
+use protocol::batch::message_set::upgrade_fetched;
 use protocol::batch::{BatchView, ProducerBatch, iter_batches};
 use protocol::messages::fetch::{FetchPartition, PartitionData};
 
@@ -280,7 +281,9 @@ fn take<S: Store>(
         partition.snapshots.taken = None;
         return Ok(());
     }
-    for batch in iter_batches(answer.records.bytes().unwrap_or_default()) {
+    let records = upgrade_fetched(answer.records.bytes().unwrap_or_default(), partition.offsets.end)
+        .map_err(|error| VerbatimRefused::Batch(error.to_string()))?;
+    for batch in iter_batches(&records) {
         let batch = match batch {
             // Kafka's answers may end within a batch.
             Err(error) if error.is_partial() => break,
@@ -301,7 +304,13 @@ fn take<S: Store>(
             });
         } else if offsets.start == offsets.end && (0..offsets.end).contains(&batch.base_offset()) {
             return begin_again(store, partition, batch.base_offset(), offsets.end);
+        } else if batch.leader_epoch() < 0 && (batch.base_offset() + 1..batch.next_offset()).contains(&offsets.end) {
+            // Each replica makes its own batches of old messages, and this copy was begun from another.
+            let start = answer.log_start_offset.max(0);
+            return begin_again(store, partition, start, start);
         }
+        // What a mirror brings has the gaps of its source, which all replicas in sync get alike.
+        let is_live_mirror = partition.rules.is_mirrored && offsets.end >= answer.high_watermark;
         let is_fresh = is_fresh_copy(partition, now);
         let noted = ProducerBatch::of(&batch);
         // What was committed without this replica cannot depend on it.
@@ -314,7 +323,7 @@ fn take<S: Store>(
                 "{name}-{index} is copied anew: the other region has aborted a transaction that its tail had committed"
             );
             return begin_again(store, partition, start, start);
-        } else if !is_fresh && may_miss_removals(store, partition, &batch, now) {
+        } else if !is_fresh && !is_live_mirror && may_miss_removals(store, partition, &batch, now) {
             marks::reached!("follower: a log was too old to go on from");
             let (name, index, start) = (partition.name.clone(), answer.partition_index, answer.log_start_offset.max(0));
             // The leader's disk may be damaged where nobody has looked, so the last other copy is put aside, not emptied.

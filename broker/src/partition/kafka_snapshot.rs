@@ -8,9 +8,20 @@
 //! Big-endian (`ProducerSnapshot.json`). Kafka keeps one batch of each producer there.
 
 use super::producers::Producers;
+use protocol::batch::AbortedTransaction;
 use protocol::crc::crc32c;
 
 const VERSION: i16 = 1;
+
+/// The entries of Kafka's `.txnindex` files, each with the offset of its marker: version i16 = 0, then producer id, first offset, last offset
+/// and last stable offset as i64. Kafka ends a search at an entry whose last stable offset is behind what is read.
+pub fn aborted(producers: &Producers) -> Vec<(i64, Vec<u8>)> {
+    let entry = |(it, lowest): &(AbortedTransaction, i64)| {
+        let numbers = [it.producer_id, it.first, it.last, *lowest].into_iter().flat_map(i64::to_be_bytes);
+        (it.last, 0_i16.to_be_bytes().into_iter().chain(numbers).collect())
+    };
+    producers.transactions.aborted.iter().map(entry).collect()
+}
 
 /// The bytes of Kafka's snapshot of `producers`. What one of them does not have is -1.
 pub fn encode(producers: &Producers) -> Vec<u8> {

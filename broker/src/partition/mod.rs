@@ -20,6 +20,7 @@ mod lead;
 pub mod lifecycle;
 pub(crate) mod lookup;
 mod mark;
+mod mirror;
 mod observe;
 pub mod producers;
 mod read;
@@ -205,7 +206,8 @@ impl<S: Store> Partitions<S> {
     pub(crate) fn place_of(&self, key: &PartitionKey, bytes: usize) -> Option<LogId> {
         let partition = self.by_key.get(key)?;
         let rules = &partition.rules;
-        let as_it_comes = !rules.log_append_time && rules.codec.is_none() && bytes <= rules.batch_bytes_max;
+        let as_it_comes =
+            !rules.log_append_time && !rules.is_mirrored && rules.codec.is_none() && bytes <= rules.batch_bytes_max;
         (as_it_comes && partition.parked.is_empty() && partition.leader().is_ok()).then_some(partition.log)
     }
 

@@ -24,8 +24,18 @@ impl HighWatermarks {
         Ok(())
     }
 
+    /// Adds one of Kafka's, which has no epoch.
+    pub fn inherit(&mut self, key: PartitionKey, offset: i64) {
+        self.0.entry(key).or_insert((-1, offset));
+    }
+
+    /// That of a partition.
+    pub fn get(&self, key: &PartitionKey) -> Option<i64> {
+        self.0.get(key).map(|(_, offset)| *offset)
+    }
+
     /// What [`HighWatermarks::read`] takes.
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         for (key, (epoch, offset)) in &self.0 {
             for field in [&key.topic.0[..], &key.index.to_be_bytes(), &epoch.to_be_bytes(), &offset.to_be_bytes()] {

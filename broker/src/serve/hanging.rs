@@ -23,7 +23,8 @@ pub(super) type Suspects = Vec<(PartitionKey, i64, Open)>;
 impl<S: Store> Broker<S> {
     /// A partition was opened.
     pub(super) fn suspect_transactions(&mut self, key: PartitionKey) {
-        if self.image.is_alone() {
+        // The coordinators of a mirrored topic are in another cluster.
+        if self.image.is_alone() && self.image.topic_by_id(key.topic).is_none_or(|topic| !topic.settings.is_mirrored) {
             self.transactions
                 .suspects
                 .0

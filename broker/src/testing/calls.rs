@@ -86,7 +86,7 @@ pub fn produce_frame(version: i16, acks: i16, parts: &[(&str, Uuid, i32, &[u8])]
     let topic_data = parts.iter().map(|(name, topic_id, index, records)| TopicProduceData {
         name: if version < 13 { (*name).into() } else { "".into() },
         topic_id: *topic_id,
-        partition_data: vec![PartitionProduceData { index: *index, records: Records::Bytes(records) }],
+        partition_data: vec![PartitionProduceData { index: *index, records: Records::Bytes(records), mirror_at: -1 }],
     });
     let request = ProduceRequest { transactional_id: None, acks, timeout_ms: 30_000, topic_data: topic_data.collect() };
     Call::new(ApiKey::Produce, version).frame(|writer, version| request.encode(writer, version))

@@ -143,7 +143,8 @@ impl Rig {
     }
 
     pub(crate) fn send_batch(&mut self, version: i16, id: Option<&str>, index: i32, batch: &[u8]) -> u64 {
-        let partition_data = vec![produce::PartitionProduceData { index, records: Records::Bytes(batch) }];
+        let partition_data =
+            vec![produce::PartitionProduceData { index, records: Records::Bytes(batch), mirror_at: -1 }];
         let topic_data = vec![produce::TopicProduceData { name: "t".into(), partition_data, ..Default::default() }];
         self.send(
             version,

@@ -4,7 +4,6 @@
 use super::{Client, Error, Isolation};
 use protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
 use protocol::messages::{FetchRequest, FetchResponse};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Where to read.
@@ -81,18 +80,16 @@ impl Client {
 
 /// What a leader is asked. Each request stands alone; there is no fetch session.
 pub fn fetch_request<'a>(from: &[FetchFrom<'a>], limits: &FetchLimits) -> FetchRequest<'a> {
-    let mut topics: BTreeMap<&str, Vec<FetchPartition>> = BTreeMap::new();
-    for from in from {
-        topics.entry(from.topic).or_default().push(FetchPartition {
-            partition: from.partition,
-            fetch_offset: from.offset,
-            partition_max_bytes: limits.partition_max_bytes,
-            ..FetchPartition::default()
-        });
-    }
-    let topics = topics.into_iter().map(|(topic, partitions)| FetchTopic {
-        topic: topic.into(),
-        partitions,
+    let row = |from: &FetchFrom<'_>| FetchPartition {
+        partition: from.partition,
+        fetch_offset: from.offset,
+        partition_max_bytes: limits.partition_max_bytes,
+        ..FetchPartition::default()
+    };
+    // A broker fills its answer in this order. A topic may stand there twice.
+    let topics = from.chunk_by(|a, b| a.topic == b.topic).map(|of_topic| FetchTopic {
+        topic: of_topic[0].topic.into(),
+        partitions: of_topic.iter().map(row).collect(),
         ..FetchTopic::default()
     });
     FetchRequest {

@@ -43,7 +43,7 @@ pub use connection::Connection;
 pub use coordinator::CoordinatorKind;
 pub use error::{Cause, Error, Unreachable};
 pub use fetch::{FetchFrom, FetchLimits, Fetched, fetch_request};
-pub use nodes::{Endpoints, Nodes};
+pub use nodes::{Endpoints, Hello, Nodes, Program};
 pub use offsets::{At, FoundOffset, Isolation};
 pub use pipe::{Pipe, await_any};
 pub use produce::{ProduceTo, Produced, produce_request};

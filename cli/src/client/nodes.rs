@@ -2,8 +2,8 @@
 
 use super::{Address, Answer, Api, Broker, Cause, Client, Error, Settings, connect};
 use protocol::ErrorCode;
-use protocol::messages::DescribeClusterRequest;
-use std::collections::BTreeSet;
+use protocol::messages::{ApiVersionsRequest, DescribeClusterRequest};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Whose listeners a client talks to, with the number that DescribeCluster has for them.
@@ -28,7 +28,57 @@ pub struct Nodes {
     pub fenced: BTreeSet<i32>,
 }
 
+/// What a node runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Program {
+    /// Apache Kafka, or whatever else is not ours.
+    Kafka,
+    /// Ours.
+    Ringlog,
+}
+
+impl std::fmt::Display for Program {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Debug::fmt(self, f)
+    }
+}
+
+/// What a node says of itself in ApiVersions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hello {
+    /// What it runs.
+    pub program: Program,
+    /// It answers, and the cluster does not count on it yet.
+    pub is_joining: bool,
+    /// The highest level that it has of each feature.
+    pub supported: BTreeMap<String, i16>,
+    /// The levels in force.
+    pub finalized: BTreeMap<String, i16>,
+}
+
 impl Client {
+    /// Asks the node at an address, over a connection of its own.
+    pub fn hello(&self, address: &Address) -> Result<Hello, Error> {
+        let within = self.settings.connect_timeout;
+        let made = connect::one(address, &self.settings.client_id, &self.way, within);
+        let request = ApiVersionsRequest {
+            client_software_name: "ringlog".into(),
+            client_software_version: env!("CARGO_PKG_VERSION").into(),
+        };
+        let answer = made.map_err(|cause| super::unreachable(address.clone(), cause))?.ask(&request, within)?;
+        let said = answer.read();
+        Ok(Hello {
+            program: if said.ringlog == 0 { Program::Kafka } else { Program::Ringlog },
+            is_joining: said.ringlog == 1,
+            supported: said.supported_features.iter().map(|row| (row.name.to_string(), row.max_version)).collect(),
+            finalized: said
+                .finalized_features
+                .iter()
+                .map(|row| (row.name.to_string(), row.max_version_level))
+                .collect(),
+        })
+    }
+
     /// Connects to the first bootstrap address that answers, which must be a controller's listener. Ids then stand for controllers.
     pub fn connect_to_controllers(settings: Settings) -> Result<Client, Error> {
         let mut client = Client::connect(settings)?;

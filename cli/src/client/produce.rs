@@ -35,7 +35,7 @@ pub struct Produced {
 pub fn produce_request<'a>(acks: i16, timeout: Duration, batches: &[ProduceTo<'a>]) -> ProduceRequest<'a> {
     let mut topics: BTreeMap<&str, Vec<PartitionProduceData<'a>>> = BTreeMap::new();
     for to in batches {
-        let row = PartitionProduceData { index: to.partition, records: Records::Bytes(to.batch) };
+        let row = PartitionProduceData { index: to.partition, records: Records::Bytes(to.batch), mirror_at: -1 };
         topics.entry(to.topic).or_default().push(row);
     }
     let topics = topics.into_iter().map(|(name, partition_data)| TopicProduceData {

@@ -94,6 +94,11 @@ impl ElectionArgs {
     }
 }
 
+/// Lets the first replicas lead; of how many that was done.
+pub(super) fn preferred(client: &mut Client, partitions: &[TopicPartition]) -> Result<usize, Error> {
+    Ok(elect(client, Election::Preferred, Some(partitions))?.iter().filter(|(_, error)| error.is_none()).count())
+}
+
 fn elect(client: &mut Client, election: Election, partitions: Option<&[TopicPartition]>) -> Result<Results, Error> {
     let topic_partitions = partitions.map(|partitions| {
         let topics = grouped(partitions.iter().map(|partition| (partition.topic.as_str(), partition.index)));

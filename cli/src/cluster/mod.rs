@@ -10,6 +10,7 @@ pub mod nodes;
 mod quorum;
 pub mod reassign;
 pub mod status;
+pub mod survey;
 
 use crate::client::Error;
 use std::collections::BTreeMap;

@@ -5,7 +5,7 @@ mod grammar;
 pub mod kafka;
 pub mod names;
 mod own;
-mod resource;
+pub(crate) mod resource;
 
 pub use own::{ConfigsArgs, run};
 pub(crate) use own::{Named, makes_topics, settings_of};

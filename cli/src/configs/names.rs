@@ -25,6 +25,7 @@ pub const TOPIC: &[&str] = &[
     "min.cleanable.dirty.ratio",
     "min.compaction.lag.ms",
     "min.insync.replicas",
+    "mirror.source",
     "preallocate",
     "remote.log.copy.disable",
     "remote.log.delete.on.disable",

@@ -13,7 +13,7 @@ use protocol::messages::{
 
 /// Kinds of things that have settings, by the names that Kafka's tools give them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Topics,
     Brokers,
     BrokerLoggers,
@@ -23,7 +23,7 @@ pub(super) enum Kind {
 
 impl Kind {
     /// The plural, as `--entity-type` takes it.
-    pub(super) fn plural(self) -> &'static str {
+    pub(crate) fn plural(self) -> &'static str {
         match self {
             Kind::Topics => "topics",
             Kind::Brokers => "brokers",
@@ -34,7 +34,7 @@ impl Kind {
     }
 
     /// The plural without its last letter, which is how Kafka's tool names one of them.
-    pub(super) fn singular(self) -> &'static str {
+    pub(crate) fn singular(self) -> &'static str {
         let plural = self.plural();
         &plural[..plural.len() - 1]
     }
@@ -53,11 +53,11 @@ impl Kind {
 
 /// Where a value comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Source(i8);
+pub(crate) struct Source(i8);
 
 impl Source {
     /// Kafka's name.
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self.0 {
             1 => "DYNAMIC_TOPIC_CONFIG",
             2 => "DYNAMIC_BROKER_CONFIG",
@@ -74,7 +74,7 @@ impl Source {
 
 /// One setting of a resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Entry {
+pub(crate) struct Entry {
     /// Its name.
     pub name: String,
     /// Its value; none if it is secret or has none.
@@ -93,18 +93,18 @@ pub(super) struct Entry {
 
 /// A resource: its kind and name. The name is empty for the defaults of all brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Resource {
+pub(crate) struct Resource {
     pub kind: Kind,
     pub name: String,
 }
 
 impl Resource {
-    pub(super) fn new(kind: Kind, name: impl Into<String>) -> Self {
+    pub(crate) fn new(kind: Kind, name: impl Into<String>) -> Self {
         Resource { kind, name: name.into() }
     }
 
     /// For messages.
-    pub(super) fn shown(&self) -> String {
+    pub(crate) fn shown(&self) -> String {
         match self.name.as_str() {
             "" => format!("the defaults of {}", self.kind.plural()),
             name => format!("{} `{name}`", self.kind.singular()),
@@ -132,7 +132,7 @@ impl Resource {
     }
 
     /// Whether the resource exists, as far as the kind knows existence.
-    pub(super) fn exists(&self, client: &mut Client) -> Result<bool, Error> {
+    pub(crate) fn exists(&self, client: &mut Client) -> Result<bool, Error> {
         // Where nobody can say which groups have settings, any may.
         if self.name.is_empty() || (self.kind == Kind::Groups && !lists_all_kinds(client)?) {
             return Ok(true);
@@ -141,7 +141,7 @@ impl Resource {
     }
 
     /// The settings by name; with `all`, also those that were made elsewhere or nowhere.
-    pub(super) fn read(&self, client: &mut Client, all: bool) -> Result<Vec<Entry>, Error> {
+    pub(crate) fn read(&self, client: &mut Client, all: bool) -> Result<Vec<Entry>, Error> {
         let request = DescribeConfigsRequest {
             resources: vec![DescribeConfigsResource {
                 resource_type: self.kind.code(),
@@ -164,7 +164,7 @@ impl Resource {
     }
 
     /// Changes settings, or only asks whether they could be.
-    pub(super) fn change(&self, client: &mut Client, changes: &[Change], validate_only: bool) -> Result<(), Error> {
+    pub(crate) fn change(&self, client: &mut Client, changes: &[Change], validate_only: bool) -> Result<(), Error> {
         let request = IncrementalAlterConfigsRequest {
             resources: vec![AlterConfigsResource {
                 resource_type: self.kind.code(),
@@ -180,7 +180,7 @@ impl Resource {
     }
 
     /// What is to be set on brokers and is none of their settings. Brokers store it all the same, for plug-ins.
-    pub(super) fn strange(&self, client: &mut Client, changes: &[Change]) -> Result<Vec<Strange>, Error> {
+    pub(crate) fn strange(&self, client: &mut Client, changes: &[Change]) -> Result<Vec<Strange>, Error> {
         let set: Vec<&str> =
             changes.iter().filter(|change| matches!(change, Change::Set(..))).map(Change::name).collect();
         if self.kind != Kind::Brokers || set.is_empty() {
@@ -236,14 +236,14 @@ const UNLISTED: &[&str] = &[
 
 /// A setting that brokers do not have, and the one that was perhaps meant.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Strange {
+pub(crate) struct Strange {
     pub name: String,
     pub nearest: Option<String>,
 }
 
 /// A change of one setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Change {
+pub(crate) enum Change {
     /// It gets this value.
     Set(String, String),
     /// It gets back the value it would have without this resource's own.
@@ -252,7 +252,7 @@ pub(super) enum Change {
 
 impl Change {
     /// The setting.
-    pub(super) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         match self {
             Change::Set(name, _) | Change::Delete(name) => name,
         }
@@ -272,7 +272,7 @@ impl Change {
 }
 
 /// The names of a kind's resources, in the order the cluster gives them.
-pub(super) fn list(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
+pub(crate) fn list(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
     Ok(match kind {
         Kind::Topics => client.metadata(Topics::All)?.as_answered,
         Kind::Brokers | Kind::BrokerLoggers => {

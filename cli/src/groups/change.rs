@@ -9,12 +9,21 @@ use std::collections::BTreeMap;
 
 /// Commits offsets for a group without members.
 pub fn commit(client: &mut Client, id: &str, offsets: &[(Place, i64)]) -> Result<(), Error> {
+    commit_with_metadata(client, id, offsets.iter().map(|(place, offset)| (place, *offset, "")))
+}
+
+/// The same with a text for each.
+pub(crate) fn commit_with_metadata<'a>(
+    client: &mut Client,
+    id: &str,
+    offsets: impl Iterator<Item = (&'a Place, i64, &'a str)>,
+) -> Result<(), Error> {
     let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition<'_>>> = BTreeMap::new();
-    for ((topic, partition), offset) in offsets {
+    for ((topic, partition), offset, metadata) in offsets {
         topics.entry(topic).or_default().push(OffsetCommitRequestPartition {
             partition_index: *partition,
-            committed_offset: *offset,
-            committed_metadata: Some("".into()),
+            committed_offset: offset,
+            committed_metadata: Some(metadata.into()),
             ..OffsetCommitRequestPartition::default()
         });
     }

@@ -20,7 +20,7 @@ pub(crate) struct Row {
 impl Row {
     /// Records that are left to read.
     pub(crate) fn lag(&self) -> Option<i64> {
-        Some(self.end? - self.committed?.offset)
+        Some(self.end? - self.committed.as_ref()?.offset)
     }
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn ends(client: &mut Client, places: &[Place]) -> Result<BTreeMap<Pla
 fn rows(members: &[Member], committed: &BTreeMap<Place, Committed>, ends: &BTreeMap<Place, i64>) -> Vec<Row> {
     let row = |place: &Place, member| Row {
         place: Some(place.clone()),
-        committed: committed.get(place).copied(),
+        committed: committed.get(place).cloned(),
         end: ends.get(place).copied(),
         member,
     };
@@ -82,7 +82,7 @@ mod tests {
             is_upgraded: None,
         };
         let members = [member("a", &[3]), member("b", &[]), member("c", &[2, 1])];
-        let at = |offset| Committed { offset, leader_epoch: None };
+        let at = |offset| Committed { offset, leader_epoch: None, metadata: String::new() };
         let committed = [(0, 5), (1, 7)].map(|(partition, offset)| (("t".to_owned(), partition), at(offset)));
         let ends = [(0, 9), (1, 7), (2, 4)].map(|(partition, end)| (("t".to_owned(), partition), end));
         let rows = rows(&members, &committed.into(), &ends.into());

@@ -2,13 +2,13 @@
 //! [`change`] and [`reset`]. Our own face on both, `ringlog groups`, is in [`own`] and [`status`]; that of
 //! `kafka-consumer-groups` in [`kafka`] and [`print`].
 
-mod change;
+pub(crate) mod change;
 pub mod kafka;
 mod lag;
 mod own;
 mod plan;
 mod print;
-mod read;
+pub(crate) mod read;
 pub(crate) mod reset;
 mod status;
 mod table;

@@ -201,7 +201,7 @@ fn cells(group: &Group, row: &lag::Row) -> Vec<String> {
     vec![
         topic,
         partition.to_string(),
-        number(row.committed.map(|committed| committed.offset)),
+        number(row.committed.as_ref().map(|committed| committed.offset)),
         number(row.end),
         number(row.lag()),
         text(|member| &member.id),
@@ -223,7 +223,7 @@ fn document(group: &Group, rows: &[lag::Row]) -> Value {
     let offsets = rows.iter().map(|row| {
         let (topic, partition) = row.place.clone().unwrap_or_default();
         json!({
-            "topic": topic, "partition": partition, "offset": row.committed.map(|committed| committed.offset),
+            "topic": topic, "partition": partition, "offset": row.committed.as_ref().map(|committed| committed.offset),
             "end": row.end, "lag": row.lag(), "member": row.member.map(|at| group.members[at].id.clone()),
         })
     });

@@ -105,9 +105,13 @@ fn offset_row(group: &Group, row: &Row, verbose: bool) -> Vec<String> {
         number(place.map(|place| i64::from(place.1))),
     ];
     if verbose {
-        cells.push(number(row.committed.and_then(|committed| committed.leader_epoch).map(i64::from)));
+        cells.push(number(row.committed.as_ref().and_then(|committed| committed.leader_epoch).map(i64::from)));
     }
-    cells.extend([number(row.committed.map(|committed| committed.offset)), number(row.end), number(row.lag())]);
+    cells.extend([
+        number(row.committed.as_ref().map(|committed| committed.offset)),
+        number(row.end),
+        number(row.lag()),
+    ]);
     cells.extend([
         member.map_or(MISSING.to_owned(), |member| member.id.clone()),
         member.map_or(MISSING.to_owned(), |member| member.host.clone()),

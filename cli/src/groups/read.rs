@@ -58,10 +58,11 @@ pub(crate) struct Member {
 }
 
 /// A committed offset.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Committed {
     pub(crate) offset: i64,
     pub(crate) leader_epoch: Option<i32>,
+    pub(crate) metadata: String,
 }
 
 /// The consumer groups of all brokers, in the order in which they answer, narrowed to `states` and `types` where they are not empty.
@@ -291,24 +292,47 @@ fn committed_at(
     let what = || format!("offsets of group `{id}`");
     Error::check(response.error_code, None, what)?;
     let mut all = BTreeMap::new();
-    let mut take = |topic: &str, partition: i32, offset: i64, epoch: i32, code: i16| -> Result<(), Error> {
+    let mut take = |topic: &str,
+                    partition: i32,
+                    offset: i64,
+                    epoch: i32,
+                    metadata: Option<&str>,
+                    code: i16|
+     -> Result<(), Error> {
         Error::check(code, None, || format!("offset of group `{id}` for {topic}-{partition}"))?;
         if offset >= 0 {
             let leader_epoch = (epoch >= 0).then_some(epoch);
-            all.insert((topic.to_owned(), partition), Committed { offset, leader_epoch });
+            all.insert(
+                (topic.to_owned(), partition),
+                Committed { offset, leader_epoch, metadata: metadata.unwrap_or_default().to_owned() },
+            );
         }
         Ok(())
     };
     for topic in &response.topics {
         for p in &topic.partitions {
-            take(&topic.name, p.partition_index, p.committed_offset, p.committed_leader_epoch, p.error_code)?;
+            take(
+                &topic.name,
+                p.partition_index,
+                p.committed_offset,
+                p.committed_leader_epoch,
+                p.metadata.as_deref(),
+                p.error_code,
+            )?;
         }
     }
     for group in &response.groups {
         Error::check(group.error_code, None, what)?;
         for topic in &group.topics {
             for p in &topic.partitions {
-                take(&topic.name, p.partition_index, p.committed_offset, p.committed_leader_epoch, p.error_code)?;
+                take(
+                    &topic.name,
+                    p.partition_index,
+                    p.committed_offset,
+                    p.committed_leader_epoch,
+                    p.metadata.as_deref(),
+                    p.error_code,
+                )?;
             }
         }
     }

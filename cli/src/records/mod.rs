@@ -2,7 +2,7 @@
 
 pub mod kafka;
 mod own;
-mod plan;
-mod purge;
+pub(crate) mod plan;
+pub(crate) mod purge;
 
 pub use own::{DeleteRecordsArgs, run};

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 /// A partition, and the offset that becomes its first. −1 stands for its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Until {
+pub(crate) struct Until {
     pub topic: String,
     pub partition: i32,
     pub offset: i64,

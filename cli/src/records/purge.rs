@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 
 /// A partition with its first offset afterwards, or why it has not changed.
 #[derive(Debug)]
-pub(super) struct Purged {
+pub(crate) struct Purged {
     pub topic: String,
     pub partition: i32,
     pub result: Result<i64, Error>,
 }
 
 /// Deletes what lies before the offsets. A partition that fails fails alone.
-pub(super) fn purge(client: &mut Client, plan: &[Until]) -> Result<Vec<Purged>, Error> {
+pub(crate) fn purge(client: &mut Client, plan: &[Until]) -> Result<Vec<Purged>, Error> {
     let mut names: Vec<&str> = plan.iter().map(|until| until.topic.as_str()).collect();
     names.sort_unstable();
     names.dedup();

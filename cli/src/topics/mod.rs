@@ -1,7 +1,7 @@
 //! Topics. The operations are in [`read`] and [`change`]; here is our own face on them, `ringlog topics …`, and in [`kafka`] that of
 //! `kafka-topics`.
 
-mod change;
+pub(crate) mod change;
 pub mod kafka;
 mod own;
 pub(crate) mod read;

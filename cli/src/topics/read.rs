@@ -15,6 +15,8 @@ use std::collections::BTreeMap;
 
 /// The resource type of topics in DescribeConfigs.
 const TOPIC: i8 = 2;
+/// The source of a value that is set on the topic.
+const TOPIC_CONFIG: i8 = 1;
 /// The source of a value that nobody set.
 const DEFAULT_CONFIG: i8 = 5;
 /// Partitions that one answer describes, unless the caller says otherwise.
@@ -65,6 +67,8 @@ pub(crate) struct Setting {
     pub value: Option<String>,
     /// Whether nobody set it, on the topic or on the broker.
     pub is_default: bool,
+    /// Whether it is set on the topic.
+    pub is_own: bool,
 }
 
 impl Described {
@@ -264,6 +268,7 @@ fn configs(client: &mut Client, topics: &[WithElr]) -> Result<BTreeMap<String, V
             name: row.name.to_string(),
             value: row.value.as_deref().map(str::to_owned),
             is_default: row.config_source == DEFAULT_CONFIG,
+            is_own: row.config_source == TOPIC_CONFIG,
         };
         configs.insert(name.to_string(), result.configs.iter().map(setting).collect());
     }
@@ -309,7 +314,12 @@ mod tests {
     use super::*;
 
     fn described(min_isr: &str) -> Described {
-        let setting = Setting { name: "min.insync.replicas".into(), value: Some(min_isr.into()), is_default: false };
+        let setting = Setting {
+            name: "min.insync.replicas".into(),
+            value: Some(min_isr.into()),
+            is_default: false,
+            is_own: true,
+        };
         Described {
             topic: Topic { name: "t".into(), id: Uuid::default(), is_internal: false, partitions: Vec::new() },
             elr: BTreeMap::new(),

@@ -14,7 +14,7 @@ pub(super) fn partition_metadata(uid: &[u8; 16]) -> String {
 }
 
 /// The topic id in a `partition.metadata`, if it is one.
-pub(super) fn topic_id(text: &str) -> Option<[u8; 16]> {
+pub fn topic_id(text: &str) -> Option<[u8; 16]> {
     let mut version = None;
     let mut id = None;
     for line in text.lines() {
@@ -51,7 +51,7 @@ pub fn offsets_text<'a>(offsets: impl ExactSizeIterator<Item = (&'a str, i32, i6
 }
 
 /// Topic, partition and offset of each line of a data folder's checkpoint.
-pub(super) fn offsets(text: &str) -> Option<Vec<(String, i32, i64)>> {
+pub fn offsets(text: &str) -> Option<Vec<(String, i32, i64)>> {
     let line = |fields: &str| {
         let mut fields = fields.split(' ');
         let parsed = (fields.next()?.to_owned(), fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);

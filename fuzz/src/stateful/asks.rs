@@ -97,7 +97,7 @@ fn produce(v: &Variant<'_>, w: &mut Writer) -> Result<(), EncodeError> {
     (0..=v.byte % 3).for_each(|_| batch.append(1_700_000_000_000, Some(b"k"), Some(&value), &[]));
     let records = batch.build();
     let records = Records::Bytes(&records);
-    let partition = produce::PartitionProduceData { index: i32::from(v.byte / 64), records };
+    let partition = produce::PartitionProduceData { index: i32::from(v.byte / 64), records, mirror_at: -1 };
     let (name, topic_id) = (v.topic(), v.learned.topic_id);
     let topic = produce::TopicProduceData { name, topic_id, partition_data: vec![partition] };
     let acks = if v.byte % 16 == 9 { 0 } else { -1 };

@@ -54,7 +54,7 @@ impl Honest {
         let mut batch = BatchBuilder::new();
         batch.append(host.world.wall_ms(), None, Some(&self.acknowledged.to_be_bytes()), &[]);
         let records = batch.build();
-        let partition = PartitionProduceData { index: 0, records: Records::Bytes(&records) };
+        let partition = PartitionProduceData { index: 0, records: Records::Bytes(&records), mirror_at: -1 };
         let topic = TopicProduceData { name: TOPIC.into(), partition_data: vec![partition], ..Default::default() };
         let request = ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data: vec![topic], ..Default::default() };
         let answer = self.ask(host, PRODUCE, &request);

@@ -46,7 +46,7 @@ fn megabytes_pass_both_ways() {
         .start();
     let gateway = gateway(&[&broker]);
     let mut client = Client::to(gateway.address());
-    let partition = PartitionProduceData { index: 0, records: Records::Bytes(&content) };
+    let partition = PartitionProduceData { index: 0, records: Records::Bytes(&content), mirror_at: -1 };
     let topic = TopicProduceData { name: "t".into(), partition_data: vec![partition], ..Default::default() };
     let produce = ProduceRequest { acks: 1, topic_data: vec![topic], ..Default::default() };
     for _ in 0..2 {

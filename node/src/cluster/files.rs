@@ -2,18 +2,20 @@
 
 use super::Inbox;
 use super::quorum_log::QuorumLog;
-use crate::metadata_log::{self, FILE_BYTES_MAX, FOLDER};
+use crate::data_dir::KAFKA_WAS_HERE;
+use crate::identity;
+use crate::metadata_log::{self, FILE_BYTES_MAX, FOLDER, MetadataLogError};
 use crate::recover::RecoverError;
 use crate::store::EngineStore;
-use broker::cluster::{ClusterInput, FoundMetadata, incarnation_id};
+use broker::cluster::{ClusterInput, FoundMetadata, Predecessors, incarnation_id};
 use broker::replication::checkpoint::HighWatermarks;
-use broker::{Broker, Input, ShardId};
+use broker::{Broker, Input, PartitionKey, ShardId};
 use engine::log;
 use engine::shard::Io;
 use protocol::Uuid;
 use raft::{DiskOp, OffsetAndEpoch};
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -23,6 +25,8 @@ const PRIVATE: &str = ".ringlog";
 const HIGH_WATERMARKS: &str = "high-watermarks-";
 /// The ids of the last processes, 16 bytes each. A folder without the one that registered last is not as that process left it.
 const INCARNATIONS: &str = "incarnations";
+/// The broker epoch of a Kafka that stopped cleanly on these folders before they were ours.
+const KAFKA_EPOCH: &str = "kafka-epoch";
 /// Starts that may fail in a row before the last registration is forgotten.
 const INCARNATIONS_MAX: usize = 250;
 
@@ -49,22 +53,18 @@ impl ClusterFiles {
     /// Reads them, and gives `broker` what they say.
     pub async fn open(io: &Io, me: ShardId, data: &Path, broker: &mut Broker<EngineStore>) -> Result<(), RecoverError> {
         let private = data.join(PRIVATE);
-        let (mut log, mut metadata, mut high_watermarks) = (None, FoundMetadata::default(), HighWatermarks::default());
+        let (mut log, mut metadata) = (None, FoundMetadata::default());
         if me == ShardId(0) {
             let opened = QuorumLog::open(io, data)
                 .await
                 .map_err(|error| RecoverError::Home { path: data.join(FOLDER), error })?;
             (log, metadata) = (Some(opened.0), opened.1);
-            let path = private.join(INCARNATIONS);
-            let noted = note_incarnation(io, &path, incarnation_id(broker.image().settings())).await;
-            metadata.incarnations = noted.map_err(|error| RecoverError::Home { path, error })?;
+            let own = incarnation_id(broker.image().settings());
+            metadata.predecessors = note_incarnation(io, data, own)
+                .await
+                .map_err(|error| RecoverError::Home { path: private.join(INCARNATIONS), error })?;
         }
-        for entry in metadata_log::list(io, &private).await? {
-            if entry.name.strip_prefix(HIGH_WATERMARKS).is_some_and(|shard| shard.parse::<u16>().is_ok()) {
-                // Without them, consumers wait until the followers have fetched.
-                let _ = high_watermarks.read(&read_sealed(io, &private.join(entry.name)).await.unwrap_or_default());
-            }
-        }
+        let high_watermarks = high_watermarks(io, data).await?;
         broker.adopt_cluster(metadata, high_watermarks);
         broker.store_mut().cluster = Some(Rc::new(ClusterFiles {
             io: io.clone(),
@@ -126,12 +126,64 @@ impl ClusterFiles {
     }
 }
 
+/// Those of all shards.
+pub async fn high_watermarks(io: &Io, data: &Path) -> Result<HighWatermarks, MetadataLogError> {
+    let (private, mut all) = (data.join(PRIVATE), HighWatermarks::default());
+    for entry in metadata_log::list(io, &private).await? {
+        if entry.name.strip_prefix(HIGH_WATERMARKS).is_some_and(|shard| shard.parse::<u16>().is_ok()) {
+            // Without them, consumers wait until the followers have fetched.
+            let _ = all.read(&read_sealed(io, &private.join(entry.name)).await.unwrap_or_default());
+        }
+    }
+    Ok(all)
+}
+
+/// Who had the folder.
+pub async fn predecessors(io: &Io, data: &Path) -> io::Result<Predecessors> {
+    let bytes = read_sealed(io, &data.join(PRIVATE).join(INCARNATIONS)).await?;
+    let epoch = read_sealed(io, &data.join(PRIVATE).join(KAFKA_EPOCH)).await?;
+    Ok(Predecessors {
+        incarnations: bytes.as_chunks().0.iter().copied().map(Uuid).collect(),
+        kafka_epoch: epoch.try_into().ok().map(i64::from_be_bytes),
+    })
+}
+
 /// Adds this process, durably, and gives those before it.
-async fn note_incarnation(io: &Io, path: &Path, own: Uuid) -> io::Result<Vec<Uuid>> {
-    let bytes = read_sealed(io, path).await?;
-    let earlier: Vec<Uuid> = bytes.as_chunks().0.iter().copied().map(Uuid).collect();
-    let all: Vec<u8> = std::iter::once(&own).chain(&earlier).take(INCARNATIONS_MAX).flat_map(|id| id.0).collect();
-    log::replace(io, path, log::seal_copy(&all)).await.map(|()| earlier)
+async fn note_incarnation(io: &Io, data: &Path, own: Uuid) -> io::Result<Predecessors> {
+    let earlier = predecessors(io, data).await?;
+    let all: Vec<u8> =
+        std::iter::once(&own).chain(&earlier.incarnations).take(INCARNATIONS_MAX).flat_map(|id| id.0).collect();
+    log::replace(io, &data.join(PRIVATE).join(INCARNATIONS), log::seal_copy(&all)).await.map(|()| earlier)
+}
+
+/// Keeps what a Kafka knew of its replicas, before the folders are a member's: how far each was committed, and that it lost nothing.
+pub fn inherit(dirs: &[PathBuf]) -> io::Result<()> {
+    let text = |path: PathBuf| std::fs::read_to_string(path).unwrap_or_default();
+    let keep = |name: &str, bytes: &[u8]| identity::replace(&dirs[0].join(PRIVATE).join(name), &log::seal_copy(bytes));
+    let (mut committed, mut epochs) = (HighWatermarks::default(), BTreeSet::new());
+    for dir in dirs {
+        let offsets = log::offsets_of_text(&text(dir.join("replication-offset-checkpoint")));
+        for (name, index, offset) in offsets.iter().flatten() {
+            if let Some(id) = log::topic_id_of_text(&text(dir.join(format!("{name}-{index}/partition.metadata")))) {
+                committed.inherit(PartitionKey { topic: Uuid(id), index: *index }, *offset);
+            }
+        }
+        let clean = text(dir.join(KAFKA_WAS_HERE));
+        let epoch = clean
+            .split_once("\"brokerEpoch\":")
+            .and_then(|(_, rest)| rest.split([',', '}']).next()?.trim().parse::<i64>().ok());
+        // One for the metadata alone is never marked.
+        if offsets.is_some_and(|of_replicas| !of_replicas.is_empty()) {
+            epochs.insert(epoch);
+        }
+    }
+    if committed != HighWatermarks::default() {
+        keep(&format!("{HIGH_WATERMARKS}0"), &committed.encode())?;
+    }
+    match Vec::from_iter(epochs)[..] {
+        [Some(epoch)] => keep(KAFKA_EPOCH, &epoch.to_be_bytes()),
+        _ => Ok(()),
+    }
 }
 
 /// Nothing for a file that is missing or damaged.

@@ -2,4 +2,5 @@
 
 pub mod cluster;
 pub mod gateway;
+pub mod migrate;
 pub mod principal;

@@ -187,7 +187,7 @@ pub(super) fn listeners(from: &Gathered, cluster: &mut ClusterSettings) -> Resul
 }
 
 /// What other nodes are told of a listener: the machine's name where nothing else is said, as in Kafka.
-fn reachable(listener: &Listener) -> (String, u16) {
+pub(crate) fn reachable(listener: &Listener) -> (String, u16) {
     let (host, port) = listener.advertised.clone().unwrap_or_default();
     let host = match listener.bind.ip() {
         _ if !host.is_empty() => host,

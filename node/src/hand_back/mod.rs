@@ -1,6 +1,8 @@
 //! `ringlog hand-back`: makes data folders that Ringlog served ones on which Kafka 4 starts, with everything as it was here. Here
-//! are the folders, the words and the exit code; [`target`] reads the file that Kafka will be started with, [`steps`] does the work.
+//! are the folders, the words and the exit code; [`target`] reads the file that Kafka will be started with, [`steps`] does the work,
+//! with [`member`] for a node of a cluster.
 
+mod member;
 pub mod steps;
 pub mod target;
 
@@ -54,7 +56,18 @@ pub fn hand_back(paths: &[PathBuf], dry_run: bool) -> Outcome {
 }
 
 fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), Trouble> {
-    let target = Target::of(paths).map_err(Trouble::InTheWay)?;
+    let mut target = Target::of(paths).map_err(Trouble::InTheWay)?;
+    // A member has its metadata in Kafka's place, and that folder is the first to it.
+    if let Some(dir) =
+        target.metadata_dir.clone().filter(|dir| dir.join(PRIVATE).is_dir() && !target.dirs.contains(dir))
+    {
+        target.dirs.insert(0, dir);
+    }
+    if let Some(Voters::Others(why)) = &target.voters
+        && target.dirs.iter().any(|dir| dir.join(released::HOME).is_dir())
+    {
+        return Err(Trouble::InTheWay(format!("{}: {why}", paths[0].display())));
+    }
     let start = match paths {
         [file] if file.is_file() => format!("Kafka starts with {}", file.display()),
         _ => "Kafka starts on it with the server.properties that it had".to_owned(),
@@ -81,14 +94,8 @@ fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), Trouble> {
     if dirs.len() < target.dirs.len() {
         return Err(Trouble::Unusable("not all folders can be used, and Kafka needs all of them".to_owned()));
     }
-    if let Some(dir) = dirs.iter().find(|dir| dir.join(MEMBER).exists()) {
-        return Err(Trouble::Unusable(format!(
-            "{} belongs to a node of a cluster, and cannot be handed back. Start a Kafka broker with an empty folder and this node.id: \
-             it copies the records from the other replicas",
-            dir.display()
-        )));
-    }
-    let job = if dirs.iter().any(|dir| dir.join(released::HOME).is_dir()) {
+    let is_member = dirs.iter().any(|dir| dir.join(MEMBER).exists());
+    let job = if is_member || dirs.iter().any(|dir| dir.join(released::HOME).is_dir()) {
         Some(job(&target, &dirs, dry_run)?)
     } else {
         None
@@ -98,6 +105,7 @@ fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), Trouble> {
     let task_io = io.clone();
     let task = async move {
         match &job {
+            Some(job) if is_member => member::go_through(&task_io, job, target.voters.is_some(), dry_run, &shown).await,
             Some(job) => go_through(&task_io, job, dry_run, &shown).await,
             None => leave(&task_io, &dirs, dry_run, &shown).await,
         }
@@ -201,11 +209,10 @@ fn job(target: &Target, dirs: &[PathBuf], dry_run: bool) -> Result<Job, Trouble>
         None => home_of_kafka(target, &folders)?,
     };
     let voters = target.voters.as_ref().map(|voters| match voters {
-        Voters::InFile => QuorumState::default(),
+        Voters::InFile | Voters::Others(_) => QuorumState::default(),
         Voters::InLog(name, host, port) => QuorumState::alone(identity.node_id, metadata.id, name, host, *port),
     });
-    let min_in_sync = target.min_in_sync.clone().map(|value| ("min.insync.replicas".to_owned(), value));
-    let statics: Values = min_in_sync.into_iter().collect();
+    let statics: Values = target.statics.clone().into_iter().collect();
     let settings = Arc::new(BrokerSettings::new(identity.node_id, Vec::new(), statics));
     Ok(Job { folders, metadata, voters, settings })
 }

@@ -13,7 +13,7 @@
 //! So at every moment the command can be given again, or Ringlog be started.
 
 use super::Trouble;
-use crate::data_dir::NOT_BY_FIRST;
+use crate::data_dir::{KAFKA_WAS_HERE, NOT_BY_FIRST};
 use crate::kafka_folder;
 use crate::metadata_log::{self, FOLDER, MetadataLog, begin, released};
 use crate::recover::metadata_hints;
@@ -88,11 +88,11 @@ pub struct Done {
 
 /// A log on its way.
 #[derive(Clone, Debug)]
-struct Handed {
-    found: FoundLog,
-    start: i64,
+pub(super) struct Handed {
+    pub(super) found: FoundLog,
+    pub(super) start: i64,
     /// Exclusive; `None` for a log to which nothing was ever appended here.
-    end: Option<i64>,
+    pub(super) end: Option<i64>,
     first_dirty: i64,
     leader_epoch: i32,
 }
@@ -100,11 +100,7 @@ struct Handed {
 /// Opens the data folders as a start does: journals are emptied, moves settled. All logs but those of metadata.
 pub async fn open(io: &Io, job: &Job) -> Result<Vec<DataDir>, Trouble> {
     let data = &job.folders[0].path;
-    let mut dirs = Vec::new();
-    for folder in &job.folders {
-        dirs.push(log::scan_data_dir(io, &folder.path).await.map_err(Trouble::unusable)?);
-    }
-    log::settle_moves(io, &mut dirs).await.map_err(Trouble::unusable)?;
+    let mut dirs = scan(io, job).await?;
     // What a crash left behind the last batch of the metadata is cut.
     if let Some(ours) = MetadataLog::find(io, data).await.map_err(Trouble::unusable)? {
         begin::finish(io, &ours).await.map_err(Trouble::unusable)?;
@@ -127,6 +123,16 @@ pub async fn open(io: &Io, job: &Job) -> Result<Vec<DataDir>, Trouble> {
     for dir in &mut dirs {
         dir.logs.retain(|log| log.name.dir.file_name().is_none_or(|name| name != FOLDER));
     }
+    Ok(dirs)
+}
+
+/// Empties journals and settles moves.
+pub(super) async fn scan(io: &Io, job: &Job) -> Result<Vec<DataDir>, Trouble> {
+    let mut dirs = Vec::new();
+    for folder in &job.folders {
+        dirs.push(log::scan_data_dir(io, &folder.path).await.map_err(Trouble::unusable)?);
+    }
+    log::settle_moves(io, &mut dirs).await.map_err(Trouble::unusable)?;
     Ok(dirs)
 }
 
@@ -171,6 +177,12 @@ pub async fn check(io: &Io, job: &Job, known: &Known) -> Result<(), Trouble> {
             pending.display()
         )));
     }
+    check_folders(io, job).await?;
+    check_metadata(job, known)
+}
+
+/// Refuses folders that Kafka does not bear beside partitions.
+pub(super) async fn check_folders(io: &Io, job: &Job) -> Result<(), Trouble> {
     for folder in &job.folders {
         let done = io.call(Op::List { path: folder.path.clone(), entries: Vec::new() }).await;
         let Op::List { entries, .. } = done.op else { unreachable!("a completion returns its op") };
@@ -184,6 +196,10 @@ pub async fn check(io: &Io, job: &Job, known: &Known) -> Result<(), Trouble> {
             }
         }
     }
+    Ok(())
+}
+
+fn check_metadata(job: &Job, known: &Known) -> Result<(), Trouble> {
     // Nothing was ever served here: only files of ours go, and Kafka finds its metadata as they were.
     let Some(image) = &known.image else { return Ok(()) };
     let Some(kafka) = &known.kafka else {
@@ -263,12 +279,21 @@ pub async fn carry_out(io: &Io, job: &Job, known: &Known, dirs: Vec<DataDir>) ->
         done.strays = strays.iter().map(|log| log.name.dir.display().to_string()).collect();
         let logs = prepare_all(io, job, served).await?;
         for folder in &job.folders {
-            write_offsets(io, &folder.path, &logs).await.map_err(Trouble::unusable)?;
+            write_offsets(io, &folder.path, &logs, &|log| log.end).await.map_err(Trouble::unusable)?;
         }
         let checkpoint = write_metadata(io, job, known, image, &logs).await.map_err(Trouble::unusable)?;
         (done.left_out, broker_epoch) = checkpoint;
         folders.push(job.metadata.path.join(FOLDER));
     }
+    let_go(io, job, &folders, known.image.as_ref().map(|_| broker_epoch)).await?;
+    if let Some(ours) = &known.in_the_way {
+        log::remove_at_once(io, &ours.home, FOLDER).await.map_err(Trouble::unusable)?;
+    }
+    Ok(done)
+}
+
+/// Takes our files from the `folders` of logs and from the data folders. With an epoch, Kafka believes that it stopped cleanly in it.
+pub(super) async fn let_go(io: &Io, job: &Job, folders: &[PathBuf], broker_epoch: Option<i64>) -> Result<(), Trouble> {
     let ours_go = |folder: &PathBuf| {
         let (io, folder) = (io.clone(), folder.clone());
         async move { log::remove_our_files(&io, &folder).await.map_err(Trouble::unusable) }
@@ -276,17 +301,13 @@ pub async fn carry_out(io: &Io, job: &Job, known: &Known, dirs: Vec<DataDir>) ->
     side_by_side(io, folders.iter().map(ours_go).collect()).await?;
     // That with the metadata last: until it is gone the others are found again.
     for folder in job.folders.iter().rev() {
-        if known.image.is_some() {
+        if let Some(broker_epoch) = broker_epoch {
             let text = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
-            let path = folder.path.join(".kafka_cleanshutdown");
-            log::replace(io, &path, text.into_bytes()).await.map_err(Trouble::unusable)?;
+            log::replace(io, &folder.path.join(KAFKA_WAS_HERE), text.into_bytes()).await.map_err(Trouble::unusable)?;
         }
         log::remove_private_folder(io, &folder.path).await.map_err(Trouble::unusable)?;
     }
-    if let Some(ours) = &known.in_the_way {
-        log::remove_at_once(io, &ours.home, FOLDER).await.map_err(Trouble::unusable)?;
-    }
-    Ok(done)
+    Ok(())
 }
 
 /// A partition whose folder is gone would begin anew at Kafka, and nobody would hear that records are missing.
@@ -310,7 +331,7 @@ fn refuse_missing(known: &Known, dirs: &[DataDir]) -> Result<(), Trouble> {
 }
 
 /// Opens every log and puts Kafka's files beside it. One that is damaged stops it all while the folder is still ours.
-async fn prepare_all(io: &Io, job: &Job, found: Vec<FoundLog>) -> Result<Vec<Handed>, Trouble> {
+pub(super) async fn prepare_all(io: &Io, job: &Job, found: Vec<FoundLog>) -> Result<Vec<Handed>, Trouble> {
     // Logs move between the folders.
     let mut is_fit = true;
     for folder in &job.folders {
@@ -368,8 +389,9 @@ async fn write_for_kafka(io: &Io, log: &mut RecoveredLog) -> Result<(), Trouble>
     };
     let producers = recover_producers(&recovered, log.first_dirty(), io.wall().0)
         .map_err(|error| Trouble::InTheWay(format!("{}: {error}", log.name.dir.display())))?;
-    let has_aborted = producers.transactions.has_aborted_from(log.start);
-    log.write_for_kafka(io, kafka_snapshot::encode(&producers), has_aborted).await.map_err(Trouble::unusable)
+    log.write_for_kafka(io, kafka_snapshot::encode(&producers), &kafka_snapshot::aborted(&producers))
+        .await
+        .map_err(Trouble::unusable)
 }
 
 /// Runs tasks, a bounded number at a time; the results in no order, or the first failure.
@@ -395,8 +417,13 @@ async fn side_by_side<T: 'static, F: Future<Output = Result<T, Trouble>> + 'stat
     results.take().into_iter().collect()
 }
 
-/// Where logs begin and end, in the files that Kafka has for it in each data folder.
-async fn write_offsets(io: &Io, data: &Path, logs: &[Handed]) -> std::io::Result<()> {
+/// Where logs begin and end and how far they are `committed`, in the files that Kafka has for it in each data folder.
+pub(super) async fn write_offsets(
+    io: &Io,
+    data: &Path,
+    logs: &[Handed],
+    committed: &dyn Fn(&Handed) -> Option<i64>,
+) -> std::io::Result<()> {
     let here: Vec<&Handed> = logs.iter().filter(|log| log.found.name.data_dir() == data).collect();
     let write = |name: &str, offset: &dyn Fn(&Handed) -> Option<i64>| {
         let lines = here.iter().filter_map(|log| Some((log.found.topic.as_str(), log.found.partition, offset(log)?)));
@@ -405,7 +432,7 @@ async fn write_offsets(io: &Io, data: &Path, logs: &[Handed]) -> std::io::Result
     };
     for (path, bytes) in [
         write("recovery-point-offset-checkpoint", &|log| log.end),
-        write("replication-offset-checkpoint", &|log| log.end),
+        write("replication-offset-checkpoint", committed),
         write("log-start-offset-checkpoint", &|log| Some(log.start).filter(|start| *start > 0)),
         write("cleaner-offset-checkpoint", &|log| Some(log.first_dirty).filter(|offset| *offset > 0)),
     ] {

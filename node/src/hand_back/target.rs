@@ -9,6 +9,15 @@ use std::path::{Path, PathBuf};
 /// Where Kafka's controllers are when there is one node.
 const CONTROLLER_PORT: u16 = 9093;
 
+/// The keys that decide what is written for Kafka.
+const STATICS: [&str; 5] = [
+    "min.insync.replicas",
+    "durability",
+    "log.flush.interval.messages",
+    "log.flush.interval.ms",
+    "log.flush.scheduler.interval.ms",
+];
+
 /// What to hand back to whom.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
@@ -18,8 +27,8 @@ pub struct Target {
     pub metadata_dir: Option<PathBuf>,
     /// `node.id`, where it is set.
     pub node_id: Option<i32>,
-    /// `min.insync.replicas`, where it is set.
-    pub min_in_sync: Option<String>,
+    /// Those of [`STATICS`] that are set.
+    pub statics: BTreeMap<String, String>,
     /// Who votes; `None` where no file says it.
     pub voters: Option<Voters>,
 }
@@ -31,6 +40,8 @@ pub enum Voters {
     InFile,
     /// In the metadata log (`controller.quorum.bootstrap.servers`): name of the listener, host and port.
     InLog(String, String, u16),
+    /// It is not one node. Why a folder that a node has served alone cannot go to it.
+    Others(String),
 }
 
 impl Target {
@@ -50,7 +61,7 @@ impl Target {
                     dirs: dirs.to_vec(),
                     metadata_dir: None,
                     node_id: None,
-                    min_in_sync: None,
+                    statics: BTreeMap::new(),
                     voters: None,
                 }),
             },
@@ -62,8 +73,16 @@ impl Target {
             properties::parse(bytes).map_err(|error| format!("{}:{}: {error}", path.display(), error.line))?;
         let values: BTreeMap<String, String> = entries.into_iter().map(|entry| (entry.key, entry.value)).collect();
         let file = File(&values);
-        let dirs: Vec<PathBuf> =
-            file.list("log.dirs").or_else(|| file.list("log.dir")).into_iter().flatten().map(read_by_kafka).collect();
+        let of_controller =
+            || file.list("metadata.log.dir").filter(|_| file.get("process.roles") == Some("controller"));
+        let dirs: Vec<PathBuf> = file
+            .list("log.dirs")
+            .or_else(|| file.list("log.dir"))
+            .or_else(of_controller)
+            .into_iter()
+            .flatten()
+            .map(read_by_kafka)
+            .collect();
         if dirs.is_empty() {
             return Err(format!(
                 "{} names no log.dirs: Kafka would look in /tmp/kafka-logs. Add log.dirs with the folder that Ringlog served, and hand \
@@ -77,9 +96,9 @@ impl Target {
         }
         let node_id = file.node_id();
         let voters = file.voters(node_id.unwrap_or(1)).map_err(|why| format!("{}: {why}", path.display()))?;
-        let (metadata_dir, min_in_sync) =
-            (file.get("metadata.log.dir").map(PathBuf::from), file.get("min.insync.replicas"));
-        Ok(Target { dirs, metadata_dir, node_id, min_in_sync: min_in_sync.map(str::to_owned), voters: Some(voters) })
+        let metadata_dir = file.get("metadata.log.dir").map(PathBuf::from);
+        let statics = STATICS.iter().filter_map(|key| Some(((*key).to_owned(), file.get(key)?.to_owned()))).collect();
+        Ok(Target { dirs, metadata_dir, node_id, statics, voters: Some(voters) })
     }
 }
 
@@ -103,13 +122,17 @@ impl<'a> File<'a> {
     /// Who votes, if the file is one that a Kafka of one node starts with.
     fn voters(&self, node: i32) -> Result<Voters, String> {
         let roles = self.list("process.roles").unwrap_or_default();
-        if roles == ["broker"] {
-            return Err(
+        if roles == ["controller"] {
+            return Ok(Voters::Others(
+                "process.roles=controller serves no partitions. Set process.roles=broker,controller".to_owned(),
+            ));
+        } else if roles == ["broker"] {
+            return Ok(Voters::Others(
                 "process.roles=broker has its controllers elsewhere, and they decide which topics there are: what was made here since \
                  would be put aside. Start the folder as a node of its own (process.roles=broker,controller), and copy its topics \
                  into the cluster, with MirrorMaker for example"
                     .to_owned(),
-            );
+            ));
         }
         let voters = self.list("controller.quorum.voters").unwrap_or_default();
         let servers = self.list("controller.quorum.bootstrap.servers").unwrap_or_default();
@@ -118,10 +141,10 @@ impl<'a> File<'a> {
         if others > 0 || voters.len() > 1 || servers.len() > 1 {
             let key =
                 if voters.is_empty() { "controller.quorum.bootstrap.servers" } else { "controller.quorum.voters" };
-            return Err(format!(
+            return Ok(Voters::Others(format!(
                 "{key} names other controllers, and they decide which topics there are: what was made here since would be put aside. Name \
                  this node alone, hand back again, and copy its topics into the cluster, with MirrorMaker for example"
-            ));
+            )));
         }
         let missing = self.missing(node, &roles);
         if !missing.is_empty() {
@@ -241,7 +264,7 @@ mod tests {
             &format!("{STOCK}controller.quorum.bootstrap.servers=a:9093,b:9093"),
             "process.roles=broker\nnode.id=1",
         ] {
-            let error = voters(text).expect_err(text);
+            let Ok(Voters::Others(error)) = voters(text) else { panic!("{text}") };
             assert!(error.contains("they decide which topics there are"), "{error}");
         }
     }

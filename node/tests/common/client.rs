@@ -102,7 +102,7 @@ impl Client {
     /// Produces these bytes with acks=all.
     pub fn produce_batch(&mut self, topic: &str, partition: i32, batch: &[u8]) -> (i16, i64) {
         let version = 9;
-        let data = produce::PartitionProduceData { index: partition, records: Records::Bytes(batch) };
+        let data = produce::PartitionProduceData { index: partition, records: Records::Bytes(batch), mirror_at: -1 };
         let topic_data = vec![produce::TopicProduceData {
             name: topic.to_owned().into(),
             partition_data: vec![data],
@@ -117,7 +117,7 @@ impl Client {
 
     /// A Produce request with acks=all as it travels, for whoever sends it in pieces.
     pub fn produce_frame(&mut self, version: i16, topic: &str, partition: i32, batch: &[u8]) -> Vec<u8> {
-        let data = produce::PartitionProduceData { index: partition, records: Records::Bytes(batch) };
+        let data = produce::PartitionProduceData { index: partition, records: Records::Bytes(batch), mirror_at: -1 };
         let topic_data = vec![produce::TopicProduceData {
             name: topic.to_owned().into(),
             partition_data: vec![data],

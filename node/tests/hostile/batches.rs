@@ -72,6 +72,7 @@ fn produce(client: &mut Client, topic: &str, version: i16, sets: &[&[u8]]) -> Ve
     let data = |(index, set): (usize, &&'static [u8])| PartitionProduceData {
         index: index as i32,
         records: Records::Bytes(set),
+        mirror_at: -1,
     };
     let leaked: Vec<&'static [u8]> = sets.iter().map(|set| &*set.to_vec().leak()).collect();
     let partition_data = leaked.iter().enumerate().map(data).collect();

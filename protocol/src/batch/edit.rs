@@ -40,6 +40,16 @@ pub fn set_max_timestamp(batch: &mut [u8], max_timestamp: i64) {
     seal(batch);
 }
 
+/// Gives the batch to another producer, and computes the checksum anew.
+///
+/// # Panics
+/// If `batch` is shorter than a header, which a parsed batch never is.
+pub fn set_producer_id(batch: &mut [u8], producer_id: i64) {
+    assert!(batch.len() >= HEADER_LEN, "{} bytes are no batch", batch.len());
+    put(batch, layout::PRODUCER_ID, producer_id.to_be_bytes());
+    seal(batch);
+}
+
 /// Writes the checksum of the bytes as they are now.
 pub(super) fn seal(batch: &mut [u8]) {
     let crc = crc32c(&batch[layout::ATTRIBUTES..]);

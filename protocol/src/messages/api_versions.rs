@@ -89,6 +89,8 @@ pub struct ApiVersionsResponse<'a> {
     pub finalized_features: Vec<FinalizedFeatureKey<'a>>,
     /// `ZkMigrationReady`; versions 3-4; tag 3; default false.
     pub zk_migration_ready: bool,
+    /// `Ringlog`: ours, to our own tools: 1 while it joins, then 2; versions 3-4; tag 7000; default 0.
+    pub ringlog: i8,
 }
 
 impl Default for ApiVersionsResponse<'_> {
@@ -101,6 +103,7 @@ impl Default for ApiVersionsResponse<'_> {
             finalized_features_epoch: -1,
             finalized_features: Vec::new(),
             zk_migration_ready: false,
+            ringlog: 0,
         }
     }
 }
@@ -136,6 +139,7 @@ impl<'a> ApiVersionsResponse<'a> {
         let mut finalized_features_epoch = -1;
         let mut finalized_features = Vec::new();
         let mut zk_migration_ready = false;
+        let mut ringlog = 0;
         if flexible {
             r.tags(|r, tag| {
                 match tag {
@@ -151,6 +155,7 @@ impl<'a> ApiVersionsResponse<'a> {
                         })?
                     }
                     3 if version >= 3 => zk_migration_ready = r.bool()?,
+                    7000 if version >= 3 => ringlog = r.i8()?,
                     _ => return Ok(false),
                 }
                 Ok(true)
@@ -164,6 +169,7 @@ impl<'a> ApiVersionsResponse<'a> {
             finalized_features_epoch,
             finalized_features,
             zk_migration_ready,
+            ringlog,
         })
     }
 }
@@ -185,7 +191,8 @@ impl Wire for ApiVersionsResponse<'_> {
                 u32::from(version >= 3 && !self.supported_features.is_empty())
                     + u32::from(version >= 3 && self.finalized_features_epoch != -1)
                     + u32::from(version >= 3 && !self.finalized_features.is_empty())
-                    + u32::from(version >= 3 && self.zk_migration_ready),
+                    + u32::from(version >= 3 && self.zk_migration_ready)
+                    + u32::from(version >= 3 && self.ringlog != 0),
             );
             if version >= 3 && !self.supported_features.is_empty() {
                 let start = s.begin_tag(0);
@@ -211,6 +218,11 @@ impl Wire for ApiVersionsResponse<'_> {
             if version >= 3 && self.zk_migration_ready {
                 let start = s.begin_tag(3);
                 s.bool(self.zk_migration_ready);
+                s.end_tag(start)?;
+            }
+            if version >= 3 && self.ringlog != 0 {
+                let start = s.begin_tag(7000);
+                s.i8(self.ringlog);
                 s.end_tag(start)?;
             }
         }

@@ -225,12 +225,20 @@ impl Wire for TopicProduceData<'_> {
 }
 
 /// Nested; versions 0-13.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionProduceData<'a> {
     /// `Index`.
     pub index: i32,
     /// `Records`; may be null.
     pub records: Records<'a>,
+    /// `MirrorAt`: ours: the batches keep their offsets, and the log has to end here; versions 9-13; tag 7000; default -1.
+    pub mirror_at: i64,
+}
+
+impl Default for PartitionProduceData<'_> {
+    fn default() -> Self {
+        Self { index: 0, records: Records::default(), mirror_at: -1 }
+    }
 }
 
 impl<'a> PartitionProduceData<'a> {
@@ -241,10 +249,17 @@ impl<'a> PartitionProduceData<'a> {
         let flexible = version >= 9;
         let index = r.i32()?;
         let records = r.records(flexible)?;
+        let mut mirror_at = -1;
         if flexible {
-            r.skip_tags()?;
+            r.tags(|r, tag| {
+                match tag {
+                    7000 if version >= 9 => mirror_at = r.i64()?,
+                    _ => return Ok(false),
+                }
+                Ok(true)
+            })?;
         }
-        Ok(Self { index, records })
+        Ok(Self { index, records, mirror_at })
     }
 }
 
@@ -253,8 +268,16 @@ impl Wire for PartitionProduceData<'_> {
         let flexible = version >= 9;
         s.i32(self.index);
         s.records(&self.records, flexible)?;
+        if version < 9 && self.mirror_at != -1 {
+            return Err(EncodeError::FieldNotInVersion { field: "MirrorAt", version });
+        }
         if flexible {
-            s.varint(0);
+            s.varint(u32::from(version >= 9 && self.mirror_at != -1));
+            if version >= 9 && self.mirror_at != -1 {
+                let start = s.begin_tag(7000);
+                s.i64(self.mirror_at);
+                s.end_tag(start)?;
+            }
         }
         Ok(())
     }

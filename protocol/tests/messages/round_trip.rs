@@ -88,7 +88,8 @@ fn unknown_tagged_fields_are_skipped() {
 
 #[test]
 fn a_produce_request_says_where_its_records_lie() {
-    let partition = produce::PartitionProduceData { index: 3, records: protocol::Records::Bytes(b"batch") };
+    let partition =
+        produce::PartitionProduceData { index: 3, records: protocol::Records::Bytes(b"batch"), mirror_at: -1 };
     let topic = produce::TopicProduceData { name: "t".into(), partition_data: vec![partition], ..Default::default() };
     let request = ProduceRequest { acks: -1, timeout_ms: 1000, topic_data: vec![topic], ..Default::default() };
     let mut w = Writer::new();

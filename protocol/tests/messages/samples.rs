@@ -532,7 +532,11 @@ impl Sample for produce::TopicProduceData<'static> {
 
 impl Sample for produce::PartitionProduceData<'static> {
     fn sample(rng: &mut Rng, version: i16) -> Self {
-        Self { index: Sample::sample(rng, version), records: Sample::sample(rng, version) }
+        Self {
+            index: Sample::sample(rng, version),
+            records: Sample::sample(rng, version),
+            mirror_at: if version >= 9 { Sample::sample(rng, version) } else { Self::default().mirror_at },
+        }
     }
 }
 
@@ -1547,6 +1551,7 @@ impl Sample for api_versions::ApiVersionsResponse<'static> {
             } else {
                 Self::default().zk_migration_ready
             },
+            ringlog: if version >= 3 { Sample::sample(rng, version) } else { Self::default().ringlog },
         }
     }
 }

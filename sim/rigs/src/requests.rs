@@ -39,7 +39,7 @@ pub fn produce(to: &mut Connection, acks: i16, entries: &[ProduceEntry<'_>]) -> 
         produce::TopicProduceData {
             name: of_topic[0].place.topic.into(),
             partition_data: partitions
-                .map(|(index, records)| produce::PartitionProduceData { index, records })
+                .map(|(index, records)| produce::PartitionProduceData { index, records, mirror_at: -1 })
                 .collect(),
             ..Default::default()
         }

@@ -64,7 +64,7 @@ impl Heir {
         let mut batch = BatchBuilder::new();
         batch.append(1, None, Some(b"an heir's"), &[]);
         let batch = batch.build();
-        let partition_data = vec![PartitionProduceData { index: 0, records: Records::Bytes(&batch) }];
+        let partition_data = vec![PartitionProduceData { index: 0, records: Records::Bytes(&batch), mirror_at: -1 }];
         let topic_data = vec![TopicProduceData { name: name.into(), partition_data, ..Default::default() }];
         let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 20_000, topic_data };
         link.ask(now, 9, &request);

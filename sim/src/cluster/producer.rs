@@ -205,7 +205,7 @@ impl Producer {
         let topic_data = vec![TopicProduceData {
             name: topic.name.clone().into(),
             topic_id: topic.id.unwrap_or_default(),
-            partition_data: vec![PartitionProduceData { index: self.part.index, records }],
+            partition_data: vec![PartitionProduceData { index: self.part.index, records, mirror_at: -1 }],
         }];
         let acks = if let Kind::Plain { acks } = self.habits.kind { acks } else { -1 };
         let request = ProduceRequest { transactional_id: None, acks, timeout_ms: 20_000, topic_data };

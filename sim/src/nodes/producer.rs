@@ -147,7 +147,7 @@ fn batch(me: &mut Actor, producer: i64, serials: Range<i64>) -> Vec<u8> {
 }
 
 fn send(me: &mut Actor, to: i32, key: PartitionKey, acks: i16, batch: &[u8]) {
-    let partition_data = vec![PartitionProduceData { index: key.index, records: Records::Bytes(batch) }];
+    let partition_data = vec![PartitionProduceData { index: key.index, records: Records::Bytes(batch), mirror_at: -1 }];
     let topic_data = vec![TopicProduceData { name: "".into(), topic_id: key.topic, partition_data }];
     me.send(to, 13, &ProduceRequest { transactional_id: None, acks, timeout_ms: 5_000, topic_data });
 }

@@ -217,7 +217,7 @@ async fn write(mut me: Actor, side: usize, shared: Rc<Shared>) -> Checked {
             &[],
         );
         let (batch, was_read_only) = (builder.build(), shared.is_read_only[side].get());
-        let partition_data = vec![PartitionProduceData { index, records: Records::Bytes(&batch) }];
+        let partition_data = vec![PartitionProduceData { index, records: Records::Bytes(&batch), mirror_at: -1 }];
         let topic_data = vec![TopicProduceData { name: TOPIC.into(), partition_data, ..Default::default() }];
         shared.writing.update(|count| count + 1);
         if let Some(answer) =

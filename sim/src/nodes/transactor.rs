@@ -258,7 +258,8 @@ impl Producer {
             builder.append(self.me.scene.world.wall_ms(), Some(name.as_bytes()), Some(&value), &[]);
         }
         let bytes = builder.build();
-        let partition_data = vec![PartitionProduceData { index: key.index, records: Records::Bytes(&bytes) }];
+        let partition_data =
+            vec![PartitionProduceData { index: key.index, records: Records::Bytes(&bytes), mirror_at: -1 }];
         let topic_data = vec![TopicProduceData { name: LEDGER_TOPIC.into(), partition_data, ..Default::default() }];
         let request =
             ProduceRequest { transactional_id: Some(self.id.into()), acks: -1, timeout_ms: 5_000, topic_data };

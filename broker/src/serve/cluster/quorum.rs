@@ -47,7 +47,7 @@ impl<S: Store> Broker<S> {
             Ok(replica) => {
                 self.cluster.seat = Some(Box::new(Seat {
                     replica,
-                    member: Member::new(&self.settings, found.incarnations),
+                    member: Member::new(&self.settings, found.predecessors),
                     standing: super::membership::Standing::new(self.shards, self.now.mono_ms),
                     asked: BTreeMap::new(),
                     asked_count: 0,

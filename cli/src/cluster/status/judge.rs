@@ -200,7 +200,12 @@ mod tests {
         let topic = Described {
             topic: Topic { name: "t".into(), id: protocol::Uuid::ZERO, is_internal: false, partitions },
             elr: BTreeMap::from([(0, Elr { eligible: vec![3], last_known: vec![] })]),
-            configs: vec![Setting { name: "min.insync.replicas".into(), value: Some("2".into()), is_default: false }],
+            configs: vec![Setting {
+                name: "min.insync.replicas".into(),
+                value: Some("2".into()),
+                is_default: false,
+                is_own: true,
+            }],
             moving: BTreeMap::new(),
         };
         Picture { nodes: (1..=3).map(|id| (id, node(id))).collect(), quorum, topics: vec![topic], ..Picture::default() }

@@ -75,7 +75,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     fn setting(name: &str, value: Option<&str>, is_default: bool) -> Setting {
-        Setting { name: name.to_owned(), value: value.map(str::to_owned), is_default }
+        Setting { name: name.to_owned(), value: value.map(str::to_owned), is_default, is_own: !is_default }
     }
 
     fn topic() -> Described {

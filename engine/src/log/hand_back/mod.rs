@@ -20,10 +20,10 @@ use std::path::Path;
 
 impl RecoveredLog {
     /// Puts what Kafka expects beside the segments and cuts the last one to its length. `producers` is a snapshot in Kafka's format of
-    /// all producers at the end of the log; `has_aborted` says that some transaction in it was aborted.
+    /// all producers at the end of the log; `aborted` has the entries of Kafka's `.txnindex` files, each behind the offset of its marker, in order.
     ///
     /// A log that takes no appends is left as it is: nothing was appended to it here.
-    pub async fn write_for_kafka(&self, io: &Io, producers: Vec<u8>, has_aborted: bool) -> io::Result<()> {
+    pub async fn write_for_kafka(&self, io: &Io, producers: Vec<u8>, aborted: &[(i64, Vec<u8>)]) -> io::Result<()> {
         if self.read_only {
             return Ok(());
         }
@@ -37,13 +37,18 @@ impl RecoveredLog {
             for path in names::kafka_indexes(dir, index.base_offset) {
                 tasks::unlink(io, &path).await?;
             }
-            // Without them Kafka goes through the segment and makes all three, that of aborted transactions, too.
-            // They cannot hold the offsets of a batch behind a very long gap either.
-            if has_aborted || index.end_offset - 1 - index.base_offset > i64::from(i32::MAX) {
+            // They cannot hold the offsets of a batch behind a very long gap. Without them Kafka goes through the segment.
+            if index.end_offset - 1 - index.base_offset > i64::from(i32::MAX) {
                 continue;
             }
             write(io, &names::kafka_index(dir, index.base_offset), indexes::offsets(index)).await?;
             write(io, &names::kafka_time_index(dir, index.base_offset), indexes::times(index)).await?;
+            let [from, upto] = [index.base_offset, index.end_offset]
+                .map(|offset| aborted.partition_point(|(marker, _)| *marker < offset));
+            if from < upto {
+                let [.., path] = names::kafka_indexes(dir, index.base_offset);
+                write(io, &path, aborted[from..upto].iter().flat_map(|(_, entry)| entry).copied().collect()).await?;
+            }
         }
         // Older ones know nothing of what was written since, and Kafka would send a repeated batch through.
         for entry in tasks::list(io, dir).await?.iter().filter(|entry| names::is_kafka_snapshot(&entry.name)) {

@@ -28,7 +28,7 @@ mod up;
 pub use down::{Down, DownRules, First, down};
 pub use error::MessageSetError;
 pub use message::{Magic, Message, Messages, messages};
-pub use stored::{StoredFront, Upgrade, front_of_stored};
+pub use stored::{StoredFront, Upgrade, front_of_stored, upgrade_fetched};
 pub use up::{UpRules, up};
 
 use super::layout;

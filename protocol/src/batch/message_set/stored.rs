@@ -6,8 +6,9 @@
 
 use super::message::{self, Message, PREFIX_LEN};
 use super::{Magic, MessageSetError, messages};
-use crate::batch::{BatchBuilder, Limits, layout, set_log_append_time};
+use crate::batch::{BatchBuilder, BatchView, Limits, layout, set_log_append_time};
 use crate::compress::{Codec, Decoder};
+use std::borrow::Cow;
 use std::io::Read;
 
 /// Plain bytes of records from which on a run of messages is a batch.
@@ -31,6 +32,38 @@ pub fn front_of_stored(bytes: &[u8]) -> Option<StoredFront> {
     let offset = i64::from_be_bytes(*bytes.first_chunk()?);
     let size_bytes = message::len_by_prefix(bytes.first_chunk()?, 0).ok()?;
     (size_bytes >= PREFIX_LEN + magic.size_min()).then_some(StoredFront { offset, magic, size_bytes })
+}
+
+/// What a fetch from offset `asked` has brought, with batches in place of old messages. No batch joins messages from both sides of
+/// that offset. What follows the last whole message or batch stays as it is.
+pub fn upgrade_fetched(records: &[u8], asked: i64) -> Result<Cow<'_, [u8]>, MessageSetError> {
+    let (mut upgrade, mut upgraded, mut kept_from, mut rest) = (Upgrade::new(0), Vec::new(), 0, records);
+    loop {
+        if let Some(front) = front_of_stored(rest) {
+            upgraded.extend_from_slice(&records[kept_from..records.len() - rest.len()]);
+            let Some((message, after)) = rest.split_at_checked(front.size_bytes) else {
+                kept_from = records.len();
+                break;
+            };
+            let put = &mut |batch: &[u8]| upgraded.extend_from_slice(batch);
+            if upgrade.next_offset() <= asked && asked <= front.offset {
+                upgrade.finish(put);
+            }
+            upgrade.take(message, put)?;
+            (rest, kept_from) = (after, records.len() - after.len());
+        } else if let Ok((_, after)) = BatchView::parse(rest) {
+            upgrade.finish(&mut |batch| upgraded.extend_from_slice(batch));
+            rest = after;
+        } else {
+            break;
+        }
+    }
+    if kept_from == 0 {
+        return Ok(Cow::Borrowed(records));
+    }
+    upgrade.finish(&mut |batch| upgraded.extend_from_slice(batch));
+    upgraded.extend_from_slice(&records[kept_from..]);
+    Ok(Cow::Owned(upgraded))
 }
 
 /// Makes batches of messages that are given one after the other.
@@ -163,6 +196,17 @@ mod tests {
         let key = (offset % 2 == 0).then_some(&b"key"[..]);
         write(&Message { offset, magic, attributes, timestamp, key, value: Some(value) }, |piece| bytes.extend(piece));
         bytes
+    }
+
+    #[test]
+    fn a_fetch_of_mixed_formats_becomes_batches_in_order() {
+        let old = |offset| message(Magic::V1, offset, 0, 7, b"old");
+        let new = BatchBuilder::new().position(3, 0).build();
+        assert!(matches!(upgrade_fetched(&new, 3), Ok(Cow::Borrowed(_))));
+        let fetched = [old(0), old(1), old(2), new, old(4), old(5)].concat();
+        let upgraded = upgrade_fetched(&fetched[..fetched.len() - 1], 1).expect("whole but for the last");
+        let offsets = iter_batches(&upgraded).map(|batch| batch.map(|it| it.base_offset()..it.next_offset()));
+        assert_eq!(offsets.collect::<Result<Vec<_>, _>>(), Ok(vec![0..1, 1..3, 3..4, 4..5]));
     }
 
     fn wrapper(magic: Magic, codec: Codec, offset: i64, flags: u8, inside: &[Vec<u8>]) -> Vec<u8> {

@@ -1,0 +1,231 @@
+//! What `ringlog migrate` asks of a cluster, and the changes that it makes there. What the answers mean, and the processes, are `node`'s.
+
+use super::quorum::{self, Quorum};
+use super::{TopicPartition, election};
+use crate::client::{Address, Client, Error, Hello, Partition, Program, Settings, Topics};
+use crate::configs::resource::{Kind, Resource};
+use crate::topics::read;
+use protocol::messages::add_raft_voter::Listener;
+use protocol::messages::describe_quorum::ReplicaState;
+use protocol::messages::{AddRaftVoterRequest, ListGroupsRequest, RemoveRaftVoterRequest};
+use protocol::{ApiKey, Uuid};
+use std::collections::BTreeMap;
+
+/// A node is in step with the metadata log if it had all of it so many milliseconds ago. Idle ones fetch twice a second.
+const IN_STEP_MS: i64 = 2_000;
+/// Partitions in one request for an election.
+const ELECTIONS_MAX: usize = 1_000;
+
+/// A broker, a controller, or both.
+#[derive(Clone, Debug, Default)]
+pub struct Node {
+    /// Its listener for clients, if it is a broker.
+    pub broker: Option<Address>,
+    /// The name and address of its listener as a controller, if it is one.
+    pub controller: Option<(String, Address)>,
+    /// What it says of itself; nothing if it is silent.
+    pub hello: Option<Hello>,
+    /// It may not serve.
+    pub is_fenced: bool,
+    /// It is one of the voters.
+    pub votes: bool,
+    /// It follows the metadata log.
+    pub is_in_step: bool,
+    /// Of the folder with that log.
+    pub directory: Uuid,
+}
+
+impl Node {
+    /// What it runs, if it says.
+    pub fn program(&self) -> Option<Program> {
+        self.hello.as_ref().map(|hello| hello.program)
+    }
+}
+
+/// A topic, with what decides whether one of its replicas may go.
+#[derive(Clone, Debug, Default)]
+pub struct Topic {
+    /// Its name.
+    pub name: String,
+    /// By index.
+    pub partitions: Vec<Partition>,
+    /// `min.insync.replicas`.
+    pub min_isr: usize,
+    /// Settings that were made on the topic itself.
+    pub own: BTreeMap<String, String>,
+}
+
+/// A cluster at one moment.
+#[derive(Clone, Debug, Default)]
+pub struct Survey {
+    /// Its id.
+    pub cluster_id: String,
+    /// By id.
+    pub nodes: BTreeMap<i32, Node>,
+    /// The active controller.
+    pub leader: i32,
+    /// By name.
+    pub topics: Vec<Topic>,
+}
+
+/// What changes seldom, and costs more to ask.
+#[derive(Clone, Debug, Default)]
+pub struct Inventory {
+    /// Groups that are neither classic nor of the consumer protocol, with their type.
+    pub other_groups: BTreeMap<String, String>,
+    /// For each broker that answers, the settings that somebody made. Secret ones are left out.
+    pub settings: BTreeMap<i32, BTreeMap<String, String>>,
+    /// Broker, path and free bytes of each data folder; none for one that has failed.
+    pub folders: Vec<(i32, String, Option<i64>)>,
+}
+
+/// Asks a cluster.
+#[derive(Debug)]
+pub struct Surveyor {
+    client: Client,
+    /// How its controllers are reached, but for their addresses.
+    to_controllers: Settings,
+}
+
+impl Surveyor {
+    /// With a client of its brokers.
+    pub fn new(client: Client, to_controllers: Settings) -> Surveyor {
+        Surveyor { client, to_controllers }
+    }
+
+    /// Whether it has controllers of its own, not ZooKeeper.
+    pub fn has_quorum(&mut self) -> Result<bool, Error> {
+        Ok(self.client.home()?.served().has(ApiKey::DescribeQuorum))
+    }
+
+    /// Looks at nodes and partitions.
+    pub fn survey(&mut self) -> Result<Survey, Error> {
+        let cluster = self.client.metadata(Topics::All)?;
+        let names: Vec<&str> = cluster.topics.iter().map(|topic| topic.name.as_str()).collect();
+        let described = if names.is_empty() { Vec::new() } else { read::without_controller(&mut self.client, &names)? };
+        let topic = |it: read::Described| Topic {
+            min_isr: it.min_isr(),
+            own: it.configs.into_iter().filter(|it| it.is_own).filter_map(|it| Some((it.name, it.value?))).collect(),
+            name: it.topic.name,
+            partitions: it.topic.partitions,
+        };
+        let quorum = Quorum::new(&self.client.active(&quorum::request(), quorum::code)?.read())?;
+        let registered = self.client.nodes()?;
+        let mut nodes: BTreeMap<i32, Node> = BTreeMap::new();
+        for broker in registered.all {
+            let (is_fenced, hello) = (registered.fenced.contains(&broker.id), self.client.hello(&broker.address).ok());
+            nodes.insert(broker.id, Node { broker: Some(broker.address), is_fenced, hello, ..Node::default() });
+        }
+        self.add_controllers(&mut nodes, &quorum);
+        Ok(Survey {
+            cluster_id: registered.cluster_id,
+            nodes,
+            leader: quorum.leader.replica_id,
+            topics: described.into_iter().map(topic).collect(),
+        })
+    }
+
+    /// The voters, and controllers that follow the log without a vote.
+    fn add_controllers(&self, nodes: &mut BTreeMap<i32, Node>, quorum: &Quorum) {
+        let is_in_step = |it: &ReplicaState| {
+            *it == quorum.leader || quorum.age_ms(it.last_caught_up_timestamp).is_some_and(|ms| ms <= IN_STEP_MS)
+        };
+        let listener = |id: i32| quorum.listeners.get(&id).and_then(|all| all.first()).cloned();
+        for voter in &quorum.voters {
+            let node = nodes.entry(voter.replica_id).or_default();
+            (node.votes, node.is_in_step, node.directory, node.controller) =
+                (true, is_in_step(voter), voter.replica_directory_id, listener(voter.replica_id));
+        }
+        let Some((name, active)) = listener(quorum.leader.replica_id) else { return };
+        // Without the right to ask them, controllers are known by their votes alone.
+        let Ok(mut client) = Client::connect_to_controllers(Settings {
+            bootstrap: vec![active],
+            quic: None,
+            ..self.to_controllers.clone()
+        }) else {
+            return;
+        };
+        for controller in client.nodes().map(|registered| registered.all).unwrap_or_default() {
+            let observed = quorum.observers.iter().find(|it| it.replica_id == controller.id && is_in_step(it));
+            if let Some(observer) = observed.filter(|_| nodes.get(&controller.id).is_none_or(|node| !node.votes)) {
+                let node = nodes.entry(controller.id).or_default();
+                (node.is_in_step, node.directory, node.controller) =
+                    (true, observer.replica_directory_id, Some((name.clone(), controller.address)));
+            }
+        }
+        for node in nodes.values_mut().filter(|node| node.broker.is_none()) {
+            node.hello = node.controller.as_ref().and_then(|(_, address)| client.hello(address).ok());
+        }
+    }
+
+    /// Asks the brokers of a survey that serve.
+    pub fn inventory(&mut self, survey: &Survey) -> Result<Inventory, Error> {
+        let mut found = Inventory::default();
+        let serving = survey.nodes.iter().filter(|(_, node)| {
+            node.broker.is_some() && !node.is_fenced && node.hello.as_ref().is_some_and(|it| !it.is_joining)
+        });
+        for (&id, _) in serving {
+            let groups = self.client.retrying(|client| {
+                let answer = client.broker(id, &ListGroupsRequest::default())?;
+                Error::check(answer.read().error_code, None, || format!("groups of broker {id}")).map(|()| answer)
+            })?;
+            let typed = groups
+                .read()
+                .groups
+                .into_iter()
+                .map(|group| (group.group_id.to_string(), group.group_type.to_lowercase()));
+            found.other_groups.extend(typed.filter(|(_, kind)| !["", "classic", "consumer"].contains(&kind.as_str())));
+            let entries = Resource::new(Kind::Brokers, id.to_string()).read(&mut self.client, true)?;
+            let made = entries.into_iter().filter(|entry| entry.source.name() != "DEFAULT_CONFIG");
+            found.settings.insert(id, made.filter_map(|entry| Some((entry.name, entry.value?))).collect());
+            let folders = crate::log_dirs::read::read(&mut self.client, &[id], &[])?;
+            found.folders.extend(
+                folders.into_iter().map(|dir| {
+                    (id, dir.path, Some(dir.usable_bytes.unwrap_or(i64::MAX)).filter(|_| dir.error.is_none()))
+                }),
+            );
+        }
+        Ok(found)
+    }
+
+    /// Lets a broker lead again where it is the first replica; how many partitions that were.
+    pub fn elect(&mut self, survey: &Survey, id: i32) -> Result<usize, Error> {
+        let is_due = |it: &&Partition| it.replicas.first() == Some(&id) && it.leader != Some(id);
+        let due = survey.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().filter(is_due).map(|it| TopicPartition::new(&topic.name, it.index))
+        });
+        let mut elected = 0;
+        for some in Vec::from_iter(due).chunks(ELECTIONS_MAX) {
+            elected += election::preferred(&mut self.client, some)?;
+        }
+        Ok(elected)
+    }
+
+    /// Gives a controller a vote.
+    pub fn add_voter(&mut self, id: i32, node: &Node) -> Result<(), Error> {
+        let listeners = node.controller.iter().map(|(name, at)| Listener {
+            name: name.as_str().into(),
+            host: at.host.as_str().into(),
+            port: at.port,
+        });
+        let request = AddRaftVoterRequest {
+            cluster_id: None,
+            timeout_ms: self.client.settings().request_timeout_ms(),
+            voter_id: id,
+            voter_directory_id: node.directory,
+            listeners: listeners.collect(),
+            ack_when_committed: true,
+        };
+        let answer = self.client.active(&request, |response| response.error_code)?;
+        let response = answer.read();
+        Error::check(response.error_code, response.error_message.as_deref(), || format!("controller {id}"))
+    }
+
+    /// Takes its vote away.
+    pub fn remove_voter(&mut self, id: i32, node: &Node) -> Result<(), Error> {
+        let request = RemoveRaftVoterRequest { cluster_id: None, voter_id: id, voter_directory_id: node.directory };
+        let answer = self.client.active(&request, |response| response.error_code)?;
+        let response = answer.read();
+        Error::check(response.error_code, response.error_message.as_deref(), || format!("controller {id}"))
+    }
+}

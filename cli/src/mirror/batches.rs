@@ -1,0 +1,112 @@
+//! What becomes of a source's batches: the same bytes, but for the leader epoch and the producer id.
+
+use protocol::batch::message_set::upgrade_fetched;
+use protocol::batch::{BatchBuilder, BatchView, Limits, patch, set_producer_id};
+use std::borrow::Cow;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+/// Set in every copied producer id. The target counts its own from 0, and a producer there must not meet the sequence numbers and
+/// transactions of a stranger.
+const FOREIGN: i64 = 1 << 62;
+
+/// A record, as far as it shows that two logs are the same one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Witness {
+    offset: i64,
+    hash: u64,
+}
+
+/// What was fetched of a partition, as whole batches of the present format. None joins old messages from both sides of `cut`.
+pub(super) fn whole(records: Vec<u8>, cut: i64) -> Result<Vec<u8>, String> {
+    let upgraded = match upgrade_fetched(&records, cut).map_err(|error| error.to_string())? {
+        Cow::Owned(upgraded) => Some(upgraded),
+        Cow::Borrowed(_) => None,
+    };
+    let mut records = upgraded.unwrap_or(records);
+    let mut rest = &records[..];
+    while !rest.is_empty() {
+        match BatchView::parse(rest) {
+            Ok((_, after)) => rest = after,
+            Err(error) if error.is_partial() => break,
+            Err(error) => return Err(error.to_string()),
+        }
+    }
+    records.truncate(records.len() - rest.len());
+    Ok(records)
+}
+
+/// The record at an offset of [`whole`] batches, unless compaction has taken it.
+pub(super) fn witness(batches: &[u8], offset: i64) -> Option<Witness> {
+    let (batch, _) = BatchView::parse(batches).ok().filter(|(batch, _)| batch.base_offset() <= offset)?;
+    let records = batch.records(&Limits::default()).ok()?;
+    let record = records.iter().flatten().find(|record| record.offset == offset)?;
+    let mut hasher = DefaultHasher::new();
+    (record.timestamp, record.key, record.value).hash(&mut hasher);
+    Some(Witness { offset, hash: hasher.finish() })
+}
+
+/// Makes [`whole`] batches what a copy that ends at `end` takes in `leader_epoch`; where it ends then.
+pub(super) fn for_target(batches: &mut Vec<u8>, mut end: i64, leader_epoch: i32) -> Result<i64, String> {
+    let (mut at, mut known) = (0, 0);
+    while let Ok((batch, _)) = BatchView::parse(&batches[at..]) {
+        let (base, next, size, producer_id) =
+            (batch.base_offset(), batch.next_offset(), batch.size_bytes(), batch.producer_id());
+        if next <= end && known == at {
+            (at, known) = (at + size, at + size);
+            continue;
+        } else if base < end {
+            return Err(format!("a batch of the source begins at offset {base}, and the copy ends at {end}"));
+        } else if producer_id >= 0 {
+            // A new checksum would hide it. The target proves the others.
+            batch.check_crc().map_err(|error| format!("the source's batch at offset {base} is damaged: {error}"))?;
+            set_producer_id(&mut batches[at..at + size], producer_id | FOREIGN);
+        }
+        patch(&mut batches[at..at + size], base, leader_epoch);
+        (at, end) = (at + size, next);
+    }
+    batches.drain(..known);
+    Ok(end)
+}
+
+/// A batch without records that lets a log end at `end`.
+pub(super) fn placeholder(end: i64) -> Vec<u8> {
+    BatchBuilder::new().position(end - 1, 0).build()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::batch::iter_batches;
+
+    fn batch(base: i64, producer_id: i64, value: &[u8]) -> Vec<u8> {
+        let mut builder = BatchBuilder::new().position(base, 9).producer(producer_id, 0, 0);
+        (0..2).for_each(|_| builder.append(5, None, Some(value), &[]));
+        builder.build()
+    }
+
+    #[test]
+    fn batches_keep_their_offsets_and_gaps_and_none_comes_twice() {
+        let fetched = [batch(0, 7, b"a"), batch(2, 7, b"b"), batch(10, -1, b"c"), batch(12, -1, b"d")].concat();
+        let mut batches = whole(fetched[..fetched.len() - 1].to_vec(), 2).expect("whole but for the last");
+        assert_eq!(for_target(&mut batches.clone(), 3, 1).map_err(|why| why.contains("ends at 3")), Err(true));
+        assert_eq!(for_target(&mut batches, 2, 1), Ok(12));
+        let seen = iter_batches(&batches)
+            .flatten()
+            .map(|it| (it.base_offset(), it.leader_epoch(), it.producer_id(), it.check_crc().is_ok()));
+        assert_eq!(Vec::from_iter(seen), [(2, 1, 7 | FOREIGN, true), (10, 1, -1, true)]);
+    }
+
+    #[test]
+    fn damage_gets_no_new_checksum() {
+        let mut damaged = batch(0, 7, b"a");
+        *damaged.last_mut().expect("it has bytes") ^= 1;
+        assert!(for_target(&mut damaged, 0, 0).is_err_and(|why| why.contains("damaged")));
+    }
+
+    #[test]
+    fn a_witness_is_a_records_content() {
+        assert_eq!(witness(&batch(4, 7, b"a"), 5), witness(&batch(4, 7 | FOREIGN, b"a"), 5));
+        assert_ne!(witness(&batch(4, 7, b"a"), 5), witness(&batch(4, 7, b"b"), 5));
+        assert_eq!((witness(&batch(6, 7, b"a"), 5), witness(&placeholder(6), 5)), (None, None));
+    }
+}

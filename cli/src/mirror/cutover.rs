@@ -1,0 +1,170 @@
+//! `ringlog mirror cutover`: says when the copies have everything, and makes them topics like any other.
+
+use super::progress::{self, DIVERGED, Row, offsets};
+use super::topics::{self, Look, Standing};
+use super::{Place, Sides, SidesArgs, groups};
+use crate::client::{At, Error, Isolation};
+use crate::exit::Exit;
+use crate::failure::{Failure, Outcome};
+use crate::io::Io;
+use crate::options::signs;
+use crate::progress::{Progress, counted};
+use clap::Args;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+const PAUSE: Duration = Duration::from_millis(250);
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct CutoverArgs {
+    #[command(flatten)]
+    sides: SidesArgs,
+    /// The source must have taken no record for so long.
+    #[arg(long, value_name = "SECONDS", default_value_t = 5)]
+    quiet: u32,
+    /// Give up after so long.
+    #[arg(long, value_name = "SECONDS", default_value_t = 600)]
+    timeout: u32,
+    /// Only wait, and say when it could be done.
+    #[arg(long)]
+    dry_run: bool,
+    /// For a source that is gone: ask it nothing, and go on with what the copies have.
+    #[arg(long, conflicts_with = "dry_run")]
+    force: bool,
+}
+
+pub(super) fn run(args: &CutoverArgs, io: &mut Io<'_>) -> Outcome {
+    if args.force {
+        return force(args, io);
+    }
+    let sides = &mut args.sides.connect(io)?;
+    let (look, ends) = await_rest(sides, args, io)?;
+    let names: Vec<&str> = look.mirrored().map(topics::Pair::name).collect();
+    writeln!(
+        io.out,
+        "Lag is zero in {} with {}, and the source is quiet.",
+        counted(names.len() as u64, "topic"),
+        counted(ends.len() as u64, "partition")
+    )?;
+    for pair in look.pairs.iter().filter(|pair| pair.standing() == Standing::Own) {
+        writeln!(io.out, "{} is left as it is: it was cut over, or the target had a topic of this name.", pair.name())?;
+    }
+    if args.dry_run {
+        return Ok(());
+    }
+    let copied = groups::copy(sides, &ends, true)?;
+    crate::failure::all(copied.failed.into_iter().map(Failure::from).collect())
+        .map_err(|failure| failure.hint("nothing was cut over"))?;
+    copied
+        .kept
+        .iter()
+        .try_for_each(|id| writeln!(io.out, "Group {id} keeps its own offsets: it has consumed at the target."))?;
+    names.iter().try_for_each(|name| topics::release(&mut sides.target, name))?;
+    writeln!(
+        io.out,
+        "Cut over, with the offsets of {}. Start the clients at the target.",
+        counted(copied.count - copied.kept.len() as u64, "group")
+    )?;
+    let after = offsets(&mut sides.source, &look.source, &look.places(), At::Latest, Isolation::ReadUncommitted)?;
+    let late = after.iter().filter(|(place, end)| ends.get(*place) < Some(*end));
+    let failure = |(place @ (topic, index), _): (&Place, _)| {
+        Failure::failed(format!(
+            "{topic}-{index}: a producer wrote to the source meanwhile; the target may lack its records from offset {} on",
+            ends[place]
+        ))
+    };
+    crate::failure::all(late.map(failure).collect())
+}
+
+/// Waits until nothing is in the way; the last look, and where the partitions end.
+fn await_rest(sides: &mut Sides, args: &CutoverArgs, io: &mut Io<'_>) -> Result<(Look, BTreeMap<Place, i64>), Failure> {
+    let (begun, progress) = (Instant::now(), Progress::begin(signs(io), "comparing both clusters"));
+    let (mut ends, mut since) = (BTreeMap::new(), begun);
+    loop {
+        let look = Look::of(sides)?;
+        let rows = progress::rows(sides, &look)?;
+        refuse_hopeless(&look, &rows)?;
+        let now: BTreeMap<Place, i64> =
+            rows.iter().filter_map(|row| Some((row.place.clone(), row.source_end?))).collect();
+        let moved = now
+            .iter()
+            .find(|(place, end)| ends.get(*place).is_some_and(|before| before != *end))
+            .map(|(place, _)| place.clone());
+        if now != ends {
+            (ends, since) = (now, Instant::now());
+        }
+        let hindrance = match moved {
+            Some((topic, index)) => Some(format!("producers still write to {topic}-{index} at the source")),
+            None => hindrance(sides, &look, &rows, &ends)?,
+        };
+        let is_quiet = since.elapsed() >= Duration::from_secs(args.quiet.into());
+        let Some(why) = hindrance.or_else(|| {
+            (!is_quiet).then(|| format!("lag is zero, and the source has not been quiet for {} s", args.quiet))
+        }) else {
+            return Ok((look, ends));
+        };
+        if begun.elapsed() >= Duration::from_secs(args.timeout.into()) {
+            return Err(Failure::new(Exit::TimedOut, format!("nothing was cut over: {why}"))
+                .hint("stop the source's clients, and keep `ringlog mirror start` running"));
+        }
+        progress.say(format!("waiting: {why}"));
+        std::thread::sleep(PAUSE);
+    }
+}
+
+/// What no wait will mend.
+fn refuse_hopeless(look: &Look, rows: &[Row]) -> Outcome {
+    let leave_out = "--topics leaves a topic out";
+    if let Some(Row { place: (topic, index), .. }) = rows.iter().find(|row| row.has_diverged) {
+        Err(Failure::failed(format!("{topic}-{index}: {DIVERGED}")).hint(leave_out))
+    } else if let Some(pair) = look.pairs.iter().find(|pair| pair.standing() == Standing::OfAnother) {
+        Err(Failure::failed(format!("{}: {}", pair.name(), Standing::OfAnother.trouble().unwrap_or_default()))
+            .hint(leave_out))
+    } else if look.pairs.iter().all(|pair| pair.standing() == Standing::Own) {
+        Err(Failure::not_found("no topic is being mirrored: all are cut over, or none matches"))
+    } else {
+        Ok(())
+    }
+}
+
+fn hindrance(
+    sides: &mut Sides,
+    look: &Look,
+    rows: &[Row],
+    ends: &BTreeMap<Place, i64>,
+) -> Result<Option<String>, Error> {
+    if let Some(pair) = look.pairs.iter().find(|pair| pair.standing() == Standing::Missing) {
+        return Ok(Some(format!("{} has no copy yet", pair.name())));
+    } else if let Some(Row { place: (topic, index), .. }) =
+        rows.iter().find(|row| row.lag().is_none() || !row.is_compared)
+    {
+        return Ok(Some(format!("{topic}-{index} cannot be read on both sides")));
+    }
+    let lag: i64 = rows.iter().filter_map(Row::lag).sum();
+    if lag > 0 {
+        return Ok(Some(format!("lag is {}", counted(lag.unsigned_abs(), "record"))));
+    }
+    for (side, client, cluster) in
+        [("source", &mut sides.source, &look.source), ("target", &mut sides.target, &look.target)]
+    {
+        let stable = offsets(client, cluster, &look.places(), At::Latest, Isolation::ReadCommitted)?;
+        if let Some(((topic, index), _)) = ends.iter().find(|(place, end)| stable.get(*place) < Some(*end)) {
+            return Ok(Some(format!("a transaction is open in {topic}-{index} at the {side}")));
+        }
+    }
+    Ok(groups::copy(sides, ends, false)?.active.first().map(|id| format!("group {id} still has members at the source")))
+}
+
+fn force(args: &CutoverArgs, io: &mut Io<'_>) -> Outcome {
+    let (filter, mut target) = (args.sides.filter()?, args.sides.cluster.connect(io)?);
+    let names: Vec<String> = topics::copies(&mut target)?.into_iter().filter(|name| filter.matches(name)).collect();
+    if names.is_empty() {
+        return Err(Failure::not_found("no topic is being mirrored: all are cut over, or none matches"));
+    }
+    names.iter().try_for_each(|name| topics::release(&mut target, name))?;
+    writeln!(io.out, "Cut over without the source: {}.", names.join(", "))?;
+    Ok(writeln!(
+        io.out,
+        "What was not copied is missing. Transactions that were open stay so: `ringlog transactions` finds and aborts them."
+    )?)
+}

@@ -1,0 +1,77 @@
+//! Committed offsets. Since records keep their offsets, these need no translation.
+
+use super::{Place, Sides};
+use crate::client::Error;
+use crate::groups::change::commit_with_metadata;
+use crate::groups::read::{self, Committed};
+use protocol::ErrorCode;
+use std::collections::BTreeMap;
+
+/// What came of it.
+#[derive(Debug, Default)]
+pub(super) struct Copied {
+    /// Groups that have offsets in the mirrored partitions.
+    pub(super) count: u64,
+    /// Those of them that have members at the source.
+    pub(super) active: Vec<String>,
+    /// Those that have moved on at the target, or have members there.
+    pub(super) kept: Vec<String>,
+    pub(super) failed: Vec<Error>,
+}
+
+/// Commits at the target what groups have at the source, up to the `ends` of the copies. Without `writes` it only looks.
+pub(super) fn copy(sides: &mut Sides, ends: &BTreeMap<Place, i64>, writes: bool) -> Result<Copied, Error> {
+    let mut copied = Copied::default();
+    for group in read::list(&mut sides.source, &[], &[])? {
+        if let Err(error) = copy_one(sides, &group, ends, writes, &mut copied) {
+            copied.failed.push(error);
+        }
+    }
+    Ok(copied)
+}
+
+fn copy_one(
+    sides: &mut Sides,
+    group: &read::Listed,
+    ends: &BTreeMap<Place, i64>,
+    writes: bool,
+    copied: &mut Copied,
+) -> Result<(), Error> {
+    let id = &group.id;
+    let mut wanted = read::committed(&mut sides.source, id)?;
+    wanted.retain(|place, _| ends.contains_key(place));
+    if wanted.is_empty() {
+        return Ok(());
+    }
+    copied.count += 1;
+    // Before 2.6 the list has no states.
+    let state = if group.state.is_empty() { read::describe(&mut sides.source, id)?.state } else { group.state.clone() };
+    if !["Empty", "Dead"].contains(&state.as_str()) {
+        copied.active.push(id.clone());
+    }
+    if !writes {
+        return Ok(());
+    }
+    let here = read::committed(&mut sides.target, id)?;
+    // The source's leader epochs mean nothing here and are left out, so an offset that has one is a consumer's own.
+    let is_ahead = |place: &Place, it: &Committed| {
+        here.get(place).is_some_and(|own| own.offset > it.offset && own.leader_epoch.is_some())
+    };
+    let mut is_kept = wanted.iter().any(|(place, it)| is_ahead(place, it));
+    let rows = wanted
+        .iter()
+        .filter(|(place, it)| !is_ahead(place, it))
+        .map(|(place, it)| (place, it.offset.min(ends[place]), it.metadata.as_str()));
+    let is_new = |(place, offset, metadata): &(&Place, i64, &str)| {
+        here.get(*place).is_none_or(|own| own.offset != *offset || own.metadata != *metadata)
+    };
+    let rows: Vec<_> = rows.filter(is_new).collect();
+    if !rows.is_empty() {
+        match commit_with_metadata(&mut sides.target, id, rows.into_iter()) {
+            Err(error) if error.code() == Some(ErrorCode::UnknownMemberId) => is_kept = true,
+            other => other?,
+        }
+    }
+    copied.kept.extend(is_kept.then(|| id.clone()));
+    Ok(())
+}

@@ -1,0 +1,173 @@
+//! One thread that copies some partitions of one broker of the source. After any trouble a partition finds its place anew: where the
+//! copy ends, and that the source has the same record there.
+
+use super::progress::{DIVERGED, offsets, witnesses};
+use super::{Place, batches};
+use crate::client::{
+    At, Client, Error, FetchFrom, FetchLimits, Isolation, ProduceTo, Produced, Settings, Topics, produce_request,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc::Sender;
+use std::time::{Duration, Instant};
+
+/// Between two attempts to find places.
+const PAUSE: Duration = Duration::from_millis(500);
+/// Bytes of one fetch, and of one partition in it.
+const FETCH_BYTES: (i32, i32) = (4 << 20, 1 << 20);
+
+/// What all lanes have in common.
+#[derive(Clone, Debug)]
+pub(super) struct Shared {
+    pub(super) source: Settings,
+    pub(super) target: Settings,
+    /// Lines for the operator.
+    pub(super) troubles: Sender<String>,
+    pub(super) copied_bytes: Arc<AtomicU64>,
+}
+
+/// Where a partition's copy goes on.
+#[derive(Clone, Copy, Debug)]
+struct Position {
+    end: i64,
+    /// The source's first offset.
+    start: i64,
+    /// The target's leader, and its epoch.
+    leader: (i32, i32),
+}
+
+struct Lane<'a> {
+    shared: &'a Shared,
+    /// The source's broker.
+    broker: i32,
+    places: &'a [Place],
+    positions: BTreeMap<Place, Position>,
+    turns: usize,
+}
+
+/// Copies until it is told to stop.
+pub(super) fn run(shared: &Shared, broker: i32, places: &[Place], stops: &AtomicBool) {
+    let mut lane = Lane { shared, broker, places, positions: BTreeMap::new(), turns: 0 };
+    while !stops.load(Ordering::Relaxed) {
+        if let Err(error) = lane.copy(stops) {
+            lane.positions.clear();
+            let _ = shared.troubles.send(error.to_string());
+            std::thread::sleep(PAUSE);
+        }
+    }
+}
+
+impl Lane<'_> {
+    fn copy(&mut self, stops: &AtomicBool) -> Result<(), Error> {
+        let (mut source, mut target) =
+            (Client::connect(self.shared.source.clone())?, Client::connect(self.shared.target.clone())?);
+        let mut looks_at = Instant::now();
+        while !stops.load(Ordering::Relaxed) {
+            if self.positions.len() < self.places.len() && looks_at <= Instant::now() {
+                let begun = Instant::now();
+                self.find_places(&mut source, &mut target)?;
+                // A partition that is stuck takes little time from the others.
+                looks_at = Instant::now() + PAUSE.max(4 * begun.elapsed());
+            }
+            if self.positions.is_empty() { std::thread::sleep(PAUSE) } else { self.turn(&mut source, &mut target)? }
+        }
+        Ok(())
+    }
+
+    fn lose(&mut self, place: &Place, why: &dyn std::fmt::Display) {
+        self.positions.remove(place);
+        let (name, why) = (format!("{}-{}: ", place.0, place.1), why.to_string());
+        let _ = self.shared.troubles.send(format!("{name}{}", why.trim_start_matches(&name)));
+    }
+
+    fn find_places(&mut self, source: &mut Client, target: &mut Client) -> Result<(), Error> {
+        let lost = self.places.iter().filter(|place| !self.positions.contains_key(*place));
+        let lost: Vec<(&str, i32)> = lost.map(|(topic, index)| (topic.as_str(), *index)).collect();
+        let names = Vec::from_iter(lost.iter().map(|(topic, _)| *topic).collect::<BTreeSet<_>>());
+        let (there, here) = (source.metadata(Topics::Named(&names))?, target.metadata(Topics::Named(&names))?);
+        let ends = offsets(target, &here, &lost, At::Latest, Isolation::Appended)?;
+        let starts = offsets(source, &there, &lost, At::Earliest, Isolation::ReadUncommitted)?;
+        let source_ends = offsets(source, &there, &lost, At::Latest, Isolation::ReadUncommitted)?;
+        let (copied, original) = (witnesses(target, &here, &ends)?, witnesses(source, &there, &ends)?);
+        for (place, &end) in &ends {
+            let partition = here.topic(&place.0).and_then(|topic| topic.partitions.get(place.1 as usize));
+            let leader = partition.and_then(|it| Some((it.leader?, it.leader_epoch)));
+            match (leader, starts.get(place), source_ends.get(place), copied.get(place).zip(original.get(place))) {
+                (_, _, Some(&source_end), _) if source_end < end => self.lose(place, &DIVERGED),
+                (.., Some((Some(copied), Some(original)))) if copied != original => self.lose(place, &DIVERGED),
+                (Some(leader), Some(&start), Some(_), Some(_)) => {
+                    _ = self.positions.insert(place.clone(), Position { end, start, leader })
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// One fetch, and what it brings.
+    fn turn(&mut self, source: &mut Client, target: &mut Client) -> Result<(), Error> {
+        let from = self.positions.iter().map(|((topic, partition), at)| FetchFrom {
+            topic,
+            partition: *partition,
+            offset: at.end.max(at.start),
+        });
+        let mut from: Vec<_> = from.collect();
+        // An answer is filled from the front, and only the first batch may exceed the limits.
+        self.turns += 1;
+        let first = self.turns % from.len();
+        from.rotate_left(first);
+        let limits =
+            FetchLimits { max_bytes: FETCH_BYTES.0, partition_max_bytes: FETCH_BYTES.1, ..FetchLimits::default() };
+        let mut by_leader: BTreeMap<i32, BTreeMap<Place, (Vec<u8>, i64)>> = BTreeMap::new();
+        for fetched in source.fetch(self.broker, &from, &limits)? {
+            let place = (fetched.topic, fetched.partition);
+            let Some(&Position { end, start, leader: (leader, epoch) }) = self.positions.get(&place) else { continue };
+            let records = match fetched.error {
+                Some(error) => Err(format!("the source answers: {error}")),
+                None if start > end && fetched.high_watermark == start => Ok(batches::placeholder(start)),
+                None => batches::whole(fetched.records, end),
+            };
+            match records.and_then(|mut it| Ok((batches::for_target(&mut it, end, epoch)?, it))) {
+                Ok((next, batches)) if next > end => {
+                    _ = by_leader.entry(leader).or_default().insert(place, (batches, next))
+                }
+                Ok(_) => {}
+                Err(why) => self.lose(&place, &why),
+            }
+        }
+        by_leader.into_iter().try_for_each(|(leader, sets)| self.append(target, leader, &sets))
+    }
+
+    /// Sends batches, each set with the offset behind it, and waits until all replicas in sync have them.
+    fn append(
+        &mut self,
+        target: &mut Client,
+        leader: i32,
+        sets: &BTreeMap<Place, (Vec<u8>, i64)>,
+    ) -> Result<(), Error> {
+        let rows: Vec<_> = sets
+            .iter()
+            .map(|((topic, partition), (batch, _))| ProduceTo { topic, partition: *partition, batch })
+            .collect();
+        let within = target.settings().request_timeout;
+        let mut request = produce_request(-1, within, &rows);
+        for topic in &mut request.topic_data {
+            for row in &mut topic.partition_data {
+                row.mirror_at = self.positions[&(topic.name.to_string(), row.index)].end;
+            }
+        }
+        for produced in Produced::all(&target.broker_within(leader, &request, 2 * within)?.read()) {
+            let place = (produced.topic, produced.partition);
+            match (produced.result, self.positions.get_mut(&place).zip(sets.get(&place))) {
+                (Ok(_), Some((position, (batches, next)))) => {
+                    position.end = *next;
+                    self.shared.copied_bytes.fetch_add(batches.len() as u64, Ordering::Relaxed);
+                }
+                (Ok(_), None) => {}
+                (Err(error), _) => self.lose(&place, &error),
+            }
+        }
+        Ok(())
+    }
+}

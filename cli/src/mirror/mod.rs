@@ -1,0 +1,131 @@
+//! `ringlog mirror`: copies topics from any Kafka into a Ringlog, batch by batch, with their offsets. To the source it is a consumer.
+//!
+//! ```text
+//! start   ─► topics::reconcile · groups::copy, every few seconds
+//!         └► lanes, some for each broker of the source: fetch ─► batches::for_target ─► produce
+//! status, cutover ─► progress ─► topics::release
+//! ```
+//!
+//! It keeps no state: a copy goes on where it ends, and its topic's `mirror.source` says whose it is.
+
+mod batches;
+mod cutover;
+mod groups;
+mod lane;
+mod progress;
+mod start;
+mod topics;
+
+use crate::client::{Client, Program, Topics};
+use crate::failure::{Failure, Outcome};
+use crate::io::Io;
+use crate::options::{ClusterArgs, Output};
+use crate::topic_filter::TopicFilter;
+use clap::{Args, Subcommand};
+use std::path::PathBuf;
+
+/// A topic and a partition.
+type Place = (String, i32);
+
+/// `ringlog mirror`.
+#[derive(Clone, Debug, Args)]
+pub struct MirrorArgs {
+    #[command(subcommand)]
+    command: MirrorCommand,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum MirrorCommand {
+    /// Copy into the Ringlog at -b until it is ended. It goes on where the copies end.
+    Start(start::StartArgs),
+    /// Print how far each partition is behind. Ends with 1 if one cannot be copied.
+    Status {
+        #[command(flatten)]
+        sides: SidesArgs,
+        /// List the partitions that are not behind, too.
+        #[arg(long)]
+        all: bool,
+        /// How to print it.
+        #[arg(short, long, value_enum, default_value_t)]
+        output: Output,
+    },
+    /// Wait until lag is zero and the source's clients have stopped, then let the copies take records.
+    Cutover(cutover::CutoverArgs),
+}
+
+/// What is copied, from where to where.
+#[derive(Clone, Debug, Args)]
+struct SidesArgs {
+    /// Brokers of the cluster to copy from.
+    #[arg(long, value_name = "HOST:PORT,…")]
+    from: String,
+    /// A file of client properties for that cluster.
+    #[arg(long, value_name = "FILE")]
+    from_config: Option<PathBuf>,
+    /// Only topics whose whole name matches [default: all but the cluster's own].
+    #[arg(long, value_name = "REGEX")]
+    topics: Option<String>,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+/// Both clusters.
+struct Sides {
+    source: Client,
+    target: Client,
+    source_id: String,
+    filter: TopicFilter,
+}
+
+/// Does what was asked.
+pub fn run(args: &MirrorArgs, io: &mut Io<'_>) -> Outcome {
+    match &args.command {
+        MirrorCommand::Start(args) => start::run(args, io),
+        MirrorCommand::Status { sides, all, output } => progress::status(&mut sides.connect(io)?, *all, *output, io),
+        MirrorCommand::Cutover(args) => cutover::run(args, io),
+    }
+}
+
+impl SidesArgs {
+    fn filter(&self) -> Result<TopicFilter, Failure> {
+        TopicFilter::new("--topics", self.topics.as_deref().unwrap_or(".*"))
+    }
+
+    fn connect(&self, io: &mut Io<'_>) -> Result<Sides, Failure> {
+        let filter = self.filter()?;
+        let from = ClusterArgs {
+            bootstrap_server: Some(self.from.clone()),
+            command_config: self.from_config.clone(),
+            ..self.cluster.clone()
+        };
+        let of_source = |failure: Failure| {
+            let named = |text: &String| {
+                text.replace("--bootstrap-server", "--from").replace("--command-config", "--from-config")
+            };
+            Failure {
+                message: format!("the source: {}", named(&failure.message)),
+                hints: failure.hints.iter().map(named).collect(),
+                ..failure
+            }
+        };
+        let mut source = from.connect(io).map_err(of_source)?;
+        let there = source.metadata(Topics::None).map_err(|error| of_source(error.into()))?;
+        let mut target = self.cluster.connect(io)?;
+        let here = target.metadata(Topics::None)?;
+        if here.id == there.id {
+            return Err(Failure::failed("both addresses lead to one cluster, or to two with one id")
+                .hint("-b names the Ringlog to copy into, --from the source"));
+        }
+        // Any other would take the batches for a producer's, and give them offsets of its own.
+        if let Some(other) =
+            here.brokers.iter().find(|it| target.hello(&it.address).is_ok_and(|it| it.program != Program::Ringlog))
+        {
+            return Err(Failure::failed(format!(
+                "broker {} at {} is no Ringlog, or one without a mirror",
+                other.id, other.address
+            ))
+            .hint("-b names the Ringlog to copy into, --from the source"));
+        }
+        Ok(Sides { source, target, source_id: there.id.unwrap_or_default(), filter })
+    }
+}

@@ -1,0 +1,149 @@
+//! How far the copies are, and whether they are still copies: `ringlog mirror status`.
+
+use super::batches::{self, Witness};
+use super::topics::{Look, Standing};
+use super::{Place, Sides};
+use crate::client::{At, Client, Cluster, Error, FetchFrom, FetchLimits, Isolation};
+use crate::failure::{Failure, Outcome};
+use crate::io::Io;
+use crate::options::{Output, print_json};
+use crate::progress::counted;
+use crate::table::Table;
+use protocol::ErrorCode;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// What is said of a partition whose source is not the log that was copied.
+pub(super) const DIVERGED: &str = "the source has lost or replaced records that the copy has, as after an unclean election. To copy it anew, delete the topic at the target";
+
+/// A point of each partition; one that fails is left out.
+pub(super) fn offsets(
+    client: &mut Client,
+    cluster: &Cluster,
+    places: &[(&str, i32)],
+    at: At,
+    isolation: Isolation,
+) -> Result<BTreeMap<Place, i64>, Error> {
+    let wanted: Vec<_> = places.iter().map(|(topic, index)| (*topic, *index, at)).collect();
+    let found = client.list_offsets(cluster, &wanted, isolation)?;
+    Ok(found.into_iter().filter_map(|row| Some(((row.topic, row.partition), row.result.ok()?.0))).collect())
+}
+
+/// The record before each of these ends, where there is one. A partition that cannot be read now is left out.
+pub(super) fn witnesses(
+    client: &mut Client,
+    cluster: &Cluster,
+    ends: &BTreeMap<Place, i64>,
+) -> Result<BTreeMap<Place, Option<Witness>>, Error> {
+    let mut found: BTreeMap<Place, _> =
+        ends.iter().filter(|(_, end)| **end == 0).map(|(place, _)| (place.clone(), None)).collect();
+    let mut by_leader: BTreeMap<i32, Vec<FetchFrom<'_>>> = BTreeMap::new();
+    for ((topic, partition), end) in ends.iter().filter(|(_, end)| **end > 0) {
+        if let Ok(leader) = cluster.leader(topic, *partition) {
+            by_leader.entry(leader).or_default().push(FetchFrom { topic, partition: *partition, offset: end - 1 });
+        }
+    }
+    let limits = FetchLimits { min_bytes: 0, partition_max_bytes: 64 << 10, ..FetchLimits::default() };
+    for (leader, mut asked) in by_leader {
+        // Of batches above the limit, an answer has only the first.
+        while !asked.is_empty() {
+            let before = found.len();
+            for fetched in client.fetch(leader, &asked, &limits)? {
+                let place = (fetched.topic, fetched.partition);
+                let Some(&end) = ends.get(&place) else { continue };
+                let batches = batches::whole(fetched.records, end).unwrap_or_default();
+                match fetched.error.map(|error| error.code()) {
+                    Some(Some(ErrorCode::OffsetOutOfRange)) => _ = found.insert(place, None),
+                    None if !batches.is_empty() => _ = found.insert(place, batches::witness(&batches, end - 1)),
+                    _ => {}
+                }
+            }
+            asked.retain(|it| !found.contains_key(&(it.topic.to_owned(), it.partition)));
+            if found.len() == before {
+                break;
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// One partition of a mirrored topic. An end is missing while no leader tells it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Row {
+    pub(super) place: Place,
+    pub(super) source_end: Option<i64>,
+    pub(super) copy_end: Option<i64>,
+    pub(super) has_diverged: bool,
+    /// Both sides have shown their record before the copy's end.
+    pub(super) is_compared: bool,
+}
+
+impl Row {
+    pub(super) fn lag(&self) -> Option<i64> {
+        Some(self.source_end? - self.copy_end?).filter(|_| !self.has_diverged)
+    }
+}
+
+/// All partitions of the mirrored topics.
+pub(super) fn rows(sides: &mut Sides, look: &Look) -> Result<Vec<Row>, Error> {
+    let places = look.places();
+    // In this order a copy is never ahead of a sound source.
+    let copy_ends = offsets(&mut sides.target, &look.target, &places, At::Latest, Isolation::ReadUncommitted)?;
+    let source_ends = offsets(&mut sides.source, &look.source, &places, At::Latest, Isolation::ReadUncommitted)?;
+    let here = witnesses(&mut sides.target, &look.target, &copy_ends)?;
+    let there = witnesses(&mut sides.source, &look.source, &copy_ends)?;
+    let row = |place: Place| {
+        let (source_end, copy_end) = (source_ends.get(&place).copied(), copy_ends.get(&place).copied());
+        let compared = here.get(&place).zip(there.get(&place));
+        let differs = matches!(compared, Some((Some(here), Some(there))) if here != there);
+        let has_diverged = differs || source_end.is_some_and(|end| Some(end) < copy_end);
+        Row { place, source_end, copy_end, has_diverged, is_compared: compared.is_some() }
+    };
+    Ok(look
+        .mirrored()
+        .flat_map(|pair| pair.source.topic.partitions.iter().map(|it| (pair.name().to_owned(), it.index)))
+        .map(row)
+        .collect())
+}
+
+pub(super) fn status(sides: &mut Sides, all: bool, output: Output, io: &mut Io<'_>) -> Outcome {
+    let look = Look::of(sides)?;
+    let rows = rows(sides, &look)?;
+    let others: Vec<_> = look.pairs.iter().filter_map(|pair| Some((pair.name(), pair.standing().trouble()?))).collect();
+    let lag: i64 = rows.iter().filter_map(Row::lag).sum();
+    if output == Output::Json {
+        let partition = |row: &Row| json!({"topic": row.place.0, "partition": row.place.1, "source_end": row.source_end, "copy_end": row.copy_end, "lag": row.lag(), "diverged": row.has_diverged});
+        let others: Value = others.iter().map(|(topic, why)| json!({"topic": topic, "why": why})).collect();
+        print_json(
+            io,
+            &json!({"schema": "ringlog.mirror.status/v1", "lag": lag, "partitions": Value::from_iter(rows.iter().map(partition)), "not_mirrored": others}),
+        )?;
+    } else {
+        let listed: Vec<&Row> = rows.iter().filter(|row| all || row.lag() != Some(0)).collect();
+        let mut table = Table::new(&["TOPIC", "PARTITION", "SOURCE-END", "COPY-END", "LAG"]);
+        for row in &listed {
+            let numbers =
+                [row.source_end, row.copy_end, row.lag()].map(|it| it.map_or("-".to_owned(), |it| it.to_string()));
+            table.row([row.place.0.clone(), row.place.1.to_string()].into_iter().chain(numbers).collect());
+        }
+        if !listed.is_empty() {
+            table.print(io.out)?;
+        }
+        for Row { place: (topic, index), .. } in rows.iter().filter(|row| row.has_diverged) {
+            writeln!(io.out, "{topic}-{index}: {DIVERGED}")?;
+        }
+        others.iter().try_for_each(|(topic, why)| writeln!(io.out, "{topic} is not mirrored: {why}"))?;
+        let unknown = rows.iter().filter(|row| row.lag().is_none()).count();
+        let but = if unknown > 0 { format!(", and unknown for {unknown}") } else { String::new() };
+        writeln!(
+            io.out,
+            "Mirrored: {} with {}. Lag: {}{but}.",
+            counted(look.mirrored().count() as u64, "topic"),
+            counted(rows.len() as u64, "partition"),
+            counted(lag.unsigned_abs(), "record")
+        )?;
+    }
+    let is_stuck =
+        rows.iter().any(|row| row.has_diverged) || look.pairs.iter().any(|pair| pair.standing() == Standing::OfAnother);
+    if is_stuck { Err(Failure::failed("")) } else { Ok(()) }
+}

@@ -1,0 +1,202 @@
+//! `ringlog mirror start`: looks at both clusters every few seconds, and keeps lanes running for what there is.
+
+use super::lane::{self, Shared};
+use super::progress::offsets;
+use super::topics::{self, Look, Standing};
+use super::{Place, Sides, SidesArgs, groups};
+use crate::client::{At, Error, Isolation, Settings};
+use crate::console::interrupt::Interrupt;
+use crate::exit::Exit;
+use crate::failure::{Failure, Outcome};
+use crate::io::Io;
+use crate::progress::{Signs, bytes, counted};
+use crate::records::{plan::Until, purge::purge};
+use clap::Args;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+
+/// Between two looks, and between two while lanes have trouble.
+const LOOKS: (Duration, Duration) = (Duration::from_secs(5), Duration::from_millis(500));
+/// Between two lines that say how it goes.
+const REPORTS: Duration = Duration::from_secs(10);
+/// The same trouble is told once in this time.
+const REPEATS: Duration = Duration::from_secs(600);
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct StartArgs {
+    #[command(flatten)]
+    sides: SidesArgs,
+    /// Replicas of each copy [default: the source's, at most one a broker].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
+    replication_factor: Option<i16>,
+    /// Connections to each broker of the source. More fill a long line.
+    #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=64))]
+    connections: u8,
+}
+
+/// A lane, which ends some time after this is dropped. It may overlap with its successor: the target takes no batch twice.
+struct Running {
+    places: Vec<Place>,
+    stops: Arc<AtomicBool>,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.stops.store(true, Ordering::Relaxed);
+    }
+}
+
+struct Mirror<'a> {
+    args: &'a StartArgs,
+    sides: Sides,
+    shared: Shared,
+    /// By the source's broker and a number.
+    lanes: BTreeMap<(i32, usize), Running>,
+    /// When the last report was made, the bytes that were copied then, and its words.
+    reported: (Instant, u64, String),
+}
+
+pub(super) fn run(args: &StartArgs, io: &mut Io<'_>) -> Outcome {
+    let interrupt = Interrupt::watch();
+    let sides = args.sides.connect(io)?;
+    let quiet = |settings: &Settings| Settings { signs: Signs::None, ..settings.clone() };
+    let (troubles, heard) = mpsc::channel();
+    let shared = Shared {
+        source: quiet(sides.source.settings()),
+        target: quiet(sides.target.settings()),
+        troubles,
+        copied_bytes: Arc::default(),
+    };
+    let mut mirror =
+        Mirror { args, sides, shared, lanes: BTreeMap::new(), reported: (Instant::now(), 0, String::new()) };
+    let mut told: BTreeMap<String, Instant> = BTreeMap::new();
+    while !interrupt.is_asked() {
+        match mirror.round(io).map_err(Failure::from) {
+            // What is refused from the beginning is a mistake; later it may pass.
+            Err(failure) if mirror.reported.2.is_empty() && failure.exit == Exit::Denied => return Err(failure),
+            Err(failure) => mirror.tell(failure.message),
+            Ok(()) => {}
+        }
+        let (looked, mut pause) = (Instant::now(), LOOKS.0);
+        while looked.elapsed() < pause && !interrupt.is_asked() {
+            let Ok(line) = heard.recv_timeout(Duration::from_millis(100)) else { continue };
+            told.retain(|_, when| when.elapsed() < REPEATS);
+            if let Entry::Vacant(new) = told.entry(line) {
+                io.notice(new.key());
+                new.insert(Instant::now());
+                pause = LOOKS.1;
+            }
+        }
+    }
+    interrupt.end_line(io);
+    Ok(())
+}
+
+impl Mirror<'_> {
+    fn tell(&self, line: String) {
+        let _ = self.shared.troubles.send(line);
+    }
+
+    fn round(&mut self, io: &mut Io<'_>) -> Result<(), Error> {
+        let mut look = Look::of(&mut self.sides)?;
+        if self.follow_topics(&look)? {
+            look = Look::of(&mut self.sides)?;
+        }
+        self.assign(&look);
+        let places = look.places();
+        let Sides { source, target, .. } = &mut self.sides;
+        let ends = offsets(target, &look.target, &places, At::Latest, Isolation::ReadUncommitted)?;
+        let source_ends = offsets(source, &look.source, &places, At::Latest, Isolation::ReadUncommitted)?;
+        let lag = ends.iter().filter_map(|(place, end)| Some((source_ends.get(place)? - end).max(0))).sum();
+        self.report(&look, lag, io);
+        self.follow_starts(&look, &ends)?;
+        groups::copy(&mut self.sides, &ends, true)?.failed.iter().for_each(|error| self.tell(error.to_string()));
+        Ok(())
+    }
+
+    /// Whether the target has new partitions.
+    fn follow_topics(&mut self, look: &Look) -> Result<bool, Error> {
+        let mut has_new = false;
+        for pair in &look.pairs {
+            let name = pair.name();
+            if let standing @ (Standing::Own | Standing::OfAnother) = pair.standing() {
+                self.tell(format!("{name} is not mirrored: {}", standing.trouble().unwrap_or_default()));
+                continue;
+            }
+            let replicas =
+                pair.source.topic.partitions.first().map_or(1, |it| it.replicas.len()).min(look.target.brokers.len());
+            let mut refused =
+                |key: &str, error: &Error| _ = self.shared.troubles.send(format!("{key} is not copied: {error}"));
+            match topics::reconcile(
+                &mut self.sides.target,
+                pair,
+                self.args.replication_factor.unwrap_or(replicas as i16),
+                &mut refused,
+            ) {
+                Ok(has_grown) => has_new |= has_grown,
+                Err(error @ Error::Refused { .. }) => self.tell(error.to_string()),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(has_new)
+    }
+
+    /// Leaves lanes alone whose partitions are the same.
+    fn assign(&mut self, look: &Look) {
+        let mut by_broker: BTreeMap<i32, Vec<Place>> = BTreeMap::new();
+        for (topic, index) in look.places() {
+            if let Ok(leader) = look.source.leader(topic, index) {
+                by_broker.entry(leader).or_default().push((topic.to_owned(), index));
+            }
+        }
+        let mut wanted: BTreeMap<(i32, usize), Vec<Place>> = BTreeMap::new();
+        for (broker, places) in by_broker {
+            for (at, place) in places.into_iter().enumerate() {
+                wanted.entry((broker, at % usize::from(self.args.connections))).or_default().push(place);
+            }
+        }
+        self.lanes.retain(|key, lane| wanted.get(key) == Some(&lane.places));
+        for (key, places) in wanted {
+            self.lanes.entry(key).or_insert_with(|| {
+                let (shared, own, stops) = (self.shared.clone(), places.clone(), Arc::<AtomicBool>::default());
+                let seen = Arc::clone(&stops);
+                std::thread::spawn(move || lane::run(&shared, key.0, &own, &seen));
+                Running { places, stops }
+            });
+        }
+    }
+
+    /// What the source has deleted goes here too.
+    fn follow_starts(&mut self, look: &Look, ends: &BTreeMap<Place, i64>) -> Result<(), Error> {
+        let places = look.places();
+        let here = offsets(&mut self.sides.target, &look.target, &places, At::Earliest, Isolation::ReadUncommitted)?;
+        let there = offsets(&mut self.sides.source, &look.source, &places, At::Earliest, Isolation::ReadUncommitted)?;
+        let due = there
+            .into_iter()
+            .filter(|(place, start)| here.get(place).is_some_and(|own| own < start) && ends.get(place) >= Some(start));
+        let plan: Vec<Until> = due.map(|((topic, partition), offset)| Until { topic, partition, offset }).collect();
+        // A topic that is only compacted refuses, and has no records below that start anyway.
+        if plan.is_empty() { Ok(()) } else { purge(&mut self.sides.target, &plan).map(drop) }
+    }
+
+    /// A line whenever something has changed, but not too often.
+    fn report(&mut self, look: &Look, lag: i64, io: &mut Io<'_>) {
+        let (then, before, said) = &self.reported;
+        let copied = self.shared.copied_bytes.load(Ordering::Relaxed);
+        let (topics, partitions) =
+            (counted(look.mirrored().count() as u64, "topic"), counted(look.places().len() as u64, "partition"));
+        let words = format!(
+            "mirroring {topics} with {partitions}: {} copied, lag {}",
+            bytes(copied),
+            counted(lag.unsigned_abs(), "record")
+        );
+        if words != *said && (said.is_empty() || then.elapsed() >= REPORTS) {
+            let rate = (copied - before) as f64 / then.elapsed().as_secs_f64();
+            let _ = writeln!(io.out, "{words}, {}/s", bytes(rate as u64)).and_then(|()| io.out.flush());
+            self.reported = (Instant::now(), copied, words);
+        }
+    }
+}

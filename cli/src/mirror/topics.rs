@@ -1,0 +1,196 @@
+//! Which topics are mirrored, and making their copies like them: partitions and settings.
+
+use super::Sides;
+use crate::client::{Client, Cluster, Error, Topics};
+use crate::configs::names;
+use crate::configs::resource::{Change, Kind, Resource};
+use crate::topics::change::{self, MorePartitions, NewTopic};
+use crate::topics::read::{self, Described, Setting};
+use protocol::ErrorCode;
+use std::collections::BTreeMap;
+
+/// The setting of a copy: `CLUSTER-ID/TOPIC-ID` of its source.
+const SOURCE: &str = "mirror.source";
+/// Settings that say what a topic holds. They are copied even where they are defaults, because the target may have others.
+const ALWAYS: [&str; 5] =
+    ["cleanup.policy", "max.message.bytes", "message.timestamp.type", "retention.bytes", "retention.ms"];
+/// Settings about the source's machines, by their beginning.
+const NEVER: [&str; 7] = ["durability", "flush.", "follower.", "leader.", "local.", "mirror.", "remote."];
+
+/// A topic of the source, and what the target has of it.
+pub(super) struct Pair {
+    pub(super) source: Described,
+    pub(super) copy: Option<Described>,
+    mark: String,
+}
+
+/// How a topic stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Standing {
+    /// The target does not have it yet.
+    Missing,
+    Mirrored,
+    /// The target has one of that name which is no copy, or was cut over.
+    Own,
+    /// The target has a copy of another topic of that name.
+    OfAnother,
+}
+
+impl Standing {
+    /// Why nothing is copied.
+    pub(super) fn trouble(self) -> Option<&'static str> {
+        match self {
+            Standing::Mirrored => None,
+            Standing::Missing => Some("it has no copy yet"),
+            Standing::Own => {
+                Some("it was cut over, or the target had a topic of this name. To copy it anew, delete it there")
+            }
+            Standing::OfAnother => Some(
+                "the copy is of another cluster's topic, or of one that was deleted and made again. To copy it anew, delete it at the target",
+            ),
+        }
+    }
+}
+
+impl Pair {
+    pub(super) fn name(&self) -> &str {
+        &self.source.topic.name
+    }
+
+    pub(super) fn standing(&self) -> Standing {
+        match self.copy.as_ref().map(|copy| copy.value(SOURCE).unwrap_or_default()) {
+            None => Standing::Missing,
+            Some("") => Standing::Own,
+            Some(mark) if is_same(mark, &self.mark) => Standing::Mirrored,
+            Some(_) => Standing::OfAnother,
+        }
+    }
+
+    /// The settings in which the copy is to follow.
+    fn differences(&self) -> Vec<(String, String)> {
+        let of_copy = |name: &str| self.copy.as_ref()?.configs.iter().find(|it| it.name == name);
+        let is_wanted = |it: &&Setting| {
+            let name = it.name.as_str();
+            // That of the brokers goes with their number.
+            let is_chosen = it.is_own || !it.is_default && name != "min.insync.replicas";
+            names::TOPIC.contains(&name)
+                && !NEVER.iter().any(|front| name.starts_with(front))
+                && (is_chosen
+                    || ALWAYS.contains(&name)
+                    || of_copy(name).is_some_and(|own| own.is_own && name != "min.insync.replicas"))
+                && of_copy(name).is_none_or(|own| own.value != it.value)
+        };
+        self.source
+            .configs
+            .iter()
+            .filter(is_wanted)
+            .filter_map(|it| Some((it.name.clone(), it.value.clone()?)))
+            .collect()
+    }
+}
+
+/// A Kafka before 2.8 has no ids of topics, and gets some when it is upgraded.
+fn is_same(mark: &str, now: &str) -> bool {
+    mark == now || mark.strip_suffix(&protocol::Uuid::ZERO.to_string()).is_some_and(|cluster| now.starts_with(cluster))
+}
+
+/// Both clusters at one moment.
+pub(super) struct Look {
+    pub(super) source: Cluster,
+    pub(super) target: Cluster,
+    pub(super) pairs: Vec<Pair>,
+}
+
+impl Look {
+    pub(super) fn of(sides: &mut Sides) -> Result<Look, Error> {
+        let (source, target) = (sides.source.metadata(Topics::All)?, sides.target.metadata(Topics::All)?);
+        let wanted = source.topics.iter().filter(|it| !it.is_internal && sides.filter.matches(&it.name));
+        let names: Vec<&str> = wanted.map(|it| it.name.as_str()).collect();
+        let copied: Vec<&str> = names.iter().copied().filter(|name| target.topic(name).is_some()).collect();
+        let mut copies: BTreeMap<String, Described> =
+            described(&mut sides.target, &copied)?.into_iter().map(|it| (it.topic.name.clone(), it)).collect();
+        let pair = |source: Described| Pair {
+            copy: copies.remove(&source.topic.name),
+            mark: format!("{}/{}", sides.source_id, source.topic.id),
+            source,
+        };
+        let pairs = described(&mut sides.source, &names)?.into_iter().map(pair).collect();
+        Ok(Look { source, target, pairs })
+    }
+
+    pub(super) fn mirrored(&self) -> impl Iterator<Item = &Pair> {
+        self.pairs.iter().filter(|pair| pair.standing() == Standing::Mirrored)
+    }
+
+    /// The partitions that both sides have of those.
+    pub(super) fn places(&self) -> Vec<(&str, i32)> {
+        let has_copy = |name: &str, index: i32| {
+            self.target.topic(name).is_some_and(|copy| (index as usize) < copy.partitions.len())
+        };
+        let all =
+            self.mirrored().flat_map(|pair| pair.source.topic.partitions.iter().map(|it| (pair.name(), it.index)));
+        all.filter(|(name, index)| has_copy(name, *index)).collect()
+    }
+}
+
+fn described(client: &mut Client, names: &[&str]) -> Result<Vec<Described>, Error> {
+    // To no name, brokers answer with all topics.
+    if names.is_empty() { Ok(Vec::new()) } else { read::without_controller(client, names) }
+}
+
+/// Makes the copy of a topic, or brings it up to date; whether it has more partitions now. `refused` hears of settings that are left out.
+pub(super) fn reconcile(
+    target: &mut Client,
+    pair: &Pair,
+    replication_factor: i16,
+    refused: &mut dyn FnMut(&str, &Error),
+) -> Result<bool, Error> {
+    let (name, count) = (pair.name().to_owned(), pair.source.topic.partitions.len() as i32);
+    let is_invalid = |error: &Error| matches!(error.code(), Some(ErrorCode::InvalidConfig | ErrorCode::InvalidRequest));
+    let Some(copy) = &pair.copy else {
+        let mut topic = NewTopic {
+            name,
+            partitions: Some(count),
+            replication_factor: Some(replication_factor),
+            assignment: Vec::new(),
+            configs: pair.differences(),
+        };
+        // Kafka 4 has narrowed what some settings take.
+        if change::create(target, &topic, true).is_err_and(|error| is_invalid(&error)) {
+            let bare = topic.clone();
+            topic.configs.retain(|setting| {
+                let checked =
+                    change::create(target, &NewTopic { configs: vec![setting.clone()], ..bare.clone() }, true);
+                !checked.is_err_and(|error| is_invalid(&error))
+            });
+        }
+        topic.configs.push((SOURCE.to_owned(), pair.mark.clone()));
+        return change::create(target, &topic, false).map(|()| true);
+    };
+    for (key, value) in pair.differences() {
+        match Resource::new(Kind::Topics, &name).change(target, &[Change::Set(key.clone(), value)], false) {
+            Err(error) if is_invalid(&error) => refused(&key, &error),
+            other => other?,
+        }
+    }
+    let grows = copy.topic.partitions.len() < count as usize;
+    if grows {
+        change::grow(target, &[MorePartitions { topic: name, count, assignment: Vec::new() }])?
+            .into_iter()
+            .try_for_each(|(_, result)| result)?;
+    }
+    Ok(grows)
+}
+
+/// The copies that the target has, whatever their source.
+pub(super) fn copies(target: &mut Client) -> Result<Vec<String>, Error> {
+    let all = target.metadata(Topics::All)?;
+    let names: Vec<&str> = all.topics.iter().map(|it| it.name.as_str()).collect();
+    let is_copy = |it: &Described| it.value(SOURCE).is_some_and(|mark| !mark.is_empty());
+    Ok(described(target, &names)?.into_iter().filter(is_copy).map(|it| it.topic.name).collect())
+}
+
+/// Makes a copy a topic like any other.
+pub(super) fn release(target: &mut Client, name: &str) -> Result<(), Error> {
+    Resource::new(Kind::Topics, name).change(target, &[Change::Delete(SOURCE.to_owned())], false)
+}

@@ -1,0 +1,316 @@
+//! What a look at a cluster means for a migration. Nothing here asks or changes anything.
+
+use broker::config::broker::{self as keys, Standing};
+use broker::config::topic::OWN;
+use broker::metadata::features::{self, SUPPORTED};
+use broker::metadata::record::METADATA_VERSION;
+use cli::client::{Partition, Program};
+use cli::cluster::survey::{Inventory, Node, Survey, Topic};
+use cli::failure::Failure;
+use cli::progress::{bytes, counted};
+use std::collections::BTreeMap;
+
+/// The highest `metadata.version` of Kafka 4.0.
+const KAFKA_4_0: i16 = 25;
+/// Free bytes that a data folder needs: for journals and indexes, and for a segment of an old format while it is rewritten.
+const ROOM_BYTES: i64 = 1 << 30;
+/// Names in one sentence.
+const NAMES_MAX: usize = 5;
+
+fn named(names: impl IntoIterator<Item = String>) -> Option<String> {
+    let names = Vec::from_iter(names);
+    let more = if names.len() > NAMES_MAX { format!(" and {} more", names.len() - NAMES_MAX) } else { String::new() };
+    (!names.is_empty()).then(|| names[..names.len().min(NAMES_MAX)].join(", ") + &more)
+}
+
+fn partitions(survey: &Survey) -> impl Iterator<Item = (&Topic, &Partition)> {
+    survey.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)))
+}
+
+/// The level of a feature that is in force.
+pub(super) fn level(survey: &Survey, feature: &str) -> i16 {
+    let of_kafka = survey.nodes.values().filter_map(|node| node.hello.as_ref()?.finalized.get(feature));
+    of_kafka.copied().max().unwrap_or(0)
+}
+
+/// What keeps any node from becoming `to`, each with what to do.
+pub(super) fn blockers(survey: &Survey, inventory: &Inventory, to: Program) -> Vec<Failure> {
+    match to {
+        Program::Ringlog => [of_versions(survey), of_use(survey, inventory), of_brokers(survey, inventory)].concat(),
+        Program::Kafka => of_ours(survey, inventory),
+    }
+}
+
+fn of_versions(survey: &Survey) -> Vec<Failure> {
+    let hellos = || survey.nodes.iter().filter_map(|(id, node)| Some((id, node.hello.as_ref()?)));
+    let old = hellos().filter(|(_, hello)| hello.supported.get(METADATA_VERSION).is_none_or(|max| *max < KAFKA_4_0));
+    let mut found = Vec::from_iter(named(old.map(|(id, _)| id.to_string())).map(|ids| {
+        Failure::failed(format!("these nodes run a Kafka before 4.0: {ids}"))
+            .hint("upgrade them to Kafka 4.0 to 4.3, or copy the cluster with `ringlog mirror`")
+    }));
+    let in_force: BTreeMap<&str, i16> =
+        hellos().flat_map(|(_, hello)| &hello.finalized).map(|(name, level)| (name.as_str(), *level)).collect();
+    let highest = |name: &str| SUPPORTED.iter().find(|(known, ..)| *known == name).map_or(0, |(.., max)| *max);
+    let lacking = in_force.into_iter().filter(|(name, level)| !features::has(SUPPORTED, name, *level));
+    let (newer, lowered): (Vec<_>, Vec<_>) = lacking.partition(|(name, _)| *name == METADATA_VERSION);
+    found.extend(newer.first().map(|(name, level)| {
+        Failure::failed(format!("the cluster has {name}={level}, of a Kafka after 4.3, and Kafka does not lower that"))
+            .hint("take a newer Ringlog, or copy the cluster with `ringlog mirror`")
+    }));
+    found.extend(named(lowered.iter().map(|(name, level)| format!("{name}={level}"))).map(|levels| {
+        let options: String = lowered.iter().map(|(name, _)| format!(" --feature {name}={}", highest(name))).collect();
+        let at =
+            survey.nodes.values().find_map(|node| node.broker.as_ref()).map(ToString::to_string).unwrap_or_default();
+        Failure::failed(format!("the cluster has {levels}, which Ringlog lacks"))
+            .hint(format!("if no client needs it: kafka-features.sh --bootstrap-server {at} downgrade{options}"))
+    }));
+    found
+}
+
+fn of_use(survey: &Survey, inventory: &Inventory) -> Vec<Failure> {
+    let groups = named(inventory.other_groups.iter().map(|(id, kind)| format!("{id} ({kind})"))).map(|groups| {
+        Failure::failed(format!("Ringlog does not coordinate these groups: {groups}"))
+            .hint("move their clients to consumer groups (Streams: group.protocol=classic), and delete them with kafka-share-groups.sh or kafka-streams-groups.sh")
+    });
+    let is_tiered = |topic: &&Topic| {
+        topic.own.get("remote.storage.enable").is_some_and(|word| word.trim().eq_ignore_ascii_case("true"))
+    };
+    let tiered = named(survey.topics.iter().filter(is_tiered).map(|topic| topic.name.clone())).map(|topics| {
+        Failure::failed(format!("these topics have records in tiered storage, which Ringlog does not read: {topics}"))
+            .hint("`ringlog mirror` copies them whole. remote.storage.enable=false with remote.log.delete.on.disable=true DELETES those records")
+    });
+    groups.into_iter().chain(tiered).collect()
+}
+
+fn of_brokers(survey: &Survey, inventory: &Inventory) -> Vec<Failure> {
+    let is_kafka = |id: &i32| survey.nodes.get(id).and_then(Node::program) == Some(Program::Kafka);
+    let mut refused: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (id, settings) in inventory.settings.iter().filter(|(id, _)| is_kafka(id)) {
+        for (key, value) in settings {
+            let is_kerberos = key.ends_with("sasl.enabled.mechanisms") && value.trim() == "GSSAPI"
+                || key.starts_with("sasl.mechanism.") && value.trim() == "GSSAPI";
+            let why = match keys::judge(key, value) {
+                Ok(Standing::Refused(why)) => why,
+                _ if is_kerberos => "Ringlog has no Kerberos",
+                _ => continue,
+            };
+            refused.entry(format!("{key}={value}: {why}")).or_default().push(id.to_string());
+        }
+    }
+    let settings = refused.into_iter().map(|(what, ids)| {
+        Failure::failed(format!("broker {} has {what}", ids.join(", ")))
+            .hint("let Kafka and its clients do without it first")
+    });
+    let folders = inventory.folders.iter().filter(|(id, ..)| is_kafka(id)).filter_map(|(id, path, free)| match *free {
+        None => Some(
+            Failure::failed(format!("{path} of broker {id} has failed"))
+                .hint("mend it, or take it out of log.dirs, under Kafka"),
+        ),
+        Some(free) if free < ROOM_BYTES => Some(
+            Failure::failed(format!("{path} of broker {id} has {} free", bytes(free.unsigned_abs())))
+                .hint(format!("make room for {}", bytes(ROOM_BYTES.unsigned_abs()))),
+        ),
+        Some(_) => None,
+    });
+    settings.chain(folders).collect()
+}
+
+/// What was begun here and Kafka does not know.
+fn of_ours(survey: &Survey, inventory: &Inventory) -> Vec<Failure> {
+    let with = |key: &&str| {
+        let topics =
+            named(survey.topics.iter().filter(|topic| topic.own.contains_key(*key)).map(|topic| topic.name.clone()))?;
+        Some(Failure::failed(format!("Kafka does not know {key}, which these topics have: {topics}")).hint(
+            match *key {
+                "mirror.source" => "end the mirror with `ringlog mirror cutover`".to_owned(),
+                _ => {
+                    format!("kafka-configs.sh --bootstrap-server HOST:PORT --alter --topic NAME --delete-config {key}")
+                }
+            },
+        ))
+    };
+    let is_region =
+        inventory.settings.values().any(|settings| settings.get("region.role").is_some_and(|role| !role.is_empty()));
+    let region = is_region.then(|| {
+        Failure::failed("this cluster is one of two regions, which Kafka does not know")
+            .hint("copy it with MirrorMaker")
+    });
+    OWN.iter().filter_map(with).chain(region).collect()
+}
+
+/// What stands still while this node is away.
+pub(super) fn pauses(survey: &Survey, id: i32) -> Vec<String> {
+    let own = || partitions(survey).filter(|(_, partition)| partition.replicas.contains(&id));
+    let name = |(topic, partition): (&Topic, &Partition)| format!("{}-{}", topic.name, partition.index);
+    let alone = named(own().filter(|(_, it)| it.replicas.len() == 1).map(name));
+    let few = named(own().filter(|(topic, it)| (2..=topic.min_isr).contains(&it.replicas.len())).map(name));
+    let voters = survey.nodes.values().filter(|node| node.votes).count();
+    let is_needed = voters < 3 && survey.nodes.get(&id).is_some_and(|node| node.votes);
+    [
+        alone.map(|names| format!("without node {id}, these partitions have no replica: {names}")),
+        few.map(|names| format!("without node {id}, these partitions have fewer than min.insync.replicas: {names}")),
+        is_needed
+            .then(|| format!("without node {id}, the quorum of {} has no majority", counted(voters as u64, "voter"))),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
+}
+
+/// Why the cluster is not whole, or with `only` that node is not.
+pub(super) fn unwell(survey: &Survey, only: Option<i32>) -> Option<String> {
+    let counts = |id: &i32| only.is_none_or(|only| only == *id);
+    for (id, node) in survey.nodes.iter().filter(|(id, _)| counts(id)) {
+        // One that was taken away for good stays registered.
+        let has_replicas = || partitions(survey).any(|(_, partition)| partition.replicas.contains(id));
+        let serves = !node.is_fenced && node.hello.as_ref().is_some_and(|hello| !hello.is_joining);
+        if node.broker.is_some() && !serves && (only.is_some() || has_replicas()) {
+            return Some(format!("broker {id} does not serve"));
+        } else if node.votes && !node.is_in_step {
+            return Some(format!("controller {id} is behind the metadata log"));
+        }
+    }
+    let lacks = |partition: &Partition| {
+        partition.leader.is_none() && partition.replicas.iter().any(counts)
+            || partition.replicas.iter().any(|id| counts(id) && !partition.isr.contains(id))
+    };
+    let behind = partitions(survey).filter(|(_, partition)| lacks(partition));
+    named(behind.map(|(topic, partition)| format!("{}-{}", topic.name, partition.index)))
+        .map(|names| format!("replicas are not in sync: {names}"))
+}
+
+/// Whether the cluster can do without a node although it is not whole: only that node is unwell.
+pub(super) fn is_spare(survey: &Survey, id: i32) -> bool {
+    survey.nodes.keys().filter(|other| **other != id).all(|other| unwell(survey, Some(*other)).is_none())
+}
+
+/// The nodes that do not run `to`, first the one whose turn it is. Brokers go before controllers, since a controller's fault hits all, and
+/// the way back is the same way. The order is fixed, so that steps on two machines do not meet.
+pub(super) fn order(survey: &Survey, to: Program) -> Vec<i32> {
+    let is_left = |id: &i32, node: &Node| match node.program() {
+        Some(program) => program != to && (node.votes || node.broker.is_some()),
+        None => node.votes || partitions(survey).any(|(_, partition)| partition.replicas.contains(id)),
+    };
+    let mut left: Vec<_> = survey
+        .nodes
+        .iter()
+        .filter(|(id, node)| is_left(id, node))
+        .map(|(id, node)| (node.votes, node.broker.is_none(), *id))
+        .collect();
+    left.sort_unstable();
+    if to == Program::Kafka {
+        left.reverse();
+    }
+    left.into_iter().map(|(.., id)| id).collect()
+}
+
+/// How many partitions have only Kafkas in sync, both kinds, and only Ringlogs.
+pub(super) fn mixtures(survey: &Survey) -> [usize; 3] {
+    let mut counts = [0; 3];
+    for (_, partition) in partitions(survey) {
+        let ours = partition
+            .isr
+            .iter()
+            .filter(|id| survey.nodes.get(id).and_then(Node::program) == Some(Program::Ringlog))
+            .count();
+        counts[usize::from(ours > 0) + usize::from(ours > 0 && ours == partition.isr.len())] += 1;
+    }
+    counts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cli::client::{Address, Hello};
+
+    fn levels(pairs: &[(&str, i16)]) -> BTreeMap<String, i16> {
+        pairs.iter().map(|(name, level)| ((*name).to_owned(), *level)).collect()
+    }
+
+    fn topic(name: &str, replicas: &[i32], min_isr: usize) -> Topic {
+        let (replicas, isr) = (replicas.to_vec(), replicas.to_vec());
+        let partition =
+            Partition { index: 0, leader: Some(replicas[0]), leader_epoch: 0, replicas, isr, offline: Vec::new() };
+        Topic { name: name.to_owned(), partitions: vec![partition], min_isr, own: BTreeMap::new() }
+    }
+
+    /// Node 1 is a controller, 2 and 3 are both, 4 is a broker.
+    fn kafka() -> Survey {
+        let version = levels(&[(METADATA_VERSION, 30)]);
+        let hello =
+            Hello { program: Program::Kafka, is_joining: false, supported: version.clone(), finalized: version };
+        let node = |id: i32| Node {
+            broker: (id > 1).then(|| Address::new("h", 1)),
+            votes: id < 4,
+            is_in_step: true,
+            hello: Some(hello.clone()),
+            ..Node::default()
+        };
+        Survey {
+            nodes: (1..=4).map(|id| (id, node(id))).collect(),
+            topics: vec![topic("t", &[2, 3, 4], 2)],
+            ..Survey::default()
+        }
+    }
+
+    fn hello(survey: &mut Survey, id: i32) -> &mut Hello {
+        survey.nodes.get_mut(&id).and_then(|node| node.hello.as_mut()).expect("it answers")
+    }
+
+    #[test]
+    fn brokers_go_first_and_come_back_last() {
+        let mut survey = kafka();
+        assert_eq!((order(&survey, Program::Ringlog), mixtures(&survey)), (vec![4, 2, 3, 1], [1, 0, 0]));
+        [4, 2].into_iter().for_each(|id| hello(&mut survey, id).program = Program::Ringlog);
+        assert_eq!((order(&survey, Program::Ringlog), order(&survey, Program::Kafka)), (vec![3, 1], vec![2, 4]));
+        assert_eq!(mixtures(&survey), [0, 1, 0]);
+    }
+
+    #[test]
+    fn each_blocker_is_named() {
+        type Change = fn(&mut Survey, &mut Inventory);
+        fn set(inventory: &mut Inventory, key: &str, value: &str) {
+            inventory.settings.entry(2).or_default().insert(key.to_owned(), value.to_owned());
+        }
+        let cases: [(Change, &str); 9] = [
+            (|it, _| hello(it, 2).supported = levels(&[(METADATA_VERSION, 21)]), "before 4.0: 2"),
+            (|it, _| hello(it, 4).finalized = levels(&[(METADATA_VERSION, 31)]), "after 4.3"),
+            (|it, _| hello(it, 2).finalized = levels(&[("share.version", 1)]), "downgrade --feature share.version=0"),
+            (|_, it| _ = it.other_groups.insert("queue".into(), "share".into()), "queue (share)"),
+            (|it, _| _ = it.topics[0].own.insert("remote.storage.enable".into(), "true".into()), "tiered storage"),
+            (|_, it| set(it, "authorizer.class.name", "com.example.Own"), "com.example.Own"),
+            (|_, it| set(it, "sasl.mechanism.inter.broker.protocol", "GSSAPI"), "Kerberos"),
+            (|_, it| it.folders.push((3, "/d".into(), Some(5))), "/d of broker 3 has 5 B free"),
+            (|_, it| it.folders.push((3, "/d".into(), None)), "has failed"),
+        ];
+        assert!(blockers(&kafka(), &Inventory::default(), Program::Ringlog).is_empty());
+        for (change, expect) in cases {
+            let (mut survey, mut inventory) = (kafka(), Inventory::default());
+            change(&mut survey, &mut inventory);
+            let found = blockers(&survey, &inventory, Program::Ringlog);
+            assert!(found.len() == 1 && format!("{found:?}").contains(expect), "{expect}: {found:?}");
+        }
+        let mut survey = kafka();
+        survey.topics[0].own.insert("durability".into(), "none".into());
+        assert_eq!(blockers(&survey, &Inventory::default(), Program::Kafka).len(), 1);
+    }
+
+    #[test]
+    fn no_node_goes_that_is_needed() {
+        let mut survey = kafka();
+        assert_eq!((pauses(&survey, 2), unwell(&survey, None)), (Vec::new(), None));
+        survey.topics.extend([topic("one", &[2], 1), topic("two", &[2, 3], 2), topic("spare", &[2, 3], 1)]);
+        assert!(
+            matches!(&pauses(&survey, 2)[..], [alone, few] if alone.ends_with(": one-0") && few.ends_with(": two-0"))
+        );
+        survey.topics[0].partitions[0].isr.pop();
+        assert_eq!(
+            (unwell(&survey, None).as_deref(), unwell(&survey, Some(2))),
+            (Some("replicas are not in sync: t-0"), None)
+        );
+        hello(&mut survey, 2).is_joining = true;
+        assert_eq!(unwell(&survey, Some(2)).as_deref(), Some("broker 2 does not serve"));
+        survey.nodes.remove(&1);
+        assert!(pauses(&survey, 3).last().is_some_and(|why| why.contains("no majority")));
+    }
+}

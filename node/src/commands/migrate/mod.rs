@@ -1,0 +1,175 @@
+//! `ringlog migrate`: replaces the nodes of a running Kafka one by one, or goes back.
+//!
+//! It keeps no state. The cluster and the locks of the data folders say how far it is, so every command can be ended and given again.
+//! [`judge`] says what a look at the cluster means and [`show`] prints it; [`step`] replaces the [`local`] node, [`voters`] hands the
+//! quorum to other nodes.
+
+mod judge;
+mod local;
+mod show;
+mod step;
+mod voters;
+
+use clap::{Args, Subcommand};
+use cli::client::{Client, Program};
+use cli::cluster::survey::{Survey, Surveyor};
+use cli::exit::Exit;
+use cli::failure::{Failure, Outcome};
+use cli::io::Io;
+use cli::options::{ClusterArgs, Output, signs};
+use cli::progress::Progress;
+use local::Local;
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+/// Between two looks, at least.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// The commands of `ringlog migrate`.
+#[derive(Debug, Subcommand)]
+pub enum MigrateCommand {
+    /// Print what blocks, the order of the nodes, and what acknowledgements are worth meanwhile. Ends with 1 if something blocks.
+    Plan(Whose),
+    /// Say whether the node of this file can be replaced now. Changes nothing.
+    Check(StepArgs),
+    /// Replace the Kafka of this file by Ringlog, and wait until it is in sync. Run it on that node's machine.
+    Step(StepArgs),
+    /// Print what each node runs, and what comes next.
+    Status {
+        /// Which cluster.
+        #[command(flatten)]
+        whose: Whose,
+        /// How to print it.
+        #[arg(short, long, value_enum, default_value_t)]
+        output: Output,
+    },
+    /// Replace the Ringlog of this file by Kafka, which --start starts.
+    Undo(StepArgs),
+}
+
+/// Which cluster, and which of its nodes.
+#[derive(Debug, Args)]
+pub struct Whose {
+    /// A node's file. Without -b, the cluster is asked as that node would ask, with its TLS and SASL.
+    #[arg(value_name = "server.properties")]
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    /// Options of `ringlog start` for that node, such as the --override that Kafka has.
+    #[arg(last = true, value_name = "START-OPTION")]
+    options: Vec<OsString>,
+}
+
+/// How a step is taken.
+#[derive(Debug, Args)]
+pub struct StepArgs {
+    #[command(flatten)]
+    whose: Whose,
+    /// A shell command that stops what runs now, such as 'systemctl stop kafka' [default: SIGTERM].
+    #[arg(long, value_name = "COMMAND")]
+    stop: Option<String>,
+    /// A shell command that starts its successor and returns [default for Ringlog: in the background, with a log in $LOG_DIR or ./logs].
+    #[arg(long, value_name = "COMMAND")]
+    start: Option<String>,
+    /// Replace no process: give the votes to controllers that run beside the voters.
+    #[arg(long, conflicts_with_all = ["stop", "start"])]
+    quorum: bool,
+    /// Also if it is another node's turn. Take one step at a time then.
+    #[arg(long)]
+    any_order: bool,
+    /// Also if partitions or the quorum cannot do without this node: they pause until it is back.
+    #[arg(long)]
+    accept_pause: bool,
+    /// How long each wait may take.
+    #[arg(long, value_name = "SECONDS", default_value_t = 1800)]
+    timeout: u32,
+}
+
+impl MigrateCommand {
+    /// Does what was asked.
+    pub fn run(&self, io: &mut Io<'_>) -> Outcome {
+        match self {
+            MigrateCommand::Plan(whose) => show::plan(whose, io),
+            MigrateCommand::Status { whose, output } => show::status(whose, *output, io),
+            MigrateCommand::Check(args) if args.quorum => voters::check(args, io),
+            MigrateCommand::Step(args) if args.quorum => voters::hand_over(args, Program::Ringlog, io),
+            MigrateCommand::Undo(args) if args.quorum => voters::hand_over(args, Program::Kafka, io),
+            MigrateCommand::Check(args) => step::check(args, io),
+            MigrateCommand::Step(args) => step::replace(args, Program::Ringlog, io),
+            MigrateCommand::Undo(args) => step::replace(args, Program::Kafka, io),
+        }
+    }
+}
+
+impl Whose {
+    fn local(&self) -> Result<Option<Local>, Failure> {
+        self.file.as_ref().map(|file| Local::of(file, &self.options)).transpose()
+    }
+
+    /// Connects as the options say, or else as the node does.
+    fn surveyor(&self, local: Option<&Local>, io: &mut Io<'_>) -> Result<Surveyor, Failure> {
+        let (mut settings, _) = self.cluster.settings(io, &[])?;
+        let mut to_controllers = settings.clone();
+        if let Some(local) = local {
+            to_controllers.way = Some(local.way_to_controllers());
+            if self.cluster.bootstrap_server.is_none() {
+                let (address, way) = local.way_to_brokers().ok_or_else(|| {
+                    Failure::usage("this node is only a controller, and its file names no broker")
+                        .hint("add -b HOST:PORT of a broker, and --command-config if that needs a login")
+                })?;
+                (settings.bootstrap, settings.quic) = (vec![address], None);
+                settings.way = self.cluster.command_config.is_none().then_some(way);
+            }
+        }
+        let mut surveyor = Surveyor::new(Client::connect(settings)?, to_controllers);
+        if surveyor.has_quorum()? {
+            return Ok(surveyor);
+        }
+        Err(Failure::failed("this cluster has no KRaft quorum, so no Ringlog can join it. It may work with ZooKeeper, or be a single Ringlog")
+            .hint("`ringlog mirror` copies it with the same offsets; see docs/mirror.md"))
+    }
+}
+
+impl StepArgs {
+    /// Asks `why_not` until it has no reason. A failure of it counts as one, unless a right is missing: nodes come and go meanwhile.
+    fn wait(
+        &self,
+        io: &mut Io<'_>,
+        mut why_not: impl FnMut(&mut Io<'_>) -> Result<Option<String>, Failure>,
+    ) -> Outcome {
+        let (begun, progress) = (Instant::now(), Progress::begin(signs(io), "looking at the cluster"));
+        loop {
+            let asked = Instant::now();
+            let why = match why_not(io) {
+                Ok(None) => return Ok(()),
+                Ok(Some(why)) => why,
+                Err(failure) if matches!(failure.exit, Exit::Denied | Exit::Usage) => return Err(failure),
+                Err(failure) => failure.message.replace("\n ", ""),
+            };
+            if begun.elapsed() >= Duration::from_secs(self.timeout.into()) {
+                return Err(Failure::new(Exit::TimedOut, format!("after {} s: {why}", self.timeout))
+                    .hint("give the same command again to go on"));
+            }
+            progress.say(format!("waiting: {why}"));
+            // The larger the cluster, the dearer a look.
+            std::thread::sleep(asked.elapsed().clamp(PAUSE, 10 * PAUSE));
+        }
+    }
+
+    /// Waits until the cluster is whole; that look.
+    fn await_whole(&self, surveyor: &mut Surveyor, io: &mut Io<'_>) -> Result<Survey, Failure> {
+        let mut survey = Survey::default();
+        self.wait(io, |_| {
+            survey = surveyor.survey()?;
+            Ok(judge::unwell(&survey, None))
+        })?;
+        Ok(survey)
+    }
+}
+
+/// A line on standard output, at once: what follows may take long.
+fn say(io: &mut Io<'_>, line: impl std::fmt::Display) {
+    // Nobody who stops reading leaves a node stopped.
+    let _ = writeln!(io.out, "{line}").and_then(|()| io.out.flush());
+}

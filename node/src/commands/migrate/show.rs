@@ -1,0 +1,118 @@
+//! `ringlog migrate plan` and `status`.
+
+use super::{Whose, judge};
+use cli::client::Program;
+use cli::cluster::survey::{Node, Survey};
+use cli::failure::{Failure, Outcome};
+use cli::io::Io;
+use cli::options::{Output, print_json};
+use cli::table::Table;
+use serde_json::{Value, json};
+
+/// For each kind of [`judge::mixtures`].
+const WORTH: [(&str, &str); 3] = [
+    ("Kafka only", "in the page cache of each"),
+    ("both", "on the disk of each Ringlog, in the page cache of each Kafka"),
+    ("Ringlog only", "on the disk of each"),
+];
+
+pub(super) fn plan(whose: &Whose, io: &mut Io<'_>) -> Outcome {
+    let local = whose.local()?;
+    let mut surveyor = whose.surveyor(local.as_ref(), io)?;
+    let survey = surveyor.survey()?;
+    let mut blockers = judge::blockers(&survey, &surveyor.inventory(&survey)?, Program::Ringlog);
+    blockers.extend(local.and_then(|local| local.misfit(&survey).err()));
+    tables(&survey, io)?;
+    writeln!(io.out, "While a Kafka is in sync, flush.messages=1 makes it flush a topic's records too.")?;
+    let order = judge::order(&survey, Program::Ringlog);
+    if !order.is_empty() {
+        writeln!(io.out, "\nOn each node's machine, with its file, in this order:")?;
+    }
+    for id in &order {
+        let pauses = judge::pauses(&survey, *id);
+        let broker =
+            survey.nodes.values().find_map(|node| node.broker.as_ref()).filter(|_| survey.nodes[id].broker.is_none());
+        let options = broker.map(|at| format!(" -b {at}")).unwrap_or_default()
+            + if pauses.is_empty() { "" } else { " --accept-pause" };
+        writeln!(io.out, "  node {id}: ringlog migrate step server.properties{options}")?;
+        pauses.iter().try_for_each(|pause| writeln!(io.out, "    {pause}"))?;
+    }
+    if let Some(why) = judge::unwell(&survey, None) {
+        writeln!(io.out, "\nA step would wait: {why}")?;
+    }
+    writeln!(io.out, "\n{}", if blockers.is_empty() { "Nothing blocks." } else { "This blocks:" })?;
+    for Failure { message, hints, .. } in &blockers {
+        writeln!(io.out, "  * {message}")?;
+        hints.iter().try_for_each(|hint| writeln!(io.out, "    {hint}"))?;
+    }
+    if blockers.is_empty() { Ok(()) } else { Err(Failure::failed("")) }
+}
+
+pub(super) fn status(whose: &Whose, output: Output, io: &mut Io<'_>) -> Outcome {
+    let survey = whose.surveyor(whose.local()?.as_ref(), io)?.survey()?;
+    let (unwell, [kafka, both, ringlog]) = (judge::unwell(&survey, None), judge::mixtures(&survey));
+    if output == Output::Table {
+        tables(&survey, io)?;
+        unwell.iter().try_for_each(|why| writeln!(io.out, "The cluster is not whole: {why}"))?;
+        return Ok(writeln!(io.out, "{}", next(&survey, Program::Ringlog))?);
+    }
+    let node = |(id, node): (&i32, &Node)| json!({"id": id, "runs": node.program().map(|it| it.to_string().to_lowercase()), "broker": node.broker.is_some(), "voter": node.votes});
+    print_json(
+        io,
+        &json!({
+            "schema": "ringlog.migrate.status/v1",
+            "nodes": Value::from_iter(survey.nodes.iter().map(node)),
+            "order": judge::order(&survey, Program::Ringlog),
+            "waits_for": unwell,
+            "partitions": {"kafka": kafka, "both": both, "ringlog": ringlog},
+        }),
+    )
+}
+
+/// What comes next on the way `to`.
+pub(super) fn next(survey: &Survey, to: Program) -> String {
+    match judge::order(survey, to).first() {
+        None => format!("All brokers and voters run {to}."),
+        Some(id) if survey.nodes[id].hello.is_none() => format!("Node {id} does not say what it runs."),
+        Some(id) => format!("Next: node {id}."),
+    }
+}
+
+fn tables(survey: &Survey, io: &mut Io<'_>) -> Outcome {
+    let mut nodes = Table::new(&["NODE", "RUNS", "ROLES", "ADDRESS", "REPLICAS", "IN-SYNC", "LEADS"]);
+    for (id, node) in &survey.nodes {
+        let all = || survey.topics.iter().flat_map(|topic| &topic.partitions);
+        let seat = if survey.leader == *id {
+            "active controller"
+        } else if node.votes {
+            "controller"
+        } else {
+            "controller without a vote"
+        };
+        let roles = Vec::from_iter(
+            [node.broker.as_ref().map(|_| "broker"), (node.votes || node.controller.is_some()).then_some(seat)]
+                .into_iter()
+                .flatten(),
+        );
+        let counts = [
+            all().filter(|it| it.replicas.contains(id)).count(),
+            all().filter(|it| it.isr.contains(id)).count(),
+            all().filter(|it| it.leader == Some(*id)).count(),
+        ];
+        let address = node.broker.as_ref().or(node.controller.as_ref().map(|(_, at)| at));
+        let words = [
+            id.to_string(),
+            node.program().map_or("?".to_owned(), |it| it.to_string()),
+            roles.join(", "),
+            address.map_or("-".to_owned(), ToString::to_string),
+        ];
+        nodes.row(words.into_iter().chain(counts.map(|count| count.to_string())).collect());
+    }
+    nodes.print(io.out)?;
+    let mut worth = Table::new(&["PARTITIONS", "IN SYNC", "WITH acks=all A RECORD IS"]);
+    for (count, (kinds, place)) in judge::mixtures(survey).into_iter().zip(WORTH) {
+        worth.row(vec![count.to_string(), kinds.to_owned(), place.to_owned()]);
+    }
+    writeln!(io.out)?;
+    Ok(worth.print(io.out)?)
+}

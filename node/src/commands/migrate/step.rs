@@ -1,0 +1,266 @@
+//! One node is replaced: wait until the cluster can spare it, stop it, start the other program on its folders, wait until it is in sync.
+//! A command that is given again begins with the first of these that is not done.
+
+use super::local::{self, Holder, Local};
+use super::{StepArgs, judge, say, show};
+use crate::sys;
+use cli::client::Program;
+use cli::cluster::survey::{Node, Survey, Surveyor};
+use cli::failure::{self, Failure, Outcome};
+use cli::io::Io;
+use cli::progress::counted;
+use std::path::{Path, PathBuf};
+use std::process::Child;
+use std::time::{Duration, Instant};
+
+/// So long a node must have answered. Before that, what the quorum's leader says of it may be of its predecessor.
+const SETTLES: Duration = Duration::from_secs(2);
+/// So long what `--start` has started may take to lock the data folders.
+const LOCKS_WITHIN: Duration = Duration::from_secs(120);
+/// So long a Ringlog that does not serve is taken for one that is ending. A second signal would cut that short.
+const ENDS_WITHIN: Duration = Duration::from_secs(10);
+/// Lines of its log that are shown when Ringlog ends at its start.
+const LAST_LINES: usize = 10;
+
+fn local_of(args: &StepArgs) -> Result<Local, Failure> {
+    args.whose.local()?.ok_or_else(|| {
+        Failure::usage("the node's server.properties is missing")
+            .hint("name it, on that node's machine; only --quorum needs none")
+    })
+}
+
+pub(super) fn check(args: &StepArgs, io: &mut Io<'_>) -> Outcome {
+    let local = local_of(args)?;
+    let id = local.id;
+    let holder = local.holder()?.ok_or_else(|| {
+        Failure::failed(format!("nothing runs on the data folders of node {id}"))
+            .hint("`ringlog migrate step` starts Ringlog there, and `undo` Kafka")
+    })?;
+    let mut surveyor = args.whose.surveyor(Some(&local), io)?;
+    let survey = surveyor.survey()?;
+    if holder.program == Program::Kafka {
+        refuse(args, &local, &holder, &mut surveyor, &survey, Program::Ringlog)?;
+    }
+    if let Some(why) = judge::unwell(&survey, None) {
+        return Err(Failure::failed(format!("a step would wait: {why}")));
+    }
+    match holder.program {
+        Program::Kafka => say(io, format_args!("Node {id} can be replaced now.")),
+        Program::Ringlog => say(io, format_args!("Node {id} runs Ringlog. {}", show::next(&survey, Program::Ringlog))),
+    }
+    Ok(())
+}
+
+/// Fails with all that keeps this node from becoming `to`, and that no wait mends.
+fn refuse(
+    args: &StepArgs,
+    local: &Local,
+    holder: &Holder,
+    surveyor: &mut Surveyor,
+    survey: &Survey,
+    to: Program,
+) -> Outcome {
+    local.misfit(survey)?;
+    let id = local.id;
+    let mut found = judge::blockers(survey, &surveyor.inventory(survey)?, to);
+    if !args.accept_pause {
+        let pauses = judge::pauses(survey, id).join("; ");
+        found.extend((!pauses.is_empty()).then(|| {
+            Failure::failed(pauses).hint("add replicas or voters first, or let them pause with --accept-pause")
+        }));
+    }
+    let first = judge::order(survey, to).into_iter().find(|other| survey.nodes[other].hello.is_some());
+    if let Some(other) = first.filter(|other| *other != id && !args.any_order) {
+        found.push(
+            Failure::failed(format!("it is node {other}'s turn, not {id}'s"))
+                .hint("--any-order takes this one all the same"),
+        );
+    }
+    let unit = holder.pid.and_then(local::unit_of);
+    if args.stop.is_none() && (holder.pid.is_none() || unit.is_some()) {
+        let what = unit.as_ref().map_or("in another container".to_owned(), |unit| format!("as {unit}"));
+        found.push(
+            Failure::failed(format!("{} runs {what}, which may start it again", holder.program))
+                .hint("say how it is stopped, as in --stop 'systemctl disable --now kafka'"),
+        );
+    }
+    if to == Program::Ringlog {
+        let lost = holder.pid.map(|pid| local.lost_overrides(pid)).unwrap_or_default().join(", ");
+        found.extend((!lost.is_empty()).then(|| {
+            Failure::failed(format!("Kafka was started with --override for {lost}"))
+                .hint("repeat them at the end of this line: -- --override KEY=VALUE")
+        }));
+        if args.start.is_some() && local.needs_join() {
+            found.push(
+                Failure::failed("the file names no other node, so Ringlog would run alone")
+                    .hint("let --start give it --join, and repeat that at the end of this line: -- --join"),
+            );
+        }
+    }
+    if to == Program::Kafka || args.start.is_none() {
+        found.extend(local.try_owner().err());
+    }
+    failure::all(found)
+}
+
+pub(super) fn replace(args: &StepArgs, to: Program, io: &mut Io<'_>) -> Outcome {
+    let local = local_of(args)?;
+    let (id, begun) = (local.id, Instant::now());
+    let runs = local.holder()?.map(|holder| holder.program);
+    if to == Program::Kafka && args.start.is_none() && runs != Some(to) {
+        return Err(Failure::usage("--start is missing")
+            .hint("say how Kafka is started, as in --start 'bin/kafka-server-start.sh -daemon server.properties'"));
+    }
+    let log = (runs != Some(to) && args.start.is_none()).then(|| local.open_log()).transpose()?;
+    let mut surveyor = None;
+    if runs.is_some_and(|program| program != to) {
+        stop(args, &local, to, &mut surveyor, io)?;
+    }
+    let mut child = None;
+    if local.holder()?.is_none() {
+        let way_out = |failure: Failure| {
+            failure
+                .hint(format!("node {id} is down: `ringlog migrate step` starts Ringlog on its folders, `undo` Kafka"))
+        };
+        if to == Program::Kafka && local.is_ours() {
+            say(io, format_args!("node {id}: handing its folders back"));
+            let _progress = cli::progress::Progress::begin(cli::options::signs(io), "writing Kafka's indexes");
+            local.hand_back().map_err(way_out)?;
+        }
+        match (&args.start, log) {
+            (Some(line), _) => {
+                say(io, format_args!("node {id}: starting {to}"));
+                local::shell("--start", line).map_err(way_out)?;
+            }
+            (None, log) => {
+                let (path, log) = log.map_or_else(|| local.open_log(), Ok)?;
+                let started = local.start(&log).map_err(way_out)?;
+                say(
+                    io,
+                    format_args!(
+                        "node {id}: starting Ringlog as process {}, with its log in {}",
+                        started.id(),
+                        path.display()
+                    ),
+                );
+                child = Some((started, path));
+            }
+        }
+    }
+    let (mut surveyor, survey) = await_sync(args, &local, to, surveyor, child, io)?;
+    match surveyor.elect(&survey, id) {
+        Ok(0) => {}
+        Ok(count) => say(io, format_args!("node {id}: leads {} again", counted(count as u64, "partition"))),
+        Err(error) => io.notice(format!("node {id} gets its leaders back later, not now: {error}")),
+    }
+    say(
+        io,
+        format_args!(
+            "Node {id} runs {to} and is in sync, after {:.0} s. {}",
+            begun.elapsed().as_secs_f64(),
+            show::next(&survey, to)
+        ),
+    );
+    Ok(())
+}
+
+/// Ends the process that has the folders, once the cluster can spare it. It may be ending already, at the wish of an earlier command.
+fn stop(args: &StepArgs, local: &Local, to: Program, surveyor: &mut Option<Surveyor>, io: &mut Io<'_>) -> Outcome {
+    let (id, begun, mut refusal) = (local.id, Instant::now(), None);
+    let Some(holder) = local.holder()? else { return Ok(()) };
+    args.wait(io, |io| {
+        if local.holder()?.is_none_or(|now| now.pid != holder.pid) {
+            return Ok(None);
+        }
+        let surveyor = connected(surveyor, args, local, io)?;
+        let survey = surveyor.survey()?;
+        let unwell = judge::unwell(&survey, None);
+        // One that stays unwell itself can go back: the cluster does without it already.
+        let is_spare =
+            unwell.is_none() || to == Program::Kafka && begun.elapsed() > ENDS_WITHIN && judge::is_spare(&survey, id);
+        // Whose turn it is shows only while all answer.
+        if is_spare {
+            refusal = refuse(args, local, &holder, surveyor, &survey, to).err();
+        }
+        Ok(unwell.filter(|_| !is_spare))
+    })?;
+    refusal.map_or(Ok(()), Err)?;
+    if local.holder()?.is_some_and(|now| now.pid == holder.pid) {
+        say(io, format_args!("node {id}: stopping {}", holder.program));
+        match (&args.stop, holder.pid) {
+            (Some(line), _) => local::shell("--stop", line)?,
+            (None, pid) => pid
+                .map_or(Ok(()), sys::terminate)
+                .map_err(|error| Failure::failed(format!("{} cannot be stopped: {error}", holder.program)))?,
+        }
+    }
+    args.wait(io, |_| {
+        let is_there = holder.pid.is_some_and(local::runs) || local.holder()?.is_some_and(|now| now.program != to);
+        Ok(is_there.then(|| format!("{} has not ended", holder.program)))
+    })
+}
+
+fn connected<'s>(
+    surveyor: &'s mut Option<Surveyor>,
+    args: &StepArgs,
+    local: &Local,
+    io: &mut Io<'_>,
+) -> Result<&'s mut Surveyor, Failure> {
+    let made = surveyor.take().map_or_else(|| args.whose.surveyor(Some(local), io), Ok)?;
+    Ok(surveyor.insert(made))
+}
+
+/// Waits until the node runs `to` and has caught up. `child` is the Ringlog that this process has started, with its log.
+fn await_sync(
+    args: &StepArgs,
+    local: &Local,
+    to: Program,
+    mut surveyor: Option<Surveyor>,
+    mut child: Option<(Child, PathBuf)>,
+    io: &mut Io<'_>,
+) -> Result<(Surveyor, Survey), Failure> {
+    let (id, begun) = (local.id, Instant::now());
+    let (mut survey, mut answers_since, mut has_locked, mut ended) = (Survey::default(), None, false, None);
+    args.wait(io, |io| {
+        match local.holder()? {
+            Some(holder) if holder.program == to => has_locked = true,
+            Some(holder) => {
+                ended = Some(Failure::failed(format!(
+                    "{} runs on the folders of node {id} again; is there a service that starts it?",
+                    holder.program
+                )))
+            }
+            None => match child.as_mut().map(|(child, log)| (child.try_wait(), log)) {
+                Some((Ok(Some(_)) | Err(_), log)) => ended = Some(last_words(log)),
+                None if has_locked || begun.elapsed() > LOCKS_WITHIN => {
+                    ended = Some(Failure::failed(format!(
+                        "{to} does not run on the folders of node {id}; its log says why"
+                    )))
+                }
+                _ => return Ok(Some(format!("{to} starts"))),
+            },
+        }
+        if ended.is_some() {
+            return Ok(None);
+        }
+        survey = connected(&mut surveyor, args, local, io)?.survey()?;
+        local.misfit(&survey)?;
+        if survey.nodes.get(&id).and_then(Node::program) != Some(to) {
+            return Ok(Some(format!("{to} does not answer yet")));
+        }
+        let is_new = survey.nodes[&id].votes && answers_since.get_or_insert_with(Instant::now).elapsed() < SETTLES;
+        Ok(judge::unwell(&survey, Some(id)).or_else(|| is_new.then(|| format!("controller {id} catches up"))))
+    })?;
+    match (ended, surveyor) {
+        (None, Some(surveyor)) => Ok((surveyor, survey)),
+        (ended, _) => Err(ended
+            .unwrap_or_else(|| Failure::failed(""))
+            .hint("`ringlog migrate step` starts Ringlog on its folders, `undo` Kafka")),
+    }
+}
+
+fn last_words(log: &Path) -> Failure {
+    let text = String::from_utf8_lossy(&std::fs::read(log).unwrap_or_default()).into_owned();
+    let last: Vec<&str> = text.lines().skip(text.lines().count().saturating_sub(LAST_LINES)).collect();
+    Failure::failed(format!("Ringlog has ended; {} ends with\n{}", log.display(), last.join("\n")))
+}

@@ -1,0 +1,87 @@
+//! The hand-back of a node of a cluster. Its metadata log is in Kafka's format and the controllers decide what counts, so no checkpoint
+//! is written. Its logs may end with records that were never committed: Kafka is told the high watermarks, and cuts as a follower does.
+//!
+//! The folders are ours until the last [step](super::steps), and each step can be done again.
+
+use super::steps::{self, Done, Handed, Job};
+use super::{Trouble, say};
+use crate::cluster::files;
+use crate::cluster::join::MEMBER;
+use crate::cluster::quorum_log::QuorumLog;
+use crate::metadata_log::{self, FOLDER};
+use broker::PartitionKey;
+use broker::metadata::MetadataImage;
+use broker::metadata::replay::Replay;
+use engine::io::Op;
+use engine::log::{self, FoundLog};
+use engine::shard::Io;
+use protocol::Uuid;
+use std::sync::Arc;
+
+/// Files beside the metadata log that do not follow what we append and cut. Kafka makes them anew at every start.
+const OUTDATED: [&str; 5] = [".index", ".timeindex", ".snapshot", ".part", "leader-epoch-checkpoint"];
+
+/// `None` after a dry run. Without a file nobody knows whether every acknowledged record was flushed.
+pub(super) async fn go_through(
+    io: &Io,
+    job: &Job,
+    has_file: bool,
+    dry_run: bool,
+    shown: &str,
+) -> Result<Option<Done>, Trouble> {
+    let home = &job.folders[0].path;
+    if !home.join(MEMBER).exists() || *home != job.metadata.path {
+        return Err(Trouble::InTheWay(format!(
+            "the metadata log is in {0}, and Kafka would look for it in {1}. Set this in the file, and hand back again:\nmetadata.log.dir={0}",
+            home.display(),
+            job.metadata.path.display()
+        )));
+    }
+    steps::check_folders(io, job).await?;
+    if dry_run {
+        say(&format!("{shown} would go back to Kafka, as node {} of its cluster.", job.settings.node_id));
+        return Ok(None);
+    }
+    let dirs = steps::scan(io, job).await?;
+    let is_partition = |log: &FoundLog| log.topic != metadata_log::TOPIC;
+    let found: Vec<FoundLog> = dirs.into_iter().flat_map(|dir| dir.logs).filter(is_partition).collect();
+    let folders: Vec<_> = found.iter().map(|log| log.name.dir.clone()).collect();
+    say(&format!(
+        "{shown} goes back to Kafka, as node {} of its cluster: {} replicas.",
+        job.settings.node_id,
+        found.len()
+    ));
+    let image = close_metadata(io, job)
+        .await
+        .map_err(|why| Trouble::InTheWay(format!("{}: {why}", home.join(FOLDER).display())))?;
+    let logs = steps::prepare_all(io, job, found.into_iter().filter(|log| log.uid.is_some()).collect()).await?;
+    let known = files::high_watermarks(io, home).await.map_err(Trouble::unusable)?;
+    let committed = |log: &Handed| {
+        let offset = known.get(&PartitionKey { topic: Uuid(log.found.uid?), index: log.found.partition });
+        Some(offset.unwrap_or(0).min(log.end?).max(log.start))
+    };
+    for folder in &job.folders {
+        steps::write_offsets(io, &folder.path, &logs, &committed).await.map_err(Trouble::unusable)?;
+    }
+    let ids: Vec<Uuid> = job.folders.iter().map(|folder| folder.id).collect();
+    let epoch = files::predecessors(io, home).await.map_err(Trouble::unusable)?.vouches_for(&image, &ids);
+    steps::let_go(io, job, &folders, Some(epoch.filter(|_| has_file).unwrap_or(-1))).await?;
+    Ok(Some(Done::default()))
+}
+
+/// Ends the metadata log with its last whole batch; what it comes to.
+async fn close_metadata(io: &Io, job: &Job) -> Result<MetadataImage, Box<dyn std::error::Error>> {
+    let (log, found) = QuorumLog::open(io, &job.metadata.path).await?;
+    for entry in metadata_log::list(io, &log.dir).await? {
+        if OUTDATED.iter().any(|end| entry.name.ends_with(end)) {
+            log::unlink(io, &log.dir.join(entry.name)).await?;
+        }
+    }
+    io.call(Op::SyncDir { path: log.dir.clone() }).await.result?;
+    let mut replay = Replay::new(MetadataImage::new(Arc::clone(&job.settings)));
+    if let Some((id, bytes)) = found.snapshot.as_ref().filter(|(id, _)| id.offset > 0) {
+        replay.restore(id.offset, bytes)?;
+    }
+    replay.batches(&found.log)?;
+    Ok(replay.image().clone())
+}

@@ -34,6 +34,11 @@ with_maven() {
     mvn -q -B -f "$here/legacy/pom.xml" dependency:copy -DoutputDirectory="$cache/legacy/java"
     stamp legacy-java "$here/legacy/pom.xml"
   fi
+  if ! current kafka-3 "$here/legacy/pom-kafka-3.xml"; then
+    rm -rf "$cache/legacy/kafka-3"
+    mvn -q -B -f "$here/legacy/pom-kafka-3.xml" dependency:copy-dependencies -DoutputDirectory="$cache/legacy/kafka-3"
+    stamp kafka-3 "$here/legacy/pom-kafka-3.xml"
+  fi
   if ! current ecosystem "$here/pom-ecosystem.xml"; then
     rm -rf "$cache/ecosystem"
     mvn -q -B -f "$here/pom-ecosystem.xml" dependency:copy-dependencies -DexcludeTransitive=true \

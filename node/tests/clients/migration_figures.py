@@ -1,0 +1,183 @@
+"""Measures a migration and the mirror, and writes the page: `migration_figures.py PAGE`, with `bench` beside the release build of `ringlog`."""
+import json
+import os
+import pathlib
+import re
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+
+import servers
+from clusters import Cluster
+from confluent_kafka.admin import AdminClient, NewTopic
+from migrations import Site, Walker, WithZooKeeper, lower_features, status
+from ours import command, ours, wait_for
+
+BROKER_BYTES, PARTITIONS, MIRRORED_BYTES, TURNS = 10**10, 10_000, 2 * 10**9, 3
+FIRST_CORE, LAST_CORE = min(os.sched_getaffinity(0)), max(os.sched_getaffinity(0))
+VERDICTS = {True: "met", False: "**missed**", None: ""}
+# As Kafka's scripts start a JVM.
+servers.JAVA[:] = ["java", "-Xmx2g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-Xlog:disable", servers.JAVA[-1]]
+
+
+def fill(address, topic, size, partitions=1):
+    line = [pathlib.Path(command()[0]).with_name("bench"), "produce", "--bootstrap", address, "--topic", topic, "--record", 1000, "--batch", 64_000,
+            "--partitions", partitions, "--warm-up", 0, "--seconds", 900, "--bytes-max", size, "--json"]
+    subprocess.run(list(map(str, line)), check=True, capture_output=True, timeout=1000)
+
+
+def three_kafkas(folder):
+    return Cluster([Site(folder, node_id) for node_id in (1, 2, 3)], {"transaction.state.log.num.partitions": 3})
+
+
+def gaps(folder):
+    with three_kafkas(folder) as cluster:
+        lower_features(cluster.start()[1])
+        with Walker(cluster, folder) as walker:
+            time.sleep(20)
+            walker.goes_on()
+            for node in cluster.nodes:
+                node.stop()
+                node.start().ready()
+                wait_for(lambda node=node: status(node)["waits_for"] is None, seconds=120)
+                ours("kafka-leader-election", "--bootstrap-server", node.address, "--election-type", "preferred", "--all-topic-partitions", code=None)
+                yield "restart", walker.goes_on()
+            for verb, nodes in [("step", cluster.nodes), ("undo", cluster.nodes[::-1])]:
+                for node in nodes:
+                    node.migrate(verb)
+                    yield verb, walker.goes_on()
+
+
+def gap_rows(folder):
+    found = list(gaps(folder))
+    restart, step, undo = ([ms for kind, ms in found if kind == wanted] for wanted in ("restart", "step", "undo"))
+
+    def shown(three):
+        return ", ".join(f"{ms:,}" for ms in three) + " ms"
+    yield "longest gap of a producer in each of three steps", "2,000 ms", shown(step), max(step) <= 2000
+    yield "the same against the goal for a planned shutdown, which each step has", "300 ms", f"{max(step):,} ms", max(step) <= 300
+    yield "in each step back", "2,000 ms", shown(undo), max(undo) <= 2000
+    yield "for comparison, in a rolling restart of the three Kafkas", "", shown(restart), None
+
+
+def written_bytes(node):
+    return int(re.search(r"^write_bytes: (\d+)", pathlib.Path(f"/proc/{node.pids()[0]}/io").read_text(), re.MULTILINE)[1])
+
+
+def copied_rows(folder):
+    """The other broker goes on alone, and takes records while this one is down."""
+    first, second = Site(folder, 1), Site(folder, 2, "broker")
+    with Cluster([first, second], {"min.insync.replicas": 1}) as cluster:
+        lower_features(cluster.start()[1])
+        cluster.create("large", 1, -1, replica_assignment=[[1, 2]])
+
+        def size(node):
+            return sum(it.stat().st_size for it in node.data.glob("large-0/*.log"))
+        fill(first.address, "large", BROKER_BYTES)
+        wait_for(lambda: size(first) == size(second), seconds=300)
+        second.stop()
+        fill(first.address, "large", BROKER_BYTES // 100)
+        had, missed, began = size(second), size(first) - size(second), time.monotonic()
+        second.migrate("step")
+        seconds = time.monotonic() - began
+        metrics = ours("kafka-log-dirs", "--bootstrap-server", first.address, "--describe", "--topic-list", "large").out.splitlines()[-1]
+        sizes = {it["size"] for broker in json.loads(metrics)["brokers"] for part in broker["logDirs"] for it in part["partitions"]}
+        assert sizes == {had + missed}
+        written = written_bytes(second)
+        yield (f"all that Ringlog wrote to disk until in sync, on {had / 1e9:.1f} GB of Kafka's", f"the {missed / 1e6:.0f} MB that it missed",
+               f"{written / 1e6:.0f} MB, in {seconds:.0f} s", written <= 1.05 * missed)
+
+
+def walk_rows(folder):
+    with three_kafkas(folder) as cluster:
+        lower_features(cluster.start()[1])
+        admin = AdminClient(cluster.client)
+        for n in range(PARTITIONS // 500):
+            admin.create_topics([NewTopic(f"topic-{n}", 500, 3)])[f"topic-{n}"].result(120)
+        wait_for(lambda: all(len(list(node.data.glob("topic-*/partition.metadata"))) == PARTITIONS for node in cluster.nodes), seconds=900, every=2)
+        wait_for(lambda: status(cluster[1])["waits_for"] is None, seconds=600, every=2)
+        began = time.monotonic()
+        for node in cluster.nodes:
+            print(node.migrate("step"), file=sys.stderr)
+        seconds = time.monotonic() - began
+        yield f"three steps with {PARTITIONS:,} partitions of three replicas, without load", "600 s", f"{seconds:.0f} s", seconds <= 600
+
+
+def copy_rate(source, line_for):
+    """MB a second from the first tenth on, which leaves a JVM its start."""
+    os.sched_setaffinity(0, {FIRST_CORE})
+    target = servers.Ringlog(["--shards", "1"])
+
+    def copied():
+        said = ours("kafka-get-offsets", "--bootstrap-server", target.address, "--topic", "large", code=None).out
+        return sum(int(line.split(b":")[2]) for line in said.splitlines())
+    total = sum(int(line.split(b":")[2]) for line in ours("kafka-get-offsets", "--bootstrap-server", source, "--topic", "large").out.splitlines())
+    process = subprocess.Popen(["taskset", "-c", str(LAST_CORE), *line_for(target.address)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    try:
+        first = wait_for(lambda: (count := copied()) >= total / 10 and count, seconds=300, every=0.05)
+        began = time.monotonic()
+        wait_for(lambda: copied() >= total, seconds=600, every=0.1)
+        return (total - first) * 1000 / 1e6 / (time.monotonic() - began)
+    finally:
+        process.kill(), process.wait(), target.stop()
+
+
+def mirror_rows(folder):
+    os.sched_setaffinity(0, {FIRST_CORE})
+    with WithZooKeeper(folder) as kafka:
+        source = kafka.start().address
+        ours("topics", "create", "large", "--partitions", 8, "-b", source)
+        fill(source, "large", MIRRORED_BYTES, 8)
+
+        def mirror_maker(target):
+            factors = ("replication.factor", *(f"{it}.replication.factor" for it in ("checkpoints.topic", "heartbeats.topic", "offset-syncs.topic", "offset.storage",
+                                                                                       "status.storage", "config.storage")))
+            servers.write_properties(folder / "mm2.properties", {
+                "clusters": "a,b", "a.bootstrap.servers": source, "b.bootstrap.servers": target, "a->b.enabled": "true", "a->b.topics": "large",
+                "replication.policy.class": "org.apache.kafka.connect.mirror.IdentityReplicationPolicy", "emit.heartbeats.enabled": "false",
+                "b.producer.batch.size": 1 << 20, "b.producer.linger.ms": 10, "b.producer.buffer.memory": 128 << 20, "b.producer.send.buffer.bytes": -1,
+                "a.consumer.max.poll.records": 5000, "a.consumer.receive.buffer.bytes": -1, **dict.fromkeys(factors, 1)})
+            return servers.java_command("org.apache.kafka.connect.mirror.MirrorMaker", folder / "mm2.properties", classes=servers.ECOSYSTEM_LIBS.glob("connect-mirror*"))
+        turns = [[copy_rate(source, it) for it in (lambda target: command("mirror", "start", "--from", source, "-b", target), mirror_maker)] for _ in range(TURNS)]
+        own, theirs = (statistics.median(it) for it in zip(*turns, strict=True))
+    os.sched_setaffinity(0, {FIRST_CORE, LAST_CORE})
+    yield "the mirror on one core, against MirrorMaker 2", "3 ×", f"{own / theirs:.1f} ×: {own:,.0f} and {theirs:,.0f} MB/s", own >= 3 * theirs
+
+
+def measured(part):
+    with tempfile.TemporaryDirectory(prefix="ringlog-figures-") as folder:
+        rows = [f"| {what} | {goal} | {got} | {VERDICTS[is_met]} |" for what, goal, got, is_met in part(pathlib.Path(folder))]
+    print(*rows, sep="\n", flush=True)
+    return rows
+
+
+def main(page):
+    table = "\n".join(row for part in (gap_rows, copied_rows, walk_rows, mirror_rows) for row in measured(part))
+    processor = pathlib.Path("/proc/cpuinfo").read_text().split("model name")[1].split("\n")[0].strip("\t :")
+    pathlib.Path(page).write_text(f"""# What a migration costs
+
+| what | goal | measured | |
+|---|---|---|---|
+{table}
+
+On {len(os.sched_getaffinity(0))} cores of {processor}, over loopback, with one disk. Ringlog's durability is `fsync`; Kafka 4.3.1 does not flush.
+
+* **Steps.** All three nodes, each broker and controller, share those cores with the clients, so a JVM that starts slows all. The gap is the longest time in which
+  a partition acknowledged nothing to a Java producer with its defaults (`acks=all`, `retry.backoff.ms=100`) that sends every 20 ms, from before the stop
+  until the node leads again. Transactions and two groups run beside it. One run.
+* **Mirror.** {MIRRORED_BYTES / 1e9:.0f} GB of 1 KB records in batches of 64 KB and 8 partitions, not compressed, from Kafka 3.9.1 with ZooKeeper into one Ringlog. The copier has one core, and both
+  brokers share the other. MirrorMaker 2 has batches of 1 MB and polls of 5,000 records. Medians of {TURNS} turns, from the first tenth on.
+
+Written by:
+
+```sh
+cargo build --release -p node -p bench && cargo xtask install
+.cache/venv/bin/python node/tests/clients/migration_figures.py docs/performance-migration.md
+```
+""")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])

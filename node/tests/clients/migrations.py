@@ -1,0 +1,166 @@
+"""Nodes that `ringlog migrate` turns from Kafka into Ringlog and back, the clients that run meanwhile, and a Kafka with ZooKeeper."""
+import contextlib
+import json
+import os
+import pathlib
+import shlex
+import signal
+import subprocess
+
+import servers
+from clusters import KafkaNode
+from ours import Running, command, ours, wait_for
+
+SMALL = {"num.network.threads": 1, "num.io.threads": 2, "background.threads": 2, "log.cleaner.dedupe.buffer.size": 4 << 20,
+         "transaction.state.log.num.partitions": 3}
+
+
+class Site(KafkaNode):
+    """A file and its data folders. What runs on them is not always a child of this process, and is known by the file in its command line."""
+
+    def __init__(self, folder, node_id, roles="broker,controller"):
+        super().__init__(folder, node_id, roles)
+        self.own_log = folder / f"ringlog-{node_id}.log"
+        os.environ["LOG_DIR"] = str(folder)
+
+    def pids(self):
+        def line(process):
+            with contextlib.suppress(OSError):
+                return (process / "cmdline").read_bytes().split(b"\0")
+            return []
+        return [int(it.name) for it in pathlib.Path("/proc").glob("[0-9]*") if bytes(self.file) in line(it)]
+
+    @property
+    def runs(self):
+        return bool(self.pids())
+
+    def start(self):
+        super().start()
+        wait_for(self.pids)
+        return self
+
+    def kill(self):
+        for pid in self.pids():
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        super().kill()
+        wait_for(lambda: not self.runs)
+
+    def words(self, verb, *options):
+        """Of `ringlog migrate`, for `step`, `undo` or `check`."""
+        kafka = ["--start", f"{shlex.join(self.line())} >> {self.log} 2>&1 &"] if verb == "undo" else []
+        return ["migrate", verb, self.file, "--timeout", 240, *kafka, *options]
+
+    def migrate(self, verb, *options, code=0):
+        ran = ours(*self.words(verb, *options), timeout=600, code=code)
+        return ran.out.decode() + ran.err
+
+    def killed_at(self, text, verb, with_all=False):
+        """Kills the command once it has said `text`; `with_all` also what it has started, as a power cut would."""
+        kill_at(text, self.words(verb))
+        if with_all:
+            self.kill()
+
+    def complaints(self):
+        own = self.own_log.read_text().splitlines() if self.own_log.exists() else []
+        return super().complaints() + [line for line in own if " ERROR " in line or "panicked" in line]
+
+
+def kill_at(text, words):
+    """Kills a command once it has said `text`."""
+    running = Running(command(*words))
+    try:
+        wait_for(lambda: any(text in line for line in running.lines) or running.process.poll() is not None, seconds=240, every=0.005)
+        assert any(text in line for line in running.lines), running.errors
+    finally:
+        running.stop()
+
+
+def status(node):
+    return json.loads(ours("migrate", "status", node.file, "-o", "json").out)
+
+
+def lower_features(node):
+    """Does what the plan says."""
+    plan = ours("migrate", "plan", node.file, code=None)
+    if plan.code:
+        advice = plan.out.decode().split("kafka-features.sh ")[1].splitlines()[0].split()
+        advice[1] = node.address
+        assert servers.hosted("org.apache.kafka.tools.FeatureCommand", *advice).code == 0
+    return wait_for(lambda: (it := ours("migrate", "plan", node.file, code=None)).code == 0 and it.out.decode())
+
+
+class Walker:
+    """java/Walker.java. Leaving the `with` checks that its clients have read everything once, and noticed nothing."""
+
+    def __init__(self, cluster, folder):
+        for topic in ("plain", "ledger"):
+            cluster.create(topic, 3)
+        line = servers.java_command("Walker", cluster.client["bootstrap.servers"], classes=[servers.compiled(folder, "Walker")])
+        self.process = subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
+
+    def told(self):
+        gap_ms, noticed = self.process.stdout.readline().strip().split(" ", 1)
+        assert noticed == "[]"
+        return int(gap_ms)
+
+    def goes_on(self):
+        """Waits until all clients have gone on; the longest gap of the producer since the last call, in milliseconds."""
+        print(file=self.process.stdin, flush=True)
+        return self.told()
+
+    def __enter__(self):
+        try:
+            self.goes_on()
+        except BaseException:
+            self.process.kill()
+            raise
+        return self
+
+    def __exit__(self, failure, *_):
+        try:
+            self.process.stdin.close()
+            if not failure:
+                self.told()
+        finally:
+            self.process.kill()
+            self.process.wait()
+
+
+class WithZooKeeper:
+    """One broker of Kafka 3.9 and its ZooKeeper; `RINGLOG_OLD_KAFKA` names a folder with the jars of another version."""
+
+    def __init__(self, folder, settings=None):
+        self.port, keeper = servers.free_port(), servers.free_port()
+        self.address, self.file, self.data = f"127.0.0.1:{self.port}", folder / "kafka.properties", folder / "kafka"
+        jars = os.environ.get("RINGLOG_OLD_KAFKA", servers.CACHE / "legacy" / "kafka-3")
+        self.java = [*servers.JAVA[:-1], "-Dzookeeper.admin.enableServer=false", "-cp", f"{jars}/*"]
+        servers.write_properties(folder / "zoo.cfg", {"dataDir": folder / "zookeeper", "clientPort": keeper, "clientPortAddress": "127.0.0.1"})
+        servers.write_properties(self.file, {
+            "broker.id": 1, "listeners": f"PLAINTEXT://{self.address}", "log.dirs": self.data, "zookeeper.connect": f"127.0.0.1:{keeper}",
+            "offsets.topic.replication.factor": 1, "offsets.topic.num.partitions": 1, "transaction.state.log.replication.factor": 1,
+            "transaction.state.log.min.isr": 1, "group.initial.rebalance.delay.ms": 0, **SMALL, **(settings or {})})
+        self.keeper = self.run("org.apache.zookeeper.server.ZooKeeperServerMain", folder / "zoo.cfg")
+        self.broker = None
+
+    def run(self, *words):
+        with open(self.file.with_suffix(".log"), "ab") as log:
+            return subprocess.Popen([*self.java, *words], stdout=log, stderr=log)
+
+    def start(self):
+        self.broker = self.run("kafka.Kafka", self.file)
+        servers.wait_for_port(self.port, self.broker, 90)
+        wait_for(lambda: ours("topics", "list", "-b", self.address, code=None).code == 0, seconds=60)
+        return self
+
+    def stop(self):
+        self.broker.terminate()
+        self.broker.wait(60)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        for process in filter(None, (self.broker, self.keeper)):
+            process.kill()
+            process.wait()

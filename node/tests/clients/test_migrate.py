@@ -1,0 +1,146 @@
+"""`ringlog migrate` on running Kafkas: to Ringlog and back under load, with every step killed on its way."""
+import pytest
+import servers
+from clusters import CLUSTER_ID, Cluster, Load, Node
+from confluent_kafka import Producer
+from migrations import SMALL, Site, Walker, kill_at, lower_features, status
+from ours import ours, wait_for
+from secured import issue, jaas
+from test_kafka_records import old_messages
+
+pytestmark = pytest.mark.ours
+EAGER = {"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0"}
+
+
+def secure(cluster, folder):
+    """Brokers meet over TLS with a password and controllers with certificates, under an authorizer. Each has two data folders."""
+    for node in cluster.nodes:
+        listeners = f"PLAINTEXT://{node.address},INNER://127.0.0.1:{servers.free_port()},CONTROLLER://127.0.0.1:{node.controller_port}"
+        node.configure({
+            **cluster.settings, "log.dirs": f"{node.data},{node.data}-more", "listeners": listeners, "inter.broker.listener.name": "INNER",
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,INNER:SASL_SSL,CONTROLLER:SSL", "listener.name.controller.ssl.client.auth": "required",
+            "ssl.keystore.type": "PEM", "ssl.keystore.location": issue(folder, f"node-{node.id}", "/CN=node"),
+            "ssl.truststore.type": "PEM", "ssl.truststore.location": folder / "ca.pem",
+            "sasl.enabled.mechanisms": "PLAIN", "sasl.mechanism.inter.broker.protocol": "PLAIN",
+            "listener.name.inner.plain.sasl.jaas.config": jaas("PLAIN", 'username="node" password="p" user_node="p"'),
+            "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:node;User:CN=node;User:ANONYMOUS"})
+
+
+def overwrite(cluster, value):
+    """Gives a key of the compacted topic a new value, and waits until the older ones are gone."""
+    producer = Producer({**cluster.client, "enable.idempotence": True})
+    producer.produce("kept", value, key="key")
+
+    def is_compacted():
+        producer.produce("kept", "tick", key="tick")
+        assert producer.flush(60) == 0
+        return [it for it in cluster.read("kept")[0] if it != b"tick"] == [value.encode()]
+    wait_for(is_compacted, seconds=90, every=0.3)
+
+
+@pytest.mark.parametrize("kind", ["secured", "plain"])
+def test_three_kafkas_become_three_ringlogs_and_go_back(tmp_path, kind):
+    nodes = [Site(tmp_path, node_id) for node_id in (1, 2, 3)]
+    settings = {**SMALL, "log.cleaner.backoff.ms": 200, "metadata.log.max.record.bytes.between.snapshots": 5000}
+    with Cluster(nodes, settings, quorum="voters" if kind == "plain" else "bootstrap.servers") as cluster:
+        if kind == "secured":
+            secure(cluster, tmp_path)
+            voters = ",".join(f"{node.id}@127.0.0.1:{node.controller_port}:{CLUSTER_ID[:-2]}{node.id}A" for node in nodes)
+            for node in nodes:
+                ran = servers.hosted("kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", node.file, "--initial-controllers", voters)
+                assert ran.code == 0, ran
+        cluster.start().create("kept", 1, config=EAGER)
+        assert "Nothing blocks" in lower_features(nodes[0])
+        overwrite(cluster, "of Kafka")
+        cluster.create("alone", 1, -1, replica_assignment=[[1]])
+        assert "have no replica: alone-0" in nodes[0].migrate("step", code=1)
+        ours("topics", "delete", "alone", "-b", nodes[0].address)
+        assert "node 1's turn" in nodes[1].migrate("step", code=1)
+        cluster.create("counted", 3)
+        with Walker(cluster, tmp_path) as walker, Load(cluster, "counted"):
+            assert "can be replaced now" in nodes[0].migrate("check")
+            for node, (text, with_all) in zip(nodes, [("stopping", False), ("starting", False), ("starting", True)], strict=True):
+                node.killed_at(text, "step", with_all)
+                assert f"Node {node.id} runs Ringlog and is in sync" in node.migrate("step")
+                print(node.id, "to Ringlog:", walker.goes_on())
+            assert [it["runs"] for it in status(nodes[0])["nodes"]] == ["ringlog"] * 3
+            overwrite(cluster, "of Ringlog")
+            ours("topics", "create", "new", "--replication-factor", 3, "--config", "durability=none", "-b", nodes[0].address)
+            assert cluster.write("new", [b"made here"]) == []
+            assert "Kafka does not know durability" in nodes[2].migrate("undo", code=1)
+            ours("kafka-configs", "--bootstrap-server", nodes[0].address, "--alter", "--topic", "new", "--delete-config", "durability")
+            for node, (text, with_all) in zip(nodes[::-1], [("handing", True), ("stopping", False), ("handing", False)], strict=True):
+                node.killed_at(text, "undo", with_all)
+                assert f"Node {node.id} runs Kafka and is in sync" in node.migrate("undo")
+                print(node.id, "to Kafka:", walker.goes_on())
+            assert status(nodes[0])["order"] == [1, 2, 3]
+            overwrite(cluster, "of Kafka again")
+            assert cluster.read("new") == {0: [b"made here"]}
+        for topic in ("plain", "ledger"):
+            cluster.settled(topic)
+        # Kafka has these from the indexes that it was handed.
+        for values in cluster.read("ledger").values():
+            assert [int.from_bytes(it, signed=True) for it in values] == list(range(len(values)))
+        assert [line for node in nodes for line in node.complaints()] == []
+        assert not list(tmp_path.glob("*/*-stray")), "no replica was copied anew"
+
+
+def test_the_quorum_goes_to_other_controllers_and_back(tmp_path):
+    kafkas, broker = [Site(tmp_path, node_id, "controller") for node_id in (1, 2, 3)], Site(tmp_path, 7, "broker")
+    new = [Node(tmp_path, node_id, "controller") for node_id in (4, 5, 6)]
+    with Cluster([*kafkas, *new, broker], {**SMALL, "min.insync.replicas": 1}, quorum="bootstrap.servers") as cluster:
+        voters = ",".join(f"{node.id}@127.0.0.1:{node.controller_port}:{CLUSTER_ID[:-2]}{node.id}A" for node in kafkas)
+        for node in kafkas:
+            node.format("--initial-controllers", voters)
+        broker.format("--no-initial-controllers")
+        for node in [node.start() for node in (*kafkas, broker)]:
+            node.ready()
+        lower_features(broker)
+        assert "0 controllers run Ringlog" in broker.migrate("step", "--quorum", code=1)
+        for node in new:
+            node.format("--no-initial-controllers")
+            node.start().ready()
+        cluster.create("counted", 3, 1)
+        wait_for(lambda: len(status(broker)["nodes"]) == 7)
+        with Load(cluster, "counted") as load:
+            for verb, program in [("step", "ringlog"), ("undo", "kafka")]:
+                words = ["migrate", verb, "--quorum", "-b", broker.address]
+                kill_at("votes no more", words)
+                ours(*words, timeout=300)
+                assert [it["runs"] for it in status(broker)["nodes"] if it["voter"]] == [program] * 3
+                cluster.create(f"under-{program}", 1, 1)
+                load.goes_on()
+                wait_for(lambda: len(status(broker)["nodes"]) == 7)
+            for verb in ("step", "undo"):
+                assert "is in sync" in kafkas[0].migrate(verb, "-b", broker.address, "--any-order")
+        assert [line for node in (*kafkas, broker) for line in node.complaints()] == []
+
+
+def test_old_messages_are_taken_over_and_copied(tmp_path):
+    first, second = Site(tmp_path, 1), Site(tmp_path, 2, "broker")
+    with Cluster([first, second], {**SMALL, "min.insync.replicas": 1}) as cluster:
+        cluster.start()
+        lower_features(first)
+        expected, segments = {}, {}
+        for magic in (0, 1):
+            cluster.create(f"old-{magic}", 1, -1, replica_assignment=[[1, 2]], config={"retention.ms": "-1"})
+            segments[f"old-{magic}"], expected[f"old-{magic}"] = old_messages(magic)
+        wait_for(lambda: all((node.data / f"{topic}-0" / "partition.metadata").exists() for node in cluster.nodes for topic in segments))
+        second.stop(), first.stop()
+        # The second has one of them, and has to copy the other.
+        for node, topic in [(first, "old-0"), (first, "old-1"), (second, "old-1")]:
+            for file in (node.data / f"{topic}-0").glob("*index"):
+                file.unlink()
+            (node.data / f"{topic}-0" / "leader-epoch-checkpoint").unlink(missing_ok=True)
+            (node.data / f"{topic}-0" / f"{0:020}.log").write_bytes(segments[topic])
+        first.start().ready()
+        second.migrate("step")
+        assert "quorum of 1 voter has no majority" in first.migrate("step", code=1)
+        for verb, node, options in [("step", first, ["--accept-pause"]), ("undo", first, ["--accept-pause"]), ("undo", second, [])]:
+            for topic, values in expected.items():
+                assert cluster.write(topic, [verb.encode()]) == []
+                values.append(verb.encode())
+            node.migrate(verb, *options)
+            for topic, values in expected.items():
+                for rack in ("rack1", "rack2"):
+                    assert cluster.read(topic, **{"client.rack": rack}) == {0: values}

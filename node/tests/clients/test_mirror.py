@@ -1,0 +1,163 @@
+"""`ringlog mirror` from Kafka 3.9 with ZooKeeper, and from a Ringlog where the source has to misbehave."""
+import json
+import shutil
+
+import pytest
+import servers
+import transactors
+from clusters import QUIET, Cluster, Node
+from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from conftest import commit_offsets, wait_until_served
+from migrations import WithZooKeeper
+from ours import Running, command, ours, wait_for
+
+pytestmark = pytest.mark.ours
+
+
+def records(address, topic, partitions=1, isolation="read_uncommitted"):
+    """All that a consumer is told of each record."""
+    consumer = Consumer({"bootstrap.servers": address, "group.id": "unused", "enable.partition.eof": True, "enable.auto.commit": False,
+                         "isolation.level": isolation, "fetch.wait.max.ms": 20, "check.crcs": True, **QUIET})
+    left, found = set(range(partitions)), []
+    consumer.assign([TopicPartition(topic, index, -2) for index in left])
+    while left:
+        it = consumer.poll(30)
+        if it.error():
+            assert it.error().code() == KafkaError._PARTITION_EOF, it.error()
+            left.discard(it.partition())
+        else:
+            found.append((it.partition(), it.offset(), max(it.timestamp()[1], 0), it.key(), it.value(), it.headers()))
+    consumer.close()
+    return sorted(found)
+
+
+def write(address, topic, count, size=10, **settings):
+    producer, errors = Producer({"bootstrap.servers": address, "enable.idempotence": not topic.startswith("old"), **QUIET, **settings}), []
+    for n in range(count):
+        producer.produce(topic, b"%d" % n * size, key=b"%d" % (n % 7), headers=[] if topic.startswith("old") else [("n", b"%d" % n)],
+                         on_delivery=lambda error, _: error and errors.append(error))
+        if n % 50 == 0:
+            producer.flush(60)
+    assert producer.flush(60) == 0
+    return errors
+
+
+def create(address, topic, partitions=1, *settings):
+    ours("topics", "create", topic, "--partitions", partitions, *(word for it in settings for word in ("--config", it)), "-b", address)
+    wait_until_served(address, topic, partitions)
+
+
+def lag(*sides):
+    """None while something is not mirrored."""
+    told = json.loads(ours("mirror", "status", *sides, "-o", "json", code=None).out or "null")
+    return told["lag"] if told and not told["not_mirrored"] and all(it["lag"] is not None for it in told["partitions"]) else None
+
+
+def test_kafka_with_zookeeper_is_copied_and_cut_over(tmp_path):
+    # Only with the protocol of 2.8 it still writes old formats.
+    with WithZooKeeper(tmp_path, {"inter.broker.protocol.version": "2.8", "log.cleaner.backoff.ms": 100, "log.retention.hours": 1000}) as kafka, \
+            Cluster([Node(tmp_path, node_id) for node_id in (1, 2, 3)]) as cluster:
+        source, target = kafka.start().address, cluster.start().client["bootstrap.servers"]
+        assert "ringlog mirror" in ours("migrate", "plan", "-b", source, code=1).err
+        assert "ringlog mirror" in ours("migrate", "step", kafka.file, code=1).err
+        topics = {"events": 3, "ledger": 3, "kept": 1, "old-0": 1, "old-1": 1, "emptied": 1, "cut": 1, "stamped": 1}
+        settings = {"kept": ["cleanup.policy=compact", "segment.bytes=2000", "min.cleanable.dirty.ratio=0"], "old-0": ["message.format.version=0.9.0"],
+                    "old-1": ["message.format.version=0.10.0"], "stamped": ["message.timestamp.type=LogAppendTime"]}
+        for topic, partitions in topics.items():
+            create(source, topic, partitions, *settings.get(topic, []))
+            for codec in [] if topic == "ledger" else ["none", "gzip", "snappy"]:
+                assert write(source, topic, 120, **{"compression.type": codec}) == []
+        transactors.by_confluent(source, "ledger", 6, ["before"])
+        for topic, offset in [("emptied", 360), ("cut", 77)]:
+            ours("delete-records", f"{topic}:0:{offset}", "-b", source)
+        wait_for(lambda: len(records(source, "kept")) < 200, seconds=60)
+        sides = ["--from", source, "-b", target]
+        assert "no Ringlog" in ours("mirror", "start", "--from", target, "-b", source, code=1).err
+        mirror = Running(command("mirror", "start", *sides, "--replication-factor", 3))
+        try:
+            wait_for(lambda: lag(*sides) == 0, seconds=60)
+            assert [error.code() for error in write(target, "events", 1)] == [KafkaError.POLICY_VIOLATION]
+            open_one = Producer({"bootstrap.servers": source, "transactional.id": "open"})
+            open_one.init_transactions(60), open_one.begin_transaction(), open_one.produce("stamped", "aborted"), open_one.flush(60)
+            ours("topics", "add-partitions", "events", "--total", 4, "-b", source)
+            topics["events"] = 4
+            wait_until_served(source, "events", 4)
+            # The mirror and a broker of the target die while records come.
+            assert write(source, "events", 300, size=20_000) == []
+            mirror.stop(), cluster[2].kill()
+            mirror = Running(command("mirror", "start", *sides))
+            assert write(source, "events", 300) == []
+            cluster[2].start().ready()
+            assert "a transaction is open in stamped-0" in wait_for(lambda: "lag is" not in (it := ours("mirror", "cutover", *sides, "--timeout", 0, code=6).err)
+                                                                    and "cannot be read" not in it and it, seconds=60)
+            open_one.abort_transaction(60)
+            member = Consumer({"bootstrap.servers": source, "group.id": "readers", "enable.auto.commit": False, "auto.offset.reset": "earliest"})
+            member.subscribe(["events"])
+            assert member.poll(60).error() is None
+            commit_offsets(member, [TopicPartition("events", 1, 17, metadata="a note")])
+            wait_for(lambda: "readers still has members" in ours("mirror", "cutover", *sides, "--timeout", 0, code=6).err, seconds=60)
+            member.close()
+            assert b"Cut over, with the offsets of 2 groups" in ours("mirror", "cutover", *sides, "--quiet", 1, timeout=120).out
+            assert mirror.interrupt() == 0
+        finally:
+            mirror.stop()
+        for topic, partitions in topics.items():
+            cluster.settled(topic, {"emptied": 360, "cut": 77}.get(topic, 0))
+            for isolation in ("read_uncommitted", "read_committed"):
+                here, there = (records(address, topic, partitions, isolation) for address in (target, source))
+                # Each side compacts in its own time.
+                assert here == there or topic == "kept" and set(map(str, here)) >= set(map(str, there[-7:])), topic
+        assert not list(tmp_path.glob("*/*-stray")) and "copied anew" not in "".join(node.said() for node in cluster.nodes)
+        reader = Consumer({"bootstrap.servers": target, "group.id": "readers"})
+        [committed] = reader.committed([TopicPartition("events", 1)], 60)
+        reader.close()
+        assert (committed.offset, committed.metadata) == (17, "a note")
+        assert b"retention.ms=3600000000" in ours("kafka-topics", "--bootstrap-server", target, "--describe", "--topic", "events").out
+        assert write(target, "emptied", 1) == [] and records(target, "emptied")[0][1] == 360
+        # Its producer ids begin where the source's did.
+        transactors.by_confluent(target, "ledger", 6, ["after"])
+        transactors.check(target, "ledger", 6, ["before", "after"])
+
+
+def test_a_source_that_is_another_log_by_now_is_not_followed(tmp_path):
+    source, target = servers.Ringlog(), servers.Ringlog()
+    sides = ["--from", source.address, "-b", target.address]
+    mirror = None
+    try:
+        for topic in ("t", "again", "own"):
+            create(source.address, topic)
+            assert write(source.address, topic, 10) == []
+        create(target.address, "own")
+        source.terminate()
+        shutil.copytree(source.folder, tmp_path / "earlier")
+        source.start()
+        assert write(source.address, "t", 10) == []
+        open_one = Producer({"bootstrap.servers": source.address, "transactional.id": "open"})
+        open_one.init_transactions(60), open_one.begin_transaction(), open_one.produce("again", "open"), open_one.flush(60)
+        mirror = Running(command("mirror", "start", *sides))
+        wait_for(lambda: lag(*sides, "--topics", "t|again") == 0)
+        # No coordinator of the target knows that transaction, and it stays open.
+        target.kill(), target.start()
+        open_one.commit_transaction(60)
+        wait_for(lambda: lag(*sides, "--topics", "t|again") == 0)
+        assert records(target.address, "again", isolation="read_committed")[-1][4] == b"open"
+        copied = records(target.address, "t")
+        mirror.stop(), source.terminate()
+        shutil.rmtree(source.folder), shutil.copytree(tmp_path / "earlier", source.folder)
+        source.start()
+        assert write(source.address, "t", 30, size=3) == []
+        ours("topics", "delete", "again", "-b", source.address)
+        create(source.address, "again")
+        mirror = Running(command("mirror", "start", *sides))
+        for words in ("t-0: the source has lost or replaced", "again is not mirrored: the copy is of another", "own is not mirrored"):
+            wait_for(lambda words=words: any(words in line for line in mirror.errors))
+            assert words.encode() in ours("mirror", "status", *sides, code=1).out
+        assert "lost or replaced" in ours("mirror", "cutover", *sides, code=1).err
+        assert (records(target.address, "t"), records(target.address, "own")) == (copied, [])
+        source.terminate()
+        ours("mirror", "cutover", *sides, "--force")
+        assert write(target.address, "t", 1) == []
+    finally:
+        if mirror:
+            mirror.stop()
+        source.stop(), target.stop()

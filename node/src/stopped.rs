@@ -31,6 +31,15 @@ pub fn metadata(data: &Path) -> Option<MetadataImage> {
     image.ok()
 }
 
+/// What the metadata log of a cluster's node says, be it Kafka's or ours. Its end may not be committed, and the node may be running.
+pub fn metadata_of_member(data: &Path) -> Option<MetadataImage> {
+    let (io, folder) = (Io::new(Box::new(PosixDriver::new().ok()?)), data.join(metadata_log::FOLDER));
+    let task_io = io.clone();
+    let replay = io.block_on(async move { crate::kafka_folder::read_log(&task_io, &folder, None).await }, |_| {});
+    io.abandon_tasks();
+    Some(replay.ok()??.image().clone())
+}
+
 fn entries(dir: &Path) -> Vec<PathBuf> {
     fs::read_dir(dir).into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path())).collect()
 }

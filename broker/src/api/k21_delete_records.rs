@@ -44,7 +44,12 @@ fn deletable(topic: Arc<TopicImage>) -> Result<Arc<TopicImage>, ErrorCode> {
         return Err(ErrorCode::InvalidTopicException);
     }
     let policy = topic.settings.cleanup_policy;
-    if policy.compact && !policy.delete { Err(ErrorCode::PolicyViolation) } else { Ok(topic) }
+    // A copy follows the start of its source, whatever that was once set to.
+    if policy.compact && !policy.delete && !topic.settings.is_mirrored {
+        Err(ErrorCode::PolicyViolation)
+    } else {
+        Ok(topic)
+    }
 }
 
 /// Answers once every part is in.

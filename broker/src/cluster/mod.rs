@@ -96,7 +96,11 @@ impl Predecessors {
             .filter(|topic| topic.settings.durability != Durability::Fsync)
             .flat_map(|topic| &topic.partitions);
         let may_have_lost = unsynced.any(|partition| partition.replicas.len() > 1 && partition.replicas.contains(&id));
-        let last = image.broker(id).filter(|last| last.log_dirs.iter().all(|id| directory_ids.contains(id)))?;
+        let last = image
+            .members()
+            .brokers
+            .get(&id)
+            .filter(|last| last.log_dirs.iter().all(|id| directory_ids.contains(id)))?;
         let is_ours = !may_have_lost && self.incarnations.contains(&last.incarnation_id);
         (is_ours || self.kafka_epoch == Some(last.broker_epoch)).then_some(last.broker_epoch)
     }

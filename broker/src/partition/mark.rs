@@ -10,6 +10,7 @@ use crate::io::Now;
 use crate::metadata::OFFSETS_TOPIC;
 use crate::store::Store;
 use protocol::ErrorCode;
+use protocol::batch::Marker;
 
 impl<S: Store> Partitions<S> {
     pub(super) fn try_mark(&mut self, now: Now, ticket: PartTicket, key: PartitionKey, ask: &MarkAsk) -> Outcome {
@@ -92,7 +93,7 @@ impl<S: Store> Partitions<S> {
 
 impl<C> Partition<C> {
     fn check_marker(&self, ask: &MarkAsk) -> Result<(), ErrorCode> {
-        if ask.producer_id < 0 || ask.epoch < 0 {
+        if !(0..Marker::GAP_PRODUCER_ID).contains(&ask.producer_id) || ask.epoch < 0 {
             return Err(ErrorCode::InvalidRequest);
         }
         if ask.may_be_stale && ask.marker.coordinator_epoch < self.producers.coordinator_epoch(ask.producer_id) {

@@ -258,7 +258,10 @@ impl Producers {
     pub fn learn(&mut self, batch: &ProducerBatch, now_ms: i64) {
         let BatchHeader { producer_id, producer_epoch: epoch, base_offset: offset, max_timestamp: timestamp, .. } =
             batch.header;
-        if let Some(marker) = batch.marker {
+        if batch.marker.is_some() && producer_id == protocol::batch::Marker::GAP_PRODUCER_ID {
+            let open: Vec<i64> = self.transactions.open().map(|(id, _)| id).collect();
+            return open.into_iter().for_each(|id| self.transactions.end(id, offset, true));
+        } else if let Some(marker) = batch.marker {
             let mut producer = self.take_in_epoch(producer_id, epoch, now_ms);
             producer.marker = Some(LastMarker { offset, timestamp, coordinator_epoch: marker.coordinator_epoch });
             self.put(producer_id, producer);

@@ -9,7 +9,7 @@ use protocol::messages::add_raft_voter::Listener;
 use protocol::messages::describe_quorum::ReplicaState;
 use protocol::messages::{AddRaftVoterRequest, ListGroupsRequest, RemoveRaftVoterRequest};
 use protocol::{ApiKey, Uuid};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A node is in step with the metadata log if it had all of it so many milliseconds ago. Idle ones fetch twice a second.
 const IN_STEP_MS: i64 = 2_000;
@@ -51,6 +51,8 @@ pub struct Topic {
     pub partitions: Vec<Partition>,
     /// `min.insync.replicas`.
     pub min_isr: usize,
+    /// A Ringlog acknowledges its records before it has flushed them.
+    pub is_lazy: bool,
     /// Settings that were made on the topic itself.
     pub own: BTreeMap<String, String>,
 }
@@ -64,6 +66,8 @@ pub struct Survey {
     pub nodes: BTreeMap<i32, Node>,
     /// The active controller.
     pub leader: i32,
+    /// A controller has answered this login, so one that is silent is down.
+    pub hears_controllers: bool,
     /// By name.
     pub topics: Vec<Topic>,
 }
@@ -77,6 +81,8 @@ pub struct Inventory {
     pub settings: BTreeMap<i32, BTreeMap<String, String>>,
     /// Broker, path and free bytes of each data folder; none for one that has failed.
     pub folders: Vec<(i32, String, Option<i64>)>,
+    /// Topics that have replicas and that this login is not told of.
+    pub hidden: BTreeSet<String>,
 }
 
 /// Asks a cluster.
@@ -105,6 +111,7 @@ impl Surveyor {
         let described = if names.is_empty() { Vec::new() } else { read::without_controller(&mut self.client, &names)? };
         let topic = |it: read::Described| Topic {
             min_isr: it.min_isr(),
+            is_lazy: is_lazy(&it),
             own: it.configs.into_iter().filter(|it| it.is_own).filter_map(|it| Some((it.name, it.value?))).collect(),
             name: it.topic.name,
             partitions: it.topic.partitions,
@@ -116,17 +123,18 @@ impl Surveyor {
             let (is_fenced, hello) = (registered.fenced.contains(&broker.id), self.client.hello(&broker.address).ok());
             nodes.insert(broker.id, Node { broker: Some(broker.address), is_fenced, hello, ..Node::default() });
         }
-        self.add_controllers(&mut nodes, &quorum);
+        let hears_controllers = self.add_controllers(&mut nodes, &quorum).is_some();
         Ok(Survey {
             cluster_id: registered.cluster_id,
             nodes,
             leader: quorum.leader.replica_id,
+            hears_controllers,
             topics: described.into_iter().map(topic).collect(),
         })
     }
 
-    /// The voters, and controllers that follow the log without a vote.
-    fn add_controllers(&self, nodes: &mut BTreeMap<i32, Node>, quorum: &Quorum) {
+    /// The voters, and controllers that follow the log without a vote. `None` if the active one cannot be asked.
+    fn add_controllers(&self, nodes: &mut BTreeMap<i32, Node>, quorum: &Quorum) -> Option<()> {
         let is_in_step = |it: &ReplicaState| {
             *it == quorum.leader || quorum.age_ms(it.last_caught_up_timestamp).is_some_and(|ms| ms <= IN_STEP_MS)
         };
@@ -136,15 +144,14 @@ impl Surveyor {
             (node.votes, node.is_in_step, node.directory, node.controller) =
                 (true, is_in_step(voter), voter.replica_directory_id, listener(voter.replica_id));
         }
-        let Some((name, active)) = listener(quorum.leader.replica_id) else { return };
+        let (name, active) = listener(quorum.leader.replica_id)?;
         // Without the right to ask them, controllers are known by their votes alone.
-        let Ok(mut client) = Client::connect_to_controllers(Settings {
+        let mut client = Client::connect_to_controllers(Settings {
             bootstrap: vec![active],
             quic: None,
             ..self.to_controllers.clone()
-        }) else {
-            return;
-        };
+        })
+        .ok()?;
         for controller in client.nodes().map(|registered| registered.all).unwrap_or_default() {
             let observed = quorum.observers.iter().find(|it| it.replica_id == controller.id && is_in_step(it));
             if let Some(observer) = observed.filter(|_| nodes.get(&controller.id).is_none_or(|node| !node.votes)) {
@@ -156,6 +163,7 @@ impl Surveyor {
         for node in nodes.values_mut().filter(|node| node.broker.is_none()) {
             node.hello = node.controller.as_ref().and_then(|(_, address)| client.hello(address).ok());
         }
+        Some(())
     }
 
     /// Asks the brokers of a survey that serve.
@@ -179,12 +187,20 @@ impl Surveyor {
             let made = entries.into_iter().filter(|entry| entry.source.name() != "DEFAULT_CONFIG");
             found.settings.insert(id, made.filter_map(|entry| Some((entry.name, entry.value?))).collect());
             let folders = crate::log_dirs::read::read(&mut self.client, &[id], &[])?;
+            found.hidden.extend(folders.iter().flat_map(|dir| &dir.replicas).map(|replica| replica.topic.clone()));
             found.folders.extend(
                 folders.into_iter().map(|dir| {
                     (id, dir.path, Some(dir.usable_bytes.unwrap_or(i64::MAX)).filter(|_| dir.error.is_none()))
                 }),
             );
         }
+        let shown = self.client.metadata(Topics::All)?;
+        found
+            .hidden
+            .retain(|name| shown.topic(name).is_none() && survey.topics.iter().all(|topic| topic.name != *name));
+        // One that is being deleted is unknown, not denied.
+        let asked = self.client.metadata(Topics::Named(&Vec::from_iter(found.hidden.iter().map(String::as_str))))?;
+        found.hidden.retain(|name| asked.topic(name).is_none() && !asked.is_missing(name));
         Ok(found)
     }
 
@@ -228,4 +244,15 @@ impl Surveyor {
         let response = answer.read();
         Error::check(response.error_code, response.error_message.as_deref(), || format!("controller {id}"))
     }
+}
+
+/// By the precedence of settings that brokers have.
+fn is_lazy(topic: &read::Described) -> bool {
+    let made = |name: &str| {
+        topic.configs.iter().find(|it| it.name == name && !it.is_default && it.value != Some(i64::MAX.to_string()))
+    };
+    let is_weak = |it: &read::Setting| it.value.as_deref() != Some("fsync");
+    let by_flushes =
+        || made("flush.messages").is_none() && (made("flush.ms").is_some() || made("durability").is_some_and(is_weak));
+    !topic.topic.is_internal && made("durability").filter(|it| it.is_own).map_or_else(by_flushes, is_weak)
 }

@@ -1,7 +1,7 @@
 //! What becomes of a source's batches: the same bytes, but for the leader epoch and the producer id.
 
 use protocol::batch::message_set::upgrade_fetched;
-use protocol::batch::{BatchBuilder, BatchView, Limits, patch, set_producer_id};
+use protocol::batch::{BatchView, Limits, Marker, NO_TIMESTAMP, patch, set_producer_id};
 use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -68,15 +68,23 @@ pub(super) fn for_target(batches: &mut Vec<u8>, mut end: i64, leader_epoch: i32)
     Ok(end)
 }
 
-/// A batch without records that lets a log end at `end`.
-pub(super) fn placeholder(end: i64) -> Vec<u8> {
-    BatchBuilder::new().position(end - 1, 0).build()
+/// The offset at which [`whole`] batches begin.
+pub(super) fn base_offset(batches: &[u8]) -> Option<i64> {
+    BatchView::parse(batches).ok().map(|(batch, _)| batch.base_offset())
+}
+
+/// A [marker](Marker::GAP_PRODUCER_ID) that lets a log go on at `next`.
+pub(super) fn gap(next: i64) -> Vec<u8> {
+    let mut marker =
+        Marker { is_commit: false, coordinator_epoch: 0 }.to_batch(Marker::GAP_PRODUCER_ID, 0, NO_TIMESTAMP);
+    patch(&mut marker, next - 1, 0);
+    marker
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use protocol::batch::iter_batches;
+    use protocol::batch::{BatchBuilder, iter_batches};
 
     fn batch(base: i64, producer_id: i64, value: &[u8]) -> Vec<u8> {
         let mut builder = BatchBuilder::new().position(base, 9).producer(producer_id, 0, 0);
@@ -107,6 +115,6 @@ mod tests {
     fn a_witness_is_a_records_content() {
         assert_eq!(witness(&batch(4, 7, b"a"), 5), witness(&batch(4, 7 | FOREIGN, b"a"), 5));
         assert_ne!(witness(&batch(4, 7, b"a"), 5), witness(&batch(4, 7, b"b"), 5));
-        assert_eq!((witness(&batch(6, 7, b"a"), 5), witness(&placeholder(6), 5)), (None, None));
+        assert_eq!(witness(&batch(6, 7, b"a"), 5), None);
     }
 }

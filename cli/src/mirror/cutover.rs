@@ -38,6 +38,7 @@ pub(super) fn run(args: &CutoverArgs, io: &mut Io<'_>) -> Outcome {
         return force(args, io);
     }
     let sides = &mut args.sides.connect(io)?;
+    groups::doubt(sides).into_iter().for_each(|warning| io.notice(warning));
     let (look, ends) = await_rest(sides, args, io)?;
     let names: Vec<&str> = look.mirrored().map(topics::Pair::name).collect();
     writeln!(
@@ -47,7 +48,7 @@ pub(super) fn run(args: &CutoverArgs, io: &mut Io<'_>) -> Outcome {
         counted(ends.len() as u64, "partition")
     )?;
     for pair in look.pairs.iter().filter(|pair| pair.standing() == Standing::Own) {
-        writeln!(io.out, "{} is left as it is: it was cut over, or the target had a topic of this name.", pair.name())?;
+        writeln!(io.out, "{} is left as it is: it takes records at the target already.", pair.name())?;
     }
     if args.dry_run {
         return Ok(());
@@ -83,7 +84,7 @@ fn await_rest(sides: &mut Sides, args: &CutoverArgs, io: &mut Io<'_>) -> Result<
     loop {
         let look = Look::of(sides)?;
         let rows = progress::rows(sides, &look)?;
-        refuse_hopeless(&look, &rows)?;
+        refuse_hopeless(&look, &rows, &progress::stuck(sides, &look)?)?;
         let now: BTreeMap<Place, i64> =
             rows.iter().filter_map(|row| Some((row.place.clone(), row.source_end?))).collect();
         let moved = now
@@ -113,13 +114,12 @@ fn await_rest(sides: &mut Sides, args: &CutoverArgs, io: &mut Io<'_>) -> Result<
 }
 
 /// What no wait will mend.
-fn refuse_hopeless(look: &Look, rows: &[Row]) -> Outcome {
-    let leave_out = "--topics leaves a topic out";
+fn refuse_hopeless(look: &Look, rows: &[Row], stuck: &[(String, String)]) -> Outcome {
+    let leave_out = "--exclude leaves a topic out";
     if let Some(Row { place: (topic, index), .. }) = rows.iter().find(|row| row.has_diverged) {
         Err(Failure::failed(format!("{topic}-{index}: {DIVERGED}")).hint(leave_out))
-    } else if let Some(pair) = look.pairs.iter().find(|pair| pair.standing() == Standing::OfAnother) {
-        Err(Failure::failed(format!("{}: {}", pair.name(), Standing::OfAnother.trouble().unwrap_or_default()))
-            .hint(leave_out))
+    } else if let Some((topic, why)) = stuck.first() {
+        Err(Failure::failed(format!("{topic} is not mirrored: {why}")).hint(leave_out))
     } else if look.pairs.iter().all(|pair| pair.standing() == Standing::Own) {
         Err(Failure::not_found("no topic is being mirrored: all are cut over, or none matches"))
     } else {

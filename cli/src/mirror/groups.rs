@@ -5,6 +5,7 @@ use crate::client::Error;
 use crate::groups::change::commit_with_metadata;
 use crate::groups::read::{self, Committed};
 use protocol::ErrorCode;
+use protocol::messages::DescribeAclsRequest;
 use std::collections::BTreeMap;
 
 /// What came of it.
@@ -14,9 +15,26 @@ pub(super) struct Copied {
     pub(super) count: u64,
     /// Those of them that have members at the source.
     pub(super) active: Vec<String>,
-    /// Those that have moved on at the target, or have members there.
+    /// Those that have moved on at the target.
     pub(super) kept: Vec<String>,
     pub(super) failed: Vec<Error>,
+}
+
+/// A warning if the source lists only some of its groups. DescribeAcls needs the right that shows all.
+pub(super) fn doubt(sides: &mut Sides) -> Option<&'static str> {
+    const ANY: i8 = 1;
+    let request = DescribeAclsRequest {
+        resource_type_filter: ANY,
+        principal_filter: Some("User:".into()),
+        operation: ANY,
+        permission_type: ANY,
+        ..Default::default()
+    };
+    let is_denied = sides
+        .source
+        .any(&request)
+        .is_ok_and(|answer| answer.read().error_code == ErrorCode::ClusterAuthorizationFailed.code());
+    is_denied.then_some("without DESCRIBE on the source's cluster, groups that this login may not describe are not seen, and their offsets are not copied")
 }
 
 /// Commits at the target what groups have at the source, up to the `ends` of the copies. Without `writes` it only looks.
@@ -57,20 +75,27 @@ fn copy_one(
     let is_ahead = |place: &Place, it: &Committed| {
         here.get(place).is_some_and(|own| own.offset > it.offset && own.leader_epoch.is_some())
     };
-    let mut is_kept = wanted.iter().any(|(place, it)| is_ahead(place, it));
+    let is_kept = wanted.iter().any(|(place, it)| is_ahead(place, it));
     let rows = wanted
         .iter()
         .filter(|(place, it)| !is_ahead(place, it))
         .map(|(place, it)| (place, it.offset.min(ends[place]), it.metadata.as_str()));
+    // `ends` may be older than what another command has committed since.
     let is_new = |(place, offset, metadata): &(&Place, i64, &str)| {
-        here.get(*place).is_none_or(|own| own.offset != *offset || own.metadata != *metadata)
+        let is_held = *offset < wanted[*place].offset;
+        here.get(*place).is_none_or(|own| {
+            if is_held { own.offset < *offset } else { own.offset != *offset || own.metadata != *metadata }
+        })
     };
     let rows: Vec<_> = rows.filter(is_new).collect();
-    if !rows.is_empty() {
-        match commit_with_metadata(&mut sides.target, id, rows.into_iter()) {
-            Err(error) if error.code() == Some(ErrorCode::UnknownMemberId) => is_kept = true,
-            other => other?,
-        }
+    if let Some(((topic, index), ..)) = rows.first() {
+        commit_with_metadata(&mut sides.target, id, rows.iter().copied()).map_err(|error| match error.code() {
+            Some(ErrorCode::UnknownMemberId) => {
+                let message = format!("it has members at the target, so its offset for {topic}-{index} cannot be copied; stop them for a moment");
+                Error::Refused { what: format!("group `{id}`"), code: ErrorCode::NonEmptyGroup, message: Some(message) }
+            }
+            _ => error,
+        })?;
     }
     copied.kept.extend(is_kept.then(|| id.clone()));
     Ok(())

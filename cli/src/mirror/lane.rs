@@ -6,7 +6,9 @@ use super::{Place, batches};
 use crate::client::{
     At, Client, Error, FetchFrom, FetchLimits, Isolation, ProduceTo, Produced, Settings, Topics, produce_request,
 };
+use crate::records::{plan::Until, purge::purge};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::Sender;
@@ -14,6 +16,8 @@ use std::time::{Duration, Instant};
 
 /// Between two attempts to find places.
 const PAUSE: Duration = Duration::from_millis(500);
+/// After so long without a fetch the source may be another log, and all places are found anew.
+const ABSENCE: Duration = Duration::from_secs(3);
 /// Bytes of one fetch, and of one partition in it.
 const FETCH_BYTES: (i32, i32) = (4 << 20, 1 << 20);
 
@@ -70,7 +74,16 @@ impl Lane<'_> {
                 // A partition that is stuck takes little time from the others.
                 looks_at = Instant::now() + PAUSE.max(4 * begun.elapsed());
             }
-            if self.positions.is_empty() { std::thread::sleep(PAUSE) } else { self.turn(&mut source, &mut target)? }
+            let begun = Instant::now();
+            if self.positions.is_empty() {
+                std::thread::sleep(PAUSE)
+            } else {
+                self.turn(&mut source, &mut target)?
+            }
+            if begun.elapsed() > ABSENCE {
+                self.positions.clear();
+                looks_at = begun;
+            }
         }
         Ok(())
     }
@@ -125,9 +138,14 @@ impl Lane<'_> {
             let Some(&Position { end, start, leader: (leader, epoch) }) = self.positions.get(&place) else { continue };
             let records = match fetched.error {
                 Some(error) => Err(format!("the source answers: {error}")),
-                None if start > end && fetched.high_watermark == start => Ok(batches::placeholder(start)),
                 None => batches::whole(fetched.records, end),
             };
+            let records = records.and_then(|batches| {
+                let next = batches::base_offset(&batches).or((fetched.high_watermark == start).then_some(start));
+                let Some(next) = next.filter(|next| start > end && *next > end) else { return Ok(batches) };
+                self.give_up(target, &place, end..next)?;
+                Ok([batches::gap(next), batches].concat())
+            });
             match records.and_then(|mut it| Ok((batches::for_target(&mut it, end, epoch)?, it))) {
                 Ok((next, batches)) if next > end => {
                     _ = by_leader.entry(leader).or_default().insert(place, (batches, next))
@@ -137,6 +155,22 @@ impl Lane<'_> {
             }
         }
         by_leader.into_iter().try_for_each(|(leader, sets)| self.append(target, leader, &sets))
+    }
+
+    /// The source has deleted these offsets, and all that the copy has.
+    fn give_up(&self, target: &mut Client, (topic, partition): &Place, missed: Range<i64>) -> Result<(), String> {
+        if missed.start > 0 {
+            let purged = purge(target, &[Until { topic: topic.clone(), partition: *partition, offset: missed.start }]);
+            purged
+                .and_then(|rows| rows.into_iter().try_for_each(|row| row.result.map(drop)))
+                .map_err(|error| error.to_string())?;
+            let _ = self.shared.troubles.send(format!(
+                "{topic}-{partition}: the source has deleted the offsets {} to {} before they were copied",
+                missed.start,
+                missed.end - 1
+            ));
+        }
+        Ok(())
     }
 
     /// Sends batches, each set with the offset behind it, and waits until all replicas in sync have them.

@@ -58,13 +58,16 @@ enum MirrorCommand {
 struct SidesArgs {
     /// Brokers of the cluster to copy from.
     #[arg(long, value_name = "HOST:PORT,…")]
-    from: String,
+    from: Option<String>,
     /// A file of client properties for that cluster.
     #[arg(long, value_name = "FILE")]
     from_config: Option<PathBuf>,
     /// Only topics whose whole name matches [default: all but the cluster's own].
     #[arg(long, value_name = "REGEX")]
     topics: Option<String>,
+    /// But not those whose whole name matches this.
+    #[arg(long, value_name = "REGEX")]
+    exclude: Option<String>,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -74,7 +77,16 @@ struct Sides {
     source: Client,
     target: Client,
     source_id: String,
-    filter: TopicFilter,
+    filter: Filter,
+}
+
+/// `--topics` and `--exclude`.
+struct Filter(TopicFilter, TopicFilter);
+
+impl Filter {
+    fn matches(&self, topic: &str) -> bool {
+        self.0.matches(topic) && !self.1.matches(topic)
+    }
 }
 
 /// Does what was asked.
@@ -87,14 +99,17 @@ pub fn run(args: &MirrorArgs, io: &mut Io<'_>) -> Outcome {
 }
 
 impl SidesArgs {
-    fn filter(&self) -> Result<TopicFilter, Failure> {
-        TopicFilter::new("--topics", self.topics.as_deref().unwrap_or(".*"))
+    fn filter(&self) -> Result<Filter, Failure> {
+        let wanted = TopicFilter::new("--topics", self.topics.as_deref().unwrap_or(".*"))?;
+        Ok(Filter(wanted, TopicFilter::new("--exclude", self.exclude.as_deref().unwrap_or_default())?))
     }
 
     fn connect(&self, io: &mut Io<'_>) -> Result<Sides, Failure> {
         let filter = self.filter()?;
         let from = ClusterArgs {
-            bootstrap_server: Some(self.from.clone()),
+            bootstrap_server: Some(self.from.clone().ok_or_else(|| {
+                Failure::usage("--from is missing").hint("add --from HOST:PORT of the cluster to copy")
+            })?),
             command_config: self.from_config.clone(),
             ..self.cluster.clone()
         };
@@ -109,7 +124,10 @@ impl SidesArgs {
             }
         };
         let mut source = from.connect(io).map_err(of_source)?;
-        let there = source.metadata(Topics::None).map_err(|error| of_source(error.into()))?;
+        let there = source.metadata(Topics::All).map_err(|error| of_source(error.into()))?;
+        if self.topics.is_some() && !there.topics.iter().any(|topic| filter.matches(&topic.name)) {
+            io.notice("--topics matches no topic of the source; it is a regular expression, such as orders.*");
+        }
         let mut target = self.cluster.connect(io)?;
         let here = target.metadata(Topics::None)?;
         if here.id == there.id {

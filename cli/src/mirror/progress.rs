@@ -106,10 +106,36 @@ pub(super) fn rows(sides: &mut Sides, look: &Look) -> Result<Vec<Row>, Error> {
         .collect())
 }
 
+/// Topics of which the target will not get all that the source has, however long it waits; and why.
+pub(super) fn stuck(sides: &mut Sides, look: &Look) -> Result<Vec<(String, String)>, Error> {
+    let of = |standing| look.pairs.iter().filter(move |pair| pair.standing() == standing);
+    let own = of(Standing::Own).flat_map(|pair| pair.source.topic.partitions.iter().map(|it| (pair.name(), it.index)));
+    let own: Vec<_> = own.collect();
+    let here = offsets(&mut sides.target, &look.target, &own, At::Latest, Isolation::ReadUncommitted)?;
+    let there = offsets(&mut sides.source, &look.source, &own, At::Latest, Isolation::ReadUncommitted)?;
+    let mut shorter: Vec<&str> = there
+        .iter()
+        .filter(|(place, end)| **end > here.get(*place).copied().unwrap_or(0))
+        .map(|((topic, _), _)| topic.as_str())
+        .collect();
+    shorter.dedup();
+    let why = "the target has a topic of this name that is no copy, and shorter. A client may have made it. To copy it, delete it there";
+    let others = of(Standing::OfAnother).map(|pair| (pair.name(), Standing::OfAnother.trouble().unwrap_or_default()));
+    let all = shorter
+        .into_iter()
+        .map(|topic| (topic, why))
+        .chain(others)
+        .map(|(topic, why)| (topic.to_owned(), why.to_owned()));
+    Ok(all.chain(look.unseen.iter().cloned()).collect())
+}
+
 pub(super) fn status(sides: &mut Sides, all: bool, output: Output, io: &mut Io<'_>) -> Outcome {
     let look = Look::of(sides)?;
     let rows = rows(sides, &look)?;
-    let others: Vec<_> = look.pairs.iter().filter_map(|pair| Some((pair.name(), pair.standing().trouble()?))).collect();
+    let stuck = stuck(sides, &look)?;
+    let mut others: BTreeMap<&str, &str> =
+        look.pairs.iter().filter_map(|pair| Some((pair.name(), pair.standing().trouble()?))).collect();
+    others.extend(stuck.iter().map(|(topic, why)| (topic.as_str(), why.as_str())));
     let lag: i64 = rows.iter().filter_map(Row::lag).sum();
     if output == Output::Json {
         let partition = |row: &Row| json!({"topic": row.place.0, "partition": row.place.1, "source_end": row.source_end, "copy_end": row.copy_end, "lag": row.lag(), "diverged": row.has_diverged});
@@ -143,7 +169,6 @@ pub(super) fn status(sides: &mut Sides, all: bool, output: Output, io: &mut Io<'
             counted(lag.unsigned_abs(), "record")
         )?;
     }
-    let is_stuck =
-        rows.iter().any(|row| row.has_diverged) || look.pairs.iter().any(|pair| pair.standing() == Standing::OfAnother);
+    let is_stuck = rows.iter().any(|row| row.has_diverged) || !stuck.is_empty();
     if is_stuck { Err(Failure::failed("")) } else { Ok(()) }
 }

@@ -12,6 +12,7 @@ use crate::io::Io;
 use crate::progress::{Signs, bytes, counted};
 use crate::records::{plan::Until, purge::purge};
 use clap::Args;
+use protocol::Uuid;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -39,7 +40,8 @@ pub(super) struct StartArgs {
 
 /// A lane, which ends some time after this is dropped. It may overlap with its successor: the target takes no batch twice.
 struct Running {
-    places: Vec<Place>,
+    /// Each with the id of its copy, which may be deleted and made again.
+    places: Vec<(Place, Uuid)>,
     stops: Arc<AtomicBool>,
 }
 
@@ -61,7 +63,8 @@ struct Mirror<'a> {
 
 pub(super) fn run(args: &StartArgs, io: &mut Io<'_>) -> Outcome {
     let interrupt = Interrupt::watch();
-    let sides = args.sides.connect(io)?;
+    let mut sides = args.sides.connect(io)?;
+    groups::doubt(&mut sides).into_iter().for_each(|warning| io.notice(warning));
     let quiet = |settings: &Settings| Settings { signs: Signs::None, ..settings.clone() };
     let (troubles, heard) = mpsc::channel();
     let shared = Shared {
@@ -120,6 +123,7 @@ impl Mirror<'_> {
     /// Whether the target has new partitions.
     fn follow_topics(&mut self, look: &Look) -> Result<bool, Error> {
         let mut has_new = false;
+        look.unseen.iter().for_each(|(name, why)| self.tell(format!("{name} is not mirrored: {why}")));
         for pair in &look.pairs {
             let name = pair.name();
             if let standing @ (Standing::Own | Standing::OfAnother) = pair.standing() {
@@ -146,13 +150,13 @@ impl Mirror<'_> {
 
     /// Leaves lanes alone whose partitions are the same.
     fn assign(&mut self, look: &Look) {
-        let mut by_broker: BTreeMap<i32, Vec<Place>> = BTreeMap::new();
+        let mut by_broker: BTreeMap<i32, Vec<(Place, Uuid)>> = BTreeMap::new();
         for (topic, index) in look.places() {
-            if let Ok(leader) = look.source.leader(topic, index) {
-                by_broker.entry(leader).or_default().push((topic.to_owned(), index));
+            if let Some((leader, copy)) = look.source.leader(topic, index).ok().zip(look.target.topic(topic)) {
+                by_broker.entry(leader).or_default().push(((topic.to_owned(), index), copy.id));
             }
         }
-        let mut wanted: BTreeMap<(i32, usize), Vec<Place>> = BTreeMap::new();
+        let mut wanted: BTreeMap<(i32, usize), Vec<(Place, Uuid)>> = BTreeMap::new();
         for (broker, places) in by_broker {
             for (at, place) in places.into_iter().enumerate() {
                 wanted.entry((broker, at % usize::from(self.args.connections))).or_default().push(place);
@@ -161,7 +165,11 @@ impl Mirror<'_> {
         self.lanes.retain(|key, lane| wanted.get(key) == Some(&lane.places));
         for (key, places) in wanted {
             self.lanes.entry(key).or_insert_with(|| {
-                let (shared, own, stops) = (self.shared.clone(), places.clone(), Arc::<AtomicBool>::default());
+                let (shared, own, stops) = (
+                    self.shared.clone(),
+                    Vec::from_iter(places.iter().map(|(place, _)| place.clone())),
+                    Arc::<AtomicBool>::default(),
+                );
                 let seen = Arc::clone(&stops);
                 std::thread::spawn(move || lane::run(&shared, key.0, &own, &seen));
                 Running { places, stops }
@@ -178,8 +186,9 @@ impl Mirror<'_> {
             .into_iter()
             .filter(|(place, start)| here.get(place).is_some_and(|own| own < start) && ends.get(place) >= Some(start));
         let plan: Vec<Until> = due.map(|((topic, partition), offset)| Until { topic, partition, offset }).collect();
-        // A topic that is only compacted refuses, and has no records below that start anyway.
-        if plan.is_empty() { Ok(()) } else { purge(&mut self.sides.target, &plan).map(drop) }
+        let purged = if plan.is_empty() { Vec::new() } else { purge(&mut self.sides.target, &plan)? };
+        purged.into_iter().filter_map(|row| row.result.err()).for_each(|error| self.tell(error.to_string()));
+        Ok(())
     }
 
     /// A line whenever something has changed, but not too often.

@@ -42,9 +42,7 @@ impl Standing {
         match self {
             Standing::Mirrored => None,
             Standing::Missing => Some("it has no copy yet"),
-            Standing::Own => {
-                Some("it was cut over, or the target had a topic of this name. To copy it anew, delete it there")
-            }
+            Standing::Own => Some("it takes records at the target, as it does after a cut-over"),
             Standing::OfAnother => Some(
                 "the copy is of another cluster's topic, or of one that was deleted and made again. To copy it anew, delete it at the target",
             ),
@@ -99,6 +97,8 @@ pub(super) struct Look {
     pub(super) source: Cluster,
     pub(super) target: Cluster,
     pub(super) pairs: Vec<Pair>,
+    /// Topics that the source does not describe, or not any more, and why.
+    pub(super) unseen: Vec<(String, String)>,
 }
 
 impl Look {
@@ -106,16 +106,27 @@ impl Look {
         let (source, target) = (sides.source.metadata(Topics::All)?, sides.target.metadata(Topics::All)?);
         let wanted = source.topics.iter().filter(|it| !it.is_internal && sides.filter.matches(&it.name));
         let names: Vec<&str> = wanted.map(|it| it.name.as_str()).collect();
-        let copied: Vec<&str> = names.iter().copied().filter(|name| target.topic(name).is_some()).collect();
+        let here: Vec<&str> =
+            target.topics.iter().map(|it| it.name.as_str()).filter(|name| sides.filter.matches(name)).collect();
+        let (copies, mut unseen) = described(&mut sides.target, &here)?;
         let mut copies: BTreeMap<String, Described> =
-            described(&mut sides.target, &copied)?.into_iter().map(|it| (it.topic.name.clone(), it)).collect();
+            copies.into_iter().map(|it| (it.topic.name.clone(), it)).collect();
+        unseen.retain(|(name, _)| source.topic(name).is_some());
+        let names: Vec<&str> = names.into_iter().filter(|name| unseen.iter().all(|(other, _)| other != name)).collect();
+        let is_orphan = |it: &&Described| {
+            source.topic(&it.topic.name).is_none()
+                && it.value(SOURCE).is_some_and(|mark| mark.split('/').next() == Some(&sides.source_id))
+        };
+        let gone = "the source has deleted it, or does not show it to this login. Delete the copy, or keep it with `cutover --force --topics NAME`";
+        unseen.extend(copies.values().filter(is_orphan).map(|it| (it.topic.name.clone(), gone.to_owned())));
         let pair = |source: Described| Pair {
             copy: copies.remove(&source.topic.name),
             mark: format!("{}/{}", sides.source_id, source.topic.id),
             source,
         };
-        let pairs = described(&mut sides.source, &names)?.into_iter().map(pair).collect();
-        Ok(Look { source, target, pairs })
+        let (originals, refused) = described(&mut sides.source, &names)?;
+        let pairs = originals.into_iter().map(pair).collect();
+        Ok(Look { source, target, pairs, unseen: [unseen, refused].concat() })
     }
 
     pub(super) fn mirrored(&self) -> impl Iterator<Item = &Pair> {
@@ -133,9 +144,22 @@ impl Look {
     }
 }
 
-fn described(client: &mut Client, names: &[&str]) -> Result<Vec<Described>, Error> {
+/// Topics, each with why it is left out.
+type Left = Vec<(String, String)>;
+
+/// A topic that is refused fails alone.
+fn described(client: &mut Client, names: &[&str]) -> Result<(Vec<Described>, Left), Error> {
     // To no name, brokers answer with all topics.
-    if names.is_empty() { Ok(Vec::new()) } else { read::without_controller(client, names) }
+    let outcome = if names.is_empty() { Ok(Vec::new()) } else { read::without_controller(client, names) };
+    match (outcome, names) {
+        (Err(error @ Error::Refused { .. }), [name]) => Ok((Vec::new(), vec![((*name).to_owned(), error.to_string())])),
+        (Err(Error::Refused { .. }), _) => {
+            let (front, back) = names.split_at(names.len() / 2);
+            let (front, back) = (described(client, front)?, described(client, back)?);
+            Ok(([front.0, back.0].concat(), [front.1, back.1].concat()))
+        }
+        (outcome, _) => Ok((outcome?, Vec::new())),
+    }
 }
 
 /// Makes the copy of a topic, or brings it up to date; whether it has more partitions now. `refused` hears of settings that are left out.
@@ -187,7 +211,7 @@ pub(super) fn copies(target: &mut Client) -> Result<Vec<String>, Error> {
     let all = target.metadata(Topics::All)?;
     let names: Vec<&str> = all.topics.iter().map(|it| it.name.as_str()).collect();
     let is_copy = |it: &Described| it.value(SOURCE).is_some_and(|mark| !mark.is_empty());
-    Ok(described(target, &names)?.into_iter().filter(is_copy).map(|it| it.topic.name).collect())
+    Ok(described(target, &names)?.0.into_iter().filter(is_copy).map(|it| it.topic.name).collect())
 }
 
 /// Makes a copy a topic like any other.

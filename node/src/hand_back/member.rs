@@ -54,6 +54,12 @@ pub(super) async fn go_through(
     let image = close_metadata(io, job)
         .await
         .map_err(|why| Trouble::InTheWay(format!("{}: {why}", home.join(FOLDER).display())))?;
+    if let Some(copy) = image.iter().flat_map(MetadataImage::topics).find(|topic| topic.settings.is_mirrored) {
+        return Err(Trouble::InTheWay(format!(
+            "{} is a mirror's copy, which Kafka would let producers write to. Start Ringlog, and run `ringlog mirror cutover` first",
+            copy.name
+        )));
+    }
     let logs = steps::prepare_all(io, job, found.into_iter().filter(|log| log.uid.is_some()).collect()).await?;
     let known = files::high_watermarks(io, home).await.map_err(Trouble::unusable)?;
     let committed = |log: &Handed| {
@@ -64,13 +70,14 @@ pub(super) async fn go_through(
         steps::write_offsets(io, &folder.path, &logs, &committed).await.map_err(Trouble::unusable)?;
     }
     let ids: Vec<Uuid> = job.folders.iter().map(|folder| folder.id).collect();
-    let epoch = files::predecessors(io, home).await.map_err(Trouble::unusable)?.vouches_for(&image, &ids);
+    let predecessors = files::predecessors(io, home).await.map_err(Trouble::unusable)?;
+    let epoch = image.and_then(|image| predecessors.vouches_for(&image, &ids));
     steps::let_go(io, job, &folders, Some(epoch.filter(|_| has_file).unwrap_or(-1))).await?;
     Ok(Some(Done::default()))
 }
 
-/// Ends the metadata log with its last whole batch; what it comes to.
-async fn close_metadata(io: &Io, job: &Job) -> Result<MetadataImage, Box<dyn std::error::Error>> {
+/// Ends the metadata log with its last whole batch; what it comes to, unless it has records that only a Kafka can read.
+async fn close_metadata(io: &Io, job: &Job) -> Result<Option<MetadataImage>, Box<dyn std::error::Error>> {
     let (log, found) = QuorumLog::open(io, &job.metadata.path).await?;
     for entry in metadata_log::list(io, &log.dir).await? {
         if OUTDATED.iter().any(|end| entry.name.ends_with(end)) {
@@ -79,9 +86,10 @@ async fn close_metadata(io: &Io, job: &Job) -> Result<MetadataImage, Box<dyn std
     }
     io.call(Op::SyncDir { path: log.dir.clone() }).await.result?;
     let mut replay = Replay::new(MetadataImage::new(Arc::clone(&job.settings)));
-    if let Some((id, bytes)) = found.snapshot.as_ref().filter(|(id, _)| id.offset > 0) {
-        replay.restore(id.offset, bytes)?;
-    }
-    replay.batches(&found.log)?;
-    Ok(replay.image().clone())
+    let restored = found
+        .snapshot
+        .as_ref()
+        .filter(|(id, _)| id.offset > 0)
+        .map_or(Ok(()), |(id, bytes)| replay.restore(id.offset, bytes));
+    Ok(restored.and_then(|()| replay.batches(&found.log)).is_ok().then(|| replay.image().clone()))
 }

@@ -129,10 +129,13 @@ class KafkaNode(Node):
         signs = ("] ERROR ", "Unexpected error", "non-monotonic", "marked as failed", "below high watermark")
         lines = self.log.read_text(errors="replace").splitlines()
         # While it is being elected it says this of every request, its own too.
-        # Among Kafkas, too, a change of leader fences fetches, and lets a producer's later batches overtake one that was refused.
-        return [line for before, line, cause in zip(["", *lines], lines, [*lines[1:], ""], strict=False)
-                if any(sign in line for sign in signs) and "NotControllerException" not in cause and not self.is_slow(line + cause)
-                and "has an older epoch" not in before and "OutOfOrderSequenceException" not in cause]
+        # Among Kafkas, too, a change of leader fences fetches, and lets a producer's later batches overtake one that was refused. And a
+        # request that comes while a Kafka ends misses its meter.
+        usual = ("NotControllerException", "OutOfOrderSequenceException", "RequestMetrics$ErrorMeter")
+        fenced = {line.split("] Partition ")[1].split()[0] for line in lines if "has an older epoch" in line}
+        return [line for line, cause in itertools.pairwise([*lines, ""])
+                if any(sign in line for sign in signs) and not any(it in cause for it in usual) and not self.is_slow(line + cause)
+                and not any(line.endswith(f" {partition} marked as failed") for partition in fenced)]
 
     @staticmethod
     def is_slow(text):

@@ -21,7 +21,11 @@ class Site(KafkaNode):
     def __init__(self, folder, node_id, roles="broker,controller"):
         super().__init__(folder, node_id, roles)
         self.own_log = folder / f"ringlog-{node_id}.log"
+        self.overrides = []
         os.environ["LOG_DIR"] = str(folder)
+
+    def line(self):
+        return [*super().line(), *self.overrides]
 
     def pids(self):
         def line(process):

@@ -1,8 +1,11 @@
 """`ringlog migrate` on running Kafkas: to Ringlog and back under load, with every step killed on its way."""
+import json
+
 import pytest
 import servers
 from clusters import CLUSTER_ID, Cluster, Load, Node
 from confluent_kafka import Producer
+from kafka.record import MemoryRecords
 from migrations import SMALL, Site, Walker, kill_at, lower_features, status
 from ours import ours, wait_for
 from secured import issue, jaas
@@ -134,13 +137,29 @@ def test_old_messages_are_taken_over_and_copied(tmp_path):
             (node.data / f"{topic}-0" / "leader-epoch-checkpoint").unlink(missing_ok=True)
             (node.data / f"{topic}-0" / f"{0:020}.log").write_bytes(segments[topic])
         first.start().ready()
-        second.migrate("step")
+        second.overrides = ["--override", "log.retention.hours=9999"]
+        second.start().ready()
+        assert "--override for log.retention.hours" in second.migrate("step", code=1)
+        other = tmp_path / "other.properties"
+        other.write_text(second.file.read_text() + "log.retention.ms=1\n")
+        assert "has another log.retention.ms" in ours("migrate", "check", other, "--", *second.overrides, code=1).err
+        assert "--start has failed" in second.migrate("step", "--start", "false", "--", *second.overrides, code=1)
+        assert "--override for log.retention.hours" in second.migrate("step", code=1) and status(second)["waits_for"]
+        for file in (second.data / "old-0-0").glob("0*"):
+            file.unlink()
+        second.migrate("step", "--", *second.overrides)
+        for topic, values in expected.items():
+            batches = MemoryRecords(bytes(second.fetch(topic, 0, 0).records))
+            assert [record.value for batch in iter(batches.next_batch, None) for record in batch] == values
         assert "quorum of 1 voter has no majority" in first.migrate("step", code=1)
+        assert (second.data / ".ringlog" / "kafka-epoch").exists(), "it vouches for what Kafka had flushed"
         for verb, node, options in [("step", first, ["--accept-pause"]), ("undo", first, ["--accept-pause"]), ("undo", second, [])]:
+            if node is second:
+                assert "--start has failed" in ours("migrate", "undo", node.file, "--start", "false", code=1).err
+                assert json.loads((node.data / ".kafka_cleanshutdown").read_text())["brokerEpoch"] > 0
             for topic, values in expected.items():
                 assert cluster.write(topic, [verb.encode()]) == []
                 values.append(verb.encode())
             node.migrate(verb, *options)
             for topic, values in expected.items():
-                for rack in ("rack1", "rack2"):
-                    assert cluster.read(topic, **{"client.rack": rack}) == {0: values}
+                assert cluster.read(topic) == {0: values}

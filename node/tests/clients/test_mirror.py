@@ -77,7 +77,7 @@ def test_kafka_with_zookeeper_is_copied_and_cut_over(tmp_path):
         try:
             wait_for(lambda: lag(*sides) == 0, seconds=60)
             assert [error.code() for error in write(target, "events", 1)] == [KafkaError.POLICY_VIOLATION]
-            open_one = Producer({"bootstrap.servers": source, "transactional.id": "open"})
+            open_one = Producer({"bootstrap.servers": source, "transactional.id": "open", **QUIET})
             open_one.init_transactions(60), open_one.begin_transaction(), open_one.produce("stamped", "aborted"), open_one.flush(60)
             ours("topics", "add-partitions", "events", "--total", 4, "-b", source)
             topics["events"] = 4
@@ -132,7 +132,7 @@ def test_a_source_that_is_another_log_by_now_is_not_followed(tmp_path):
         shutil.copytree(source.folder, tmp_path / "earlier")
         source.start()
         assert write(source.address, "t", 10) == []
-        open_one = Producer({"bootstrap.servers": source.address, "transactional.id": "open"})
+        open_one = Producer({"bootstrap.servers": source.address, "transactional.id": "open", **QUIET})
         open_one.init_transactions(60), open_one.begin_transaction(), open_one.produce("again", "open"), open_one.flush(60)
         mirror = Running(command("mirror", "start", *sides))
         wait_for(lambda: lag(*sides, "--topics", "t|again") == 0)
@@ -155,8 +155,55 @@ def test_a_source_that_is_another_log_by_now_is_not_followed(tmp_path):
         assert "lost or replaced" in ours("mirror", "cutover", *sides, code=1).err
         assert (records(target.address, "t"), records(target.address, "own")) == (copied, [])
         source.terminate()
-        ours("mirror", "cutover", *sides, "--force")
+        ours("mirror", "cutover", "-b", target.address, "--force")
         assert write(target.address, "t", 1) == []
+    finally:
+        if mirror:
+            mirror.stop()
+        source.stop(), target.stop()
+
+
+def test_nothing_is_left_behind_in_silence():
+    source, target = servers.Ringlog(), servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"])
+    sides = ["--from", source.address, "-b", target.address]
+    mirror = None
+
+    def commit(topic, offset):
+        group = Consumer({"bootstrap.servers": source.address, "group.id": "both"})
+        commit_offsets(group, [TopicPartition(topic, 0, offset)])
+        group.close()
+    try:
+        for topic in ("a", "b", "gone", "made", "jumps"):
+            create(source.address, topic, 1, "cleanup.policy=compact,delete")
+            assert write(source.address, topic, 10) == []
+        create(target.address, "made")
+        open_one = Producer({"bootstrap.servers": source.address, "transactional.id": "open", **QUIET})
+        open_one.init_transactions(60), open_one.begin_transaction(), open_one.produce("jumps", "aborted", key="k"), open_one.flush(60)
+        mirror = Running(command("mirror", "start", *sides))
+        wait_for(lambda: lag(*sides, "--exclude", "made") == 0)
+        ours("topics", "delete", "a", "-b", target.address)
+        wait_for(lambda: lag(*sides, "--exclude", "made") == 0)
+        mirror.stop()
+        # The marker is deleted before it is copied.
+        open_one.abort_transaction(60)
+        assert write(source.address, "jumps", 3) == []
+        ours("delete-records", "jumps:0:13", "-b", source.address)
+        ours("configs", "set", "topic", "jumps", "cleanup.policy=compact", "-b", source.address)
+        ours("topics", "delete", "gone", "-b", source.address)
+        mirror = Running(command("mirror", "start", *sides))
+        assert "made is not mirrored" in ours("mirror", "cutover", *sides, code=1).err
+        assert "gone is not mirrored" in ours("mirror", "cutover", *sides, "--exclude", "made", code=1).err
+        commit("a", 5)
+        ours("mirror", "cutover", *sides, "--topics", "a|jumps", "--quiet", 0)
+        target.kill(), target.start()
+        wait_for(lambda: records(target.address, "jumps", isolation="read_committed") == records(source.address, "jumps"))
+        member = Consumer({"bootstrap.servers": target.address, "group.id": "both"})
+        member.subscribe(["a"])
+        assert member.poll(60).offset() == 5
+        commit("b", 8)
+        assert "has members at the target" in ours("mirror", "cutover", *sides, "--topics", "b", "--quiet", 0, code=1).err
+        member.close()
+        ours("mirror", "cutover", *sides, "--topics", "b", "--quiet", 0)
     finally:
         if mirror:
             mirror.stop()

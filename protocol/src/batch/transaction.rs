@@ -21,6 +21,10 @@ pub struct Marker {
 }
 
 impl Marker {
+    /// The producer of a marker with which a mirror passes over records that its source has deleted. It ends all open transactions, whose
+    /// own markers may have been among them. Their records are deleted before.
+    pub const GAP_PRODUCER_ID: i64 = i64::MAX;
+
     /// What a batch says, if it is a marker.
     #[must_use]
     pub fn of(batch: &BatchView<'_>) -> Option<Marker> {

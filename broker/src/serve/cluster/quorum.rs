@@ -89,14 +89,21 @@ impl<S: Store> Broker<S> {
         Some(quorum.kraft_version().max(cluster.voters_are_in_log.into()))
     }
 
-    /// The active controller or -1, and where the voters listen.
+    /// The active controller or -1, and where the voters and the other registered controllers listen.
     pub(crate) fn controllers(&self) -> (i32, Vec<Endpoint>) {
         let (Some(seat), Some(cluster)) = (&self.cluster.seat, &self.settings.cluster) else { return (-1, Vec::new()) };
         let voters = seat.replica.quorum.voters().iter().filter_map(|voter| {
             let at = voter.endpoints.address(&cluster.controller_listener_name)?;
             Some(Endpoint { id: voter.key.id, host: at.host.clone(), port: at.port })
         });
-        (seat.replica.quorum.leader().leader_id.unwrap_or(-1), voters.collect())
+        let mut all: Vec<Endpoint> = voters.collect();
+        for (&id, known) in &self.image.members().controllers {
+            let at = known.end_points.iter().find(|at| at.name.eq_ignore_ascii_case(&cluster.controller_listener_name));
+            if let Some(at) = at.filter(|_| all.iter().all(|voter| voter.id != id)) {
+                all.push(Endpoint { id, host: at.host.to_string(), port: at.port });
+            }
+        }
+        (seat.replica.quorum.leader().leader_id.unwrap_or(-1), all)
     }
 
     pub(super) fn quorum_answered(&mut self, id: raft::RequestId, key: ApiKey, outcome: &Outcome<S::Chunk>) {

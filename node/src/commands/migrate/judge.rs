@@ -35,10 +35,22 @@ pub(super) fn level(survey: &Survey, feature: &str) -> i16 {
 
 /// What keeps any node from becoming `to`, each with what to do.
 pub(super) fn blockers(survey: &Survey, inventory: &Inventory, to: Program) -> Vec<Failure> {
-    match to {
+    let hidden = named(inventory.hidden.iter().cloned()).map(|topics| {
+        Failure::failed(format!(
+            "this login may not describe these topics, so nobody sees whether they are in sync: {topics}"
+        ))
+        .hint("name a broker's server.properties, or a super user in --command-config")
+    });
+    let found = match to {
         Program::Ringlog => [of_versions(survey), of_use(survey, inventory), of_brokers(survey, inventory)].concat(),
         Program::Kafka => of_ours(survey, inventory),
-    }
+    };
+    hidden.into_iter().chain(found).collect()
+}
+
+/// The topics for which a Ringlog does not wait for the disk.
+pub(super) fn lazy(survey: &Survey) -> Option<String> {
+    named(survey.topics.iter().filter(|topic| topic.is_lazy).map(|topic| topic.name.clone()))
 }
 
 fn of_versions(survey: &Survey) -> Vec<Failure> {
@@ -166,6 +178,8 @@ pub(super) fn unwell(survey: &Survey, only: Option<i32>) -> Option<String> {
         let serves = !node.is_fenced && node.hello.as_ref().is_some_and(|hello| !hello.is_joining);
         if node.broker.is_some() && !serves && (only.is_some() || has_replicas()) {
             return Some(format!("broker {id} does not serve"));
+        } else if node.votes && node.hello.is_none() && survey.hears_controllers {
+            return Some(format!("controller {id} does not answer"));
         } else if node.votes && !node.is_in_step {
             return Some(format!("controller {id} is behind the metadata log"));
         }
@@ -231,7 +245,7 @@ mod tests {
         let (replicas, isr) = (replicas.to_vec(), replicas.to_vec());
         let partition =
             Partition { index: 0, leader: Some(replicas[0]), leader_epoch: 0, replicas, isr, offline: Vec::new() };
-        Topic { name: name.to_owned(), partitions: vec![partition], min_isr, own: BTreeMap::new() }
+        Topic { name: name.to_owned(), partitions: vec![partition], min_isr, ..Topic::default() }
     }
 
     /// Node 1 is a controller, 2 and 3 are both, 4 is a broker.
@@ -272,7 +286,8 @@ mod tests {
         fn set(inventory: &mut Inventory, key: &str, value: &str) {
             inventory.settings.entry(2).or_default().insert(key.to_owned(), value.to_owned());
         }
-        let cases: [(Change, &str); 9] = [
+        let cases: [(Change, &str); 10] = [
+            (|_, it| _ = it.hidden.insert("secret".into()), "may not describe"),
             (|it, _| hello(it, 2).supported = levels(&[(METADATA_VERSION, 21)]), "before 4.0: 2"),
             (|it, _| hello(it, 4).finalized = levels(&[(METADATA_VERSION, 31)]), "after 4.3"),
             (|it, _| hello(it, 2).finalized = levels(&[("share.version", 1)]), "downgrade --feature share.version=0"),

@@ -6,6 +6,7 @@ use crate::{identity, sys};
 use cli::client::{Address, Program, Way};
 use cli::cluster::survey::Survey;
 use cli::failure::{Failure, Outcome};
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::MetadataExt;
@@ -15,6 +16,11 @@ use std::process::{Child, Command, Stdio};
 
 /// In the command line of Kafka's process.
 const KAFKAS_MAIN: &str = "kafka.Kafka";
+
+/// In the first data folder: the keys that Kafka had on its command line.
+const OVERRIDES: &str = "ringlog.overrides";
+/// Parts of the keys that say where a node is, and what it keeps.
+const VITAL: [&str; 5] = ["listeners", "log.dir", "process.roles", "log.retention.", "log.cleanup.policy"];
 
 pub(super) struct Local {
     pub(super) id: i32,
@@ -74,12 +80,22 @@ impl Local {
         })
     }
 
-    /// Its own listener for other brokers, if it is a broker.
-    pub(super) fn way_to_brokers(&self) -> Option<(Address, Way)> {
-        let name = self.config.cluster.as_ref().map(|cluster| &cluster.inter_broker_listener_name);
-        let own = self.config.listeners.iter().find(|it| name.is_none_or(|name| *name == it.name))?;
-        let (host, port) = crate::config::cluster::reachable(own);
-        Some((Address::new(host, port), Way { protection: self.config.security.to_brokers.clone(), door: None }))
+    /// Where brokers meet: its own listener, and those that its metadata log knows, which answer while it is down.
+    pub(super) fn way_to_brokers(&self) -> Option<(Vec<Address>, Way)> {
+        let name = &self.config.cluster.as_ref()?.inter_broker_listener_name;
+        let own = self.config.listeners.iter().filter(|it| it.name == *name).map(crate::config::cluster::reachable);
+        let image = crate::stopped::metadata_of_member(&self.config.data_dirs[0]).unwrap_or_default();
+        let others =
+            image.members().brokers.values().filter(|it| it.broker_id != self.id).flat_map(|it| &it.end_points);
+        let others = others.filter(|at| at.name.eq_ignore_ascii_case(name));
+        // This node is last: it is the one that may not answer.
+        let addresses: Vec<_> = others
+            .map(|at| (at.host.to_string(), at.port))
+            .chain(own)
+            .map(|(host, port)| Address::new(host, port))
+            .collect();
+        (!addresses.is_empty())
+            .then(|| (addresses, Way { protection: self.config.security.to_brokers.clone(), door: None }))
     }
 
     pub(super) fn way_to_controllers(&self) -> Way {
@@ -126,17 +142,75 @@ impl Local {
         Ok(None)
     }
 
-    /// What Kafka's process was told on its command line, and Ringlog would not be.
-    pub(super) fn lost_overrides(&self, pid: i32) -> Vec<String> {
+    /// The keys that Kafka's process has overridden, each with whether this command has the same.
+    pub(super) fn overrides_of(&self, pid: i32) -> Vec<(String, bool)> {
         let words = words_of(pid);
         let after = words
             .iter()
             .skip_while(|word| *word != KAFKAS_MAIN)
             .skip(2)
             .map(|word| word.trim_start_matches("--override="));
-        let key = |assignment: &str| assignment.split_once('=').map(|(key, _)| key.to_owned());
-        let given: Vec<_> = self.args.overrides.iter().filter_map(|it| key(it)).collect();
-        after.filter_map(key).filter(|key| !given.contains(key)).collect()
+        after
+            .filter_map(|word| {
+                Some((word.split_once('=')?.0.to_owned(), self.args.overrides.iter().any(|own| own == word)))
+            })
+            .collect()
+    }
+
+    /// Keeps these keys for as long as Ringlog has the folders: once Kafka has ended, nothing else says that the file is not all.
+    pub(super) fn note_overrides(&self, keys: &[String]) -> Outcome {
+        let path = self.config.data_dirs[0].join(OVERRIDES);
+        let noted =
+            if keys.is_empty() { fs::remove_file(&path) } else { identity::replace(&path, keys.join("\n").as_bytes()) };
+        match noted {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                Err(Failure::failed(format!("{}: {error}", path.display())))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses to start Ringlog without one of them.
+    pub(super) fn check_overrides(&self) -> Outcome {
+        let path = self.config.data_dirs[0].join(OVERRIDES);
+        let noted = fs::read_to_string(&path).unwrap_or_default();
+        let is_given = |key: &&str| self.args.overrides.iter().any(|own| own.split('=').next() == Some(key));
+        let lost = Vec::from_iter(noted.lines().filter(|key| !is_given(key))).join(", ");
+        if lost.is_empty() {
+            Ok(())
+        } else {
+            Err(lost_overrides(&lost).hint(format!("or put them into the file, and remove {}", path.display())))
+        }
+    }
+
+    /// Refuses a file that puts the node or its records elsewhere than the one of Kafka's process does, where that can be read.
+    pub(super) fn compare_file(&self, pid: i32) -> Outcome {
+        let Some(named) = words_of(pid).into_iter().skip_while(|word| word != KAFKAS_MAIN).nth(1) else {
+            return Ok(());
+        };
+        let theirs = Path::new(&format!("/proc/{pid}/{}", if named.starts_with('/') { "root" } else { "cwd" }))
+            .join(named.trim_start_matches('/'));
+        let vital = |path: &Path| {
+            let entries = cli::client::read_file(path)
+                .ok()?
+                .into_iter()
+                .filter(|it| VITAL.iter().any(|part| it.key.contains(part)));
+            Some(BTreeMap::from_iter(entries.map(|it| (it.key, it.value.trim().to_owned()))))
+        };
+        let Some((theirs, ours)) = vital(&theirs).zip(vital(&self.file)) else { return Ok(()) };
+        match theirs.keys().chain(ours.keys()).find(|key| theirs.get(*key) != ours.get(*key)) {
+            Some(key) => Err(Failure::failed(format!(
+                "Kafka runs with {named}, which has another {key} than {}",
+                self.file.display()
+            ))
+            .hint("name that file")),
+            None => Ok(()),
+        }
+    }
+
+    /// The user whose folders they are, and the group.
+    pub(super) fn owner(&self) -> Option<(u32, u32)> {
+        fs::metadata(&self.config.data_dirs[0]).ok().map(|folder| (folder.uid(), folder.gid()))
     }
 
     /// This program, for the user whose folders they are.
@@ -174,7 +248,12 @@ impl Local {
             .filter(|dir| !dir.is_empty())
             .map_or_else(|| PathBuf::from("logs"), PathBuf::from);
         let path = folder.join(format!("ringlog-{}.log", self.id));
+        let made: Vec<&Path> = [folder.as_path(), &path].into_iter().filter(|it| !it.exists()).collect();
         let log = fs::create_dir_all(&folder).and_then(|()| OpenOptions::new().create(true).append(true).open(&path));
+        for (made, (uid, gid)) in made.into_iter().flat_map(|made| Some(made).zip(self.owner())) {
+            // Only root can, and only root has to.
+            let _ = std::os::unix::fs::lchown(made, Some(uid), Some(gid));
+        }
         let no_log = |error| {
             Failure::failed(format!("{}: {error}", path.display()))
                 .hint("name a folder that can be written with LOG_DIR=DIR")
@@ -210,6 +289,16 @@ impl Local {
     }
 }
 
+pub(super) fn lost_overrides(keys: &str) -> Failure {
+    Failure::failed(format!("Kafka was started with --override for {keys}"))
+        .hint("repeat them, with the same values, at the end of this line: -- --override KEY=VALUE")
+}
+
+/// Whose a process is.
+pub(super) fn user_of(pid: i32) -> Option<u32> {
+    fs::metadata(format!("/proc/{pid}")).ok().map(|process| process.uid())
+}
+
 fn words_of(pid: i32) -> Vec<String> {
     let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     String::from_utf8_lossy(&line).split_terminator('\0').map(str::to_owned).collect()
@@ -226,15 +315,4 @@ pub(super) fn unit_of(pid: i32) -> Option<String> {
     let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
     let unit = groups.lines().filter_map(|line| line.rsplit('/').next()).find(|name| name.ends_with(".service"))?;
     (fs::read_to_string("/proc/self/cgroup").ok()? != groups).then(|| unit.to_owned())
-}
-
-/// Runs a command of the operator's. What it starts outlives this process and its terminal.
-pub(super) fn shell(option: &str, line: &str) -> Outcome {
-    let ended = sys::spawn_in_session(Command::new("sh").args(["-c", line]).stdin(Stdio::null()))
-        .and_then(|mut child| child.wait());
-    match ended {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(Failure::failed(format!("{option} has failed ({status})"))),
-        Err(error) => Err(Failure::failed(format!("{option}: {error}"))),
-    }
 }

@@ -1,6 +1,6 @@
 //! `ringlog migrate`: replaces the nodes of a running Kafka one by one, or goes back.
 //!
-//! It keeps no state. The cluster and the locks of the data folders say how far it is, so every command can be ended and given again.
+//! The cluster and the locks of the data folders say how far it is, so every command can be ended and given again.
 //! [`judge`] says what a look at the cluster means and [`show`] prints it; [`step`] replaces the [`local`] node, [`voters`] hands the
 //! quorum to other nodes.
 
@@ -21,6 +21,7 @@ use cli::progress::Progress;
 use local::Local;
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Between two looks, at least.
@@ -114,11 +115,13 @@ impl Whose {
         if let Some(local) = local {
             to_controllers.way = Some(local.way_to_controllers());
             if self.cluster.bootstrap_server.is_none() {
-                let (address, way) = local.way_to_brokers().ok_or_else(|| {
-                    Failure::usage("this node is only a controller, and its file names no broker")
-                        .hint("add -b HOST:PORT of a broker, and --command-config if that needs a login")
+                let (addresses, way) = local.way_to_brokers().ok_or_else(|| {
+                    Failure::usage(
+                        "this node is only a controller, and knows no broker at the listener that its file names",
+                    )
+                    .hint("add -b HOST:PORT of a broker, and --command-config if that needs a login")
                 })?;
-                (settings.bootstrap, settings.quic) = (vec![address], None);
+                (settings.bootstrap, settings.quic) = (addresses, None);
                 settings.way = self.cluster.command_config.is_none().then_some(way);
             }
         }
@@ -155,6 +158,19 @@ impl StepArgs {
             // The larger the cluster, the dearer a look.
             std::thread::sleep(asked.elapsed().clamp(PAUSE, 10 * PAUSE));
         }
+    }
+
+    /// Runs a command of the operator's. What it starts outlives this process and its terminal.
+    fn shell(&self, option: &str, line: &str, io: &mut Io<'_>) -> Outcome {
+        let failed = |error| Failure::failed(format!("{option}: {error}"));
+        let mut child =
+            crate::sys::spawn_in_session(Command::new("sh").args(["-c", line]).stdin(Stdio::null())).map_err(failed)?;
+        self.wait(io, |_| {
+            Ok(matches!(child.try_wait(), Ok(None))
+                .then(|| format!("the command of {option} has not returned; what it starts belongs in the background")))
+        })?;
+        let status = child.wait().map_err(failed)?;
+        if status.success() { Ok(()) } else { Err(Failure::failed(format!("{option} has failed ({status})"))) }
     }
 
     /// Waits until the cluster is whole; that look.

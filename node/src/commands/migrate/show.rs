@@ -30,10 +30,7 @@ pub(super) fn plan(whose: &Whose, io: &mut Io<'_>) -> Outcome {
     }
     for id in &order {
         let pauses = judge::pauses(&survey, *id);
-        let broker =
-            survey.nodes.values().find_map(|node| node.broker.as_ref()).filter(|_| survey.nodes[id].broker.is_none());
-        let options = broker.map(|at| format!(" -b {at}")).unwrap_or_default()
-            + if pauses.is_empty() { "" } else { " --accept-pause" };
+        let options = if pauses.is_empty() { "" } else { " --accept-pause" };
         writeln!(io.out, "  node {id}: ringlog migrate step server.properties{options}")?;
         pauses.iter().try_for_each(|pause| writeln!(io.out, "    {pause}"))?;
     }
@@ -114,5 +111,12 @@ fn tables(survey: &Survey, io: &mut Io<'_>) -> Outcome {
         worth.row(vec![count.to_string(), kinds.to_owned(), place.to_owned()]);
     }
     writeln!(io.out)?;
-    Ok(worth.print(io.out)?)
+    worth.print(io.out)?;
+    if let Some(topics) = judge::lazy(survey) {
+        writeln!(
+            io.out,
+            "By their flush.ms or durability, a Ringlog too acknowledges these from its page cache: {topics}"
+        )?;
+    }
+    Ok(())
 }

@@ -85,11 +85,11 @@ fn refuse(
         );
     }
     if to == Program::Ringlog {
-        let lost = holder.pid.map(|pid| local.lost_overrides(pid)).unwrap_or_default().join(", ");
-        found.extend((!lost.is_empty()).then(|| {
-            Failure::failed(format!("Kafka was started with --override for {lost}"))
-                .hint("repeat them at the end of this line: -- --override KEY=VALUE")
-        }));
+        let overrides = holder.pid.map(|pid| local.overrides_of(pid)).unwrap_or_default();
+        let lost =
+            Vec::from_iter(overrides.into_iter().filter(|(_, is_given)| !is_given).map(|(key, _)| key)).join(", ");
+        found.extend((!lost.is_empty()).then(|| local::lost_overrides(&lost)));
+        found.extend(holder.pid.and_then(|pid| local.compare_file(pid).err()));
         if args.start.is_some() && local.needs_join() {
             found.push(
                 Failure::failed("the file names no other node, so Ringlog would run alone")
@@ -115,6 +115,21 @@ pub(super) fn replace(args: &StepArgs, to: Program, io: &mut Io<'_>) -> Outcome 
     let mut surveyor = None;
     if runs.is_some_and(|program| program != to) {
         stop(args, &local, to, &mut surveyor, io)?;
+    } else if runs.is_none() && local.is_ours() != (to == Program::Ringlog) {
+        // It is down, and its folders change hands. If no broker answers, the cluster may be waiting for this very node.
+        let blockers = connected(&mut surveyor, args, &local, io).and_then(|surveyor| {
+            let survey = surveyor.survey()?;
+            Ok([
+                Vec::from_iter(local.misfit(&survey).err()),
+                judge::blockers(&survey, &surveyor.inventory(&survey)?, to),
+            ]
+            .concat())
+        });
+        failure::all(
+            blockers
+                .inspect_err(|failure| io.notice(format!("what blocks cannot be asked: {failure}")))
+                .unwrap_or_default(),
+        )?;
     }
     let mut child = None;
     if local.holder()?.is_none() {
@@ -122,7 +137,9 @@ pub(super) fn replace(args: &StepArgs, to: Program, io: &mut Io<'_>) -> Outcome 
             failure
                 .hint(format!("node {id} is down: `ringlog migrate step` starts Ringlog on its folders, `undo` Kafka"))
         };
-        if to == Program::Kafka && local.is_ours() {
+        if to == Program::Ringlog {
+            local.check_overrides().map_err(way_out)?;
+        } else if local.is_ours() {
             say(io, format_args!("node {id}: handing its folders back"));
             let _progress = cli::progress::Progress::begin(cli::options::signs(io), "writing Kafka's indexes");
             local.hand_back().map_err(way_out)?;
@@ -130,7 +147,7 @@ pub(super) fn replace(args: &StepArgs, to: Program, io: &mut Io<'_>) -> Outcome 
         match (&args.start, log) {
             (Some(line), _) => {
                 say(io, format_args!("node {id}: starting {to}"));
-                local::shell("--start", line).map_err(way_out)?;
+                args.shell("--start", line, io).map_err(way_out)?;
             }
             (None, log) => {
                 let (path, log) = log.map_or_else(|| local.open_log(), Ok)?;
@@ -148,6 +165,10 @@ pub(super) fn replace(args: &StepArgs, to: Program, io: &mut Io<'_>) -> Outcome 
         }
     }
     let (mut surveyor, survey) = await_sync(args, &local, to, surveyor, child, io)?;
+    let user = local.holder()?.and_then(|holder| local::user_of(holder.pid?));
+    if let Some((user, (owner, _))) = user.zip(local.owner()).filter(|(user, (owner, _))| user != owner) {
+        io.notice(format!("{to} runs as user {user} on folders of user {owner}, who may not be able to write to its new files. Stop it, chown them, and start it as that user"));
+    }
     match surveyor.elect(&survey, id) {
         Ok(0) => {}
         Ok(count) => say(io, format_args!("node {id}: leads {} again", counted(count as u64, "partition"))),
@@ -186,9 +207,12 @@ fn stop(args: &StepArgs, local: &Local, to: Program, surveyor: &mut Option<Surve
     })?;
     refusal.map_or(Ok(()), Err)?;
     if local.holder()?.is_some_and(|now| now.pid == holder.pid) {
+        if let Some(pid) = holder.pid.filter(|_| to == Program::Ringlog) {
+            local.note_overrides(&Vec::from_iter(local.overrides_of(pid).into_iter().map(|(key, _)| key)))?;
+        }
         say(io, format_args!("node {id}: stopping {}", holder.program));
         match (&args.stop, holder.pid) {
-            (Some(line), _) => local::shell("--stop", line)?,
+            (Some(line), _) => args.shell("--stop", line, io)?,
             (None, pid) => pid
                 .map_or(Ok(()), sys::terminate)
                 .map_err(|error| Failure::failed(format!("{} cannot be stopped: {error}", holder.program)))?,
@@ -237,7 +261,7 @@ fn await_sync(
                         "{to} does not run on the folders of node {id}; its log says why"
                     )))
                 }
-                _ => return Ok(Some(format!("{to} starts"))),
+                _ => return Ok(Some(format!("node {id} is down, and {to} has not begun on its folders"))),
             },
         }
         if ended.is_some() {

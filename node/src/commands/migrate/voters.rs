@@ -1,13 +1,17 @@
 //! `--quorum`: the votes go to controllers on other machines, which run already and follow the metadata log. One voter is added, then
 //! one removed, and so on; the cluster is whole before each change.
 
-use super::{StepArgs, judge, say};
+use super::{PAUSE, StepArgs, judge, say};
 use broker::metadata::features::KRAFT_VERSION;
-use cli::client::Program;
+use cli::client::{Error, Program};
 use cli::cluster::survey::{Node, Survey};
 use cli::failure::{self, Failure, Outcome};
 use cli::io::Io;
 use protocol::ErrorCode;
+use std::time::{Duration, Instant};
+
+/// So long one change is tried.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// One change of the voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,20 +63,25 @@ pub(super) fn hand_over(args: &StepArgs, to: Program, io: &mut Io<'_>) -> Outcom
     let mut surveyor = args.whose.surveyor(args.whose.local()?.as_ref(), io)?;
     let mut survey = args.await_whole(&mut surveyor, io)?;
     failure::all(judge::blockers(&survey, &surveyor.inventory(&survey)?, to))?;
+    let mut changed_at = Instant::now();
     while let Some(change) = next(&survey, to, args.accept_pause)? {
         let (Change::Add(id) | Change::Remove(id), is_added) = (change, matches!(change, Change::Add(_)));
         let node = &survey.nodes[&id];
         let changed = if is_added { surveyor.add_voter(id, node) } else { surveyor.remove_voter(id, node) };
         // A change whose answer was lost may have been made; the next look says it.
+        let may_pass = |error: &Error| {
+            error.is_retriable() || matches!(error.code(), Some(ErrorCode::DuplicateVoter | ErrorCode::VoterNotFound))
+        };
         match changed {
-            Err(error)
-                if error.is_retriable()
-                    || matches!(error.code(), Some(ErrorCode::DuplicateVoter | ErrorCode::VoterNotFound)) =>
-            {
-                io.notice(format!("{error}; looking again"))
+            Err(error) if may_pass(&error) && changed_at.elapsed() < PATIENCE => std::thread::sleep(5 * PAUSE),
+            Err(error) => {
+                return Err(Failure::from(error)
+                    .hint("the active controller must reach each new one at its advertised address"));
             }
-            Err(error) => return Err(error.into()),
-            Ok(()) => say(io, format_args!("controller {id}: {}", if is_added { "votes" } else { "votes no more" })),
+            Ok(()) => {
+                changed_at = Instant::now();
+                say(io, format_args!("controller {id}: {}", if is_added { "votes" } else { "votes no more" }));
+            }
         }
         survey = args.await_whole(&mut surveyor, io)?;
     }

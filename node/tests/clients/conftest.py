@@ -54,8 +54,8 @@ def pytest_terminal_summary(terminalreporter, exitstatus, config):
 
 
 #: Files whose tests take longest, which begin first: else everybody waits for them in the end.
-LONGEST = ["test_migrate", "test_mirror", "test_fire", "test_their_suites", "test_exactly_once", "test_cluster_kafka", "test_cluster", "test_regions",
-           "test_console", "test_security", "test_rights", "test_metrics", "test_offsets", "test_heartbeats",
+LONGEST = ["test_fire", "test_their_suites", "test_exactly_once", "test_cluster_kafka", "test_cluster", "test_regions",
+           "test_console", "test_security", "test_migrate", "test_mirror", "test_rights", "test_metrics", "test_offsets", "test_heartbeats",
            "test_connect", "test_streams", "test_cli_golden", "test_consumer_protocol"]
 
 #: What CI has no time for, each with what it runs of that kind.
@@ -65,7 +65,8 @@ SECOND_OF_A_KIND = {
     r"test_connect\.py::test_distributed": "test_standalone and test_connect_reads_each_line_once",
     r"test_under_fire\[(java-consumer|java-cooperative|kafkajs|kafka-python|aiokafka)\]": "Java, librdkafka in both protocols, and a mixed group",
     r"test_kafkas_folder_is_served_and_given_back\[stopped\]": "the folder of a Kafka that was killed",
-    r"go_back\[plain\]|test_the_quorum_goes_to_other|test_our_brokers_under_kafkas": "the way of three secured Kafkas to Ringlog and back",
+    r"test_migrate\.py::(?!.*secured)|test_cluster_kafka\.py": "the way of three secured Kafkas to Ringlog and back",
+    r"test_the_chain_of_transactions_of_franz_go": "the copiers of test_exactly_once.py",
     r"test_legacy\.py::test_java\[0\.1[01]\.": "Java's clients 0.9, 0.10.2 and 2.0",
 }
 

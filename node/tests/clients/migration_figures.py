@@ -148,6 +148,7 @@ def mirror_rows(folder):
 
 def measured(part):
     with tempfile.TemporaryDirectory(prefix="ringlog-figures-") as folder:
+        os.environ["LOG_DIR"] = folder
         rows = [f"| {what} | {goal} | {got} | {VERDICTS[is_met]} |" for what, goal, got, is_met in part(pathlib.Path(folder))]
     print(*rows, sep="\n", flush=True)
     return rows

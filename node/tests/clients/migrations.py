@@ -16,13 +16,13 @@ SMALL = {"num.network.threads": 1, "num.io.threads": 2, "background.threads": 2,
 
 
 class Site(KafkaNode):
-    """A file and its data folders. What runs on them is not always a child of this process, and is known by the file in its command line."""
+    """A file and its data folders. What runs on them is not always a child of this process, and is known by the file in its command line.
+    `LOG_DIR` has to name `folder`."""
 
     def __init__(self, folder, node_id, roles="broker,controller"):
         super().__init__(folder, node_id, roles)
         self.own_log = folder / f"ringlog-{node_id}.log"
         self.overrides = []
-        os.environ["LOG_DIR"] = str(folder)
 
     def line(self):
         return [*super().line(), *self.overrides]

@@ -61,7 +61,7 @@ def test_a_folder_that_is_newer_damaged_or_without_its_file(cluster, tmp_path):
     node.ready()
     node.stop()
     ours("verify", node.data)
-    assert "node of a cluster" in ours("hand-back", node.data, code=2).err
+    assert b"as node 6 of its cluster" in ours("hand-back", "--dry-run", node.data).out
     assert "has no controller.quorum.voters" in ours("start", "--data-dir", node.data, "--listen", node.address, code=1).err
     segment = node.data / "__cluster_metadata-0" / f"{0:020}.log"
     segment.write_bytes(segment.read_bytes().replace(b"group.version", b"group-version", 1))

@@ -76,7 +76,13 @@ def test_streams_counts_each_word_once(broker, topic_name, tmp_path):
 
     def write_until_it_counts():
         before = sum(told.counts.values())
-        wait_for(lambda: (told.write(100), told.is_right(), sum(told.counts.values()) > before)[-1], seconds=90)
+
+        def has_counted():
+            # On a busy machine the application would never catch up otherwise.
+            told.write(100 if told.wanted.total() < before + 5000 else 1)
+            told.is_right()
+            return sum(told.counts.values()) > before
+        wait_for(has_counted, seconds=90)
         told.write(100)
 
     with test_streams.running(*arguments) as first:

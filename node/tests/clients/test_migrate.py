@@ -15,6 +15,11 @@ pytestmark = pytest.mark.ours
 EAGER = {"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0"}
 
 
+@pytest.fixture(autouse=True)
+def logs(tmp_path, monkeypatch):
+    monkeypatch.setenv("LOG_DIR", str(tmp_path))
+
+
 def secure(cluster, folder):
     """Brokers meet over TLS with a password and controllers with certificates, under an authorizer. Each has two data folders."""
     for node in cluster.nodes:

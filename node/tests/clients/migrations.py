@@ -86,7 +86,7 @@ def status(node):
 
 def lower_features(node):
     """Does what the plan says."""
-    plan = ours("migrate", "plan", node.file, code=None)
+    plan = wait_for(lambda: (it := ours("migrate", "plan", node.file, code=None)).out and it)
     if plan.code:
         advice = plan.out.decode().split("kafka-features.sh ")[1].splitlines()[0].split()
         advice[1] = node.address

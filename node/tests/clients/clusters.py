@@ -130,8 +130,8 @@ class KafkaNode(Node):
         lines = self.log.read_text(errors="replace").splitlines()
         # While it is being elected it says this of every request, its own too.
         # Among Kafkas, too, a change of leader fences fetches, and lets a producer's later batches overtake one that was refused. And a
-        # request that comes while a Kafka ends misses its meter.
-        usual = ("NotControllerException", "OutOfOrderSequenceException", "RequestMetrics$ErrorMeter")
+        # request that comes while a Kafka ends misses what that has closed.
+        usual = ("NotControllerException", "OutOfOrderSequenceException", "RequestMetrics$ErrorMeter", 'raftManager()" is null')
         fenced = {line.split("] Partition ")[1].split()[0] for line in lines if "has an older epoch" in line}
         return [line for line, cause in itertools.pairwise([*lines, ""])
                 if any(sign in line for sign in signs) and not any(it in cause for it in usual) and not self.is_slow(line + cause)

@@ -122,7 +122,8 @@ class Secured(servers.Ringlog):
         (folder / "format").write_text(f"log.dirs={folder / 'data'}\n")
         ours("kafka-storage", "format", "-c", folder / "format", "--add-scram", f"SCRAM-SHA-256=[name=alice,password={PASSWORD}]")
         super().__init__(["--shards", "2"], data=folder / "data", port=self.ports["OPEN"], settings=settings)
-        self.admin("topics", "create", "secure")
+        # On a busy machine the start takes longer than a command waits.
+        self.admin("topics", "create", "secure", "--connect-timeout", 50_000)
         self.admin("acls", "allow", "alice", "producer,consumer", "--topic", "secure", "--group", "*")
         self.admin("kafka-configs", "--alter", "--user", "alice", "--add-config", f"SCRAM-SHA-512=[password={PASSWORD}]")
 

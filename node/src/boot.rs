@@ -28,7 +28,7 @@ use broker::settings::ListenerSettings;
 use engine::log::LogLimits;
 use protocol::ApiKey;
 use protocol::Uuid;
-use std::io::{self, Read};
+use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -254,7 +254,7 @@ fn settings(
     broker.security.secret = security::Secret(security::random::<32>().into());
     broker.loggers = logging::loggers();
     broker.cluster_id = Some(identity.cluster_id.clone());
-    broker.incarnation = random_u64().map_err(system("read /dev/urandom"))?;
+    broker.incarnation = u64::from_ne_bytes(security::random());
     Ok(ShardSettings {
         shards,
         // With a quota, as containers have, the first cores would be those of every container on the machine.
@@ -334,12 +334,6 @@ fn durability_line(config: &Config) -> String {
         _ => "fsync: acknowledged once the disk has it; survives a power cut",
     }
     .to_owned()
-}
-
-fn random_u64() -> io::Result<u64> {
-    let mut bytes = [0; 8];
-    std::fs::File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-    Ok(u64::from_ne_bytes(bytes))
 }
 
 /// Start lines are for people. They stand behind what was logged before them, and before what is logged after.

@@ -40,10 +40,10 @@ pub fn derive(key: &[u8], purpose: &[u8]) -> Vec<u8> {
     hmac::sign(&hmac::Key::new(hmac::HMAC_SHA512, key), purpose).as_ref().to_vec()
 }
 
-/// Bytes that nobody can guess.
+/// Bytes that nobody can guess. They are the kernel's: aws-lc's generator takes 60 ms for its first, which every start would wait for.
 pub fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    assert!(aws_lc_rs::rand::fill(&mut bytes).is_ok(), "the library ends the process rather than fail");
+    assert!(getrandom::fill(&mut bytes).is_ok(), "the kernel has random bytes once it has booted");
     bytes
 }
 

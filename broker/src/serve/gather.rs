@@ -12,8 +12,13 @@ use crate::request::Header;
 use crate::serve::effects::Effect;
 use crate::store::Store;
 use protocol::{ErrorCode, Uuid};
+use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// Most requests have one topic and one partition. These lie in the gather itself: by the time a disk has answered, each allocation
+/// of their own is a miss of the cache.
+pub(crate) type MostlyOne<T> = SmallVec<[T; 1]>;
 
 /// One topic of a request, as the request named it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +28,7 @@ pub(crate) struct AskedTopic {
     /// Its id, zero where the request has names.
     pub(crate) id: Uuid,
     /// Its partitions; each is one slot of the gather.
-    pub(crate) partitions: Vec<i32>,
+    pub(crate) partitions: SmallVec<[i32; 4]>,
 }
 
 /// What kind of request waits, and what its answer needs besides the parts.
@@ -52,9 +57,9 @@ pub(crate) struct Gather<C> {
     /// When waiting ends, monotonic milliseconds.
     pub(crate) deadline_ms: Option<u64>,
     /// Topics and partitions in the request's order.
-    pub(crate) topics: Vec<AskedTopic>,
+    pub(crate) topics: MostlyOne<AskedTopic>,
     /// The answers so far: one slot for each partition of `topics`, in order.
-    pub(crate) slots: Vec<Option<Tell<C>>>,
+    pub(crate) slots: MostlyOne<Option<Tell<C>>>,
     /// Number of empty slots.
     pub(crate) open: usize,
     pub(crate) kind: GatherKind,
@@ -117,20 +122,19 @@ impl<C> Gathers<C> {
 /// The parts of a request in the making.
 #[derive(Debug)]
 pub(crate) struct Parts<C> {
-    pub(crate) topics: Vec<AskedTopic>,
-    pub(crate) slots: Vec<Option<Tell<C>>>,
-    asks: Vec<(ShardId, u32, PartitionKey, Ask<C>)>,
+    pub(crate) topics: MostlyOne<AskedTopic>,
+    pub(crate) slots: MostlyOne<Option<Tell<C>>>,
+    asks: MostlyOne<(ShardId, u32, PartitionKey, Ask<C>)>,
 }
 
 impl<C> Parts<C> {
     pub(crate) fn new() -> Self {
-        // Most requests have one part, and a vector's own first size is four.
-        Parts { topics: Vec::with_capacity(1), slots: Vec::with_capacity(1), asks: Vec::with_capacity(1) }
+        Parts { topics: SmallVec::new(), slots: SmallVec::new(), asks: SmallVec::new() }
     }
 
     /// Begins the next topic.
     pub(crate) fn topic(&mut self, name: Arc<str>, id: Uuid) {
-        self.topics.push(AskedTopic { name, id, partitions: Vec::new() });
+        self.topics.push(AskedTopic { name, id, partitions: SmallVec::new() });
     }
 
     fn slot(&mut self, index: i32, tell: Option<Tell<C>>) -> u32 {
@@ -191,7 +195,7 @@ impl<S: Store> Broker<S> {
         id
     }
 
-    pub(super) fn ask_owners(&mut self, gather: u64, asks: Vec<(ShardId, u32, PartitionKey, Ask<S::Chunk>)>) {
+    pub(super) fn ask_owners(&mut self, gather: u64, asks: MostlyOne<(ShardId, u32, PartitionKey, Ask<S::Chunk>)>) {
         // On one shard, and in most requests on several, all parts are ours: nothing to sort.
         if asks.iter().all(|(owner, ..)| *owner == self.me) {
             return self.asked(self.me, gather, asks.into_iter().map(|(_, slot, key, ask)| (slot, key, ask)));
@@ -253,8 +257,10 @@ impl<S: Store> Broker<S> {
             // Only its high watermark has moved: that completes nothing, and to look at all parts each time would be quadratic.
             return;
         }
-        if gather.open == 0 {
-            self.gathered(ticket.gather);
+        match gather.kind {
+            _ if gather.open > 0 => {}
+            GatherKind::Fetch(_) => self.gathered(ticket.gather),
+            _ => self.finish(ticket.gather),
         }
     }
 

@@ -48,7 +48,7 @@ impl<S: Store> Broker<S> {
         if !asks.is_empty() {
             let gather = self.gathers.next_id();
             self.transactions.marking.insert(gather, (local, asks.len()));
-            self.ask_owners(gather, asks);
+            self.ask_owners(gather, asks.into());
         }
     }
 

@@ -75,6 +75,9 @@ pub const PROPOSAL_RETRY_MS: u64 = 1_000;
 /// A follower's first pause after an error, in milliseconds: mostly its leader is just that far behind in the metadata. It doubles up
 /// to `replica.fetch.backoff.ms`.
 pub const FETCH_PAUSE_MS: u64 = 5;
+
+/// Milliseconds after which a Kafka that has not answered a follower is taken to wait for records.
+pub const KAFKA_ANSWERS_MS: u64 = 50;
 /// Fetches for records that a follower has in flight on one connection to a Ringlog, while records come.
 pub const FETCHES_IN_FLIGHT: usize = 4;
 /// The same towards another region. Each answer uses one up, and a record that finds none left waits for a round trip.

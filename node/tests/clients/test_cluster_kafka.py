@@ -84,3 +84,19 @@ def test_kafkas_broker_under_our_controllers(tmp_path):
         miss_an_abort(cluster, kafka, cluster[2])
         assert "The controller has asked us to exit controlled shutdown" in kafka.said()
         assert kafka.complaints() == []
+
+
+def test_a_new_partition_does_not_wait_for_a_long_poll_at_kafka(tmp_path):
+    kafka = KafkaNode(tmp_path, 1)
+    with Cluster([kafka], {"replica.lag.time.max.ms": 120_000}) as cluster:
+        cluster.start()
+        for feature in ("share", "streams"):
+            servers.hosted("org.apache.kafka.tools.FeatureCommand", "--bootstrap-server", kafka.address, "disable", "--feature", f"{feature}.version")
+        cluster.add(Node(tmp_path, 2, "broker"), {"replica.fetch.wait.max.ms": 60_000, "replica.socket.timeout.ms": 90_000})
+        cluster.start()
+        for topic in ("quiet", "new", "newer"):
+            cluster.create(topic, 1, -1, replica_assignment=[[1, 2]])
+            producer, told = Producer({**cluster.client, "acks": "all"}), []
+            producer.produce(topic, b"x", on_delivery=lambda error, _, told=told: told.append(error))
+            producer.flush(25)
+            assert told == [None], topic

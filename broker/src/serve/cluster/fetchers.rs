@@ -8,7 +8,7 @@ use super::Purpose;
 use crate::api::fetchers::{OBSERVER, REPLICA_STATE_SINCE};
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::io::Timer;
-use crate::limits::{FETCH_PAUSE_MS, FETCHES_IN_FLIGHT, OBSERVING_BYTES, OBSERVING_IN_FLIGHT};
+use crate::limits::{FETCH_PAUSE_MS, FETCHES_IN_FLIGHT, KAFKA_ANSWERS_MS, OBSERVING_BYTES, OBSERVING_IN_FLIGHT};
 use crate::metadata::shard_of;
 use crate::partition::lookup::EARLIEST;
 use crate::replication::session::{self, Positions, Session, by_topic};
@@ -32,7 +32,7 @@ enum Step {
     Current,
     /// There is something else to ask for.
     Outdated,
-    /// The leader has been told not to wait.
+    /// The leader has been told not to wait, or was hung up on.
     Hurried,
 }
 
@@ -48,6 +48,8 @@ struct Fetcher {
     step: Step,
     pause_ms: u64,
     paused_until_ms: u64,
+    /// When its fetch from a Kafka may be given up for news, in monotonic milliseconds. Never twice in a row: some must be answered.
+    patient_until_ms: Option<u64>,
 }
 
 /// All of a shard.
@@ -119,6 +121,8 @@ impl<S: Store> Broker<S> {
                         at.high_watermark = i64::MAX;
                     }
                 }
+                fetcher.patient_until_ms =
+                    (!is_ringlog && fetcher.step != Step::Hurried).then_some(timer.now_ms + KAFKA_ANSWERS_MS);
                 fetcher.step =
                     if begins || fetcher.session.is_in_step(&wanted) { Step::Current } else { Step::Outdated };
                 while fetcher.session.is_idle() || may_continue(fetcher) {
@@ -163,6 +167,15 @@ impl<S: Store> Broker<S> {
                     links.call(&fetcher.to, lane, any, Purpose::Nothing, deadline_ms);
                     fetcher.step = Step::Hurried;
                 }
+            }
+            // Nothing ends a Kafka's wait for records of the old partitions, and the producers of a new one would wait with it.
+            if matches!(lane, Lane::InSync(_))
+                && fetcher.step == Step::Outdated
+                && !fetcher.session.is_idle()
+                && fetcher.patient_until_ms.is_some_and(|until_ms| timer.is_due(until_ms))
+            {
+                links.hang_up(|at, of| *at == fetcher.to && of == lane);
+                fetcher.step = Step::Hurried;
             }
         }
         for (leader, (to, keys)) in

@@ -147,7 +147,11 @@ impl Member {
                 if now_ms >= *since_ms + cluster.initial_broker_registration_timeout_ms {
                     return Err(text);
                 } else if now_ms >= *since_ms + 2 * cluster.session_timeout_ms && !std::mem::replace(is_told, true) {
-                    tracing::warn!("{text}. If that process has just ended, its session is waited for");
+                    if image.broker(id).is_some_and(|before| before.fenced) {
+                        tracing::info!("broker {id} waits until the controller ends the session of its last process");
+                    } else {
+                        tracing::warn!("{text}. If that process has just ended, its session is waited for");
+                    }
                 }
                 Ok(())
             }

@@ -18,6 +18,7 @@ impl<S: Store> Broker<S> {
     /// This shard has a newer image than `old`, and has yet to open and close partitions.
     pub(super) fn coordinators_follow_image(&mut self, old: &MetadataImage) {
         self.groups_follow_image(old);
+        self.note_contested(old);
         let coordinator = &mut self.transactions.coordinator;
         coordinator.partition_count = Coordinated::Transactions.partition_count(&self.image);
         coordinator.settings.level = self.image.features().get(features::TRANSACTION_VERSION).copied().unwrap_or(0);

@@ -6,11 +6,12 @@ use crate::api::{k22_init_producer_id, k24_add_partitions_to_txn, k25_add_offset
 use crate::api::{k65_describe_transactions, k66_list_transactions};
 use crate::config::value::boolean;
 use crate::group::offsets::TopicPartition;
-use crate::metadata::Coordinated;
+use crate::metadata::{Coordinated, MetadataImage};
 use crate::partition::ask::{Enlisting, PartTicket, Question};
 use crate::request::Request;
 use crate::txn::ask::{Told, TxnAnswer, TxnAsk, TxnQuestion, TxnRequest, TxnTell};
 use crate::txn::coordinator::{Markers, TxnCoordinator, TxnOutput};
+use crate::txn::limits::KAFKA_RESIGNS_MS;
 use crate::txn::settings::TxnSettings;
 use crate::txn::state::BUMPS_SINCE;
 use crate::{Broker, BrokerSettings, CallBack, Effect, Message, ShardId, Store};
@@ -49,6 +50,8 @@ pub(crate) struct Transactions<C> {
     pub(super) marking: BTreeMap<u64, (Markers, usize)>,
     /// Transactions that were open at the start, until somebody is known to end them; and when that is asked.
     pub(super) suspects: (Suspects, u64),
+    /// Partitions of `__transaction_state` that have come from a running Kafka, and until when that may not know, in monotonic milliseconds.
+    contested: BTreeMap<i32, u64>,
 }
 
 impl<C> Transactions<C> {
@@ -59,6 +62,7 @@ impl<C> Transactions<C> {
             questions: Vec::new(),
             marking: BTreeMap::new(),
             suspects: (Vec::new(), 0),
+            contested: BTreeMap::new(),
         }
     }
 
@@ -75,6 +79,27 @@ impl<S: Store> Broker<S> {
         let setting = || self.image.layers().broker_value("transaction.partition.verification.enable");
         let is_verified = !adds && setting().and_then(|(value, _)| boolean(value.trim())) == Some(false);
         Enlisting { id: Arc::from(id), adds, is_verified }
+    }
+
+    /// Notes what this broker has taken over since the image `old` from a Kafka that still runs.
+    pub(super) fn note_contested(&mut self, old: &MetadataImage) {
+        let (me, name) = (self.settings.node_id, Coordinated::Transactions.topic());
+        let Some((was, is)) = old.topic(name).zip(self.image.topic(name)) else { return };
+        for (was, is) in was.partitions.iter().zip(is.partitions.iter()) {
+            let runs = || self.image.members().brokers.get(&was.leader).is_some_and(|broker| !broker.fenced);
+            if is.leader == me && was.leader != me && runs() && !self.image.is_ringlog(was.leader) {
+                self.transactions.contested.insert(is.partition_id, self.now.mono_ms + KAFKA_RESIGNS_MS);
+            }
+        }
+    }
+
+    fn is_contested(&self, id: &str) -> bool {
+        let contested = &self.transactions.contested;
+        !contested.is_empty()
+            && Coordinated::Transactions
+                .home(&self.image, id)
+                .and_then(|home| contested.get(&home.partition_id))
+                .is_some_and(|until_ms| self.now.mono_ms < *until_ms)
     }
 
     /// Has each question that the client has the right to answered by its coordinator, a list by every shard, and then the request by its API.
@@ -138,6 +163,7 @@ impl<S: Store> Broker<S> {
         let is_unknown =
             |at: &TopicPartition| self.image.topic(&at.topic).and_then(|topic| topic.partition(at.partition)).is_none();
         let is_behind = match &question {
+            TxnQuestion::Request(id, TxnRequest::Add { .. }) if self.is_contested(id) => true,
             // A partition that the metadata does not have would be taken for deleted, and get no marker.
             TxnQuestion::Request(_, TxnRequest::Add { partitions, .. } | TxnRequest::Verify { partitions, .. }) => {
                 partitions.iter().any(is_unknown)

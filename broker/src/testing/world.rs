@@ -125,7 +125,9 @@ impl World {
 
     /// Applies metadata records everywhere.
     pub fn change(&mut self, records: &[Record]) {
-        let next = self.image.with(records, self.image.version() + records.len() as i64);
+        // A broker that was started has a controller, which has changed its image.
+        let newest = std::cmp::max_by_key(&**self.brokers[0].image(), &*self.image, |image| image.version());
+        let next = newest.with(records, newest.version() + records.len() as i64);
         self.image = Arc::new(next.expect("the records fit the image"));
         self.publish();
     }

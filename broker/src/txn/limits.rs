@@ -25,3 +25,7 @@ pub(crate) const WRITE_WAIT_MS: u64 = 2_500;
 
 /// Milliseconds that another broker has for an answer about a transaction, before its connection is given up.
 pub(crate) const CALL_MS: u64 = 2 * WRITE_WAIT_MS;
+
+/// Milliseconds that a Kafka gets to notice that it coordinates no more. Until it has, it refuses a commit from memory, and a producer
+/// dies of that: so no transaction grows meanwhile behind its back.
+pub(crate) const KAFKA_RESIGNS_MS: u64 = 1_000;

@@ -1,6 +1,7 @@
 //! A partition: which batches and markers it takes.
 
 use crate::rig::{ID, OVERDUE_MS, batch, each_rig, each_rig_with, told};
+use broker::metadata::record;
 use protocol::ErrorCode::*;
 use protocol::batch::{BatchBuilder, Marker};
 use protocol::messages::*;
@@ -119,4 +120,22 @@ fn the_level_of_the_protocol_is_in_the_metadata() {
         let levels = rig.ask(4, &request).finalized_features;
         assert_eq!(levels.iter().find(|it| it.name == "transaction.version").unwrap().max_version_level, 1);
     });
+}
+
+#[test]
+fn no_transaction_begins_while_a_kafka_may_take_itself_for_its_coordinator() {
+    for (fenced, first) in [(false, Err(NotEnoughReplicas)), (true, Ok(0))] {
+        each_rig(|rig| {
+            let producer = rig.init();
+            let topic = rig.world.brokers[0].image().topic("__transaction_state").unwrap().id;
+            let led_by = |leader| Vec::from_iter((0..3).map(|index| record::partition(topic, index, vec![leader], 0)));
+            rig.world.change(&[RegisterBrokerRecord { broker_id: 2, fenced, ..Default::default() }.into()]);
+            rig.world.change(&led_by(2));
+            rig.world.change(&led_by(1));
+            assert_eq!(rig.write(12, producer, 0, 0, "a"), first);
+            rig.world.advance(1_000);
+            rig.transact(producer, "a", true);
+            assert_eq!(rig.committed(0), ["a"]);
+        });
+    }
 }

@@ -16,6 +16,7 @@ from migrations import Site, Walker, WithZooKeeper, lower_features, status
 from ours import command, ours, wait_for
 
 BROKER_BYTES, PARTITIONS, MIRRORED_BYTES, TURNS = 10**10, 10_000, 2 * 10**9, 3
+WALKS, BACKOFF_MS = 2, 50
 FIRST_CORE, LAST_CORE = min(os.sched_getaffinity(0)), max(os.sched_getaffinity(0))
 KEPT = servers.ROOT / "target" / "migration-figures"
 VERDICTS = {True: "met", False: "**missed**", None: ""}
@@ -29,12 +30,12 @@ def fill(address, topic, size, partitions=1):
     subprocess.run(list(map(str, line)), check=True, capture_output=True, timeout=1000)
 
 
-def three_kafkas(folder):
-    return Cluster([Site(folder, node_id) for node_id in (1, 2, 3)], {"transaction.state.log.num.partitions": 3})
+def three_kafkas(folder, settings=None):
+    return Cluster([Site(folder, node_id) for node_id in (1, 2, 3)], {"transaction.state.log.num.partitions": 3, **(settings or {})})
 
 
-def gaps(folder):
-    with three_kafkas(folder) as cluster:
+def gaps(folder, settings):
+    with three_kafkas(folder, settings) as cluster:
         lower_features(cluster.start()[1])
         with Walker(cluster, folder) as walker:
             time.sleep(20)
@@ -52,15 +53,16 @@ def gaps(folder):
 
 
 def gap_rows(folder):
-    found = list(gaps(folder))
-    restart, step, undo = ([ms for kind, ms in found if kind == wanted] for wanted in ("restart", "step", "undo"))
+    for name, settings in [("Kafka's defaults", {}), (f"`replica.fetch.backoff.ms={BACKOFF_MS}`", {"replica.fetch.backoff.ms": BACKOFF_MS})]:
+        found = [gap for _ in range(WALKS) for gap in gaps(pathlib.Path(tempfile.mkdtemp(dir=folder)), settings)]
+        restart, step, undo = ([ms for kind, ms in found if kind == wanted] for wanted in ("restart", "step", "undo"))
 
-    def shown(three):
-        return ", ".join(f"{ms:,}" for ms in three) + " ms"
-    yield "longest gap of a producer in each of three steps", "2,000 ms", shown(step), max(step) <= 2000
-    yield "the same against the goal for a planned shutdown, which each step has", "300 ms", f"{max(step):,} ms", max(step) <= 300
-    yield "in each step back", "2,000 ms", shown(undo), max(undo) <= 2000
-    yield "for comparison, in a rolling restart of the three Kafkas", "", shown(restart), None
+        def shown(all_ms):
+            return "; ".join(", ".join(f"{ms:,}" for ms in all_ms[at:at + 3]) for at in range(0, len(all_ms), 3)) + " ms"
+        yield f"**with {name}:** longest gap of a producer in each of three steps", "2,000 ms", shown(step), max(step) <= 2000
+        yield "the same against the goal for a planned shutdown, which each step has", "300 ms", f"{max(step):,} ms", max(step) <= 300
+        yield "in each step back", "2,000 ms", shown(undo), max(undo) <= 2000
+        yield "for comparison, in a rolling restart of the three Kafkas", "", shown(restart), None
 
 
 def counted(node, name):
@@ -175,7 +177,9 @@ On {len(os.sched_getaffinity(0))} cores of {processor}, over loopback, with one 
 
 * **Steps.** All three nodes, each broker and controller, share those cores with the clients, so a JVM that starts slows all. The gap is the longest time in which
   a partition acknowledged nothing to a Java producer with its defaults (`acks=all`, `retry.backoff.ms=100`) that sends every 20 ms, from before the stop
-  until the node leads again. Transactions and two groups run beside it. One run.
+  until the node leads again. Transactions and two groups run beside it. {WALKS} runs with each setting.
+* **Where a gap comes from.** A Kafka that asks a new leader too early, or has to truncate, can sleep for `replica.fetch.backoff.ms`, a second by default.
+  Without that, Kafkas still take some hundred milliseconds to change roles on these cores. Moving the leaders away before the stop gives the same gaps.
 * **Catching up.** Kafka cuts each answer of 1 MiB within a batch of 64 KB and sends that batch again, to any follower. So up to 6 % more count as met.
 * **Mirror.** {MIRRORED_BYTES / 1e9:.0f} GB of 1 KB records in batches of 64 KB and 8 partitions, not compressed, from Kafka 3.9.1 with ZooKeeper into one Ringlog. The copier has one core, and both
   brokers share the other. MirrorMaker 2 has batches of 1 MB and polls of 5,000 records. Medians of {TURNS} turns, from the first tenth on.

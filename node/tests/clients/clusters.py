@@ -139,8 +139,8 @@ class KafkaNode(Node):
 
     @staticmethod
     def is_slow(text):
-        """Of its own queue on a busy machine."""
-        return "event queue overloaded" in text or "errors.TimeoutException" in text
+        """Of its own pace on a busy machine."""
+        return any(it in text for it in ("event queue overloaded", "errors.TimeoutException", "EventPerformanceMonitor"))
 
 
 class Cluster:

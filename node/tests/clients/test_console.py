@@ -92,6 +92,9 @@ def console(tab, shop):
     assert not tab.evaluate("window.hacked")
     for event, listener in listeners.items():
         tab.remove_listener(event, listener)
+    # The page of a broker that is gone would go on asking it, in the next test.
+    if not tab.url.startswith(shop.console):
+        tab.goto("about:blank")
     assert not faults
 
 

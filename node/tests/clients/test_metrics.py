@@ -100,12 +100,14 @@ def test_prometheus_takes_the_metrics_and_every_panel_has_data(watched, tmp_path
         assert len(panels) > 20
         for query in [*panels, *BORROWED]:
             wait_for(lambda query=query: has_data(re.sub(r"\$\w+", ".*", query.replace("$__rate_interval", "10s"))), seconds=60)
-        assert has_data(f"ringlog_group_members{{group={json.dumps(HOSTILE, ensure_ascii=False)}}}")
+        wait_for(lambda: has_data(f"ringlog_group_members{{group={json.dumps(HOSTILE, ensure_ascii=False)}}}"))
         wait_for(lambda: has_data('ALERTS{alertname="RinglogGroupStuck", group="billing"}'))
         [rules] = (it["rules"] for it in api("rules")["groups"])
         assert len(rules) >= 15 and all(it["health"] == "ok" and it["annotations"]["action"] for it in rules)
         named = {name for it in rules for name in re.findall(r"\b(?:ringlog|kafka|process)_\w+", it["query"])}
-        assert {name for name in named if not has_data(name)} == {"ringlog_certificate_left_seconds"}, "this broker has no certificate"
+        # This broker has no certificate. A scrape that takes over a second ends all series until the next.
+        for name in named - {"ringlog_certificate_left_seconds"}:
+            wait_for(lambda name=name: has_data(name))
     finally:
         prometheus.stop()
 

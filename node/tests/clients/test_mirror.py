@@ -120,7 +120,7 @@ def test_kafka_with_zookeeper_is_copied_and_cut_over(tmp_path):
 
 
 def test_a_source_that_is_another_log_by_now_is_not_followed(tmp_path):
-    source, target = servers.Ringlog(), servers.Ringlog()
+    source, target = servers.Ringlog(["--override", "auto.create.topics.enable=false"]), servers.Ringlog()
     sides = ["--from", source.address, "-b", target.address]
     mirror = None
     try:

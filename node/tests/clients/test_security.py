@@ -323,16 +323,16 @@ def test_no_secret_is_told_and_no_value_of_a_client_is_resolved(secured):
 
 
 def test_a_quota_holds_for_all_connections_of_a_client_together(secured):
-    """2 MB a second, with a second's worth at once."""
+    """200 KB a second, which a busy disk takes too, with a second's worth at once."""
     secured.admin("topics", "create", "limited")
-    secured.admin("kafka-configs", "--alter", "--client", "limited", "--add-config", "producer_byte_rate=2000000,consumer_byte_rate=4000000")
+    secured.admin("kafka-configs", "--alter", "--client", "limited", "--add-config", "producer_byte_rate=200000,consumer_byte_rate=400000")
     throttles, way = [], secured.way("OPEN")
     own = {"client.id": "limited", "throttle_cb": lambda event: throttles.append(event.throttle_time)}
-    producers, begun = [Producer(librdkafka(way, **own, **{"batch.size": 50_000, "max.in.flight": 1})) for _ in range(2)], time.monotonic()
+    producers, begun = [Producer(librdkafka(way, **own, **{"batch.size": 20_000, "max.in.flight": 1})) for _ in range(2)], time.monotonic()
     for n in range(800):
-        producers[n % 2].produce("limited", bytes(10_000))
+        producers[n % 2].produce("limited", bytes(1_000))
     assert [it.flush(60) for it in producers] == [0, 0] and 2.8 < time.monotonic() - begun < 20 and max(throttles) > 0
-    consumer, begun, count = Consumer(librdkafka(way, **own, **{"group.id": "g", "max.partition.fetch.bytes": 200_000})), time.monotonic(), 0
+    consumer, begun, count = Consumer(librdkafka(way, **own, **{"group.id": "g", "max.partition.fetch.bytes": 20_000})), time.monotonic(), 0
     consumer.assign([TopicPartition("limited", 0, 0)])
     while count < 800 and time.monotonic() - begun < 30:
         count += len(consumer.consume(50, 0.1))

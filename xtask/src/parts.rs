@@ -16,15 +16,25 @@ pub(crate) struct Part {
     pub(crate) run: fn(&Path) -> Result<(), String>,
 }
 
-/// What a part does with the processor.
+/// Parts that are left out if a run is so old when their turn comes, and with them those that need them.
+pub(crate) struct Spare {
+    pub(crate) names: &'static [&'static str],
+    pub(crate) after: Duration,
+}
+
+/// What a part does with the processor. Of each kind but [`Work::Waits`] one part runs at a time, in the order of the table: else a
+/// build that is there already lets all begin at once, and tests miss their deadlines.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Work {
-    /// Keeps every core busy: one after the other, in the order of the table, and behind all who wait for something, so that
-    /// no test misses its own deadline because of a build.
+    /// Keeps every core busy, behind all who wait for something, so that no test misses its own deadline because of a build.
     Computes,
     /// Computes without cargo, behind all others: it takes the core that a build leaves idle while it waits for one crate.
     Fills,
-    /// Mostly waits, and begins as soon as it can.
+    /// Runs brokers and their clients, which wait for each other within limits of time.
+    Serves,
+    /// Runs Rust's tests or the rigs.
+    Tests,
+    /// Is short or mostly waits, and begins as soon as it can.
     Waits,
 }
 
@@ -32,6 +42,7 @@ enum State {
     Pending,
     Running,
     Ended(Outcome),
+    LeftOut,
 }
 
 struct Outcome {
@@ -53,7 +64,7 @@ pub(crate) const UNSTEADY: &str = "UNSTEADY";
 const LINES_SHOWN: usize = 600;
 
 /// Runs `parts`, as many at a time as their needs allow; `cargo xtask part NAME` is what runs one of them.
-pub(crate) fn run(root: &Path, parts: &[&Part]) -> Result<(), String> {
+pub(crate) fn run(root: &Path, parts: &[&Part], spare: &Spare) -> Result<(), String> {
     let began = Instant::now();
     let logs = root.join("target/parts");
     fs::create_dir_all(&logs).map_err(|error| format!("{}: {error}", logs.display()))?;
@@ -62,9 +73,13 @@ pub(crate) fn run(root: &Path, parts: &[&Part]) -> Result<(), String> {
     let lock = || states.lock().unwrap_or_else(PoisonError::into_inner);
     std::thread::scope(|scope| {
         let mut now = lock();
-        while now.iter().any(|state| !matches!(state, State::Ended(_))) {
+        while now.iter().any(|state| matches!(state, State::Pending | State::Running)) {
             while let Some(at) = next(parts, &now) {
                 let part = parts[at];
+                if is_left_out(part, parts, &now, spare, began.elapsed()) {
+                    now[at] = State::LeftOut;
+                    continue;
+                }
                 if let Some(missing) = failed_need(part, parts, &now) {
                     let note = format!("not run: {missing} failed");
                     now[at] =
@@ -87,19 +102,39 @@ pub(crate) fn run(root: &Path, parts: &[&Part]) -> Result<(), String> {
             }
         }
     });
-    let outcomes: Vec<_> =
-        lock().drain(..).filter_map(|state| if let State::Ended(o) = state { Some(o) } else { None }).collect();
-    report(parts, &outcomes, &logs, began.elapsed())
+    let (mut ran, mut outcomes, mut left_out) = (Vec::new(), Vec::new(), Vec::new());
+    for (part, state) in parts.iter().zip(lock().drain(..)) {
+        if let State::Ended(outcome) = state {
+            ran.push(*part);
+            outcomes.push(outcome);
+        } else {
+            left_out.push(format!("{:?}", part.name));
+        }
+    }
+    let reported = report(&ran, &outcomes, &logs, began.elapsed());
+    if !left_out.is_empty() {
+        eprintln!(
+            "NOT RUN, since their turn came after {}: cargo xtask test {}",
+            clock(spare.after),
+            left_out.join(" ")
+        );
+    }
+    reported
 }
 
 /// The first part that can begin or be given up now.
 fn next(parts: &[&Part], now: &[State]) -> Option<usize> {
-    let computes = parts.iter().zip(now).any(|(part, s)| part.work == Work::Computes && matches!(s, State::Running));
+    let is_taken = |work| parts.iter().zip(now).any(|(part, s)| part.work == work && matches!(s, State::Running));
     (0..parts.len()).find(|&at| {
-        let is_free = parts[at].work != Work::Computes || !computes;
-        let has_all = needs(parts[at], parts).all(|need| matches!(now[need], State::Ended(_)));
+        let is_free = parts[at].work == Work::Waits || !is_taken(parts[at].work);
+        let has_all = needs(parts[at], parts).all(|need| matches!(now[need], State::Ended(_) | State::LeftOut));
         matches!(now[at], State::Pending) && is_free && has_all
     })
+}
+
+fn is_left_out(part: &Part, parts: &[&Part], now: &[State], spare: &Spare, age: Duration) -> bool {
+    (spare.names.contains(&part.name) && age > spare.after)
+        || needs(part, parts).any(|need| matches!(now[need], State::LeftOut))
 }
 
 /// The places of the parts that it needs; one that is not among them was not asked for.
@@ -133,7 +168,7 @@ fn attend(part: &Part, log: &Path) -> Outcome {
 fn start(part: &Part, log: &Path) -> std::io::Result<Child> {
     let me = std::env::current_exe()?;
     let mut process = match part.work {
-        Work::Waits => Command::new(me),
+        Work::Waits | Work::Serves | Work::Tests => Command::new(me),
         Work::Computes | Work::Fills => {
             let mut nice = Command::new("nice");
             nice.args(["-n", if part.work == Work::Fills { "19" } else { "15" }]).arg(me);
@@ -197,4 +232,32 @@ fn report(parts: &[&Part], outcomes: &[Outcome], logs: &Path, took: Duration) ->
 /// Minutes and seconds.
 fn clock(time: Duration) -> String {
     format!("{}:{:02}", time.as_secs() / 60, time.as_secs() % 60)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn part(name: &'static str, needs: &'static [&'static str], work: Work) -> Part {
+        Part { name, needs, work, run: |_| Ok(()) }
+    }
+
+    #[test]
+    fn one_of_a_kind_runs_at_a_time() {
+        let parts = [&part("a", &[], Work::Serves), &part("b", &[], Work::Serves), &part("c", &[], Work::Tests)];
+        assert_eq!(next(&parts, &[State::Running, State::Pending, State::Pending]), Some(2));
+        assert_eq!(next(&parts, &[State::Running, State::Pending, State::Running]), None);
+    }
+
+    #[test]
+    fn only_spare_parts_and_what_needs_them_are_left_out_and_only_late() {
+        let parts = [&part("a", &[], Work::Computes), &part("b", &["a"], Work::Tests), &part("c", &[], Work::Tests)];
+        let spare = Spare { names: &["a"], after: Duration::from_secs(60) };
+        let left_out = |first, seconds| {
+            let now = [first, State::Pending, State::Pending];
+            parts.map(|part| is_left_out(part, &parts, &now, &spare, Duration::from_secs(seconds)))
+        };
+        assert_eq!(left_out(State::Pending, 59), [false; 3]);
+        assert_eq!(left_out(State::LeftOut, 61), [true, true, false]);
+    }
 }

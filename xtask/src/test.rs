@@ -3,9 +3,10 @@
 
 use crate::cargo::{CI, binaries};
 use crate::check::run;
-use crate::parts::{self, Part, Work};
+use crate::parts::{self, Part, Spare, Work};
 use crate::{check, clients, fuzz, models, packages, programs, rigs, sanitize, simulate, validate_schema};
 use std::path::Path;
+use std::time::Duration;
 
 /// In the order in which they begin. The broker comes before all else that computes, because the clients, which mostly wait, take
 /// longest.
@@ -15,11 +16,11 @@ const PARTS: &[Part] = &[
     Part { name: "ruff", needs: &["install clients"], work: Work::Waits, run: clients::lint },
     Part { name: "page", needs: &["install clients"], work: Work::Waits, run: clients::lint_page },
     Part { name: "build broker", needs: &[], work: Work::Computes, run: programs::build_broker },
-    Part { name: "clients", needs: &["install clients", "build broker"], work: Work::Waits, run: clients::all },
+    Part { name: "clients", needs: &["install clients", "build broker"], work: Work::Serves, run: clients::all },
     Part {
         name: "clients over QUIC",
         needs: &["install clients", "build tests"],
-        work: Work::Waits,
+        work: Work::Serves,
         run: clients::over_quic,
     },
     Part {
@@ -29,33 +30,39 @@ const PARTS: &[Part] = &[
         run: |root| validate_schema::run(root, None),
     },
     Part { name: "build tests", needs: &[], work: Work::Computes, run: programs::build },
-    Part { name: "tests", needs: &["build tests"], work: Work::Waits, run: programs::run_all },
-    Part { name: "build planted bugs", needs: &[], work: Work::Computes, run: rigs::build_planted },
-    Part { name: "rigs", needs: &["build tests"], work: Work::Waits, run: rigs::faults },
+    Part { name: "tests", needs: &["build tests"], work: Work::Tests, run: programs::run_all },
+    Part { name: "rigs", needs: &["build tests"], work: Work::Tests, run: rigs::faults },
     Part {
         name: "rigs' controls",
         needs: &["build tests", "build planted bugs"],
-        work: Work::Waits,
+        work: Work::Tests,
         run: rigs::controls,
     },
     Part { name: "fuzz", needs: &["build tests"], work: Work::Fills, run: fuzz::short },
     Part { name: "simulator", needs: &["build tests"], work: Work::Fills, run: simulate::brief },
-    Part { name: "packages", needs: &["build tests"], work: Work::Computes, run: packages::install_and_use },
     Part { name: "clippy", needs: &[], work: Work::Computes, run: |root| check::clippy(root, CI) },
     Part { name: "examples", needs: &[], work: Work::Computes, run: examples },
     Part { name: "loom", needs: &[], work: Work::Computes, run: models::loom },
     Part { name: "shuttle", needs: &[], work: Work::Computes, run: |root| models::shuttle(root, Some("500")) },
     Part { name: "address sanitizer", needs: &[], work: Work::Computes, run: sanitize::address },
+    Part { name: "build planted bugs", needs: &[], work: Work::Computes, run: rigs::build_planted },
+    Part { name: "packages", needs: &["build tests"], work: Work::Computes, run: packages::install_and_use },
 ];
 
-/// Runs the named parts and what they need, or all.
+/// The whole run is to end within half an hour. Each of these builds our crates once more, for minutes, to check what seldom changes.
+const SPARE: Spare = Spare {
+    names: &["shuttle", "address sanitizer", "build planted bugs", "packages"],
+    after: Duration::from_secs(26 * 60),
+};
+
+/// Runs the named parts and what they need, however long that takes; or all.
 pub(crate) fn test(root: &Path, names: &[&str]) -> Result<(), String> {
     if let Some(name) = names.iter().find(|name| find(name).is_none()) {
         let known: Vec<_> = PARTS.iter().map(|part| part.name).collect();
         return Err(format!("there is no part `{name}`; there are {}", known.join(", ")));
     }
     let chosen: Vec<&Part> = PARTS.iter().filter(|part| names.is_empty() || is_wanted(part, names)).collect();
-    parts::run(root, &chosen)
+    parts::run(root, &chosen, if names.is_empty() { &SPARE } else { &Spare { names: &[], ..SPARE } })
 }
 
 /// Whether a part was asked for, or one that was asked for needs it.

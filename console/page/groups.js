@@ -17,9 +17,12 @@ export function groups(/** @type {AbortSignal} */ signal) {
 /** @param {AbortSignal} signal @param {URLSearchParams} parameters */
 export function group(signal, parameters) {
   const [name, region, topic] = [parameters.get("name") ?? "", h("div"), select({ "": "All that it has committed" })];
+  // Of a group that is not there, or not for this person, there is nothing to change.
+  const changes = h("div", { hidden: true });
   poll(signal, region, 2, async () => {
     /** @type {{state: string, type: string, coordinator: number, verdict: any, lags: [number, number][], offsets: any[], members: any[]}} */
     const it = await get("group", { name }, signal);
+    changes.hidden = false;
     const place = (/** @type {any} */ row) => `${row.partition} ${row.topic}`;
     const judged = new Map(/** @type {any[]} */ (it.verdict?.partitions ?? []).map((row) => [place(row), row]));
     // A verdict is some seconds old. After a reset it is about other offsets.
@@ -42,7 +45,8 @@ export function group(signal, parameters) {
   const remove = async () => {
     if (await ask(`Delete ${name}`, "Delete", [h("p", {}, "Its committed offsets go. It must have no members.")], () => post("delete-group", { name }))) location.hash = "#/groups";
   };
-  return [region, reset(name, topic), h("p", {}, h("button", { type: "button", click: remove }, "Delete the group"))];
+  fill(changes, reset(name, topic), h("p", {}, h("button", { type: "button", click: remove }, "Delete the group")));
+  return [region, changes];
 }
 
 /** @param {string} name @param {HTMLSelectElement} topic */

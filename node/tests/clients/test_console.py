@@ -175,7 +175,8 @@ def test_records_are_found(console, fields, numbers):
 def test_a_wrong_search_and_what_is_not_there_are_explained(console):
     console.open("topic?name=orders").set(JSON_path="$..n").press("Search").says("expected a path such as")
     console.set(JSON_path="", Partition=9).press("Search").says("has no partition 9")
-    console.open("topic?name=none").says("UNKNOWN_TOPIC_OR_PARTITION").open("group?name=none").says("GROUP_ID_NOT_FOUND").open("none").says("There is no such page")
+    console.open("topic?name=none").says("UNKNOWN_TOPIC_OR_PARTITION").open("none").says("There is no such page")
+    expect(console.open("group?name=none").says("GROUP_ID_NOT_FOUND").main.get_by_role("button")).to_have_count(0)
 
 
 def test_odd_records_stay_text_and_aborted_ones_stay_out(console):

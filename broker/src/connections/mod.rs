@@ -21,6 +21,7 @@ use follower_wait::FollowerWait;
 use heartbeat_wait::OpenHeartbeat;
 use login::Login;
 use protocol::ApiKey;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use traffic::Traffic;
 
@@ -81,6 +82,27 @@ pub(crate) struct Connections {
     pub(crate) by_id: BTreeMap<ConnId, Conn>,
     /// What happens to them when, in monotonic milliseconds.
     pub(crate) dues: BTreeMap<(u64, ConnId), Due>,
+    /// How many have reached us at each address.
+    pub(crate) counts: BTreeMap<std::net::SocketAddr, usize>,
+}
+
+impl Connections {
+    pub(crate) fn add(&mut self, id: ConnId, conn: Conn) {
+        self.remove(id);
+        *self.counts.entry(conn.client.local).or_default() += 1;
+        self.by_id.insert(id, conn);
+    }
+
+    pub(crate) fn remove(&mut self, id: ConnId) -> Option<Conn> {
+        let conn = self.by_id.remove(&id)?;
+        if let Entry::Occupied(mut count) = self.counts.entry(conn.client.local) {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
+        Some(conn)
+    }
 }
 
 /// Something that a connection waits for.

@@ -128,7 +128,7 @@ impl<S: Store> Broker<S> {
             Input::Arrived { conn, state } => self.arrive(conn, state),
             Input::Closed { conn } => {
                 self.end_wait(conn, Ending::Closed);
-                if let Some(ms) = self.connections.by_id.remove(&conn).and_then(|known| known.login?.deadline_ms) {
+                if let Some(ms) = self.connections.remove(conn).and_then(|known| known.login?.deadline_ms) {
                     self.connections.dues.remove(&(ms, conn));
                 }
                 self.drop_polls(conn);
@@ -163,7 +163,7 @@ impl<S: Store> Broker<S> {
 
     /// A connection goes to another shard. None of its requests is under way; later answers to it would be lost.
     pub fn depart(&mut self, conn: ConnId) -> Option<MovedState> {
-        let known = self.connections.by_id.remove(&conn)?;
+        let known = self.connections.remove(conn)?;
         let session = known.session.and_then(|id| Some((id, self.sessions.take(id)?)));
         Some(MovedState { client: known.client, session, login: known.login, software: known.software })
     }
@@ -178,7 +178,7 @@ impl<S: Store> Broker<S> {
         {
             known.session = Some(id);
         }
-        self.connections.by_id.insert(conn, known);
+        self.connections.add(conn, known);
     }
 
     /// Notes whose partitions a connection of ours works on, and lets it go there if that is nearly all it does.

@@ -31,7 +31,7 @@ impl<S: Store> Broker<S> {
             let identity = settings.security.door.admit(client.peer);
             client.identity = identity.clone().flatten();
             client.local = settings.listeners.first().map_or(client.local, |first| first.bind);
-            self.connections.by_id.insert(conn, Conn::new(client));
+            self.connections.add(conn, Conn::new(client));
             if identity.is_none() {
                 self.turn_away(conn, 0, "this port is for the broker's own console".to_owned(), None);
             }
@@ -72,7 +72,7 @@ impl<S: Store> Broker<S> {
         }
         let is_of_nodes = client.is_at_controller
             || settings.cluster.as_ref().is_some_and(|it| it.inter_broker_listener_name == name);
-        self.connections.by_id.insert(conn, Conn { login, ..Conn::new(client) });
+        self.connections.add(conn, Conn { login, ..Conn::new(client) });
         match refusal {
             Some(reason) => self.turn_away(conn, 0, reason, None),
             None => self.limit_connection_rate(conn, is_of_nodes),

@@ -29,6 +29,15 @@ impl<S: Store> Broker<S> {
         }
     }
 
+    /// Each listener's name, and how many connections it has here.
+    pub fn connections_by_listener(&self) -> Vec<(String, usize)> {
+        let of = |name: &str| {
+            let counts = self.connections.counts.iter();
+            counts.filter(|(local, _)| self.settings.listener_at(**local) == name).map(|(_, count)| count).sum()
+        };
+        self.settings.listeners.iter().map(|listener| (listener.name.clone(), of(&listener.name))).collect()
+    }
+
     /// At most `count` replicas of this shard, from the one behind `after` on: many of them are read in several turns.
     pub fn replicas(&self, after: Option<PartitionKey>, count: usize) -> Vec<ReplicaReading> {
         self.partitions.readings(after, count)

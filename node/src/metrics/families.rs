@@ -211,11 +211,11 @@ pub(super) fn of_jmx(readings: &Readings, out: &mut Exposition<'_>) {
     );
     out.series(&[], readings.sum(|it| it.counters.unclean_elections));
     out.family("kafka_server_socket_server_metrics_connection_count", Untyped, "Open connections of a shard.");
-    readings
-        .shards
-        .iter()
-        .enumerate()
-        .for_each(|(shard, it)| _ = out.series(&[("network_processor", &shard)], it.connections));
+    for (shard, it) in readings.shards.iter().enumerate() {
+        for (listener, count) in &it.connections_by_listener {
+            out.series(&[("listener", listener), ("network_processor", &shard)], *count);
+        }
+    }
     for (name, key) in [("read", "read_bytes:"), ("write", "write_bytes:")] {
         let family = format!("kafka_server_kafkaserver_linux_disk_{name}_bytes");
         of_proc("io", key)

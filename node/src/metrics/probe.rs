@@ -42,6 +42,7 @@ pub struct ShardReading {
     pub disk: DiskWork,
     pub folders: Vec<Folder>,
     pub connections: usize,
+    pub connections_by_listener: Vec<(String, usize)>,
     /// What connections and tails hold, and what reads from disk wait for.
     pub memory_bytes: [usize; 3],
     pub cpu_seconds: f64,

@@ -48,6 +48,7 @@ impl Shard {
             disk: store.logs.disk_work(),
             folders: store.dirs().to_vec(),
             connections: counts.connections,
+            connections_by_listener: self.broker.connections_by_listener(),
             memory_bytes: [wires, store.logs.held_bytes(), self.wanted_bytes],
             cpu_seconds: cpu.map_or(0.0, |it| Duration::from(it).as_secs_f64()),
         }

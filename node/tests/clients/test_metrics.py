@@ -39,7 +39,8 @@ BORROWED = [
         "server_replicamanager_underreplicatedpartitions", "server_replicamanager_partitioncount", "server_replicamanager_leadercount",
         "controller_kafkacontroller_offlinepartitionscount", "controller_kafkacontroller_activecontrollercount", "log_log_size",
         "controller_controllerstats_uncleanleaderelections_total", "cluster_partition_underminisr", "cluster_partition_atminisr",
-        "server_socket_server_metrics_connection_count", "server_kafkaserver_linux_disk_write_bytes")),
+        "server_kafkaserver_linux_disk_write_bytes")),
+    'sum(kafka_server_socket_server_metrics_connection_count{listener="PLAINTEXT"}) by (listener) > 0',
 ]
 
 

@@ -247,7 +247,11 @@ fn await_sync(
     let (mut survey, mut answers_since, mut has_locked, mut ended) = (Survey::default(), None, false, None);
     args.wait(io, |io| {
         match local.holder()? {
-            Some(holder) if holder.program == to => has_locked = true,
+            // The first look at a node that is starting can take seconds, and this is shown meanwhile.
+            Some(holder) if holder.program == to && !std::mem::replace(&mut has_locked, true) => {
+                return Ok(Some(format!("{to} is starting")));
+            }
+            Some(holder) if holder.program == to => {}
             Some(holder) => {
                 ended = Some(Failure::failed(format!(
                     "{} runs on the folders of node {id} again; is there a service that starts it?",

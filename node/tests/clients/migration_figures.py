@@ -179,7 +179,8 @@ On {len(os.sched_getaffinity(0))} cores of {processor}, over loopback, with one 
   a partition acknowledged nothing to a Java producer with its defaults (`acks=all`, `retry.backoff.ms=100`) that sends every 20 ms, from before the stop
   until the node leads again. Transactions and two groups run beside it. {WALKS} runs with each setting.
 * **Where a gap comes from.** A Kafka that asks a new leader too early, or has to truncate, can sleep for `replica.fetch.backoff.ms`, a second by default.
-  Without that, Kafkas still take some hundred milliseconds to change roles on these cores. Moving the leaders away before the stop gives the same gaps.
+  That is a matter of chance in any step that leaves two Kafkas, so with the default the goal of 2,000 ms is not met in every run.
+  Without that sleep, Kafkas still take some hundred milliseconds to change roles on these cores. Moving the leaders away before the stop gives the same gaps.
 * **Catching up.** Kafka cuts each answer of 1 MiB within a batch of 64 KB and sends that batch again, to any follower. So up to 6 % more count as met.
 * **Mirror.** {MIRRORED_BYTES / 1e9:.0f} GB of 1 KB records in batches of 64 KB and 8 partitions, not compressed, from Kafka 3.9.1 with ZooKeeper into one Ringlog. The copier has one core, and both
   brokers share the other. MirrorMaker 2 has batches of 1 MB and polls of 5,000 records. Medians of {TURNS} turns, from the first tenth on.

@@ -160,7 +160,7 @@ def test_tokens_that_are_not_the_providers_and_keys_that_rotate(secured):
     for token in [provider.token({"alg": "none"}).rsplit(".", 1)[0] + ".", provider.token({"alg": "HS256"}), provider.token(aud="other"),
                   provider.token(iss="other"), provider.token(exp=int(time.time()) - 60), f"{other.rsplit('.', 1)[0]}.{good.rsplit('.', 1)[1]}", "x"]:
         assert not comes_in(token), token
-    fetches, provider.is_down = provider.fetches, True
+    fetches, begun, provider.is_down = provider.fetches, time.monotonic(), True
     assert not any(comes_in(provider.token({"kid": f"random{n}"})) for n in range(20))
     wait_for(lambda: "it is tried again" in secured.said())
     assert comes_in(good), "known keys count while their server is down"
@@ -168,7 +168,8 @@ def test_tokens_that_are_not_the_providers_and_keys_that_rotate(secured):
     provider.is_down = False
     rotated = provider.token()
     wait_for(lambda: comes_in(rotated), seconds=70, every=0.5)
-    assert not comes_in(good) and provider.fetches <= fetches + 6
+    # Not one for each token: the pause doubles seven times, up to ten seconds.
+    assert not comes_in(good) and provider.fetches - fetches <= 9 + (time.monotonic() - begun) / 10
 
 
 def test_names_cannot_be_probed_and_nobody_acts_as_another(secured):

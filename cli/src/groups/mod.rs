@@ -60,7 +60,8 @@ mod tests {
         assert_eq!(moment_or_ago("2024-01-01"), Ok(1_704_067_200_000));
         assert_eq!(moment_or_ago("2024-01-01T00:00:00.000"), Ok(1_704_067_200_000));
         for hour in ["-1h", "-PT1H", "-60m"] {
-            let ago = now_ms() - moment_or_ago(hour).expect(hour);
+            let moment = moment_or_ago(hour).expect(hour);
+            let ago = now_ms() - moment;
             assert!((3_600_000..3_660_000).contains(&ago), "{hour}: {ago}");
         }
         assert!(["", "-", "-1x", "2024-13-01", "soon"].iter().all(|text| moment_or_ago(text).is_err()));

@@ -10,7 +10,7 @@ const AT_ONCE: &str = "4";
 
 /// Files whose tests wait for JVMs, heartbeats and terminals within limits of time, by the beginning of their names. As in
 /// `programs.rs`, tests of what is stored are not among them.
-const OF_THE_MACHINE: [&str; 22] = [
+const OF_THE_MACHINE: [&str; 23] = [
     "test_burrow",
     "test_cli",
     "test_cluster_tools",
@@ -27,6 +27,7 @@ const OF_THE_MACHINE: [&str; 22] = [
     "test_rights.py::test_the_tools",
     "test_security.py::test_a_quota",
     "test_security.py::test_a_refusal",
+    "test_security.py::test_renewed_certificates",
     "test_security.py::test_who_comes",
     "test_their_suites",
     "test_tools",

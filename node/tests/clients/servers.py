@@ -186,8 +186,9 @@ class Kafka:
         self.log = open(self.folder / "log", "ab")
         self.process = subprocess.Popen(java_command("kafka.Kafka", str(self.config)), stdout=self.log, stderr=self.log)
         try:
-            wait_for_port(self.port, self.process, 60)
+            wait_for_port(self.port, self.process, 180)
         except RuntimeError as error:
+            self.kill()
             said = (self.folder / "log").read_text(errors="replace")[-3000:]
             raise RuntimeError(f"{error}; it said:\n{said}") from None
 

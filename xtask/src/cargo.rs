@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 /// The profile of all that CI runs; see Cargo.toml.
-pub(crate) const CI: &str = "ci";
+pub(crate) const CI: &str = "dev";
 
 /// A build of the workspace with more flags than the product has.
 #[derive(Clone, Copy)]
@@ -62,5 +62,9 @@ impl Variant {
 /// Where a build of `profile` puts its binaries.
 pub(crate) fn binaries(root: &Path, variant: Option<Variant>, profile: &str) -> PathBuf {
     let target = root.join("target");
-    variant.map_or_else(|| target.clone(), |variant| target.join(variant.name)).join(profile)
+    variant.map_or_else(|| target.clone(), |variant| target.join(variant.name)).join(if profile == CI {
+        "debug"
+    } else {
+        profile
+    })
 }

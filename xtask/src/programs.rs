@@ -58,7 +58,7 @@ pub(crate) fn build(root: &Path) -> Result<(), String> {
 }
 
 fn list(root: &Path) -> PathBuf {
-    root.join("target").join(CI).join("tests.json")
+    root.join("target").join("debug").join("tests.json")
 }
 
 /// A test program and the folder that cargo would run it in.

@@ -84,7 +84,7 @@ pub(crate) fn fix(root: &Path) -> Result<(), String> {
 
 /// Writes the tables of settings on their page in `docs/`.
 pub(crate) fn write_settings_page(root: &Path) -> Result<(), String> {
-    let test = ["test", "--quiet", "-p", "broker", "--test", "settings_page"];
+    let test = ["test", "--quiet", "-p", "broker", "--test", "api", "settings_page"];
     run(root, "cargo", &test, &[("RINGLOG_WRITE_DOCS", "1")])
 }
 

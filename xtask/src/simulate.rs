@@ -5,7 +5,7 @@ use crate::check::run;
 use crate::test;
 use std::path::Path;
 
-/// Seeds of CI's campaign: the same ones each time, so that what fails there failed because of the change. `sim/tests/cluster.rs` runs
+/// Seeds of CI's campaign: the same ones each time, so that what fails there failed because of the change. `sim/tests/seeds/cluster.rs` runs
 /// more of them, QUIC among them, in short.
 const BRIEF_SEEDS: &str = "4";
 

@@ -17,6 +17,7 @@ mod hand_back;
 mod heartbeats;
 mod kafka_folder;
 mod large_batches;
+mod limits;
 mod links;
 mod log_dirs;
 mod metadata_log;

@@ -3,6 +3,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod disk_shortages;
 mod errors;
 mod full;
 mod internal;

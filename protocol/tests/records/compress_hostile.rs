@@ -3,9 +3,7 @@
 //! If this breaks, a few bytes on the wire take memory or time far beyond what they are worth.
 #![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
-mod batch_support;
-
-use batch_support::{Rng, hex};
+use crate::batch_support::{Rng, hex};
 use protocol::compress::{Codec, CompressError, compress, decompress_capped};
 
 const CODECS: [Codec; 4] = [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];

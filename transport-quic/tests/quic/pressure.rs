@@ -1,8 +1,7 @@
 //! Peers that take nothing, send too much, or are too many. If this breaks, one client takes the memory or the time of all.
 #![allow(clippy::expect_used, reason = "a test that cannot go on fails")]
 
-mod world;
-
+use crate::world::{Packet, SERVER, World, framed};
 use engine::mem::Buf;
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -10,7 +9,6 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use transport::limits::STALLED_MS;
 use transport::{Admission, Limits, Transport};
-use world::{Packet, SERVER, World, framed};
 
 #[test]
 fn a_client_that_reads_nothing_gets_no_more_than_its_part() {

@@ -3,11 +3,9 @@
 //! If this breaks, compressed topics lose data or clients with other framings than ours are refused.
 #![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
-mod batch_support;
-
 use std::io::{Read, Write};
 
-use batch_support::Rng;
+use crate::batch_support::Rng;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 use protocol::compress::{Codec, Decoder, compress, decompress_capped};
 

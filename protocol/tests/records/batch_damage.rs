@@ -3,9 +3,7 @@
 //! If this breaks, a torn write or a bad client reaches a consumer, or takes the broker down.
 #![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
-mod batch_support;
-
-use batch_support::Rng;
+use crate::batch_support::Rng;
 use protocol::batch::{
     BatchBuilder, BatchError, BatchHeader, BatchView, Depth, HEADER_LEN, Header, Limits, ProduceRules, iter_batches,
     layout, patch, set_log_append_time, validate_produce,

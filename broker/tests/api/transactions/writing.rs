@@ -1,6 +1,6 @@
 //! A partition: which batches and markers it takes.
 
-use crate::rig::{ID, OVERDUE_MS, batch, each_rig, each_rig_with, told};
+use super::rig::{ID, OVERDUE_MS, batch, each_rig, each_rig_with, told};
 use broker::metadata::record;
 use protocol::ErrorCode::*;
 use protocol::batch::{BatchBuilder, Marker};

@@ -1,10 +1,8 @@
 //! Memory is bounded by not reading: without this, slow readers and fast writers take a shard's memory from everybody.
 
-mod world;
-
+use crate::world::{ANY_BYTES, World, framed};
 use engine::mem::{pooled_bytes, trim};
 use transport::{Limits, Transport};
-use world::{ANY_BYTES, World, framed};
 
 #[test]
 fn a_connection_with_enough_requests_in_flight_is_not_read() {

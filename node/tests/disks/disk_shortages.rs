@@ -5,10 +5,8 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-mod common;
-
-use common::faulty::{EIO, FaultyDisk, KAFKA_STORAGE_ERROR};
-use common::{Client, DRIVERS, PATIENCE, refused, ringlog};
+use crate::common::faulty::{EIO, FaultyDisk, KAFKA_STORAGE_ERROR};
+use crate::common::{Client, DRIVERS, PATIENCE, refused, ringlog};
 use faultfs::{Fault, OpKind};
 use std::time::{Duration, Instant};
 

@@ -1,6 +1,6 @@
 //! Readers: where the stable part of a log ends, and what they are told of aborted records.
 
-use crate::rig::{Read, each_rig, fetch_request, read_of};
+use super::rig::{Read, each_rig, fetch_request, read_of};
 use broker::Store;
 use protocol::ErrorCode;
 use protocol::messages::*;

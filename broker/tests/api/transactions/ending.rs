@@ -1,6 +1,6 @@
 //! The coordinator: epochs, fencing, timeouts, and a decision that holds whatever fails behind it.
 
-use crate::rig::{ID, OVERDUE_MS, Rig, add_request, batch, each_rig, each_rig_with, end_request, init_request, told};
+use super::rig::{ID, OVERDUE_MS, Rig, add_request, batch, each_rig, each_rig_with, end_request, init_request, told};
 use protocol::ErrorCode::*;
 use protocol::messages::*;
 

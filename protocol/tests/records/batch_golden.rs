@@ -3,9 +3,7 @@
 //! If these break, no Kafka client reads what we build, or we misread what all of them send.
 #![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
-mod batch_support;
-
-use batch_support::hex;
+use crate::batch_support::hex;
 use protocol::batch::{BatchBuilder, BatchView, ControlRecord, EndTxnMarker, Header, Limits, TimestampType};
 use protocol::compress::Codec;
 

@@ -2,9 +2,7 @@
 //! that the first release stored stays in their way.
 #![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
-mod batch_support;
-
-use batch_support::Rng;
+use crate::batch_support::Rng;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 use protocol::batch::{
     Attributes, BatchBuilder, BatchView, Depth, Limits, ProduceRules, for_consumers, layout, set_log_append_time,

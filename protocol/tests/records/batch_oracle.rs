@@ -4,9 +4,7 @@
 //! map cannot hold them (`batch_golden.rs` has Java's).
 #![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
-mod batch_support;
-
-use batch_support::Rng;
+use crate::batch_support::Rng;
 use kafka_protocol::indexmap::IndexMap;
 use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::{

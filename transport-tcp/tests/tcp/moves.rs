@@ -3,13 +3,11 @@
 
 #![allow(clippy::expect_used, reason = "a broken script should fail its test")]
 
-mod world;
-
+use crate::world::{World, framed};
 use engine::mem::Slice;
 use std::sync::Arc;
 use transport::{Admission, Limits, Transport};
 use transport_tcp::{Leaving, TcpTransport};
-use world::{World, framed};
 
 /// A world around the transport of shard 0, and the transport of shard 1.
 fn shards() -> (World, TcpTransport, Arc<Admission>) {

@@ -1,11 +1,9 @@
 //! Pipelined requests are answered in order and in as few sends as possible; without this, clients match answers to the
 //! wrong requests.
 
-mod world;
-
+use crate::world::{World, framed};
 use engine::mem::Slice;
 use transport::{Limits, Transport};
-use world::{World, framed};
 
 #[test]
 fn answers_leave_in_the_order_of_requests() {

@@ -15,8 +15,8 @@ use protocol::Writer;
 use protocol::batch::{Limits, iter_batches};
 use protocol::metadata_record::{MetadataRecord, QuorumRecord};
 
-const LOG: &[u8] = include_bytes!("kafka_metadata/00000000000000000000.log");
-const CHECKPOINT: &[u8] = include_bytes!("kafka_metadata/00000000000000000097-0000000001.checkpoint");
+const LOG: &[u8] = include_bytes!("../kafka_metadata/00000000000000000000.log");
+const CHECKPOINT: &[u8] = include_bytes!("../kafka_metadata/00000000000000000097-0000000001.checkpoint");
 
 #[test]
 fn every_record_there_and_back() {

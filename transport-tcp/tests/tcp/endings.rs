@@ -1,11 +1,9 @@
 //! How connections end: limits, idleness, foreign protocols, peers that vanish, our own stop. Each gives its memory and
 //! its socket back, and says why.
 
-mod world;
-
+use crate::world::{World, framed};
 use std::collections::HashMap;
 use transport::{Admission, Limits, Transport};
-use world::{World, framed};
 
 #[test]
 fn foreign_bytes_are_named() {

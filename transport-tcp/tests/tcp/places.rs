@@ -1,10 +1,8 @@
 //! Large frames whose rest is received into a place of somebody else's: what fails here would leave bytes in memory that
 //! another writer believes to be free, or take room from connections for ever.
 
-mod world;
-
+use crate::world::{World, framed};
 use transport::{Admission, Limits, Transport};
-use world::{World, framed};
 
 fn body(len: usize) -> Vec<u8> {
     (0..len).map(|i| (i % 251) as u8).collect()

@@ -1,10 +1,8 @@
 //! Many wires on one connection, each as a TCP connection of its own. If this breaks, clients get the answers of others.
 #![allow(clippy::expect_used, reason = "a test that cannot go on fails")]
 
-mod world;
-
+use crate::world::{World, by_wire, framed};
 use transport::Limits;
-use world::{World, by_wire, framed};
 
 #[test]
 fn each_wire_has_its_own_order() {

@@ -1,6 +1,6 @@
 //! Offsets that are committed in transactions.
 
-use crate::rig::{ID, OVERDUE_MS, Producer, Rig, Told, each_rig, each_rig_with, end_request, told};
+use super::rig::{ID, OVERDUE_MS, Producer, Rig, Told, each_rig, each_rig_with, end_request, told};
 use broker::testing::Call;
 use protocol::ErrorCode;
 use protocol::messages::*;

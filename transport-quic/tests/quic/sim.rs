@@ -2,8 +2,8 @@
 //! drivers meet ops that they do not allow.
 #![allow(clippy::expect_used, reason = "a test that cannot go on fails")]
 
-mod world;
-
+use crate::world::client::{self, Client};
+use crate::world::framed;
 use engine::io::sim::{SimDriver, SimWorld};
 use engine::io::{DATAGRAM_ROOM, Datagrams, Driver, Ecn, Op, Owner, Token, UdpId};
 use engine::mem::{Buf, Slice};
@@ -14,8 +14,6 @@ use std::time::{Duration, Instant};
 use transport::{Admission, Event, Limits, Transport};
 use transport_quic::tls::{self, ClientAuth, Identity};
 use transport_quic::{ALPN_CLIENT, QuicTransport, Server};
-use world::client::{self, Client};
-use world::framed;
 
 fn bind(driver: &mut SimDriver, address: SocketAddr) -> (UdpId, SocketAddr) {
     driver.submit(Token::new(Owner::Node, 0), Op::UdpBind { address });

@@ -3,9 +3,7 @@
 //! If this breaks, clients retry what can never succeed or give up on what would, or a bad batch is appended.
 #![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
-mod batch_support;
-
-use batch_support::Rng;
+use crate::batch_support::Rng;
 use protocol::batch::{
     Attributes, BatchBuilder, BatchError, Depth, Limits, ProduceRules, TimestampWindow, layout, patch,
     set_log_append_time, validate_produce,

@@ -2,14 +2,12 @@
 //! wire holds up others.
 #![allow(clippy::expect_used, reason = "a test that cannot go on fails")]
 
-mod world;
-
+use crate::world::{Packet, SERVER, World, framed};
 use engine::io::sim::Rng;
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use transport::{Admission, Limits, Transport};
-use world::{Packet, SERVER, World, framed};
 
 #[test]
 fn a_client_may_move_in_the_middle_of_a_request() {

@@ -2,14 +2,12 @@
 //! never whole, or clients wait for answers that will not come.
 #![allow(clippy::expect_used, reason = "a test that cannot go on fails")]
 
-mod world;
-
+use crate::world::client::{self, Answers};
+use crate::world::{World, framed};
 use quinn_proto::{StreamId, VarInt};
 use transport::limits::FRAME_GRACE_MS;
 use transport::{Admission, Limits, Transport};
 use transport_quic::CloseCode;
-use world::client::{self, Answers};
-use world::{World, framed};
 
 fn connected(limits: Limits) -> (World, usize, StreamId) {
     let mut world = World::new(limits);
@@ -260,7 +258,7 @@ fn requests_count_that_arrive_together_with_an_end() {
         } else {
             client.connection.recv_stream(wire).stop(VarInt::from_u32(0)).expect("it is open");
         }
-        packets.into_iter().for_each(|bytes| world.send(world::Packet { from, to, bytes }));
+        packets.into_iter().for_each(|bytes| world.send(crate::world::Packet { from, to, bytes }));
         world.run_ms(100);
         assert_eq!((world.frames().len(), &*last(&world)), (5, "closed 40000: the peer closed the connection"));
     }

@@ -3,9 +3,7 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-mod common;
-
-use common::{Broker, PATIENCE, folder, ringlog};
+use crate::common::{Broker, PATIENCE, folder, ringlog};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;

@@ -1,0 +1,4 @@
+//! Short simulations with fixed seeds.
+
+mod cluster;
+mod logs;

@@ -1,0 +1,8 @@
+//! The QUIC transport, against scripted sockets and on the simulated network. Congestion control is tested in `congestion`.
+
+mod endings;
+mod network;
+mod pressure;
+mod sim;
+mod wires;
+mod world;

@@ -3,13 +3,13 @@
 
 use crate::upstream::{Address, Fingerprint, Upstream};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::{CryptoProvider, verify_tls13_signature};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 use std::sync::Arc;
-use transport_quic::tls::{self, Identity, Stores, Trusted};
+use transport_quic::tls::{self, Anchors, Identity, Stores, Trusted};
 
 /// Why nobody can be trusted as it was asked for.
 #[derive(Debug, thiserror::Error)]
@@ -52,7 +52,7 @@ impl Trust {
     /// Checks that every given broker can be known.
     pub(crate) fn new(given: &[Upstream], stores: Stores) -> Result<Trust, TrustError> {
         let provider = tls::provider();
-        let authorities = stores.trusted.map(|trusted| Authorities::new(trusted, &provider)).transpose()?;
+        let authorities = stores.trusted.map(|trusted| Arc::new(Authorities::new(trusted, &provider)));
         let trust = Trust { provider, given: given.to_vec(), authorities, identity: stores.identity };
         given.iter().try_for_each(|upstream| trust.verifier(&upstream.address).map(drop))?;
         Ok(trust)
@@ -97,13 +97,13 @@ impl Trust {
 #[derive(Debug)]
 struct Authorities {
     trusted: Trusted,
-    verifier: Arc<WebPkiServerVerifier>,
+    anchors: Anchors,
+    algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Authorities {
-    fn new(trusted: Trusted, provider: &Arc<CryptoProvider>) -> Result<Arc<Authorities>, TrustError> {
-        let verifier = WebPkiServerVerifier::builder_with_provider(trusted.roots(), Arc::clone(provider)).build();
-        Ok(Arc::new(Authorities { verifier: verifier.map_err(|error| TrustError::Tls(error.to_string()))?, trusted }))
+    fn new(trusted: Trusted, provider: &CryptoProvider) -> Authorities {
+        Authorities { anchors: Anchors::new(&trusted), algorithms: provider.signature_verification_algorithms, trusted }
     }
 
     fn verify(
@@ -113,16 +113,15 @@ impl Authorities {
         name: &ServerName<'_>,
         now: UnixTime,
     ) -> Result<(), Error> {
-        match self.verifier.verify_server_cert(certificate, chain, name, &[], now) {
+        let (parsed, roots) = (ParsedCertificate::try_from(certificate)?, self.anchors.for_peer(certificate));
+        match verify_server_cert_signed_by_trust_anchor(&parsed, &roots, chain, now, self.algorithms.all) {
             // As in Java, a certificate that is trusted itself needs no signer, and may call itself an authority, as those of
             // `openssl req -x509` do. Its times have been checked by then.
             Err(Error::InvalidCertificate(CertificateError::Other(_) | CertificateError::UnknownIssuer))
-                if self.trusted.contains(certificate) =>
-            {
-                verify_server_name(&ParsedCertificate::try_from(certificate)?, name)
-            }
-            verdict => verdict.map(drop),
+                if self.trusted.contains(certificate) => {}
+            verdict => verdict?,
         }
+        verify_server_name(&parsed, name)
     }
 }
 
@@ -233,6 +232,17 @@ mod tests {
         let local = self::trust("quic://127.0.0.1").unwrap();
         assert!(matches!(local.proof(&at("far"), b"x"), Err(TrustError::Unproven { .. })));
         assert!(local.proof(&at("127.0.0.2"), b"x").unwrap().is_only_local);
+    }
+
+    #[test]
+    fn a_trusted_broker_certificate_cannot_issue_another() {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let [one, other] = ["one", "other"].map(|host| rcgen::CertificateParams::new([host.to_owned()]).unwrap());
+        let pinned = one.self_signed(&key).unwrap();
+        let issued = other.signed_by(&key, &rcgen::Issuer::from_params(&one, &key)).unwrap();
+        let trust = Authorities::new(Trusted::from_pem(pinned.pem().as_bytes()).unwrap(), &tls::provider());
+        assert!(trust.verify(pinned.der(), &[], &"one".try_into().unwrap(), UnixTime::now()).is_ok());
+        assert!(trust.verify(issued.der(), &[], &"other".try_into().unwrap(), UnixTime::now()).is_err());
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The two questions that OAuth needs a server for, and webhooks. All block.
 
-use crate::tls::{Trusted, provider};
+use crate::tls::{Trusted, may_anchor_host, provider};
 use std::io::Read;
 use std::time::Duration;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
@@ -51,7 +51,10 @@ impl Endpoint {
             None if self.url.starts_with("https:") => Some(Trusted::of_system().map_err(|error| error.to_string())?),
             trusted => trusted.clone(),
         };
-        let roots = trusted.iter().flat_map(Trusted::certificates).map(|der| Certificate::from_der(der).to_owned());
+        let url: ureq::http::Uri = self.url.parse().map_err(|error| format!("invalid URL: {error}"))?;
+        let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+        let roots = trusted.iter().flat_map(Trusted::certificates).filter(|entry| may_anchor_host(entry, host));
+        let roots = roots.map(|der| Certificate::from_der(der).to_owned());
         let tls = TlsConfig::builder()
             .root_certs(RootCerts::Specific(roots.collect::<Vec<_>>().into()))
             .unversioned_rustls_crypto_provider(provider());

@@ -113,7 +113,7 @@ impl Trusted {
         if all.is_empty() { Err(TlsError::NoAuthorities) } else { Ok(Trusted(all.into())) }
     }
 
-    /// As rustls takes them.
+    /// Every entry as an anchor, CA or not. To authenticate peers, use [`Anchors`](super::Anchors).
     pub fn roots(&self) -> Arc<RootCertStore> {
         let mut store = RootCertStore::empty();
         store.add_parsable_certificates(self.0.iter().cloned());

@@ -7,6 +7,7 @@ pub mod authority;
 pub mod config;
 pub mod session;
 
+mod anchors;
 mod certificate;
 mod error;
 mod identity;
@@ -18,6 +19,8 @@ mod rules;
 mod stores;
 mod verifier;
 
+pub use anchors::Anchors;
+pub(crate) use anchors::may_anchor_host;
 pub use authority::self_signed;
 pub use certificate::{sha256, subject};
 pub use error::TlsError;

@@ -1,28 +1,33 @@
 //! Whether the other side's certificate is believed. That is webpki's to say, but for some things that Java accepts and Kafka's guides
 //! make: a certificate that is itself in the trust store, one of version 1 or that calls itself an authority, and a host that is only in the common name.
 
+use super::anchors::{Anchors, is_ca};
 use super::certificate::{self, check_times, has_common_name, is_version_1, parse};
 use super::{TlsError, Trusted, provider};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{self, WebPkiSupportedAlgorithms};
+use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use std::sync::Arc;
 use x509_parser::extensions::ParsedExtension::{BasicConstraints, KeyUsage};
 use x509_parser::prelude::X509Certificate;
 
 const UNKNOWN: &str =
     "its certificate is not trusted: ssl.truststore.location is not set, or has neither it nor its signer";
+const NOT_A_CA: &str = "its certificate is not trusted: the trust store's entry for its issuer is not a CA; add the certificate itself \
+                        to the trust store, or issue it from a CA with basicConstraints CA:TRUE and keyUsage keyCertSign";
 
 /// Looks at the other side's certificate, as a server or as a client.
 #[derive(Debug)]
 pub struct Verifier {
     trusted: Trusted,
-    roots: Arc<RootCertStore>,
-    of_clients: Arc<dyn ClientCertVerifier>,
+    anchors: Anchors,
+    /// Of all entries, as Java sends them: a client offers a self-signed certificate only if its subject is listed.
+    subjects: Vec<DistinguishedName>,
+    provider: Arc<CryptoProvider>,
     algorithms: WebPkiSupportedAlgorithms,
     /// A server's certificate must name the host that was called (`ssl.endpoint.identification.algorithm`).
     pub checks_names: bool,
@@ -35,12 +40,13 @@ pub struct Verifier {
 impl Verifier {
     /// One that insists on all.
     pub fn new(trusted: &Trusted) -> Result<Verifier, TlsError> {
-        let roots = trusted.roots();
+        let provider = provider();
         Ok(Verifier {
-            of_clients: WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider()).build()?,
-            algorithms: provider().signature_verification_algorithms,
             trusted: trusted.clone(),
-            roots,
+            anchors: Anchors::new(trusted),
+            subjects: trusted.roots().subjects(),
+            algorithms: provider.signature_verification_algorithms,
+            provider,
             checks_names: true,
             is_mandatory: true,
             names_authorities: false,
@@ -84,6 +90,7 @@ impl Verifier {
             // It needs no signer, and may call itself an authority, as those of `openssl req -x509` do.
             _ if self.trusted.contains(certificate) => return Ok(()),
             _ if is_simple && self.has_signed(&parsed) => return Ok(()),
+            _ if self.has_non_ca_issuer(&parsed) => NOT_A_CA.to_owned(),
             _ if is_simple => {
                 format!("{UNKNOWN}; one of version 1, or with CA:TRUE, is not followed through other certificates")
             }
@@ -98,13 +105,20 @@ impl Verifier {
     /// Whether a trusted authority has signed it itself. One that may sign only some names has not: they are not checked here.
     fn has_signed(&self, certificate: &X509Certificate<'_>) -> bool {
         let (signed, signature) = (certificate.tbs_certificate.as_ref(), &certificate.signature_value.data);
-        let authorities = self.trusted.certificates().iter().filter_map(parse);
+        let authorities = self.trusted.certificates().iter().filter_map(parse).filter(is_ca);
         let mut named = authorities.filter(|it| it.subject().as_raw() == certificate.issuer().as_raw());
         named.any(|authority| {
             let key = &authority.public_key().subject_public_key.data;
             matches!(authority.name_constraints(), Ok(None))
                 && self.algorithms.all.iter().any(|it| it.verify_signature(key, signed, signature).is_ok())
         })
+    }
+
+    /// Whether it names another certificate as its issuer that is trusted, but may not issue any.
+    fn has_non_ca_issuer(&self, certificate: &X509Certificate<'_>) -> bool {
+        let issuer = certificate.issuer().as_raw();
+        let mut entries = self.trusted.certificates().iter().filter_map(parse);
+        issuer != certificate.subject().as_raw() && entries.any(|it| it.subject().as_raw() == issuer && !is_ca(&it))
     }
 
     /// Checks the handshake's signature by the key of a certificate of version 1; `None` for others.
@@ -171,7 +185,13 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let verdict = ParsedCertificate::try_from(certificate).and_then(|parsed| {
-            verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, chain, now, self.algorithms.all)
+            verify_server_cert_signed_by_trust_anchor(
+                &parsed,
+                &self.anchors.for_peer(certificate),
+                chain,
+                now,
+                self.algorithms.all,
+            )
         });
         self.judge(certificate, verdict, now)?;
         self.check_name(certificate, host).map(|()| ServerCertVerified::assertion())
@@ -186,7 +206,7 @@ impl ClientCertVerifier for Verifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        if self.names_authorities { self.of_clients.root_hint_subjects() } else { &[] }
+        if self.names_authorities { &self.subjects } else { &[] }
     }
 
     fn verify_client_cert(
@@ -195,7 +215,12 @@ impl ClientCertVerifier for Verifier {
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let verdict = self.of_clients.verify_client_cert(certificate, chain, now).map(drop);
+        let roots = self.anchors.for_peer(certificate);
+        let verdict = match WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&self.provider)).build() {
+            Ok(webpki) => webpki.verify_client_cert(certificate, chain, now).map(drop),
+            // Without revocation lists, the builder fails only if there is no anchor.
+            Err(_) => Err(CertificateError::UnknownIssuer.into()),
+        };
         self.judge(certificate, verdict, now).map(|()| ClientCertVerified::assertion())
     }
 

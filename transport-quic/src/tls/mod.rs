@@ -7,7 +7,7 @@ pub use nodes::NodeTls;
 pub(crate) use nodes::is_unproven_node;
 pub use renewed::Renewed;
 pub use security::tls::{
-    Identity, StoreError, Stores, TlsError, Trusted, provider, read_store, self_signed, sha256, untimely,
+    Anchors, Identity, StoreError, Stores, TlsError, Trusted, provider, read_store, self_signed, sha256, untimely,
 };
 
 use crate::{ALPN_CLIENT, Handshake};

@@ -9,6 +9,7 @@ use std::path::Path;
 const ALLOWED: &[(&str, &[&str])] = &[
     ("marks", &[]),
     ("faultfs", &[]),
+    ("skips", &[]),
     ("protocol", &[]),
     ("security", &["protocol"]),
     ("cli", &["protocol", "security"]),
@@ -65,7 +66,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// What tests and benches of a crate may use on top.
-const TESTS_MAY: &[(&str, &[&str])] = &[("node", &["faultfs"])];
+const TESTS_MAY: &[(&str, &[&str])] = &[
+    ("node", &["faultfs", "skips"]),
+    ("engine", &["skips"]),
+    ("raft", &["skips"]),
+    ("faultfs", &["skips"]),
+    ("rigs", &["skips"]),
+    ("bench", &["skips"]),
+];
 
 /// Names every dependency that points the wrong way and every crate the table does not know.
 pub(crate) fn check(root: &Path) -> Result<(), String> {

@@ -41,6 +41,7 @@ const UNSAFE_LIVES_IN: &[&str] = &[
     "engine/src/shard/",
     "engine/tests/",
     "protocol/tests/",
+    "testing/skips/src/probes.rs",
     "node/src/sys.rs",
     "node/tests/",
     "sim/rigs/src/sys.rs",

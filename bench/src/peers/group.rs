@@ -67,10 +67,10 @@ mod tests {
 
     #[test]
     fn a_group_binds_and_is_gone_afterwards() {
-        let group = match ControlGroup::memory(256 << 20) {
-            Ok(group) => group,
-            Err(error) => return eprintln!("skipped: no memory control group can be made here: {error}"),
-        };
+        if !skips::require(skips::Need::MemoryCgroup) {
+            return;
+        }
+        let group = ControlGroup::memory(256 << 20).unwrap();
         let path = group.path.clone();
         assert_eq!(fs::read_to_string(path.join("memory.limit_in_bytes")).unwrap().trim(), (256 << 20).to_string());
         drop(group);

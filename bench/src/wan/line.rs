@@ -175,13 +175,14 @@ fn ip(line: &str) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use skips::Need;
     use std::net::UdpSocket;
 
     #[test]
     fn a_datagram_takes_half_a_round_trip() {
-        // SAFETY: a call without arguments.
-        if unsafe { libc::geteuid() } != 0 || !std::path::Path::new("/dev/net/tun").exists() {
-            return eprintln!("skipped: only root makes network namespaces, and the line needs /dev/net/tun");
+        let ip = Need::Program { name: "ip", package: "iproute2" };
+        if ![Need::NetworkNamespace, Need::Tun, ip].into_iter().all(skips::require) {
+            return;
         }
         let shape =
             Shape { round_trip: Duration::from_millis(200), bytes_per_s: 1e6, loss: 0.0, burst: 1.0, is_cut: false };

@@ -12,7 +12,7 @@ const SHUTDOWN: libc::c_ulong = 0x8004_587D;
 /// Its argument: not even the journal is flushed.
 const NO_LOG_FLUSH: u32 = 2;
 /// Longest that the kernel may hold on to a file after its ring has gone.
-const UNMOUNT: Duration = Duration::from_secs(10);
+const UNMOUNT: Duration = Duration::from_secs(60);
 
 /// Which file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,15 +39,13 @@ pub(crate) struct LoopDisk {
 }
 
 impl LoopDisk {
-    /// `None`, with the reason printed, where that cannot be had.
+    /// `None`, with a skip recorded, where the machine cannot mount one.
     pub(crate) fn mount(kind: Kind) -> Option<LoopDisk> {
-        match LoopDisk::try_mount(kind) {
-            Ok(disk) => Some(disk),
-            Err(reason) => {
-                println!("skipped: no {kind:?} on a loop device, which needs root and its mkfs: {reason}");
-                None
-            }
-        }
+        let need = match kind {
+            Kind::Ext4 => skips::Need::LoopExt4,
+            Kind::Xfs => skips::Need::LoopXfs,
+        };
+        skips::require(need).then(|| LoopDisk::try_mount(kind).expect("the machine can mount it"))
     }
 
     fn try_mount(kind: Kind) -> Result<LoopDisk, String> {

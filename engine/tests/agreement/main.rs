@@ -3,7 +3,7 @@
 //! of the states that the simulated disk allows. Where this fails, every crash that was simulated proved less than it said.
 //!
 //! The power cut is `FS_IOC_SHUTDOWN` without flushing the journal, on a file system on a loop device; it needs root, and
-//! for xfs `mkfs.xfs`. What is missing is printed, and the rest runs.
+//! for xfs `mkfs.xfs`. What is missing counts as a skip, and the rest runs.
 //!
 //! `RINGLOG_AGREEMENT_SEEDS=200` tries that many sequences, from `RINGLOG_AGREEMENT_FIRST` on, instead of a few;
 //! `cargo xtask agreement 200` is the same.
@@ -47,12 +47,10 @@ fn simulated(seed: u64, steps: &[Step]) -> (SimWorld, Vec<String>) {
 
 /// A driver of the kernel's: by turns, so that both are seen.
 fn real_driver(uring: bool) -> Box<dyn Driver> {
-    match UringDriver::new() {
-        Ok(driver) if uring => Box::new(driver),
-        Err(refused) if uring && std::env::var_os("RINGLOG_EXPECT_NO_URING").is_none() => {
-            panic!("{refused}. If that is right here, set RINGLOG_EXPECT_NO_URING=1")
-        }
-        _ => Box::new(PosixDriver::new().expect("epoll is everywhere")),
+    if uring && skips::require(skips::Need::IoUring) {
+        Box::new(UringDriver::new().expect("io_uring is available"))
+    } else {
+        Box::new(PosixDriver::new().expect("epoll is everywhere"))
     }
 }
 

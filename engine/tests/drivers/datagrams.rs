@@ -172,6 +172,9 @@ fn a_cancelled_receive_of_datagrams_gives_its_buffer_back(rig: &mut Rig) {
 }
 
 fn both_families_at_one_socket(rig: &mut Rig) {
+    if !skips::require(skips::Need::Ipv6) {
+        return;
+    }
     let (server, at) = bind(rig, "[::]:0");
     for (from, ip) in [(ANYWHERE, IpAddr::from([127, 0, 0, 1])), ("[::1]:0", IpAddr::from([0, 0, 0, 0, 0, 0, 0, 1]))] {
         let (client, client_at) = bind(rig, from);

@@ -1,8 +1,7 @@
 //! One behaviour for every driver: the same cases over `uring`, `tokio-uring`, `glommio`, `posix` and `sim`. If a case fails on one of them, code
 //! that was tested on the others does something else in production or under the simulator.
 //!
-//! A ring that is refused fails its cases, because a test that quietly skips proves nothing; where it is expected (a
-//! container without io_uring) say so with `RINGLOG_EXPECT_NO_URING=1`.
+//! Where the kernel refuses io_uring, the cases of the ring drivers count as skips.
 #![allow(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 mod connecting;

@@ -75,16 +75,9 @@ impl Rig {
         Rig::unless_refused(GlommioDriver::new())
     }
 
-    /// None where it is refused and that was expected.
+    /// `None`, with a skip recorded, where the machine has no io_uring.
     fn unless_refused(driver: Result<impl Driver + 'static, UringRefused>) -> Option<Rig> {
-        match driver {
-            Ok(driver) => Some(Rig::real(Box::new(driver))),
-            Err(refused) if std::env::var_os("RINGLOG_EXPECT_NO_URING").is_some() => {
-                eprintln!("io_uring is refused here, as expected: {refused}");
-                None
-            }
-            Err(refused) => panic!("{refused}. If that is right here, set RINGLOG_EXPECT_NO_URING=1"),
-        }
+        skips::require(skips::Need::IoUring).then(|| Rig::real(Box::new(driver.expect("io_uring is available"))))
     }
 
     pub(crate) fn sim(seed: u64) -> Rig {

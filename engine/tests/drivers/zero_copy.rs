@@ -29,10 +29,10 @@ fn connect(rig: &mut Rig) -> (ConnId, Peer) {
 /// A driver that sends without a copy, or nothing where there is none.
 fn with_zero_copy(case: impl Fn(&mut Rig)) {
     let Some(mut rig) = Rig::zero_copy() else { return };
-    if !rig.driver.caps().notes.iter().any(|note| note.contains("zero-copy")) {
-        eprintln!("skipped: this kernel has no zero-copy sendmsg");
+    if !skips::require(skips::Need::Linux(6, 1)) {
         return;
     }
+    assert!(rig.driver.caps().notes.iter().any(|note| note.contains("zero-copy")), "the kernel has zero-copy sendmsg");
     case(&mut rig);
 }
 

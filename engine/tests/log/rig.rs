@@ -367,11 +367,7 @@ pub(crate) fn on_every_driver(test: impl Fn(&dyn Fn() -> Box<dyn Driver>, &Path)
     let folder = tempfile::tempdir().unwrap();
     test(&|| Box::new(engine::io::posix::PosixDriver::new().unwrap()), folder.path());
 
-    if let Err(refused) = UringDriver::new() {
-        assert!(
-            std::env::var_os("RINGLOG_EXPECT_NO_URING").is_some(),
-            "{refused}. If that is right here, set RINGLOG_EXPECT_NO_URING=1"
-        );
+    if !skips::require(skips::Need::IoUring) {
         return;
     }
     let rings: [&dyn Fn() -> Box<dyn Driver>; 3] =

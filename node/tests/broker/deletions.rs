@@ -3,7 +3,7 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, PATIENCE, folder};
+use crate::common::{Broker, PATIENCE, binary, folder};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -92,7 +92,7 @@ fn a_deletion_is_remembered_until_every_folder_was_there() {
     let (a, b, away) = (home.join("a"), home.join("b"), home.join("away"));
     let dirs = format!("log.dirs={},{}", a.display(), b.display());
     let start = || {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+        let mut command = Command::new(binary());
         command.args(["--listen", "127.0.0.1:0", "--shards", "1", "--override", &dirs]).args(AT_ONCE);
         Broker::spawn(command)
     };

@@ -3,7 +3,7 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, files, folder};
+use crate::common::{Broker, binary, files, folder};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,7 +12,7 @@ const SEGMENT: &str = "t-0/00000000000000000000.log";
 
 /// Exit code, what it printed, what it said on stderr.
 fn dump(paths: &[&Path]) -> (i32, String, String) {
-    let run = Command::new(env!("CARGO_BIN_EXE_ringlog")).arg("dump-log").args(paths).output().expect("it starts");
+    let run = Command::new(binary()).arg("dump-log").args(paths).output().expect("it starts");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (run.status.code().expect("no signal"), text(&run.stdout), text(&run.stderr))
 }

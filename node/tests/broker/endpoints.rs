@@ -3,7 +3,7 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, Client, DRIVERS, folder, refused, ringlog};
+use crate::common::{Broker, Client, DRIVERS, binary, folder, refused, ringlog};
 use protocol::messages::{describe_cluster, find_coordinator, list_groups, metadata};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -145,7 +145,7 @@ fn bad_combinations_stop_the_start() {
         assert!(text.contains(said), "{text}");
     }
     let data = folder();
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut command = std::process::Command::new(binary());
     command
         .args(["--listen", "127.0.0.1:65535", "--shards", "2", "--override", ENDPOINTS, "--data-dir"])
         .arg(data.path());

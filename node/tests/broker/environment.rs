@@ -3,13 +3,13 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, PATIENCE, folder};
+use crate::common::{Broker, PATIENCE, binary, folder};
 use std::os::unix::net::UnixDatagram;
 use std::process::{Command, Stdio};
 
 /// The binary without arguments, with these variables.
 fn with(variables: &[(&str, &str)]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut command = Command::new(binary());
     command.env_remove("RUST_LOG").envs(variables.iter().copied()).stdin(Stdio::null());
     command
 }
@@ -29,7 +29,7 @@ fn a_container_is_set_up_by_its_variables() {
     let broker = Broker::spawn(with(&variables));
     assert!(broker.started.join("\n").contains(CLUSTER), "{:#?}", broker.started);
     assert_eq!(broker.client().metadata("made"), (0, vec![0, 1, 2]));
-    let warnings: Vec<_> = broker.log_so_far().into_iter().filter(|line| line.contains("WARN")).collect();
+    let warnings = broker.configuration_warnings();
     assert!(warnings.is_empty(), "{warnings:?}");
     broker.stop();
     let variables = [variables[0], variables[1], ("CLUSTER_ID", "MkU3OEVBNTcwNTJENDM2Qg")];

@@ -4,7 +4,7 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, files, folder};
+use crate::common::{Broker, binary, files, folder};
 use broker::BrokerSettings;
 use broker::metadata::quorum::QuorumState;
 use broker::metadata::replay::Replay;
@@ -20,7 +20,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 fn hand_back(args: &[&Path]) -> (i32, String, String) {
-    let run = Command::new(env!("CARGO_BIN_EXE_ringlog")).arg("hand-back").args(args).output().expect("it starts");
+    let run = Command::new(binary()).arg("hand-back").args(args).output().expect("it starts");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (run.status.code().expect("no signal"), text(&run.stdout), text(&run.stderr))
 }

@@ -3,7 +3,7 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, PATIENCE, folder, ringlog};
+use crate::common::{Broker, PATIENCE, folder, ringlog, unprivileged};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
@@ -11,7 +11,6 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 const KAFKA_STORAGE_ERROR: i16 = 56;
-const NOBODY: u32 = 65534;
 
 /// Lets `command` run under a limit, `resource` as setrlimit(2) knows it.
 fn limited(mut command: Command, resource: libc::__rlimit_resource_t, most: u64) -> Command {
@@ -29,19 +28,20 @@ fn limited(mut command: Command, resource: libc::__rlimit_resource_t, most: u64)
 /// Rings count against that limit, all of them together, for whoever is not root.
 #[test]
 fn auto_starts_whatever_memory_may_be_locked() {
+    if !skips::require(skips::Need::IoUring) {
+        return;
+    }
     for (kib, shards) in [(0, 2), (16, 2), (64, 2), (64, 16), (512, 8), (8192, 64)] {
         let data = folder();
         fs::set_permissions(data.path(), fs::Permissions::from_mode(0o777)).expect("ours");
-        let mut command = ringlog(data.path(), &["--io", "auto", "--shards", &shards.to_string()]);
-        // SAFETY: a call without pointers.
-        if unsafe { libc::geteuid() } == 0 {
-            command.uid(NOBODY).gid(NOBODY);
-        }
+        let command = unprivileged(data.path(), &["--io", "auto", "--shards", &shards.to_string()]);
         let broker = Broker::spawn(limited(command, libc::RLIMIT_MEMLOCK, kib << 10));
         let mut client = broker.client();
         assert_eq!(client.create_topic("t", 1), 0, "{kib} KiB, {shards} shards");
         assert_eq!(client.produce("t", 0, &["x"]), (0, 0), "{kib} KiB, {shards} shards");
-        let warnings: Vec<String> = broker.log_so_far().into_iter().filter(|line| line.contains("WARN")).collect();
+        // A machine with little memory also gets a warning about so many shards.
+        let mut warnings = broker.log_so_far();
+        warnings.retain(|line| line.contains("WARN") && !line.contains("MiB of memory are enough for"));
         let is_slower = broker.started.iter().any(|line| line.contains("I/O driver  posix"));
         assert!(warnings.len() <= 1 && (!is_slower || warnings.len() == 1), "{warnings:?}");
         for line in warnings {

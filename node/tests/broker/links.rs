@@ -3,7 +3,7 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, EVERY_DRIVER, PATIENCE, folder};
+use crate::common::{Broker, EVERY_DRIVER, PATIENCE, binary, folder};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
@@ -24,7 +24,7 @@ fn a_linked_partition_is_served_and_deleted() {
         let moved = Command::new("mv").arg(&link).arg(&place).status().expect("mv is there");
         assert!(moved.success());
         symlink(&place, &link).expect("free");
-        let verified = Command::new(env!("CARGO_BIN_EXE_ringlog")).arg("verify").arg(data.path()).output();
+        let verified = Command::new(binary()).arg("verify").arg(data.path()).output();
         let verified = verified.expect("it starts");
         let said = String::from_utf8_lossy(&verified.stdout).into_owned();
         assert!(verified.status.success() && said.contains(" 0 findings in 3 logs"), "{driver}: {said}");

@@ -3,7 +3,7 @@
 
 #![allow(clippy::expect_used, clippy::unwrap_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, Client, folder};
+use crate::common::{Broker, Client, binary, folder};
 use protocol::messages::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
@@ -17,7 +17,7 @@ const STORAGE: i16 = 56;
 
 fn command(dirs: &[PathBuf], driver: &str) -> Command {
     let listed: Vec<_> = dirs.iter().map(|dir| dir.display().to_string()).collect();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut command = Command::new(binary());
     command.args(["--listen", "127.0.0.1:0", "--shards", "2", "--io", driver, "--override"]);
     command.arg(format!("log.dirs={}", listed.join(","))).env_remove("RUST_LOG").stdin(Stdio::null());
     command

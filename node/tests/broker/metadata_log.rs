@@ -3,7 +3,7 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, files, folder, refused, ringlog};
+use crate::common::{Broker, binary, files, folder, refused, ringlog};
 use crate::hand_back::{contents, run};
 use broker::BrokerSettings;
 use broker::controller::plan::{TakeOver, first_image};
@@ -192,7 +192,7 @@ fn served() -> tempfile::TempDir {
 }
 
 fn verify(data: &Path) -> (Option<i32>, String) {
-    let run = Command::new(env!("CARGO_BIN_EXE_ringlog")).arg("verify").arg(data).output().expect("it starts");
+    let run = Command::new(binary()).arg("verify").arg(data).output().expect("it starts");
     (run.status.code(), String::from_utf8_lossy(&run.stdout).into_owned())
 }
 

@@ -3,7 +3,7 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, folder, refused, ringlog};
+use crate::common::{Broker, binary, folder, refused, ringlog};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -14,7 +14,7 @@ const CORRUPT: i16 = 2;
 
 /// Exit code, and what a command of ours printed.
 fn run(command: &str, path: &Path) -> (i32, String) {
-    let run = Command::new(env!("CARGO_BIN_EXE_ringlog")).arg(command).arg(path).output().expect("it starts");
+    let run = Command::new(binary()).arg(command).arg(path).output().expect("it starts");
     let said = [run.stdout, run.stderr].concat();
     (run.status.code().expect("no signal"), String::from_utf8_lossy(&said).into_owned())
 }
@@ -78,7 +78,7 @@ fn missing_segments_are_missed_until_they_are_given_up() {
         let broker = Broker::start(data.path(), &[]);
         let mut client = broker.client();
         assert_eq!(client.produce("t", 0, &["other"]), (0, 12), "{count}");
-        let consumed = Command::new(env!("CARGO_BIN_EXE_ringlog"))
+        let consumed = Command::new(binary())
             .args(["consume", "t", "-e", "-b", &broker.address.to_string()])
             .output()
             .expect("it starts");

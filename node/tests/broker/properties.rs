@@ -3,14 +3,14 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, folder, refused, ringlog};
+use crate::common::{Broker, binary, folder, refused, ringlog};
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// The binary with this file and these overrides, and nothing else said.
 fn with_file(file: &Path, args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut command = Command::new(binary());
     command.arg(file).args(args).env_remove("RUST_LOG").stdin(Stdio::null());
     command
 }
@@ -108,7 +108,7 @@ fn kafkas_stock_file_starts() {
     assert_eq!(client.metadata("made"), (0, vec![0]));
     assert_eq!(client.produce("made", 0, &["x"]), (0, 0));
     assert!(data.join("made-0").is_dir());
-    let warnings: Vec<_> = broker.log_so_far().into_iter().filter(|line| line.contains("WARN")).collect();
+    let warnings = broker.configuration_warnings();
     assert!(warnings.is_empty(), "{warnings:?}");
     broker.stop();
 }

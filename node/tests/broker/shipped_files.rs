@@ -3,9 +3,9 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, Client, folder};
+use crate::common::{Broker, Client, binary, folder};
 use std::fs;
-use std::net::{Ipv4Addr, Ipv6Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, Ipv6Addr, TcpStream};
 use std::process::{Command, Stdio};
 
 /// What all of them set, and what Kafka 0.10 did beside it.
@@ -91,7 +91,7 @@ const LISTENERS: &str = "listeners=PLAINTEXT://:0,CONTROLLER://:0";
 
 #[test]
 fn shipped_files_start_and_serve_every_address() {
-    let has_ipv6 = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
+    let has_ipv6 = skips::require(skips::Need::Ipv6);
     for (version, parts, free_port) in [
         ("0.10", &[ZOOKEEPER][..], PORT),
         ("0.11 to 3.9", &[ZOOKEEPER, ONE_COPY], PORT),
@@ -104,7 +104,7 @@ fn shipped_files_start_and_serve_every_address() {
         let parent = folder();
         let (file, dirs) = (parent.path().join("server.properties"), format!("log.dirs={}", parent.path().display()));
         fs::write(&file, parts.concat()).expect("writable");
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+        let mut command = Command::new(binary());
         command.arg(&file).args(["--io", "posix", "--shards", "1", "--override", &dirs, "--override", free_port]);
         command.env_remove("RUST_LOG").stdin(Stdio::null());
         let broker = Broker::spawn(command);
@@ -123,7 +123,7 @@ fn a_topic_that_a_clusters_file_does_not_allow_is_named_once() {
     let parent = folder();
     let (file, dirs) = (parent.path().join("server.properties"), format!("log.dirs={}", parent.path().display()));
     fs::write(&file, "listeners=PLAINTEXT://127.0.0.1:0\ndefault.replication.factor=3\n").expect("writable");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut command = Command::new(binary());
     command.arg(&file).args(["--shards", "1", "--override", &dirs]).env_remove("RUST_LOG").stdin(Stdio::null());
     let broker = Broker::spawn(command);
     let mut client = broker.client();

@@ -1,9 +1,8 @@
 //! What a start says, and every reason not to start: each names what is wrong, where, and what to do.
 
-use crate::common::{Broker, folder, refused, ringlog};
+use crate::common::{Broker, binary, folder, refused, ringlog, unprivileged};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 #[test]
@@ -28,7 +27,7 @@ fn clients_are_told_where_the_data_is() {
     let parent = folder();
     let data = parent.path().join("data");
     let broker = Broker::start(&data, &[]);
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut command = Command::new(binary());
     let at = broker.address.to_string();
     let told = command.args(["configs", "describe", "broker", "1", "--all", "-b", &at]).output().expect("it starts");
     let told = String::from_utf8_lossy(&told.stdout);
@@ -47,6 +46,9 @@ fn the_start_lines_say_what_each_driver_is() {
         ("tokio-uring", "tokio-uring 0.5, "),
         ("glommio", "glommio 0.9, 3 rings of "),
     ] {
+        if driver != "posix" && !skips::require(skips::Need::IoUring) {
+            continue;
+        }
         let data = folder();
         let broker = Broker::start(data.path(), &["--io", driver]);
         let asked = format!("{driver} (asked for with --io); ");
@@ -69,7 +71,7 @@ fn a_second_start_on_the_port_is_refused() {
     let (data, other) = (folder(), folder());
     let broker = Broker::start(data.path(), &[]);
     let address = broker.address.to_string();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut command = Command::new(binary());
     command.args(["--listen", &address, "--data-dir"]).arg(other.path());
     let text = refused(command);
     assert!(text.contains(&format!("cannot listen on {address}")) && text.contains("--listen"), "{text}");
@@ -82,12 +84,7 @@ fn a_folder_that_cannot_be_written_is_named() {
     fs::create_dir(&data).expect("new");
     fs::set_permissions(parent.path(), fs::Permissions::from_mode(0o755)).expect("ours");
     fs::set_permissions(&data, fs::Permissions::from_mode(0o555)).expect("ours");
-    let mut command = ringlog(&data, &[]);
-    if fs::write(data.join("probe"), "").is_ok() {
-        // Root may write anywhere; let the broker be nobody.
-        command.uid(65534).gid(65534);
-    }
-    let text = refused(command);
+    let text = refused(unprivileged(&data, &[]));
     assert!(text.contains("read-only") && text.contains("Permission denied") && text.contains("--data-dir"), "{text}");
 }
 

@@ -3,7 +3,7 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, Client, PATIENCE, folder, ringlog};
+use crate::common::{Broker, Client, PATIENCE, binary, folder, ringlog};
 use std::io::{PipeWriter, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
@@ -47,7 +47,7 @@ const PIPE: usize = 65_536;
 fn into(output: &PipeWriter, data: &Path) -> (Child, Client) {
     let port = TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr()).expect("a free port").port();
     let address = SocketAddr::from(([127, 0, 0, 1], port));
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut command = Command::new(binary());
     command.args(["--shards", "1", "--listen", &address.to_string(), "--data-dir"]).arg(data);
     let both = [output, output].map(|output| output.try_clone().expect("a descriptor"));
     let [out, err] = both;

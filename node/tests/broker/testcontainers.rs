@@ -4,7 +4,7 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, folder};
+use crate::common::{Broker, binary, folder};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -59,7 +59,7 @@ fn image(root: &Path) {
     let programs = root.join("bin");
     fs::create_dir(&programs).expect("new");
     for name in ["ringlog", "kafka-storage", "zookeeper-server-start"] {
-        symlink(env!("CARGO_BIN_EXE_ringlog"), programs.join(name)).expect("new");
+        symlink(binary(), programs.join(name)).expect("new");
     }
     symlink(Path::new(PACKAGING).join("container-start"), programs.join("container-start")).expect("new");
 }

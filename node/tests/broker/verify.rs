@@ -3,7 +3,7 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, files, folder, refused, ringlog};
+use crate::common::{Broker, binary, files, folder, refused, ringlog};
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ const CORRUPT: i16 = 2;
 
 /// Exit code, what it printed, what it said on stderr.
 fn verify(dir: &Path) -> (i32, String, String) {
-    let run = Command::new(env!("CARGO_BIN_EXE_ringlog")).arg("verify").arg(dir).output().expect("it starts");
+    let run = Command::new(binary()).arg("verify").arg(dir).output().expect("it starts");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (run.status.code().expect("no signal"), text(&run.stdout), text(&run.stderr))
 }

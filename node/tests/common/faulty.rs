@@ -17,18 +17,16 @@ pub struct FaultyDisk {
 }
 
 impl FaultyDisk {
-    /// `None`, with the reason printed, where this process may not mount.
+    /// `None`, with a skip recorded, where this process may not mount.
     pub fn mount() -> Option<FaultyDisk> {
+        if !skips::require(skips::Need::Fuse) {
+            return None;
+        }
         let folder = folder();
         let backing = folder.path().join("backing");
         std::fs::create_dir(&backing).expect("new");
-        match FaultFs::mount(&backing, &folder.path().join("mounted")) {
-            Ok(faults) => Some(FaultyDisk { faults, _folder: folder }),
-            Err(error) => {
-                println!("skipped: {error}");
-                None
-            }
-        }
+        let faults = FaultFs::mount(&backing, &folder.path().join("mounted")).expect("FUSE is available");
+        Some(FaultyDisk { faults, _folder: folder })
     }
 
     /// The broker's folder.

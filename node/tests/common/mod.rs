@@ -14,35 +14,49 @@ pub use client::Client;
 #[allow(unused_imports, reason = "each test binary takes what it needs")]
 pub use groups::Join;
 
+use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::LazyLock;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 /// Longest that anything here may take before the test fails.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
+const DRIVER_NAMES: [&str; 4] = ["posix", "uring", "tokio-uring", "glommio"];
+
 /// All drivers, for the tests of what a user would miss first.
-pub const EVERY_DRIVER: [&str; 4] = ["posix", "uring", "tokio-uring", "glommio"];
+pub const EVERY_DRIVER: Drivers = Drivers::All;
 
 /// The drivers that `--io auto` may take. The engine's tests hold all four to one behaviour, so that not everything has to be
 /// run four times here. `RINGLOG_DRIVERS=uring,glommio` names others, `RINGLOG_DRIVERS=all` is all.
-pub const DRIVERS: Drivers = Drivers;
+pub const DRIVERS: Drivers = Drivers::Selected;
 
-/// See [`DRIVERS`].
-pub struct Drivers;
+/// Drivers to run a test on. Without io_uring only `posix` remains, and a skip is recorded.
+pub enum Drivers {
+    All,
+    Selected,
+}
 
 impl IntoIterator for Drivers {
     type Item = &'static str;
     type IntoIter = std::vec::IntoIter<&'static str>;
 
     fn into_iter(self) -> Self::IntoIter {
-        let wish = std::env::var("RINGLOG_DRIVERS").unwrap_or_else(|_| "posix,uring".to_owned());
+        let wish = match self {
+            Drivers::All => "all".to_owned(),
+            Drivers::Selected => std::env::var("RINGLOG_DRIVERS").unwrap_or_else(|_| "posix,uring".to_owned()),
+        };
         let wished = |driver: &&str| wish == "all" || wish.split(',').any(|name| name == *driver);
-        let drivers: Vec<_> = EVERY_DRIVER.into_iter().filter(wished).collect();
-        assert!(!drivers.is_empty(), "RINGLOG_DRIVERS={wish} names none of {EVERY_DRIVER:?}");
+        let mut drivers: Vec<_> = DRIVER_NAMES.into_iter().filter(wished).collect();
+        assert!(!drivers.is_empty(), "RINGLOG_DRIVERS={wish} names none of {DRIVER_NAMES:?}");
+        drivers.retain(|driver| *driver == "posix" || skips::require(skips::Need::IoUring));
         drivers.into_iter()
     }
 }
@@ -58,9 +72,33 @@ pub struct Broker {
     log: Receiver<String>,
 }
 
+/// The binary under test: the one that `RINGLOG_BIN` names, or that of this build.
+pub fn binary() -> PathBuf {
+    let path = std::env::var_os("RINGLOG_BIN").unwrap_or_else(|| env!("CARGO_BIN_EXE_ringlog").into());
+    std::fs::canonicalize(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+/// As [`ringlog`], but never as root, to whom permissions and most limits do not apply.
+pub fn unprivileged(data: &Path, args: &[&str]) -> Command {
+    const NOBODY: u32 = 65534;
+    static BINARY: LazyLock<File> = LazyLock::new(|| File::open(binary()).expect("it is readable"));
+
+    let plain = ringlog(data, args);
+    // The test created `data`, so its owner is the current user.
+    if data.metadata().expect("it exists").uid() != 0 {
+        return plain;
+    }
+
+    // The checkout may be in root's home directory, which other users cannot enter.
+    let mut command = Command::new(format!("/proc/self/fd/{}", BINARY.as_raw_fd()));
+    command.arg0("ringlog").args(plain.get_args()).uid(NOBODY).gid(NOBODY);
+    command.env_remove("RUST_LOG").stdin(Stdio::null());
+    command
+}
+
 /// The binary with a free port and `data` as its folder.
 pub fn ringlog(data: &Path, args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut command = Command::new(binary());
     command.args(["--listen", "127.0.0.1:0", "--data-dir"]).arg(data).args(args);
     command.env_remove("RUST_LOG").stdin(Stdio::null());
     command
@@ -142,6 +180,11 @@ impl Broker {
                 return line;
             }
         }
+    }
+
+    /// The warnings so far, except the one that every start logs on a machine without io_uring.
+    pub fn configuration_warnings(&self) -> Vec<String> {
+        self.log_so_far().into_iter().filter(|line| line.contains("WARN") && !line.contains("io_uring")).collect()
     }
 
     /// Everything logged so far.

@@ -1,7 +1,7 @@
 //! A real node on a file system that has no descriptors, inodes or space reservations to give, for the moment or for ever; and one
 //! whose flush fails "because the disk is full", which is no shortage: what it covered may be gone.
 //!
-//! Needs root and `/dev/fuse`, for a file system that fails on demand; says so and passes without.
+//! Needs root and `/dev/fuse`, for a file system that fails on demand; counts as a skip without.
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 

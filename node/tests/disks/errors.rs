@@ -2,7 +2,7 @@
 //! is acknowledged that was lost, nothing is tried again as if it could have worked, and a restart serves everything that
 //! was acknowledged.
 //!
-//! Needs root and `/dev/fuse`, for a file system that fails on demand; says so and passes without.
+//! Needs root and `/dev/fuse`, for a file system that fails on demand; counts as a skip without.
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 

@@ -1,7 +1,7 @@
 //! A disk that fills up: producers are told, what was acknowledged stays readable, small logs go on in the space they
 //! have, and everything resumes once there is room, without a restart.
 //!
-//! Needs root, for a file system of its own on a loop device; says so and passes without.
+//! Needs root, for a file system of its own on a loop device; counts as a skip without.
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
@@ -22,8 +22,11 @@ struct Disk {
 }
 
 impl Disk {
-    /// `None`, with the reason printed, where this process may not mount.
+    /// `None`, with a skip recorded, where this process may not mount.
     fn mount() -> Option<Disk> {
+        if !skips::require(skips::Need::LoopExt4) {
+            return None;
+        }
         let parent = folder();
         let (image, point) = (parent.path().join("image"), parent.path().join("mounted"));
         fs::File::create(&image).and_then(|file| file.set_len(DISK_BYTES)).expect("a sparse file");
@@ -32,13 +35,8 @@ impl Disk {
         make.args(["-q", "-m", "0"]).arg(&image);
         let mut mount = Command::new("mount");
         mount.args(["-o", "loop"]).arg(&image).arg(&point);
-        match succeeds(make).and_then(|()| succeeds(mount)) {
-            Ok(()) => Some(Disk { parent }),
-            Err(reason) => {
-                println!("skipped: no file system on a loop device, which needs root: {reason}");
-                None
-            }
-        }
+        succeeds(make).and_then(|()| succeeds(mount)).expect("the machine can mount it");
+        Some(Disk { parent })
     }
 
     fn path(&self) -> PathBuf {

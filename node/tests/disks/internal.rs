@@ -1,7 +1,7 @@
 //! A disk that fails the broker's own logs: the metadata, committed offsets, checkpoints. What needs them is refused with
 //! an error that clients know, what does not goes on, and a restart has everything that was acknowledged.
 //!
-//! Needs root and `/dev/fuse`, for a file system that fails on demand; says so and passes without.
+//! Needs root and `/dev/fuse`, for a file system that fails on demand; counts as a skip without.
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 

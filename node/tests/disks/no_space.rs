@@ -2,7 +2,7 @@
 //! fills up and empties while many produce. Producers get an error that they retry, nothing acknowledged is lost, and it heals
 //! without a restart. `full` has the same on a real file system, whose reservations hold.
 //!
-//! Needs root and `/dev/fuse`, for a file system that fails on demand; says so and passes without.
+//! Needs root and `/dev/fuse`, for a file system that fails on demand; counts as a skip without.
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 

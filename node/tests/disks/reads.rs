@@ -1,7 +1,7 @@
 //! A disk that cannot read, or reads something else than was written: who asked is told, keeps the connection, and gets the
 //! records once the disk reads again; other partitions go on; what was read wrong is never served.
 //!
-//! Needs root and `/dev/fuse`, for a file system that fails on demand; says so and passes without.
+//! Needs root and `/dev/fuse`, for a file system that fails on demand; counts as a skip without.
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 

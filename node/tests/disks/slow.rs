@@ -1,7 +1,7 @@
 //! A disk that is a hundred times slower than usual, or stuck: what needs no disk is answered as ever, what is acknowledged
 //! is durable all the same, nothing is acknowledged meanwhile that is not, and a stop can be cut short.
 //!
-//! Needs root and `/dev/fuse`, for a file system that is slow on demand; says so and passes without.
+//! Needs root and `/dev/fuse`, for a file system that is slow on demand; counts as a skip without.
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 

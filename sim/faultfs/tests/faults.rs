@@ -1,7 +1,7 @@
 //! The file system does what an ordinary one does, and each fault does what it says: a test that trusts it to fail a sync
 //! proves nothing if it does not.
 //!
-//! Needs root and `/dev/fuse`; says so and passes without.
+//! Needs root and `/dev/fuse`; counts as a skip without.
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
 use faultfs::{Fault, FaultFs, OpKind};
@@ -22,16 +22,14 @@ struct Rig {
 }
 
 fn rig() -> Option<Rig> {
+    if !skips::require(skips::Need::Fuse) {
+        return None;
+    }
     let folder = tempfile::tempdir().expect("a temporary folder");
     let backing = folder.path().join("backing");
     fs::create_dir(&backing).expect("new");
-    match FaultFs::mount(&backing, &folder.path().join("mounted")) {
-        Ok(disk) => Some(Rig { disk, _folder: folder }),
-        Err(error) => {
-            println!("skipped: {error}");
-            None
-        }
-    }
+    let disk = FaultFs::mount(&backing, &folder.path().join("mounted")).expect("FUSE is available");
+    Some(Rig { disk, _folder: folder })
 }
 
 impl Rig {

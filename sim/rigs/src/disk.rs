@@ -224,8 +224,8 @@ mod tests {
 
     #[test]
     fn what_a_crashed_run_left_goes_and_nothing_else() {
-        if let Some(reason) = FileSystem::Ext4.missing() {
-            return println!("not run: {reason}");
+        if !skips::require(skips::Need::LoopExt4) {
+            return;
         }
         let folder = tempfile::tempdir().expect("a temporary folder");
         // Linux gives out no process id above 2^22.

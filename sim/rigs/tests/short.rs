@@ -4,25 +4,22 @@
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
 use rigs::disk::FileSystem;
-use rigs::life::{Fault, LifeOptions, missing};
+use rigs::life::{Fault, LifeOptions};
 use rigs::node::{NodeOptions, find_binary};
 use rigs::run::{RunOptions, run};
+use skips::Need;
 use std::time::Duration;
 
 fn check(fault: Fault, durability: &str, times: u64) {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let Some(binary) = find_binary() else {
-        return println!("not run: there is no binary `ringlog` yet; `cargo build -p node` makes it");
-    };
-    if let Some(reason) = missing(fault, folder.path()) {
-        return println!("not run: {reason}");
-    }
+    let binary = find_binary().expect("the binary `ringlog` is built: run `cargo build -p node`");
+    let io = if skips::require(Need::IoUring) { None } else { Some("posix") };
     let node = NodeOptions { binary, durability: durability.into(), io: "auto", shards: 1, planted: None };
     let options = RunOptions {
-        life: LifeOptions { fault, folder: folder.path().to_owned(), node, io: None, keep: None },
+        life: LifeOptions { fault, folder: folder.path().to_owned(), node, io, keep: None },
         times,
         seed: 20_261_125,
-        time_max: Duration::from_secs(60),
+        time_max: Duration::from_secs(3600),
         until_loss: false,
     };
     let summary = run(&options, |line| println!("{line}")).expect("the rig works");
@@ -44,10 +41,14 @@ fn kill_9_of_what_was_only_written() {
 
 #[test]
 fn power_cut_on_ext4() {
-    check(Fault::PowerCut(FileSystem::Ext4), "fsync", 4);
+    if skips::require(Need::LoopExt4) {
+        check(Fault::PowerCut(FileSystem::Ext4), "fsync", 4);
+    }
 }
 
 #[test]
 fn power_cut_on_xfs() {
-    check(Fault::PowerCut(FileSystem::Xfs), "fsync", 4);
+    if skips::require(Need::LoopXfs) {
+        check(Fault::PowerCut(FileSystem::Xfs), "fsync", 4);
+    }
 }

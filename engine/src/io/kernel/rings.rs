@@ -73,12 +73,15 @@ mod tests {
     use super::*;
     use std::os::fd::AsRawFd;
 
+    /// Each test opens and closes rings outside the lock, which the other would see.
+    static SERIAL: Mutex<()> = Mutex::new(());
+
     #[test]
     fn finds_its_ring_while_others_end() {
-        if io_uring::IoUring::new(2).is_err() {
-            eprintln!("skipped: there is no io_uring here");
+        if !skips::require(skips::Need::IoUring) {
             return;
         }
+        let _serial = SERIAL.lock();
         let other = std::cell::Cell::new(io_uring::IoUring::new(2).ok());
         let (ring, found) = found(1, || {
             drop(other.take());
@@ -90,10 +93,11 @@ mod tests {
 
     #[test]
     fn finds_the_rings_that_were_made_and_no_others() {
-        let Ok(other) = io_uring::IoUring::new(2) else {
-            eprintln!("skipped: there is no io_uring here");
+        if !skips::require(skips::Need::IoUring) {
             return;
-        };
+        }
+        let _serial = SERIAL.lock();
+        let other = io_uring::IoUring::new(2).expect("io_uring is available");
         let (ring, found) = watched(|| io_uring::IoUring::new(2).expect("the first one worked"));
         assert_eq!(found, [ring.as_raw_fd()]);
         assert!(!found.contains(&other.as_raw_fd()));

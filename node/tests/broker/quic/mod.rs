@@ -4,13 +4,13 @@ mod certificates;
 mod relay;
 mod serving;
 
-use crate::common::Broker;
+use crate::common::{Broker, binary};
 use std::process::Command;
 
 const QUIC: [&str; 2] = ["--transport", "quic"];
 
 fn program(args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringlog"));
+    let mut command = Command::new(binary());
     command.args(args).env_remove("RUST_LOG");
     command
 }

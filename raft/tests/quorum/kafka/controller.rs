@@ -90,9 +90,23 @@ impl Drop for Controller {
     }
 }
 
+/// Whether Kafka can run here. Records a skip if it cannot.
+pub(super) fn is_available() -> bool {
+    if !skips::require(skips::Need::Program { name: "java", package: "default-jdk-headless" }) {
+        return false;
+    }
+    let has_jars = CLASS_PATH.iter().all(|entry| cache().join(entry.trim_end_matches('*')).exists());
+    if !has_jars {
+        skips::skip("needs Kafka's jars (cargo xtask install)");
+    }
+    has_jars
+}
+
+fn cache() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../.cache")
+}
+
 fn java(folder: &Path) -> Command {
-    let cache = Path::new(env!("CARGO_MANIFEST_DIR")).join("../.cache");
-    assert!(cache.join(CLASS_PATH[1]).exists(), "run `cargo xtask part 'install clients'` first");
     let mut java = Command::new("java");
     java.current_dir(folder).args([
         "-Xmx256m",
@@ -101,6 +115,6 @@ fn java(folder: &Path) -> Command {
         "-XX:-UsePerfData",
         "-cp",
     ]);
-    java.arg(std::env::join_paths(CLASS_PATH.map(|entry| cache.join(entry))).unwrap());
+    java.arg(std::env::join_paths(CLASS_PATH.map(|entry| cache().join(entry))).unwrap());
     java
 }

@@ -22,8 +22,11 @@ const PATIENT: Timeouts = Timeouts {
 const NO_OP: [u8; 4] = [1, 20, 0, 0];
 
 #[test]
-#[ignore = "needs Java and Kafka's jars"]
+#[ignore = "full tier: starts Kafka controllers"]
 fn observes_joins_leads_and_leaves() {
+    if !controller::is_available() {
+        return;
+    }
     let ((listener, our_port), port, late_port) = (listen(), listen().1, listen().1);
     let bootstrap = format!("controller.quorum.bootstrap.servers={},{}", loopback(port), loopback(our_port));
     let mut kafka = Controller::start(1, port, &bootstrap, &["--standalone"]);
@@ -58,8 +61,11 @@ fn observes_joins_leads_and_leaves() {
 }
 
 #[test]
-#[ignore = "needs Java and Kafka's jars"]
+#[ignore = "full tier: starts Kafka controllers"]
 fn static_voters_elect_each_other_and_cut_what_diverges() {
+    if !controller::is_available() {
+        return;
+    }
     let ((listener, our_port), port) = (listen(), listen().1);
     let voters = format!("controller.quorum.voters=1@{},2@{}", loopback(port), loopback(our_port));
     let voter = |id, port| Voter {

@@ -1,5 +1,8 @@
 //! Reads from disk wait here until there is memory for what they bring. What is read is counted by the engine for as long as
 //! anybody holds it, be it this shard, another one, or a peer that does not take its answer.
+//!
+//! A fetch holds what it has read until its last partition is done, so it must not wait for more memory: it would wait for itself.
+//! Only its first read on a shard waits. The others are optional: they begin at once, or are left to the next fetch.
 
 use broker::store::{LogId, ReadRange};
 use engine::time::Mono;
@@ -12,6 +15,10 @@ const SHARE_DIVISOR: usize = 8;
 /// No read is made smaller than this, in bytes: it waits instead. It is a batch of the default `max.message.bytes`, which comes
 /// whole however little was asked for.
 const SHARE_MIN: usize = 1 << 20;
+
+/// Optional reads fill only this part of the budget. The rest is for first reads; otherwise two fetches could each fill one
+/// shard and wait for the other's.
+const OPTIONAL_DIVISOR: usize = 2;
 
 /// What a read brings beyond the batches that it is for, in bytes: the rest of its first and last block.
 const ROUNDING_BYTES: usize = 8 << 10;
@@ -50,7 +57,8 @@ pub struct ColdRead {
 /// The reads of one shard that wait, first come, first served: a connection has one fetch at a time, so that each of them gets
 /// its turn.
 ///
-/// Calling order: [`ColdReads::ask`] at any time; once a turn [`ColdReads::next`] until it is `None`, and for each that it gave
+/// Calling order: [`ColdReads::ask`] and [`ColdReads::ask_optional`] at any time;
+/// once a turn [`ColdReads::next`] until it is `None`, and for each that it gave
 /// [`ColdReads::done`] at its end; then [`ColdReads::give_up`] until it is `None`.
 #[derive(Debug)]
 pub struct ColdReads {
@@ -59,19 +67,40 @@ pub struct ColdReads {
     granted_bytes: usize,
     waiting: VecDeque<ColdRead>,
     waiting_bytes: usize,
+    /// Optional reads of this turn. Empty between turns.
+    optional: VecDeque<ColdRead>,
 }
 
 impl ColdReads {
     /// Nothing read yet.
     pub fn new(budget_bytes: usize) -> ColdReads {
-        ColdReads { budget_bytes, granted_bytes: 0, waiting: VecDeque::new(), waiting_bytes: 0 }
+        ColdReads {
+            budget_bytes,
+            granted_bytes: 0,
+            waiting: VecDeque::new(),
+            waiting_bytes: 0,
+            optional: VecDeque::new(),
+        }
     }
 
     /// Takes a read in, of a log of `log_bytes` bytes.
-    pub fn ask(&mut self, mut read: ColdRead, log_bytes: u64) {
-        read.cost_bytes = read.range.max_bytes.min(usize::try_from(log_bytes).unwrap_or(usize::MAX));
-        self.waiting_bytes += read.cost_bytes;
+    pub fn ask(&mut self, read: ColdRead, log_bytes: u64) {
+        let read = self.estimate(read, log_bytes);
         self.waiting.push_back(read);
+    }
+
+    /// As [`ColdReads::ask`], for a read that either begins in this turn or is given up.
+    pub fn ask_optional(&mut self, read: ColdRead, log_bytes: u64) {
+        assert_ne!(read.wait, Wait::Endless, "an optional read may return nothing");
+        let read = self.estimate(read, log_bytes);
+        self.optional.push_back(read);
+    }
+
+    /// Sets a new read's cost, and counts it as waiting.
+    fn estimate(&mut self, read: ColdRead, log_bytes: u64) -> ColdRead {
+        let cost_bytes = read.range.max_bytes.min(usize::try_from(log_bytes).unwrap_or(usize::MAX));
+        self.waiting_bytes += cost_bytes;
+        ColdRead { cost_bytes, ..read }
     }
 
     /// Takes a read in again that met a segment which left service meanwhile: its records are somewhere else now (compaction), or
@@ -88,7 +117,15 @@ impl ColdReads {
         let left_bytes = self.budget_bytes.saturating_sub(spent_bytes);
         let share_bytes = (left_bytes / SHARE_DIVISOR).max(SHARE_MIN);
         let cost_of = |read: &ColdRead| read.cost_bytes.min(share_bytes) + ROUNDING_BYTES;
-        let mut read = self.waiting.pop_front_if(|read| spent_bytes == 0 || cost_of(read) <= left_bytes)?;
+
+        // Optional reads never take memory that another fetch waits for.
+        let (queue, limit_bytes) = if self.waiting.is_empty() {
+            (&mut self.optional, self.budget_bytes / OPTIONAL_DIVISOR)
+        } else {
+            (&mut self.waiting, self.budget_bytes)
+        };
+        let mut read = queue.pop_front_if(|read| spent_bytes == 0 || spent_bytes + cost_of(read) <= limit_bytes)?;
+
         self.waiting_bytes -= read.cost_bytes;
         read.cost_bytes = cost_of(&read);
         read.range.max_bytes = read.range.max_bytes.min(share_bytes);
@@ -96,11 +133,10 @@ impl ColdReads {
         Some(read)
     }
 
-    /// The ticket of a read that has waited long enough to be answered with nothing.
+    /// The ticket of a read that is answered with nothing: it is optional, or has waited long enough.
     pub fn give_up(&mut self, now: Mono) -> Option<u64> {
         let is_over = |read: &ColdRead| matches!(read.wait, Wait::Until(end) if end <= now);
-        let index = self.waiting.iter().position(is_over)?;
-        let read = self.waiting.remove(index)?;
+        let read = self.optional.pop_front().or_else(|| self.waiting.remove(self.waiting.iter().position(is_over)?))?;
         self.waiting_bytes -= read.cost_bytes;
         Some(read.ticket)
     }
@@ -193,6 +229,20 @@ mod tests {
         assert_eq!(reads.next(0), Some(first));
         assert_eq!(begun(&mut reads, 0), [(1, 1 << 20)]);
         assert_eq!(reads.waiting_bytes(), 0);
+    }
+
+    #[test]
+    fn optional_reads_never_wait_and_leave_room_for_other_fetches() {
+        let mut reads = ColdReads::new(8 << 20);
+        let optional = |ticket| ColdRead { wait: Wait::Until(Mono(9)), ..read(ticket, 1 << 20) };
+        reads.ask(read(0, 1 << 20), 1 << 30);
+        (1..10).for_each(|ticket| reads.ask_optional(optional(ticket), 1 << 30));
+        assert_eq!(begun(&mut reads, 0), [0, 1, 2].map(|ticket| (ticket, 1 << 20)));
+        assert!(std::iter::from_fn(|| reads.give_up(Mono(0))).eq(3..10));
+        assert_eq!(reads.waiting_bytes(), 0);
+
+        reads.ask(read(10, 1 << 20), 1 << 30);
+        assert_eq!(begun(&mut reads, 0), [(10, 1 << 20)]);
     }
 
     #[test]

@@ -411,9 +411,8 @@ impl Shard {
             Effect::Move { conn, to } => self.move_connection(ConnId(conn.0), to),
             Effect::Send { to, msg } => self.links.send(to, msg),
             Effect::ReadDisk { ticket, log, range, may_be_empty } => {
-                let log_bytes = self.broker.store().size_bytes(log);
                 let wait = if may_be_empty { Wait::Until(self.io.now().plus_millis(WAIT_MS)) } else { Wait::Endless };
-                self.cold.borrow_mut().ask(ColdRead { ticket, log, range, wait, cost_bytes: 0 }, log_bytes);
+                self.queue_read(ColdRead { ticket, log, range, wait, cost_bytes: 0 });
             }
             Effect::MeasureDirs { ticket } => self.measure_dirs(ticket),
             Effect::TryStores { ticket, values, named } => self.try_stores(ticket, values, named),

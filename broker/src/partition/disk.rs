@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug)]
 pub(crate) enum DiskWait<C> {
     /// A part of a fetch; the answer but for its pieces.
-    Fetch { ticket: PartTicket, key: PartitionKey, ask: FetchAsk, fetched: Fetched<C> },
+    Fetch { ticket: PartTicket, key: PartitionKey, ask: FetchAsk, fetched: Fetched<C>, is_optional: bool },
     /// A look-up of an offset that needs one batch.
     Lookup { ticket: PartTicket, key: PartitionKey, ask: ListAsk },
     /// The replay of an internal log.
@@ -60,6 +60,11 @@ impl<S: Store> Partitions<S> {
         self.outputs.push_back(PartitionOutput::ReadDisk { ticket, log, range, may_be_empty });
     }
 
+    /// See [`Broker::is_read_optional`](crate::Broker::is_read_optional).
+    pub(crate) fn is_read_optional(&self, ticket: u64) -> bool {
+        matches!(self.disk.waits.get(&ticket), Some(DiskWait::Fetch { is_optional: true, .. }))
+    }
+
     pub(super) fn find_time(&mut self, log: LogId, timestamp: i64, wait: DiskWait<S::Chunk>) {
         let ticket = self.disk.open(wait);
         self.outputs.push_back(PartitionOutput::FindTime { ticket, log, timestamp });
@@ -68,7 +73,7 @@ impl<S: Store> Partitions<S> {
     /// The disk answered [`PartitionOutput::ReadDisk`].
     pub(crate) fn read_done(&mut self, ticket: u64, result: Result<Vec<S::Chunk>, ReadFault>) {
         match self.disk.close(ticket) {
-            Some(DiskWait::Fetch { ticket, key, ask, fetched }) => {
+            Some(DiskWait::Fetch { ticket, key, ask, fetched, .. }) => {
                 self.fetched_from_disk(ticket, key, &ask, fetched, result);
             }
             Some(DiskWait::Lookup { ticket, key, ask }) => self.looked_up(ticket, key, &ask, result),

@@ -16,6 +16,8 @@ struct Budget {
     /// Bytes found, and bytes asked of the disk, so far.
     found: usize,
     failed: bool,
+    /// An earlier part reads from disk, and holds that memory until the fetch is complete.
+    reads_disk: bool,
 }
 
 /// What reading a partition came to.
@@ -30,7 +32,7 @@ impl<S: Store> Partitions<S> {
     /// fetch wants, they are watched.
     pub(super) fn fetch(&mut self, parts: &[(PartTicket, PartitionKey, FetchAsk)]) {
         let Some((_, _, first)) = parts.first() else { return };
-        let mut budget = Budget { left: first.budget, found: 0, failed: false };
+        let mut budget = Budget { left: first.budget, found: 0, failed: false, reads_disk: false };
         for (ticket, key, ask) in parts {
             if let Fetcher::Replica(fetch) = ask.fetcher
                 && let Err(code) = self.replica_fetched(*key, ask, fetch)
@@ -69,12 +71,14 @@ impl<S: Store> Partitions<S> {
                 self.tell(ticket, Tell::Fetched(fetched));
             }
             Ok(Found::Disk(log, range, fetched)) => {
+                let is_optional = budget.reads_disk;
                 // What the disk refused last time it will probably refuse again; it must not take the others' place.
                 if !self.by_key.get(&key).is_some_and(|partition| partition.refused_by_disk) {
+                    budget.reads_disk = true;
                     budget.found += range.max_bytes.max(1);
                     budget.left = budget.left.saturating_sub(range.max_bytes);
                 }
-                self.read_disk(log, range, DiskWait::Fetch { ticket, key, ask: *ask, fetched });
+                self.read_disk(log, range, DiskWait::Fetch { ticket, key, ask: *ask, fetched, is_optional });
             }
             Err(code) => {
                 budget.failed = true;
@@ -157,7 +161,7 @@ impl<S: Store> Partitions<S> {
         let Some(ask) = self.by_key.get(&key).and_then(|partition| partition.watches.get(&ticket)).copied() else {
             return;
         };
-        let mut budget = Budget { left: ask.budget, found: 0, failed: false };
+        let mut budget = Budget { left: ask.budget, found: 0, failed: false, reads_disk: false };
         self.read_part(ticket, key, &ask, &mut budget);
     }
 }

@@ -12,6 +12,12 @@ use protocol::Uuid;
 use protocol::batch::{BatchView, iter_batches};
 
 impl<S: Store> Broker<S> {
+    /// Whether the [`Effect::ReadDisk`] with this ticket follows another read of the same fetch on this shard. Such a read must
+    /// return nothing rather than wait for memory, which its own fetch may hold.
+    pub fn is_read_optional(&self, ticket: u64) -> bool {
+        self.partitions.is_read_optional(ticket)
+    }
+
     /// Takes over a log that recovery found. Call it for all of this shard's logs before [`Broker::start`].
     pub fn adopt(&mut self, found: &RecoveredLog) {
         if found.topic_id == METADATA_LOG.topic {

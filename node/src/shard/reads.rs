@@ -2,17 +2,29 @@
 //! the folders are.
 
 use super::Shard;
-use crate::cold::ColdRead;
+use crate::cold::{ColdRead, Wait};
 use crate::store::{self, Mem};
 use broker::Input;
 use broker::io::ReadFault;
 use broker::log_dirs::Volume;
-use broker::store::LogId;
+use broker::store::{LogId, Store};
 use engine::io::Op;
 use engine::log::{Read, ReadError};
 use std::rc::Rc;
 
 impl Shard {
+    /// Queues a read for [`Shard::begin_reads`].
+    pub(super) fn queue_read(&mut self, read: ColdRead) {
+        let log_bytes = self.broker.store().size_bytes(read.log);
+        let mut cold = self.cold.borrow_mut();
+        if self.broker.is_read_optional(read.ticket) {
+            // With a deadline that is already due, it does not wait when compaction makes it start over, either.
+            cold.ask_optional(ColdRead { wait: Wait::Until(self.io.now()), ..read }, log_bytes);
+        } else {
+            cold.ask(read, log_bytes);
+        }
+    }
+
     /// Begins the reads for which there is memory, and says what the others wait for.
     pub(super) fn begin_reads(&mut self) {
         let again = self.searches.take();

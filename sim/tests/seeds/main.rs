@@ -1,4 +1,5 @@
 //! Short simulations with fixed seeds.
 
 mod cluster;
+mod cold_fetches;
 mod logs;

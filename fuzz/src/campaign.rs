@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::check::{Cost, check};
+use crate::check::{Cost, INPUT_TIME_MAX, UNTIMED, check};
 use crate::corpus::{Corpus, keep_failed};
 use crate::coverage::Coverage;
 use crate::mutate::{Rng, mutate};
@@ -57,6 +57,27 @@ impl Campaign {
     /// Checks seeds, regressions and what earlier runs kept. Everything after follows from `seed` and those.
     pub fn begin(target: &'static Target, seed: u64, slower: u32) -> Result<Campaign, String> {
         let (corpus, kept) = Corpus::load(target);
+        Campaign::begin_with(target, corpus, kept, seed, slower)
+    }
+
+    /// Checks seeds, regressions and about `inputs` mutations, the same ones on every machine: neither the clock nor the corpus of
+    /// earlier runs has a say. A target that allows an input more time gets proportionally fewer.
+    pub fn run_fixed(target: &'static Target, seed: u64, inputs: u64) -> Result<Campaign, String> {
+        let (corpus, _kept) = Corpus::load(target);
+        let mut campaign = Campaign::begin_with(target, corpus, Vec::new(), seed, UNTIMED)?;
+
+        let weight = target.time.map_or(1, |time| time.as_millis().div_ceil(INPUT_TIME_MAX.as_millis()));
+        campaign.run_for(Duration::MAX, inputs.div_ceil(weight as u64))?;
+        Ok(campaign)
+    }
+
+    fn begin_with(
+        target: &'static Target,
+        corpus: Corpus,
+        kept: Vec<Vec<u8>>,
+        seed: u64,
+        slower: u32,
+    ) -> Result<Campaign, String> {
         let (tally, coverage) = (Tally::default(), Coverage::default());
         let mut campaign = Campaign { target, tally, corpus, coverage, rng: Rng(seed), input: Vec::new(), slower };
         let begin = Instant::now();

@@ -14,6 +14,9 @@ pub const TIMED_BYTES: usize = 64 * 1024;
 /// A slow input has to be slow every time, by this thread's own clock.
 const SLOW_REPEATS: usize = 4;
 
+/// The value of `slower` with which no input is judged by its time.
+pub const UNTIMED: u32 = u32::MAX;
+
 /// What one input cost.
 #[derive(Clone, Copy, Debug)]
 pub struct Cost {
@@ -57,7 +60,7 @@ pub fn check(
         return Err(format!("{} bytes of input took {peak} bytes of memory, {allowed} allowed", input.len()));
     }
     let most = time_allowed(target, input.len(), slower);
-    if time > most.min(noticed) {
+    if slower != UNTIMED && time > most.min(noticed) {
         time = best_of(target, input, most);
         if time > most {
             return Err(format!("{} bytes of input took {time:?} at best, {most:?} allowed", input.len()));

@@ -1,6 +1,7 @@
 //! The runner for stable Rust. `cargo xtask fuzz` builds it with the compiler's counters, which tell what is new.
 //!
-//! `fuzz TARGET|all|list [--seconds N] [--executions N] [--seed N] [--slower N] [--input FILE]`. With `--executions`, the targets take
+//! `fuzz TARGET|all|list [--seconds N] [--executions N] [--mutations N] [--seed N] [--slower N] [--input FILE]`.
+//! With `--mutations`, each target gets a fixed number of inputs and none is timed. With `--executions`, the targets take
 //! turns until so many inputs were run in all; else each runs for the seconds. `--slower N` lets every input take N times as
 //! long, for builds without optimization and machines that do other things too.
 
@@ -21,6 +22,7 @@ struct Options {
     targets: Vec<&'static Target>,
     time: Duration,
     executions: Option<u64>,
+    mutations: Option<u64>,
     seed: u64,
     slower: u32,
     input: Option<PathBuf>,
@@ -31,7 +33,7 @@ fn main() -> ExitCode {
         Ok(options) => options,
         Err(message) => {
             eprintln!(
-                "{message}\nusage: fuzz TARGET|all|list [--seconds N] [--executions N] [--seed N] [--slower N] [--input FILE]"
+                "{message}\nusage: fuzz TARGET|all|list [--seconds N] [--executions N] [--mutations N] [--seed N] [--slower N] [--input FILE]"
             );
             return ExitCode::from(2);
         }
@@ -55,14 +57,22 @@ fn options(mut args: impl Iterator<Item = String>) -> Result<Options, String> {
         "all" => TARGETS.iter().collect(),
         name => vec![TARGETS.iter().find(|target| target.name == name).ok_or(format!("no target {name}"))?],
     };
-    let mut options =
-        Options { targets, time: Duration::from_secs(10), executions: None, seed: 1, slower: 1, input: None };
+    let mut options = Options {
+        targets,
+        time: Duration::from_secs(10),
+        executions: None,
+        mutations: None,
+        seed: 1,
+        slower: 1,
+        input: None,
+    };
     while let Some(option) = args.next() {
         let value = args.next().ok_or(format!("{option} needs a value"))?;
         let number = || value.parse::<u64>().map_err(|error| format!("{option} {value}: {error}"));
         match option.as_str() {
             "--seconds" => options.time = Duration::from_secs(number()?),
             "--executions" => options.executions = Some(number()?),
+            "--mutations" => options.mutations = Some(number()?),
             "--seed" => options.seed = number()?,
             "--slower" => options.slower = number()?.try_into().map_err(|_| format!("{option} {value}: too large"))?,
             "--input" => options.input = Some(value.into()),
@@ -88,8 +98,13 @@ fn run(options: &Options) -> Result<(), String> {
     }
     println!("seed {}, {}", options.seed, counters());
     for target in &options.targets {
-        let mut campaign = Campaign::begin(target, options.seed, options.slower)?;
-        campaign.run_for(options.time, u64::MAX)?;
+        let campaign = if let Some(inputs) = options.mutations {
+            Campaign::run_fixed(target, options.seed, inputs)?
+        } else {
+            let mut campaign = Campaign::begin(target, options.seed, options.slower)?;
+            campaign.run_for(options.time, u64::MAX)?;
+            campaign
+        };
         println!("{}", campaign.summary());
     }
     Ok(())

@@ -168,7 +168,8 @@ pub fn campaign(plan: &Campaign, tell: &(dyn Fn(&str) + Sync)) -> Tally {
                 outcome = repeat(level, seed, seconds, once);
             }
             if let Err(found) = &outcome {
-                tell(&format!("{found}\n  again: {}", command(level, seed)));
+                let length = seconds.map(|seconds| format!(" --seconds {seconds}")).unwrap_or_default();
+                tell(&format!("{found}\n  again: {}{length}", command(level, seed)));
             }
             #[expect(clippy::expect_used, reason = "nothing panics while it is held")]
             tally.lock().expect("a tally").add(level, seed, outcome);

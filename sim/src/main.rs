@@ -1,6 +1,6 @@
 //! `sim`: runs seeds, prints what they did, and for a violation the seed that shows it again.
 
-use clap::Parser;
+use clap::{ArgGroup, Parser};
 use sim::campaign::{Campaign, Level, Tally, campaign, caught_plan, shrink};
 use sim::cluster::{self, Feature, Plan};
 use sim::planted::{self, PLANTED};
@@ -14,8 +14,10 @@ use std::time::{Duration, Instant};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Simulates Ringlog with its clients on disks, networks and clocks that misbehave. Without --minutes it runs one seed, twice.
+/// Simulates Ringlog with its clients on disks, networks and clocks that misbehave. Without --minutes or --seeds it runs one
+/// seed, twice.
 #[derive(Parser)]
+#[command(group(ArgGroup::new("campaign").args(["minutes", "seeds"]).multiple(true)))]
 struct Options {
     /// The first seed.
     #[arg(long, default_value_t = 1)]
@@ -23,13 +25,13 @@ struct Options {
     /// Goes on with the seeds behind it for so many minutes, on all cores.
     #[arg(long)]
     minutes: Option<f64>,
-    /// Seeds that --minutes runs at most.
-    #[arg(long, default_value_t = u64::MAX / 2)]
-    seeds: u64,
-    /// Threads for --minutes and --planted; all cores if nothing is said.
+    /// Runs so many seeds, on all cores. Only --minutes cuts them short.
+    #[arg(long)]
+    seeds: Option<u64>,
+    /// Threads for a campaign and --planted; all cores if nothing is said.
     #[arg(long)]
     threads: Option<usize>,
-    /// Runs each seed of --minutes twice and compares.
+    /// Runs each seed of a campaign twice and compares.
     #[arg(long)]
     twice: bool,
     /// One shard's logs by themselves instead of the whole node (for one seed).
@@ -38,8 +40,8 @@ struct Options {
     /// A cluster of several nodes instead of one node.
     #[arg(long, conflicts_with_all = ["logs", "with", "without", "clients", "shards", "shrink"])]
     nodes: bool,
-    /// Of the seeds of --minutes, only those with so many nodes: 3 or 5.
-    #[arg(long, value_name = "NODES", requires_all = ["nodes", "minutes"])]
+    /// Of the seeds of a campaign, only those with so many nodes: 3 or 5.
+    #[arg(long, value_name = "NODES", requires_all = ["nodes", "campaign"])]
     size: Option<usize>,
     /// Garbles what the nodes send each other; only a panic or a node that spins is a finding.
     #[arg(long, requires = "nodes")]
@@ -48,16 +50,16 @@ struct Options {
     #[arg(long, requires = "nodes", conflicts_with_all = ["garbled", "size"])]
     regions: bool,
     /// The features of a seed of --nodes, in place of its own, e.g. --only kill,reassignments.
-    #[arg(long, value_delimiter = ',', value_name = "FEATURE", requires = "nodes", conflicts_with = "minutes")]
+    #[arg(long, value_delimiter = ',', value_name = "FEATURE", requires = "nodes", conflicts_with = "campaign")]
     only: Vec<nodes::Feature>,
     /// What the nodes of a seed of --nodes reach each other over, in place of its own choice.
-    #[arg(long, requires = "nodes", conflicts_with = "minutes")]
+    #[arg(long, requires = "nodes", conflicts_with = "campaign")]
     links: Option<nodes::Links>,
-    /// Writes what --minutes ran as lines of seed and trace hash. Two such files are equal when a change kept behaviour.
-    #[arg(long, value_name = "FILE", requires = "minutes")]
+    /// Writes what a campaign ran as lines of seed and trace hash. Two such files are equal when a change kept behaviour.
+    #[arg(long, value_name = "FILE", requires = "campaign")]
     traces: Option<PathBuf>,
     /// Adds features to the seed, e.g. --with quic,bad-datagrams.
-    #[arg(long, value_delimiter = ',', value_name = "FEATURE", conflicts_with = "minutes")]
+    #[arg(long, value_delimiter = ',', value_name = "FEATURE", conflicts_with = "campaign")]
     with: Vec<Feature>,
     /// Leaves features of the seed out, e.g. --without kill,slow-disk.
     #[arg(long, value_delimiter = ',', value_name = "FEATURE")]
@@ -84,15 +86,19 @@ struct Options {
     /// How long a planted bug may stay hidden, in seconds.
     #[arg(long, default_value_t = 300)]
     patience: u64,
+    /// Bounds the hunt for each planted bug by runs instead of time, so that every machine gets the same result. Bugs that the
+    /// simulator is known to miss get a tenth of the runs, and do not fail the hunt.
+    #[arg(long, requires = "planted", conflicts_with = "patience")]
+    runs: Option<u64>,
 }
 
 fn main() -> ExitCode {
     let options = Options::parse();
-    let ok = match (&options.planted, options.minutes) {
-        (Some(name), _) => examine(name, &options),
-        (None, Some(minutes)) => search(&options, minutes),
-        (None, None) if options.nodes => one_of_nodes(&options),
-        (None, None) => one(&options),
+    let ok = match &options.planted {
+        Some(name) => examine(name, &options),
+        None if options.minutes.is_some() || options.seeds.is_some() => search(&options),
+        None if options.nodes => one_of_nodes(&options),
+        None => one(&options),
     };
     if ok { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -196,12 +202,12 @@ fn quiet() {
     std::panic::set_hook(Box::new(|_| ()));
 }
 
-fn search(options: &Options, minutes: f64) -> bool {
+fn search(options: &Options) -> bool {
     quiet();
     let (began, threads) = (Instant::now(), threads(options));
     let plan = Campaign {
-        seeds: options.seed..options.seed + options.seeds,
-        time: Duration::from_secs_f64(minutes * 60.0),
+        seeds: options.seed..options.seed.saturating_add(options.seeds.unwrap_or(u64::MAX)),
+        time: options.minutes.map_or(Duration::MAX, |minutes| Duration::from_secs_f64(minutes * 60.0)),
         threads,
         twice: options.twice,
         seconds: options.seconds,
@@ -267,19 +273,32 @@ fn examine(name: &str, options: &Options) -> bool {
     }
     quiet();
     let bugs: Vec<&'static str> = PLANTED.iter().copied().filter(|bug| bug.contains(name)).collect();
+    if bugs.is_empty() {
+        eprintln!("no planted bug has {name:?} in its name");
+        return false;
+    }
     let patience = Duration::from_secs(options.patience);
     let next = std::sync::atomic::AtomicUsize::new(0);
     let missed = std::sync::atomic::AtomicUsize::new(0);
+    let known = std::sync::atomic::AtomicUsize::new(0);
     std::thread::scope(|scope| {
         for _ in 0..threads(options) {
             scope.spawn(|| {
                 while let Some(bug) = bugs.get(next.fetch_add(1, std::sync::atomic::Ordering::Relaxed)) {
-                    let verdict = planted::examine(bug, patience);
+                    let is_known = options.runs.is_some() && planted::KNOWN_MISSES.contains(bug);
+                    let verdict = match options.runs {
+                        Some(runs) => planted::examine_runs(bug, if is_known { runs / 10 } else { runs }),
+                        None => planted::examine(bug, patience),
+                    };
                     let hours = verdict.simulated.as_secs_f64() / 3600.0;
                     let (runs, real) = (verdict.runs, verdict.real.as_secs_f64());
                     match verdict.found {
                         Some(found) => {
                             println!("caught  {bug}: {runs} runs, {hours:.2} simulated hours, {real:.0} s; {found}")
+                        }
+                        None if is_known => {
+                            known.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+                            println!("known miss  {bug}: {runs} runs, {hours:.2} simulated hours, {real:.0} s");
                         }
                         None => {
                             missed.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
@@ -291,6 +310,6 @@ fn examine(name: &str, options: &Options) -> bool {
         }
     });
     let missed = missed.into_inner();
-    println!("{} of {} planted bugs caught", bugs.len() - missed, bugs.len());
+    println!("{} of {} planted bugs caught", bugs.len() - missed - known.into_inner(), bugs.len());
     missed == 0
 }

@@ -181,6 +181,18 @@ const SETTINGS: &[(&str, &[Feature])] = {
     ]
 };
 
+/// Bugs that hunts have missed, see `TALLY.md`. A hunt that is bounded by runs must catch all others.
+pub const KNOWN_MISSES: &[&str] = &[
+    "engine: write the journal over what is needed",
+    "engine: forget what made the journal void",
+    "engine: put the journal over what was compacted",
+    "broker: take a partition for given up before its owner says so",
+    "broker: forget who waits with a heartbeat",
+    "broker: keep the settings of logs as they were",
+    "leader: propose a follower by what its earlier log had",
+    "partition: keep a transaction ended whose marker was cut",
+];
+
 /// How one bug was caught, or not.
 #[derive(Debug)]
 pub struct Verdict {
@@ -199,6 +211,15 @@ pub struct Verdict {
 /// Plants `bug` and runs seeds of the levels that have it in turn until one finds something, or `patience` is over. Two seeds
 /// of three have just the bug's own features, if it has any.
 pub fn examine(bug: &'static str, patience: Duration) -> Verdict {
+    hunt(bug, patience, u64::MAX)
+}
+
+/// As [`examine`], for at most `runs_max` runs, however long they take.
+pub fn examine_runs(bug: &'static str, runs_max: u64) -> Verdict {
+    hunt(bug, Duration::MAX, runs_max)
+}
+
+fn hunt(bug: &'static str, patience: Duration, runs_max: u64) -> Verdict {
     let began = Instant::now();
     let mut verdict = Verdict { bug, found: None, runs: 0, simulated: Duration::ZERO, real: Duration::ZERO };
     marks::plant(Some(bug));
@@ -229,7 +250,7 @@ pub fn examine(bug: &'static str, patience: Duration) -> Verdict {
                     verdict.found = Some(format!("{level:?} {text}"));
                 }
             }
-            if verdict.found.is_some() || began.elapsed() > patience {
+            if verdict.found.is_some() || verdict.runs >= runs_max || began.elapsed() > patience {
                 marks::plant(None);
                 verdict.real = began.elapsed();
                 return verdict;
@@ -249,5 +270,6 @@ mod tests {
         let listed: BTreeSet<String> = PLANTED.iter().map(|name| (*name).to_owned()).collect();
         assert_eq!(crate::reach::literals("planted!(\""), listed);
         assert!(SETTINGS.iter().all(|(bug, _)| listed.contains(*bug)));
+        assert!(KNOWN_MISSES.iter().all(|bug| listed.contains(*bug)));
     }
 }

@@ -7,6 +7,7 @@
 //! The comparison: [`scenario`] has workloads and their [`goal`]s as data, [`peers`]
 //! starts and measures processes, [`measure`] carries a scenario out, [`compare`] decides what runs when ([`drivers`], [`builds`]: between our own), [`results`] keeps
 //! it, [`estimate`] says how far it can be trusted, [`report`] tells it. [`machine`] and [`disk`] know the host.
+//! [`timing`] has the limits on elapsed time, which tests do not assert.
 
 pub mod frames;
 
@@ -19,6 +20,7 @@ pub mod compaction;
 pub mod members;
 pub mod secured;
 pub mod streams;
+pub mod timing;
 pub mod transactors;
 pub mod wan;
 

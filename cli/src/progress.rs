@@ -162,8 +162,11 @@ pub fn bytes(number: u64) -> String {
 mod tests {
     use super::*;
 
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    /// It begins in the future, so it always shows 0 s.
     fn line(on_terminal: bool, quiet: Duration) -> Line {
-        Line { begun: Instant::now(), on_terminal, quiet, is_in_front: || true }
+        Line { begun: Instant::now() + HOUR, on_terminal, quiet, is_in_front: || true }
     }
 
     fn shared(what: &str, has_ended: bool) -> Shared {
@@ -185,20 +188,28 @@ mod tests {
         }
     }
 
-    /// What is written in the fifty milliseconds after a quiet one.
-    fn written(line: Line) -> String {
+    /// What `line` writes, if it ends once `has_ticked` holds for the number of bytes written.
+    fn written_until(line: Line, has_ticked: impl Fn(u64) -> bool) -> String {
         let shared = shared("waiting", false);
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let end = Instant::now() + Duration::from_secs(60);
         std::thread::scope(|scope| {
-            let writer = scope.spawn(|| {
-                let mut err = Vec::new();
-                line.follow(&shared, &mut err);
-                String::from_utf8(err).unwrap()
-            });
-            std::thread::sleep(Duration::from_millis(50));
+            scope.spawn(|| line.follow(&shared, &mut file.as_file()));
+            while !has_ticked(file.as_file().metadata().unwrap().len()) && Instant::now() < end {
+                std::thread::sleep(Duration::from_millis(1));
+            }
             shared.lock().has_ended = true;
             shared.changed.notify_all();
-            writer.join().unwrap()
-        })
+        });
+        std::fs::read_to_string(file.path()).unwrap()
+    }
+
+    /// The first tick and the end. Further ticks, which a busy machine may let happen, are equal and left out.
+    fn written(line: Line) -> String {
+        let text = written_until(line, |bytes| bytes > 0);
+        let mut ticks: Vec<_> = text.split_inclusive(['\n', 'K']).collect();
+        ticks.dedup();
+        ticks.concat()
     }
 
     #[test]
@@ -210,8 +221,13 @@ mod tests {
 
     #[test]
     fn a_job_in_the_background_leaves_the_prompt_alone() {
+        static TICKS: AtomicU64 = AtomicU64::new(0);
         let quiet = Duration::from_millis(1);
-        assert_eq!(written(Line { is_in_front: || false, ..line(true, quiet) }), "");
+        let is_in_front = || {
+            TICKS.fetch_add(1, Ordering::Relaxed);
+            false
+        };
+        assert_eq!(written_until(Line { is_in_front, ..line(true, quiet) }, |_| TICKS.load(Ordering::Relaxed) > 0), "");
         assert_eq!(written(Line { is_in_front: || false, ..line(false, quiet) }), "waiting … 0 s\n");
     }
 
@@ -220,14 +236,19 @@ mod tests {
         let shared = shared("waiting", true);
         let mut err = Vec::new();
         let start = Instant::now();
-        line(true, QUIET).follow(&shared, &mut err);
-        assert!(err.is_empty() && start.elapsed() < QUIET);
+        let hang = Duration::from_secs(60);
+        line(true, hang).follow(&shared, &mut err);
+        assert!(err.is_empty() && start.elapsed() < hang);
     }
 
     #[test]
     fn an_end_is_not_waited_for() {
         let start = Instant::now();
-        drop(Progress::begin(Signs::Lines, "nothing"));
-        assert!(start.elapsed() < QUIET);
+        let hang = Duration::from_secs(60);
+        let shared = Arc::new(shared("nothing", false));
+        let seen = Arc::clone(&shared);
+        let thread = std::thread::spawn(move || line(false, hang).follow(&seen, &mut Vec::new()));
+        drop(Progress { shared, thread: Some(thread) });
+        assert!(start.elapsed() < hang, "the thread slept until its first tick");
     }
 }

@@ -9,6 +9,7 @@ mod drivers;
 mod groups;
 mod host;
 mod security;
+mod timing;
 mod transactions;
 mod wan;
 
@@ -53,6 +54,8 @@ enum Cmd {
     Wan(wan::Wan),
     /// What TLS, access rules and quotas cost, beside Kafka.
     Security(security::Security),
+    /// Check the limits on startup, shutdown, and latency beside stuck disks and hostile clients.
+    Timing(timing::Timing),
     /// Write the table and the report of results that are there.
     Report(comparison::Report),
 }
@@ -75,6 +78,7 @@ impl Cli {
             Cmd::Builds(args) => args.run(),
             Cmd::Security(args) => args.run().map_err(|error| error.to_string()),
             Cmd::Wan(args) => args.run().map_err(|error| error.to_string()),
+            Cmd::Timing(args) => args.run(),
             Cmd::Report(args) => args.run(),
         }
     }

@@ -18,6 +18,8 @@ type Key = (String, i32);
 pub(super) struct Logs {
     /// Each partition's batches, as they would be fetched, with the offset after each.
     pub batches: BTreeMap<Key, Vec<(Vec<u8>, i64)>>,
+    /// For each partition, the number of batches below its last fetch offset.
+    pub consumed: BTreeMap<Key, usize>,
     /// Commits by group.
     pub commits: BTreeMap<String, usize>,
     /// Before each answer.
@@ -93,12 +95,14 @@ impl Logs {
         testing::commit_answer(&request.topics[0].name)
     }
 
-    fn fetch(&self, body: &mut Reader<'_>) -> Vec<u8> {
+    fn fetch(&mut self, body: &mut Reader<'_>) -> Vec<u8> {
         let request = FetchRequest::decode(body, 11).unwrap();
         let topic = &request.topics[0];
         let wanted = &topic.partitions[0];
         let none = Vec::new();
-        let log = self.batches.get(&(topic.topic.to_string(), wanted.partition)).unwrap_or(&none);
+        let key = (topic.topic.to_string(), wanted.partition);
+        let log = self.batches.get(&key).unwrap_or(&none);
+        self.consumed.insert(key, log.partition_point(|(_, end)| *end <= wanted.fetch_offset));
         let end = log.last().map_or(0, |(_, end)| *end);
         let mut records = Vec::new();
         for (batch, _) in log.iter().filter(|(_, end)| *end > wanted.fetch_offset) {

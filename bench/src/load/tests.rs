@@ -1,10 +1,12 @@
 //! The generator against a broker that knows what it should have been sent.
 
 use super::fake::Fake;
-use super::{Goes, LoadError, Pace, Plan, Readers, Sends, Window, Writers, run};
+use super::{Goes, LoadError, Pace, Plan, Readers, Sends, Window, Writers, run, run_until};
 use crate::frames;
 use crate::stats::Stats;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+const HANG: Duration = Duration::from_secs(60);
 
 fn writers(partitions: i32, connections: usize, pace: Pace, batch_bytes: usize) -> Writers {
     Writers {
@@ -24,21 +26,27 @@ fn readers(topic: &str, partitions: i32, connections: usize, goes: Goes) -> Read
     Readers { topic: topic.into(), partitions, connections, max_bytes: 10_000, goes }
 }
 
-fn window(millis: u64) -> Window {
-    Window { warm_up: Duration::ZERO, duration: Duration::from_millis(millis), ..Window::default() }
+/// Ends after so many bytes. Its duration is only a hang timeout.
+fn window(bytes_max: u64) -> Window {
+    Window { warm_up: Duration::ZERO, duration: HANG, bytes_max, ..Window::default() }
 }
 
 fn drive(fake: &Fake, writers: Option<Writers>, readers: Option<Readers>, window: Window) -> Result<Stats, LoadError> {
     run(&Plan { address: fake.address, writers, readers, window }, || ())
 }
 
+/// Writes until the broker has seen `enough`.
+fn write_until(fake: &Fake, writers: Writers, enough: impl Fn() -> bool) -> Stats {
+    let plan = Plan { address: fake.address, writers: Some(writers), readers: None, window: window(u64::MAX) };
+    run_until(&plan, || (), enough).unwrap()
+}
+
 #[test]
 fn a_closed_loop_reaches_every_partition_with_whole_batches() {
     for (partitions, connections, batch, depth) in [(3, 5, 50_000, 2), (7, 2, 1, 4), (1, 1, 9_000, 1)] {
         let fake = Fake::start();
-        let stats =
-            drive(&fake, Some(writers(partitions, connections, Pace::Closed { depth }, batch)), None, window(150));
-        let stats = stats.unwrap();
+        let writers = writers(partitions, connections, Pace::Closed { depth }, batch);
+        let stats = write_until(&fake, writers, || (0..partitions).all(|p| fake.count("t", p) > 20));
         assert!(stats.writes.requests > 10, "{} requests", stats.writes.requests);
         assert!((0..partitions).all(|p| fake.count("t", p) > 0), "a partition got nothing");
         let stored: usize = (0..partitions).map(|p| fake.count("t", p)).sum();
@@ -52,12 +60,13 @@ fn a_closed_loop_reaches_every_partition_with_whole_batches() {
 fn an_open_loop_keeps_its_rate_and_counts_from_when_a_request_was_due() {
     let fake = Fake::start();
     fake.logs.lock().unwrap().delay = Duration::from_millis(20);
-    // One connection, one answer in 20 ms: at 200 a second the last of 100 waits for the 99 before it.
-    let stats = drive(&fake, Some(writers(1, 1, Pace::Open { per_s: 200.0 }, 1)), None, window(500)).unwrap();
-    assert!((3..=30).contains(&stats.writes.requests), "{} answers in half a second", stats.writes.requests);
+    // Request 25 is due after 120 ms, and its response takes at least 25 times 20 ms. Load only adds to that.
+    let bytes = 25 * frames::batch(1, 100, 0).0.len() as u64;
+    let stats = drive(&fake, Some(writers(1, 1, Pace::Open { per_s: 200.0 }, 1)), None, window(bytes)).unwrap();
+    assert!(stats.writes.requests >= 25, "{} responses", stats.writes.requests);
     let worst = stats.writes.latency.at(100.0);
     assert!(worst > 250_000, "a queue that grows shows in the latency: {worst} µs");
-    assert!(stats.generator_busy < 0.9, "waiting is not work: {}", stats.generator_busy);
+    println!("timing: generator-busy {:.0} 0 per second of an open loop", stats.generator_busy * 1e6);
 }
 
 #[test]
@@ -68,13 +77,11 @@ fn the_window_begins_after_the_work_that_was_asked_for_and_ends_at_its_bytes() {
         address: fake.address,
         writers: Some(writers(1, 1, Pace::Closed { depth: 1 }, 1)),
         readers: None,
-        window: Window { warm_up_requests: 200, bytes_max: 17_000, ..window(60_000) },
+        window: Window { warm_up_requests: 200, ..window(17_000) },
     };
-    let begin = Instant::now();
     let stats = run(&plan, || began = Some(fake.count("t", 0))).unwrap();
     assert!(began.unwrap() >= 200, "counted from {began:?} on");
     assert!(stats.writes.bytes >= 17_000 && stats.writes.bytes < 18_000, "{} bytes", stats.writes.bytes);
-    assert!(begin.elapsed() < Duration::from_secs(30));
 }
 
 #[test]
@@ -82,7 +89,7 @@ fn fetching_goes_round_and_counts_whole_batches_only() {
     let fake = Fake::start();
     let (batch, _) = frames::batch(3_000, 100, 0);
     fake.fill("cold", 0, &batch, 10);
-    let stats = drive(&fake, None, Some(readers("cold", 1, 3, Goes::Round)), window(150)).unwrap();
+    let stats = drive(&fake, None, Some(readers("cold", 1, 3, Goes::Round)), window(300_000)).unwrap();
     assert!(stats.reads.requests > 12, "{} answers", stats.reads.requests);
     assert_eq!(stats.reads.bytes % batch.len() as u64, 0, "the cut batch behind the last does not count");
     // Answers hold three batches and a half; the tenth comes alone.
@@ -95,30 +102,36 @@ fn catching_up_reads_everything_once_and_ends() {
     let (batch, _) = frames::batch(3_000, 100, 0);
     (0..2).for_each(|p| fake.fill("cold", p, &batch, 40));
     let pace = Pace::Open { per_s: 500.0 };
-    let stats = drive(&fake, Some(writers(2, 2, pace, 1_000)), Some(readers("cold", 2, 2, Goes::Once)), window(30_000))
-        .unwrap();
+    let stats =
+        drive(&fake, Some(writers(2, 2, pace, 1_000)), Some(readers("cold", 2, 2, Goes::Once)), window(u64::MAX))
+            .unwrap();
     assert_eq!(stats.reads.bytes, 80 * batch.len() as u64);
-    assert!(stats.elapsed < Duration::from_secs(20), "it ends when all is read");
+    assert!(stats.elapsed < HANG, "it ends when all is read");
 }
 
 #[test]
 fn end_to_end_every_batch_is_delivered_once() {
     let fake = Fake::start();
     let pace = Pace::Open { per_s: 400.0 };
-    let stats =
-        drive(&fake, Some(writers(4, 2, pace, 1_000)), Some(readers("t", 4, 4, Goes::Follow)), window(400)).unwrap();
+    let plan = Plan {
+        address: fake.address,
+        writers: Some(writers(4, 2, pace, 1_000)),
+        readers: Some(readers("t", 4, 4, Goes::Follow)),
+        window: window(u64::MAX),
+    };
+    let stats = run_until(&plan, || (), || fake.logs.lock().unwrap().consumed.values().sum::<usize>() > 50).unwrap();
     let stored: usize = (0..4).map(|p| fake.count("t", p)).sum();
     let delivered = stats.delivered.requests as usize;
     assert!(delivered > 50 && delivered <= stored, "{delivered} delivered of {stored}");
-    // Of the fastest ones: other tests share the machine.
-    assert!(stats.delivered.latency.at(5.0) < 100_000, "{} µs", stats.delivered.latency.at(5.0));
+    println!("timing: delivery {} 0 fifth percentile", stats.delivered.latency.at(5.0));
 }
 
 #[test]
 fn commits_keep_every_group_busy_and_count_as_requests() {
     let fake = Fake::start();
     let writers = Writers { sends: Sends::Commits, ..writers(1, 5, Pace::Closed { depth: 3 }, 0) };
-    let stats = drive(&fake, Some(writers), None, window(150)).unwrap();
+    let stats =
+        write_until(&fake, writers, || fake.logs.lock().unwrap().commits.values().filter(|n| **n > 10).count() == 5);
     let logs = fake.logs.lock().unwrap();
     assert_eq!(logs.commits.len(), 5, "a group a connection");
     let stored: usize = logs.commits.values().sum();
@@ -130,6 +143,6 @@ fn commits_keep_every_group_busy_and_count_as_requests() {
 fn a_refusal_ends_the_run_with_its_code() {
     let fake = Fake::start();
     fake.logs.lock().unwrap().refuse_after = Some(5);
-    let error = drive(&fake, Some(writers(1, 1, Pace::Closed { depth: 1 }, 1)), None, window(10_000)).unwrap_err();
+    let error = drive(&fake, Some(writers(1, 1, Pace::Closed { depth: 1 }, 1)), None, window(u64::MAX)).unwrap_err();
     assert_eq!(error.to_string(), "connection 0: the broker answered error 2 (CORRUPT_MESSAGE)");
 }

@@ -151,9 +151,15 @@ mod tests {
     use std::net::TcpListener;
 
     const SHORT: Duration = Duration::from_millis(300);
+    const HANG: Duration = Duration::from_secs(60);
 
     fn address_of(listener: &TcpListener) -> Address {
         Address::new("127.0.0.1", listener.local_addr().unwrap().port())
+    }
+
+    /// An address that refuses connections. A port that was merely released could be given to another test.
+    fn closed_beside(listener: &TcpListener) -> Address {
+        Address::new("127.0.0.2", listener.local_addr().unwrap().port())
     }
 
     /// A server that says `bytes` to the first that connects, and hangs up.
@@ -171,8 +177,8 @@ mod tests {
 
     #[test]
     fn a_port_where_nothing_listens() {
-        let address = address_of(&TcpListener::bind("127.0.0.1:0").unwrap());
-        assert!(matches!(one(&address, "t", &Way::default(), SHORT), Err(Cause::RefusedConnection)));
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        assert!(matches!(one(&closed_beside(&listener), "t", &Way::default(), HANG), Err(Cause::RefusedConnection)));
     }
 
     #[test]
@@ -180,7 +186,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let start = Instant::now();
         assert!(matches!(one(&address_of(&listener), "t", &Way::default(), SHORT), Err(Cause::Timeout(_))));
-        assert!(start.elapsed() < SHORT * 5, "{:?}", start.elapsed());
+        // `bench timing` judges this.
+        println!("timing: connect-timeout {} 0 timeout of {SHORT:?}", start.elapsed().as_micros());
     }
 
     #[test]
@@ -188,7 +195,7 @@ mod tests {
         for bytes in
             [&b"HTTP/1.1 400 Bad Request\r\n\r\n"[..], b"", b"\x15\x03\x03\x00\x02\x02\x46", b"\0\0\0\x05\0\0\0\0\x07"]
         {
-            let got = one(&says(bytes), "t", &Way::default(), SHORT * 10);
+            let got = one(&says(bytes), "t", &Way::default(), HANG);
             let Err(Cause::NotKafka(why)) = &got else { panic!("{bytes:?}: {got:?}") };
             assert_eq!(why.contains("web server"), bytes.starts_with(b"HTTP"), "{why}");
         }
@@ -196,19 +203,21 @@ mod tests {
 
     #[test]
     fn a_name_that_leads_nowhere() {
-        let got = one(&Address::new("no-such-host.invalid", 9092), "t", &Way::default(), SHORT * 20);
+        // The resolver rejects an empty label without asking a name server.
+        let got = one(&Address::new("no-such-host..invalid", 9092), "t", &Way::default(), HANG);
         assert!(matches!(got, Err(Cause::Name(_))), "{got:?}");
     }
 
     #[test]
     fn every_address_is_tried_in_the_time_for_all() {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-        let refused = address_of(&TcpListener::bind("127.0.0.1:0").unwrap());
+        let refused = closed_beside(&silent);
         let start = Instant::now();
         let error = first(&[address_of(&silent), refused], "t", &Way::default(), SHORT).unwrap_err();
         assert!(
             matches!(error.attempts[0].1, Cause::Timeout(_)) && matches!(error.attempts[1].1, Cause::RefusedConnection)
         );
-        assert!(start.elapsed() < SHORT * 5, "{:?}", start.elapsed());
+        // `bench timing` judges this.
+        println!("timing: connect-timeout {} 0 timeout of {SHORT:?}", start.elapsed().as_micros());
     }
 }

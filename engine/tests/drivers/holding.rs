@@ -35,7 +35,7 @@ fn a_held_lock_ends_with_the_driver(rig: &mut Rig) {
     rig.driver.hold(&[Arc::new(file)]).expect("a ring takes files");
     rig.drop_driver();
     // The kernel takes its time to end a ring.
-    let end = Instant::now() + Duration::from_secs(10);
+    let end = Instant::now() + Duration::from_secs(60);
     while other.try_lock().is_err() {
         assert!(Instant::now() < end, "the lock outlives the driver");
         std::thread::sleep(Duration::from_millis(5));

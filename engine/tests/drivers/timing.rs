@@ -57,8 +57,8 @@ fn a_wake_ends_the_park(rig: &mut Rig) {
     for _ in 0..3 {
         waker.wake();
         let start = rig.driver.now();
-        rig.driver.park(Some(start.plus_millis(10_000)));
-        assert!(rig.driver.now() < start.plus_millis(10_000), "the park ended at its limit, not at the wake");
+        rig.driver.park(Some(start.plus_millis(60_000)));
+        assert!(rig.driver.now() < start.plus_millis(60_000), "the park ended at its limit, not at the wake");
         rig.driver.reap(&mut Vec::new());
     }
 }

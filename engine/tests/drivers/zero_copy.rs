@@ -75,8 +75,7 @@ fn small_sends_are_copied() {
         let (conn, peer) = connect(rig);
         let bufs = vec![Slice::copy_of(&[7; (16 << 10) - 1])];
         let token = rig.submit(Op::Send { conn, bufs });
-        rig.linger();
-        assert!(rig.poll(token).is_some(), "the kernel has its copy, whatever the peer does");
+        assert!(rig.wait(token).result.is_ok(), "the kernel has its copy, whatever the peer does");
         assert_eq!(rig.read_from(&peer, (16 << 10) - 1), [7; (16 << 10) - 1]);
         rig.ok(Op::CloseConn { conn });
     });

@@ -40,7 +40,9 @@ fn boot(data: &Path) -> Rig {
 
 /// Lets everything happen that happens by itself once nobody writes.
 fn settle(rig: &mut Rig) {
-    rig.pass(10 * limits().idle_ms);
+    // In steps: one long wait could pass in a single turn of a thread that is not scheduled.
+    (0..10).for_each(|_| rig.pass(limits().idle_ms));
+    rig.until("idle logs to release their tails", |rig| rig.set().held_bytes() == 0);
     rig.events = Vec::new();
 }
 

@@ -5,7 +5,6 @@ use crate::client::Client;
 use crate::{log, started};
 use gateway::{LinkError, StartError};
 use std::net::UdpSocket;
-use std::time::{Duration, Instant};
 
 #[test]
 fn a_lost_connection_is_said_once_and_made_again() {
@@ -39,11 +38,9 @@ fn a_broker_that_does_not_answer() {
 }
 
 fn clients_are_closed_and_the_causes_named(silent: &str) {
-    let start = Instant::now();
     let gateway = started(silent).unwrap();
     let mut clients: Vec<Client> = (0..10).map(|_| Client::to(gateway.address())).collect();
     clients.iter_mut().for_each(|client| client.end().unwrap());
-    assert!(start.elapsed() < Duration::from_secs(20), "{:?}", start.elapsed());
     let lines = log::lines(silent);
     assert_eq!(lines.len(), 1, "{lines:?}");
     assert!(lines[0].contains("within 5 s") && lines[0].contains("--transport quic"), "{lines:?}");

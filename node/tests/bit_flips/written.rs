@@ -1,14 +1,12 @@
 //! What the tests flip bits in: a folder that a real node wrote, with several topics, small segments, recycled files,
 //! indexes, snapshots and committed offsets.
 
-use crate::common::{Broker, Client, files, folder};
+use crate::common::{Broker, Client, files, folder, until};
+use engine::log::CheckpointFile;
 use protocol::batch::BatchBuilder;
 use protocol::messages::{create_topics, find_coordinator, offset_commit};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-
-/// Longer than a checkpoint waits: behind it everything that was acknowledged is known to have been durable.
-const CHECKPOINT: Duration = Duration::from_millis(6_500);
 
 /// A file, relative to its data folder.
 #[derive(Clone)]
@@ -47,9 +45,9 @@ pub(crate) fn written(end: End) -> Vec<File> {
     heat(&mut client, dir.path());
     commit(&mut client, &[("wide", 0, 7), ("narrow", 0, 20)]);
     match end {
-        End::Stopped => stop(broker, dir.path()),
+        End::Stopped => broker.stop(),
         End::Killed => {
-            std::thread::sleep(CHECKPOINT);
+            await_checkpoints(&mut client, dir.path());
             broker.kill();
         }
     }
@@ -60,16 +58,20 @@ pub(crate) fn written(end: End) -> Vec<File> {
     files(dir.path()).into_iter().map(read).collect()
 }
 
-/// Stops it cleanly, which a busy disk may not let it do in time; then the next start, with less to flush, does.
-fn stop(mut broker: Broker, data: &Path) {
-    for _ in 0..5 {
-        broker.signal("TERM");
-        if broker.wait().success() {
-            return;
-        }
-        broker = Broker::start(data, &["--shards", "2"]);
-    }
-    panic!("no stop was clean");
+/// Waits until the checkpoints cover everything acknowledged so far. Recovery takes damage above them for a torn write.
+fn await_checkpoints(client: &mut Client, data: &Path) {
+    // Each shard has one partition of `wide`. A checkpoint with its last batch has all earlier writes of that shard.
+    (0..2).for_each(|partition| produce(client, "wide", partition, &batch(44, 200)));
+    let (_, end) = client.list_offset("wide", 0, -1);
+
+    let is_covered = || {
+        let paths = std::fs::read_dir(data.join(".ringlog")).expect("it is there").flatten().map(|entry| entry.path());
+        let files = paths.filter(|path| path.extension().is_some_and(|it| it == "rckp")).flat_map(std::fs::read);
+        let entries = files.flat_map(|bytes| CheckpointFile::from_file(&bytes)).flat_map(|(file, _)| file.entries);
+        let topics: Vec<_> = entries.filter(|entry| entry.durable == end).map(|entry| entry.uid).collect();
+        topics.iter().any(|topic| topics.iter().filter(|other| *other == topic).count() == 2)
+    };
+    until(is_covered, "a checkpoint of each shard");
 }
 
 fn create(client: &mut Client, name: &str, partitions: i32, configs: &[(&str, &str)]) {

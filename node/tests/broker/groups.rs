@@ -3,8 +3,9 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, Client, Join, PATIENCE, folder, ringlog};
+use crate::common::{Broker, Client, Join, binary, folder, ringlog, timing, until};
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 const GROUP_ID_NOT_FOUND: i16 = 69;
@@ -33,16 +34,31 @@ fn first_join(broker: &Broker) -> Duration {
     begin.elapsed()
 }
 
+/// The broker's effective `group.initial.rebalance.delay.ms`.
+fn initial_delay_ms(broker: &Broker) -> u64 {
+    let args = ["configs", "describe", "broker", "1", "--all", "-b", &broker.address.to_string()];
+    let output = Command::new(binary()).args(args).output().expect("it starts");
+    let text = String::from_utf8_lossy(&output.stdout);
+    let row = text.lines().find_map(|line| line.strip_prefix("group.initial.rebalance.delay.ms "));
+    row.and_then(|row| row.split_whitespace().next()?.parse().ok()).unwrap_or_else(|| panic!("no delay in {text}"))
+}
+
 #[test]
 fn the_first_member_waits_for_others_only_where_there_is_a_properties_file() {
     let data = folder();
-    let waited = first_join(&start(data.path(), &[]));
-    assert!(waited < Duration::from_millis(1_500), "without a file it waits for nobody: {waited:?}");
+    let broker = start(data.path(), &[]);
+    assert_eq!(initial_delay_ms(&broker), 0);
+    timing::report("first-join", "no properties file", first_join(&broker));
+
     let (data, file) = (folder(), folder());
     let path = file.path().join("server.properties");
     std::fs::write(&path, "num.partitions=1\n").expect("a file");
-    let waited = first_join(&Broker::spawn(ringlog(data.path(), &[path.to_str().expect("text")])));
-    assert!((3_000..8_000).contains(&waited.as_millis()), "Kafka's default is 3 s: {waited:?}");
+    let broker = Broker::spawn(ringlog(data.path(), &[path.to_str().expect("text")]));
+    assert_eq!(initial_delay_ms(&broker), 3_000, "Kafka's default");
+    let waited = first_join(&broker);
+    // Load only lengthens the wait. The broker rounds its clock down to a millisecond.
+    assert!(waited.as_millis() >= 2_999, "{waited:?}");
+    timing::report("delayed-join", "properties file", waited);
 }
 
 #[test]
@@ -74,10 +90,12 @@ fn session_timeouts_are_held_to_their_limits() {
         let joined = client.join(&Join { session_timeout_ms, ..Join::of("g") });
         assert_eq!(joined.error, error, "{session_timeout_ms} ms: {joined:?}");
     }
-    let join = Join { session_timeout_ms: 100, ..Join::of("g") };
-    let (member, generation) = client.settle_in(&join);
-    std::thread::sleep(Duration::from_millis(400));
-    assert_eq!(client.heartbeat("g", &member, None, generation), 25, "it was silent for longer than it said");
+
+    // A static member joins with one request, so the session cannot expire halfway.
+    let joined = client.join(&Join { session_timeout_ms: 100, instance: Some("i"), ..Join::of("g") });
+    assert_eq!(joined.error, 0);
+    until(|| client.delete_groups(&["g"])[0].1 != NON_EMPTY_GROUP, "the silent member's session expires");
+    assert_eq!(client.heartbeat("g", &joined.member, Some("i"), joined.generation), 25, "UNKNOWN_MEMBER_ID");
 }
 
 #[test]
@@ -87,8 +105,10 @@ fn offsets_end_when_their_time_is_over_and_the_group_with_them() {
     let mut client = broker.client();
     assert_eq!(client.create_topic("t", 1), 0);
     client.commit_in_time("keeps", "t", 7);
-    assert_eq!(client.commit_for("ends", "t", 8, 300), 0);
+    client.commit_in_time("ends", "t", 6);
+    assert_eq!(client.commit_for("ends", "t", 8, 3_600_000), 0);
     assert_eq!(client.committed("ends", "t"), (0, 8));
+    assert_eq!(client.commit_for("ends", "t", 9, 300), 0);
     until(|| client.committed("ends", "t") == (0, -1), "an offset that ends");
     until(|| client.delete_groups(&["ends"]) == [("ends".to_owned(), GROUP_ID_NOT_FOUND)], "a group that ends with it");
     assert_eq!(client.committed("keeps", "t"), (0, 7));
@@ -144,12 +164,4 @@ fn what_is_in_use_is_not_deleted() {
     assert_eq!(client.delete_offset("g", "t"), (0, 0));
     assert_eq!(client.delete_groups(&["g"]), [("g".to_owned(), 0)]);
     assert_eq!(client.committed("g", "t"), (0, -1));
-}
-
-fn until(mut is_so: impl FnMut() -> bool, what: &str) {
-    let end = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < end, "{what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }

@@ -3,7 +3,7 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, Client, Join, folder};
+use crate::common::{Broker, Client, Join, folder, timing, until};
 use std::time::{Duration, Instant};
 
 const REBALANCE_IN_PROGRESS: i16 = 27;
@@ -11,8 +11,8 @@ const REBALANCE_IN_PROGRESS: i16 = 27;
 /// Longer than any wait that a test sees, if heartbeats wait as long as they may.
 const HOLD: &str = "group.heartbeat.hold.ms=20000";
 
-/// What is waited for at most here, while a wait that nothing ends takes 20 s.
-const SOON: Duration = Duration::from_secs(8);
+/// Hang timeout for a heartbeat. It has to be below the longest hold, which ends every wait.
+const HANG: Duration = Duration::from_secs(18);
 
 fn start(data: &std::path::Path, overrides: &[&str]) -> Broker {
     let mut words = vec!["--shards", "2"];
@@ -26,6 +26,7 @@ fn member<'a>(broker: &Broker, group: &'a str) -> (Client, Join<'a>, String, i32
     client.introduce("apache-kafka-java");
     let join = Join { session_timeout_ms: 90_000, ..Join::of(group) };
     let (member, generation) = client.settle_in(&join);
+    client.stream.set_read_timeout(Some(HANG)).expect("not zero");
     (client, join, member, generation)
 }
 
@@ -44,7 +45,7 @@ fn a_rebalance_is_heard_of_when_it_begins_and_a_request_behind_ends_the_wait() {
         let told = other.join_once(&join);
         other.send_join(&Join { member: &told.member, ..join });
         assert_eq!(client.heard(), REBALANCE_IN_PROGRESS, "{group}");
-        assert!(begin.elapsed() < SOON, "{group}: {:?}", begin.elapsed());
+        timing::report("rebalance-noticed", "held heartbeat", begin.elapsed());
     }
 }
 
@@ -52,18 +53,16 @@ fn a_rebalance_is_heard_of_when_it_begins_and_a_request_behind_ends_the_wait() {
 fn a_stop_waits_for_no_heartbeat() {
     let data = folder();
     let mut broker = start(data.path(), &[HOLD]);
-    let mut waiting: Vec<Client> = ["a", "b", "c"]
-        .into_iter()
-        .map(|group| {
-            let (mut client, _, id, generation) = member(&broker, group);
-            client.send_heartbeat(group, &id, generation);
-            client
-        })
-        .collect();
-    // Were one of them not there yet, it would be answered at once, and this would prove less.
-    std::thread::sleep(Duration::from_millis(300));
+    let mut members = ["a", "b", "c"].map(|group| member(&broker, group));
+    let requests = || broker.counts(2).iter().map(|counts| counts["requests"]).sum::<u64>();
+    let before = requests();
+    for (client, join, id, generation) in &mut members {
+        client.send_heartbeat(join.group, id, *generation);
+    }
+    until(|| requests() == before + 3, "the heartbeats arrive");
+
     broker.signal("TERM");
-    for client in &mut waiting {
+    for (client, ..) in &mut members {
         assert_eq!(client.heard(), 0, "answered, not cut off");
     }
     assert!(broker.wait().success());
@@ -76,5 +75,5 @@ fn switched_off_every_heartbeat_is_answered_at_once() {
     let (mut client, _, id, generation) = member(&broker, "g");
     let begin = Instant::now();
     (0..3).for_each(|_| assert_eq!(client.heartbeat("g", &id, None, generation), 0));
-    assert!(begin.elapsed() < SOON, "{:?}", begin.elapsed());
+    timing::report("heartbeats", "three without a hold", begin.elapsed());
 }

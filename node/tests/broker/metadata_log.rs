@@ -23,6 +23,9 @@ type Files = BTreeMap<PathBuf, Vec<u8>>;
 const DATA: &str = "/data";
 const FIRST: &str = "__cluster_metadata-0/00000000000000000000.log";
 
+/// Unpacks the archives of released data.
+const PYTHON: skips::Need = skips::Need::Program { name: "python3", package: "python3" };
+
 /// The metadata in a data folder of the first release.
 fn of_release(name: &str) -> Files {
     let (temp, archive) = (folder(), format!("tests/clients/released/f56da71-{name}.tar.xz"));
@@ -116,6 +119,9 @@ fn a_new_log_begins_wherever_its_start_ends() {
 
 #[test]
 fn the_log_of_the_first_release_is_converted_wherever_its_start_ends() {
+    if !skips::require(PYTHON) {
+        return;
+    }
     let (_, image) = ended_anywhere(&of_release("configured"), &BrokerSettings::default());
     assert_eq!(names(&image), ["__consumer_offsets", "lazy", "orders", "state"]);
     assert_eq!(image.deleted().len(), 1, "its snapshots do not say which topics were deleted; its log does");
@@ -170,6 +176,9 @@ fn a_log_that_is_not_ours_to_go_on_with_is_left_alone() {
 
 #[test]
 fn half_a_log_of_the_first_release_is_not_converted() {
+    if !skips::require(PYTHON) {
+        return;
+    }
     let mut files = of_release("stopped");
     files.get_mut(Path::new(".ringlog/cluster/metadata-0/00000000000000000000.log")).expect("it has one")[200] ^= 1;
     let (_, image) =

@@ -112,7 +112,7 @@ fn shipped_files_start_and_serve_every_address() {
         let mut client = Client::connect((Ipv4Addr::LOCALHOST, port).into());
         assert_eq!(client.metadata("made"), (0, vec![0]), "{version}");
         assert!(!has_ipv6 || TcpStream::connect((Ipv6Addr::LOCALHOST, port)).is_ok(), "{version}: by IPv6");
-        let warnings: Vec<_> = broker.log_so_far().into_iter().filter(|line| line.contains("WARN")).collect();
+        let warnings = broker.configuration_warnings();
         assert!(warnings.len() == 1 && warnings[0].contains("all addresses are served"), "{version}: {warnings:#?}");
         broker.stop();
     }

@@ -1,19 +1,10 @@
 //! A start is quick: at once where there is nothing, and with many partitions without reading them. If this breaks, a restart is
-//! an outage that grows with the data.
+//! an outage that grows with the data. `bench timing` judges the times.
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, folder};
+use crate::common::{Broker, folder, timing};
 use std::fs;
-use std::path::Path;
-use std::time::{Duration, Instant};
-
-/// Starts and says how long it took until the ready line.
-fn timed(data: &Path, args: &[&str]) -> (Broker, Duration) {
-    let begin = Instant::now();
-    let broker = Broker::start(data, args);
-    (broker, begin.elapsed())
-}
 
 /// Bytes that the process asked the kernel to read, pages in memory included.
 fn bytes_read(broker: &Broker) -> u64 {
@@ -23,20 +14,13 @@ fn bytes_read(broker: &Broker) -> u64 {
 }
 
 #[test]
-fn an_empty_broker_is_there_at_once() {
-    // One quick start shows it. Other tests run on the same cores, and a start that has to wait for them shows nothing.
-    let took = (0..60).map(|_| {
-        let data = folder();
-        let (broker, took) = timed(data.path(), &[]);
-        broker.stop();
-        took
-    });
-    let slow: Vec<_> = took.take_while(|took| *took >= Duration::from_millis(150)).collect();
-    assert!(slow.len() < 60, "{slow:?}");
+fn an_empty_broker_starts_and_stops() {
+    let data = folder();
+    timing::measure("start", "empty", || Broker::start(data.path(), &[])).stop();
 }
 
 #[test]
-fn many_partitions_open_quickly_after_a_stop_and_after_a_kill() {
+fn many_partitions_open_after_a_stop_and_after_a_kill() {
     let data = folder();
     let broker = Broker::start(data.path(), &[]);
     let mut client = broker.client();
@@ -45,19 +29,16 @@ fn many_partitions_open_quickly_after_a_stop_and_after_a_kill() {
         assert_eq!(client.produce("many", partition, &["a", "b"]), (0, 0));
     }
     drop(broker);
-    let mut best = [Duration::MAX; 2];
     for round in 0..3 {
-        for (at, signal) in ["TERM", "KILL"].into_iter().enumerate() {
+        for (at, (case, signal)) in [("after a kill", "TERM"), ("after a stop", "KILL")].into_iter().enumerate() {
             // The first start of all comes after a kill, each other one after the other signal.
-            let (mut broker, took) = timed(data.path(), &[]);
-            best[at] = best[at].min(took);
+            let mut broker = timing::measure("restart", case, || Broker::start(data.path(), &[]));
             assert_eq!(broker.client().fetch_all("many", 199)[..2], ["a", "b"]);
             assert_eq!(broker.client().produce("many", 7, &["c"]), (0, 2 + 2 * round + at as i64));
             broker.signal(signal);
             broker.wait();
         }
     }
-    assert!(best.iter().all(|took| *took < Duration::from_secs(1)), "after a kill, after a stop: {best:?}");
 }
 
 #[test]

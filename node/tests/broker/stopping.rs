@@ -4,6 +4,8 @@
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
 use crate::common::{Broker, Client, PATIENCE, binary, folder, ringlog};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use std::io::{PipeWriter, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
@@ -45,8 +47,9 @@ const PIPE: usize = 65_536;
 
 /// Starts a broker that says everything into `output`, and waits until it serves.
 fn into(output: &PipeWriter, data: &Path) -> (Child, Client) {
-    let port = TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr()).expect("a free port").port();
-    let address = SocketAddr::from(([127, 0, 0, 1], port));
+    // Held on one loopback address, the port stays free on another: no other test can be given it meanwhile.
+    let reserved = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let address = SocketAddr::from(([127, 0, 0, 2], reserved.local_addr().expect("bound").port()));
     let mut command = Command::new(binary());
     command.args(["--shards", "1", "--listen", &address.to_string(), "--data-dir"]).arg(data);
     let both = [output, output].map(|output| output.try_clone().expect("a descriptor"));
@@ -62,7 +65,7 @@ fn into(output: &PipeWriter, data: &Path) -> (Child, Client) {
 
 /// Ends it, which must be a clean stop.
 fn end(mut child: Child) {
-    assert!(Command::new("kill").arg(child.id().to_string()).status().expect("kill is there").success());
+    kill(Pid::from_raw(child.id() as i32), Signal::SIGTERM).expect("it is our child");
     let begin = Instant::now();
     loop {
         match child.try_wait().expect("it is our child") {
@@ -87,6 +90,7 @@ fn a_pipe_that_nobody_reads_stops_neither_start_nor_clients_nor_stop() {
     let (child, mut client) = into(&writer, other.path());
     assert_eq!(client.create_topic("t", 1), 0, "it serves, so that a signal does not meet the start");
     // Now somebody reads, and hears all that was said since the start.
+    reader.read_exact(&mut vec![0; PIPE]).expect("what filled the pipe");
     let said = std::thread::spawn(move || {
         let mut text = String::new();
         reader.read_to_string(&mut text).map(|_| text)

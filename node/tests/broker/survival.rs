@@ -1,8 +1,7 @@
 //! Acknowledged records outlive the process, however it ends.
 
-use crate::common::{Broker, EVERY_DRIVER, folder};
+use crate::common::{Broker, EVERY_DRIVER, folder, timing};
 use std::io::Write;
-use std::time::{Duration, Instant};
 
 #[test]
 fn a_restart_keeps_everything() {
@@ -100,15 +99,11 @@ fn signals_end_in_time_whatever_connections_do() {
         let mut half_way = broker.client();
         half_way.stream.write_all(&[0, 0, 1, 0, 7]).expect("it reads");
         let mut waiting = broker.client();
-        waiting.ask_to_wait("t", 0, 1, 30_000);
-        let begun = Instant::now();
+        // Far beyond the hang timeout: a stop that waits for this fetch fails the test.
+        waiting.ask_to_wait("t", 0, 1, 3_600_000);
         broker.signal(signal);
-        let status = broker.wait();
-        assert!(
-            status.success() && begun.elapsed() < Duration::from_secs(2),
-            "{driver}: {status} in {:?}",
-            begun.elapsed()
-        );
+        let status = timing::measure("stop", driver, || broker.wait());
+        assert!(status.success(), "{driver}: {status}");
         assert!(client.is_closed());
     }
 }

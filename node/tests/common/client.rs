@@ -51,7 +51,11 @@ impl Client {
 
     /// True when the server has closed the connection.
     pub fn is_closed(&mut self) -> bool {
-        matches!(self.stream.read(&mut [0; 16]), Ok(0) | Err(_))
+        match self.stream.read(&mut [0; 16]) {
+            Ok(count) => count == 0,
+            // A read that times out shows that the connection is open.
+            Err(error) => error.kind() != std::io::ErrorKind::WouldBlock,
+        }
     }
 
     /// Sends a request and waits for its answer.

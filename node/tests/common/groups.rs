@@ -33,7 +33,7 @@ impl<'a> Join<'a> {
     /// Of a consumer that has no id yet and reads nothing.
     pub fn of(group: &'a str) -> Join<'a> {
         let metadata = b"\0\0\0\0\0\0\0\0\0\0";
-        Join { group, member: "", instance: None, session_timeout_ms: 10_000, protocol_type: "consumer", metadata }
+        Join { group, member: "", instance: None, session_timeout_ms: 300_000, protocol_type: "consumer", metadata }
     }
 }
 
@@ -84,7 +84,7 @@ impl Client {
         let request = join_group::JoinGroupRequest {
             group_id: own(join.group),
             session_timeout_ms: join.session_timeout_ms,
-            rebalance_timeout_ms: 20_000,
+            rebalance_timeout_ms: 300_000,
             member_id: own(join.member),
             group_instance_id: join.instance.map(own),
             protocol_type: own(join.protocol_type),

@@ -8,12 +8,15 @@ pub mod counts;
 pub mod faulty;
 pub mod groups;
 pub mod memory;
+pub mod timing;
 pub mod witness;
 
 pub use client::Client;
 #[allow(unused_imports, reason = "each test binary takes what it needs")]
 pub use groups::Join;
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
@@ -26,8 +29,8 @@ use std::sync::LazyLock;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-/// Longest that anything here may take before the test fails.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+/// Hang timeout: far longer than anything takes on a busy machine.
+pub const PATIENCE: Duration = Duration::from_secs(60);
 
 const DRIVER_NAMES: [&str; 4] = ["posix", "uring", "tokio-uring", "glommio"];
 
@@ -148,8 +151,8 @@ impl Broker {
 
     /// Sends a signal by name, e.g. `TERM`.
     pub fn signal(&self, name: &str) {
-        let status = Command::new("kill").arg(format!("-{name}")).arg(self.pid().to_string()).status();
-        assert!(status.expect("kill is there").success());
+        let signal: Signal = format!("SIG{name}").parse().expect("a signal's name");
+        kill(Pid::from_raw(self.pid() as i32), signal).expect("it is our child");
     }
 
     /// Waits for its end.
@@ -189,7 +192,10 @@ impl Broker {
 
     /// Everything logged so far.
     pub fn log_so_far(&self) -> Vec<String> {
-        self.log.try_iter().collect()
+        // Lines pass through a thread on either side of the pipe. One that is requested now arrives after all earlier ones.
+        self.signal("USR1");
+        let lines = std::iter::repeat_with(|| self.logged("")).take_while(|line| !line.contains("counts of shard 0:"));
+        lines.filter(|line| !line.contains("counts of shard ")).collect()
     }
 }
 
@@ -197,6 +203,15 @@ impl Drop for Broker {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
+    }
+}
+
+/// Polls until `condition` holds.
+pub fn until(mut condition: impl FnMut() -> bool, what: &str) {
+    let end = Instant::now() + PATIENCE;
+    while !condition() {
+        assert!(Instant::now() < end, "timed out: {what}");
+        std::thread::sleep(Duration::from_millis(10));
     }
 }
 

@@ -1,7 +1,7 @@
 //! How long an honest client waits: produce and fetch, one after the other, counted in windows, so that one bad moment of a
 //! shared machine is not taken for the broker's.
 
-use super::{Broker, Client};
+use super::{Broker, Client, timing};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -9,18 +9,10 @@ use std::time::{Duration, Instant};
 /// Requests in a window, which its p99 leaves one or two of out.
 const REQUESTS: usize = 150;
 
-/// Longest that a window may take.
-const WINDOW_MAX: Duration = Duration::from_secs(2);
-
 /// Windows of a measurement; the median of their p99 counts.
-const WINDOWS: usize = 5;
-
-/// Waits below this are as good as none, whatever they are compared with: a scheduler's slice on a machine with others.
-/// A build without optimisation takes as long for a burst of a thousand single bytes.
-pub const CHECKPOINT: Duration = Duration::from_millis(if cfg!(debug_assertions) { 25 } else { 5 });
-
-/// Measurements that may be taken before it is believed that the broker is slow and not the machine.
-const ATTEMPTS: usize = 4;
+fn windows() -> usize {
+    if timing::is_measured() { 5 } else { 1 }
+}
 
 /// An honest client that has a topic for itself.
 pub struct Witness {
@@ -45,12 +37,12 @@ impl Witness {
 
     /// The median of the windows' p99 of one produce and fetch.
     pub fn p99(&mut self) -> Duration {
-        median((0..WINDOWS).map(|_| self.window()).collect())
+        median((0..windows()).map(|_| self.window()).collect())
     }
 
     fn window(&mut self) -> Duration {
-        let (end, mut waits) = (Instant::now() + WINDOW_MAX, Vec::new());
-        while waits.len() < REQUESTS && (Instant::now() < end || waits.is_empty()) {
+        let mut waits = Vec::new();
+        for _ in 0..REQUESTS {
             let begin = Instant::now();
             self.is_served();
             waits.push(begin.elapsed());
@@ -59,19 +51,13 @@ impl Witness {
         waits[(waits.len() * 99 / 100).saturating_sub(1)]
     }
 
-    /// Asserts that the p99 is at most twice `before`, or twice that of `control` in the same seconds: a broker that nobody
-    /// bothers, on the same machine. Returns both.
-    pub fn assert_p99(&mut self, before: Duration, control: &mut Witness, what: &str) -> P99 {
-        let mut seen = Vec::new();
-        for _ in 0..ATTEMPTS {
-            let (ours, theirs): (Vec<_>, Vec<_>) = (0..WINDOWS).map(|_| (self.window(), control.window())).unzip();
-            let p99 = P99 { beside: median(ours), control: median(theirs) };
-            if p99.beside <= (before.max(p99.control) * 2).max(CHECKPOINT) {
-                return p99;
-            }
-            seen.push(p99);
-        }
-        panic!("{what}: honest p99 {seen:?}, {before:?} before");
+    /// Reports the p99. Its baseline is the larger of `before` and the p99 of `control`, a client of an undisturbed broker on the
+    /// same machine, in the same seconds.
+    pub fn report_p99(&mut self, before: Duration, control: &mut Witness, case: &str) -> P99 {
+        let (ours, theirs): (Vec<_>, Vec<_>) = (0..windows()).map(|_| (self.window(), control.window())).unzip();
+        let p99 = P99 { beside: median(ours), control: median(theirs) };
+        timing::report_with_baseline("p99", case, p99.beside, before.max(p99.control));
+        p99
     }
 }
 

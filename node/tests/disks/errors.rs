@@ -7,7 +7,7 @@
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
 use crate::common::faulty::{EIO, FaultyDisk, KAFKA_STORAGE_ERROR};
-use crate::common::{Broker, Client, DRIVERS};
+use crate::common::{Broker, Client, DRIVERS, until};
 use faultfs::{Fault, OpKind};
 
 /// Producers side by side when a group commit fails.
@@ -129,7 +129,8 @@ fn nobody_of_a_group_commit_is_told_what_is_lost() {
                 std::thread::spawn(move || produce_until_refused(client, name))
             })
             .collect();
-        std::thread::sleep(std::time::Duration::from_millis(300));
+        let mut client = broker.client();
+        until(|| client.list_offset("hurt", 0, -1).1 > 10 * PRODUCERS as i64, "the producers are under way");
         disk.faults.inject_once(OpKind::Sync, "data/hurt-0/*.log", Fault::LosesUnsynced(EIO));
         let told: Vec<_> =
             producers.into_iter().flat_map(|producer| producer.join().expect("it was refused")).collect();

@@ -6,16 +6,12 @@
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
 use crate::common::faulty::FaultyDisk;
-use crate::common::{Broker, Client, DRIVERS};
+use crate::common::{Broker, Client, DRIVERS, timing};
 use faultfs::{Fault, OpKind};
 use std::time::{Duration, Instant};
 
 /// An operation on the disk: a hundred times the fifth of a millisecond that it takes here.
 const SLOW: Duration = Duration::from_millis(20);
-/// Longest that an answer may take which needs no disk, on a machine that does other things too.
-const SOON: Duration = Duration::from_secs(2);
-/// Longest from the signal to the broker's word that it still waits, and from a second signal to its last.
-const STOPPED: Duration = Duration::from_secs(4);
 
 fn two_topics(broker: &Broker) -> Client {
     let mut client = broker.client();
@@ -27,11 +23,9 @@ fn two_topics(broker: &Broker) -> Client {
     client
 }
 
+/// Times a request that does not wait for the disk. While a flush is held, any response at all proves that.
 fn soon<T>(what: &str, act: impl FnOnce() -> T) -> T {
-    let begin = Instant::now();
-    let result = act();
-    assert!(begin.elapsed() < SOON, "{what} took {:?}", begin.elapsed());
-    result
+    timing::measure("response", what, act)
 }
 
 /// Everything that is answered from memory.
@@ -112,15 +106,15 @@ fn a_stop_on_a_stuck_disk_can_be_cut_short() {
         answers_without_disk(&mut client, driver);
         let begin = Instant::now();
         broker.signal("TERM");
-        let line = broker.logged("still stopping");
-        assert!(begin.elapsed() < STOPPED, "{driver}: {:?} until it said: {line}", begin.elapsed());
+        broker.logged("still stopping");
+        timing::report("stop-logged", &format!("{driver}, first signal"), begin.elapsed());
         let begin = Instant::now();
         broker.signal("TERM");
-        let line = broker.logged("the next start verifies the logs");
-        assert!(begin.elapsed() < STOPPED, "{driver}: {:?} until it said: {line}", begin.elapsed());
+        broker.logged("the next start verifies the logs");
+        timing::report("stop-logged", &format!("{driver}, second signal"), begin.elapsed());
         disk.faults.lift_all();
         assert!(!broker.wait().success(), "{driver}: it was no clean stop");
-        assert!(begin.elapsed() < 2 * STOPPED, "{driver}: {:?} until it ended", begin.elapsed());
+        timing::report("forced-exit", driver, begin.elapsed());
         assert_eq!(send.join().expect("no panic"), None, "{driver}: it was never acknowledged");
         let broker = disk.start(driver);
         let read = broker.client().fetch_all("hurt", 0);

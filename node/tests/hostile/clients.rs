@@ -4,7 +4,7 @@
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
 use crate::common::memory::MOVES_MAX_KIB;
-use crate::common::{Broker, Client, DRIVERS, folder};
+use crate::common::{Broker, Client, DRIVERS, folder, memory_folder};
 use protocol::messages::metadata::MetadataRequest;
 use protocol::{ApiKey, RequestHeader, Writer};
 use std::io::Write;
@@ -30,8 +30,9 @@ fn is_served(witness: &mut Client, produced: &mut i64) {
 
 #[test]
 fn a_byte_a_second_is_served_in_its_own_time() {
-    let data = folder();
-    let broker = Broker::start(data.path(), &["--shards", "1", "--override", "connections.max.idle.ms=2500"]);
+    // In memory, so that a slow fsync for the witness cannot delay the next byte.
+    let data = memory_folder();
+    let broker = Broker::start(data.path(), &["--shards", "1", "--override", "connections.max.idle.ms=5000"]);
     let mut witness = broker.client();
     assert_eq!(witness.create_topic("t", 1), 0);
     let (mut slow, mut silent, mut produced) = (broker.client(), broker.client(), 0);

@@ -11,7 +11,7 @@
 
 use crate::alone;
 use crate::common::witness::{Ends, Witness};
-use crate::common::{Broker, DRIVERS, memory_folder, ringlog};
+use crate::common::{Broker, DRIVERS, PATIENCE, memory_folder, ringlog, timing, until};
 use protocol::messages::metadata::MetadataRequest;
 use protocol::{ApiKey, RequestHeader, Writer};
 use std::io::{ErrorKind, Read, Write};
@@ -26,8 +26,8 @@ const TEN_THOUSAND_KIB: u64 = 64 << 10;
 /// crowd is dealt out among all of them.
 const ANY_KIB: u64 = 28 << 10;
 
-/// Frames that crawl end within 30 s; and some more, because the machine may be busy.
-const PATIENCE_FOR_FRAMES: Duration = Duration::from_secs(45);
+/// The broker closes a connection whose frame crawls after this time.
+const FRAME_GRACE: Duration = Duration::from_secs(30);
 
 /// Requests that each of those who never read sends.
 const UNREAD: usize = 20;
@@ -131,7 +131,7 @@ fn crowd_size() -> usize {
     // The other half is for a test that runs beside this one, and for the broker's share of them.
     let possible = (descriptors / 2).saturating_sub(100);
     if wanted > possible && wanted > descriptors - 500 {
-        println!("only {possible} connections: this process may have {descriptors} descriptors");
+        skips::skip(&format!("needs {} open files for all connections (ulimit -Hn)", wanted + 500));
         return possible;
     }
     wanted
@@ -156,7 +156,8 @@ fn a_crowd_costs_little_and_nobody_else() {
         let begin = Instant::now();
         let mut crowd = Crowd::gather(&broker, count);
         let gathered = begin.elapsed();
-        let during = while_crawling(&mut crowd, || witness.assert_p99(before, &mut control, driver));
+        until(|| broker.descriptors() >= files + count / 2, "the crowd is accepted");
+        let during = while_crawling(&mut crowd, || witness.report_p99(before, &mut control, driver));
         let moved_kib = broker.moved_kib(before_kib);
         let allowed_kib = (TEN_THOUSAND_KIB * count as u64 / 10_000 + ANY_KIB).min(TEN_THOUSAND_KIB);
         println!(
@@ -168,24 +169,16 @@ fn a_crowd_costs_little_and_nobody_else() {
         if count >= 10_000 {
             let large = crowd.of(Kind::CrawlsLarge).count();
             let mut gone = 0;
-            while gone < large && begin.elapsed() < PATIENCE_FOR_FRAMES {
+            while gone < large && begin.elapsed() < FRAME_GRACE + PATIENCE {
                 while_crawling(&mut crowd, || std::thread::sleep(Duration::from_secs(1)));
                 gone = crowd.gone(Kind::CrawlsLarge);
             }
             println!("figure: {driver}: {gone} of {large} frames that crawl were ended after {:.1?}", begin.elapsed());
+            timing::report("slow-frames-closed", driver, begin.elapsed());
             assert!(gone == large && crowd.gone(Kind::Silent) == 0, "{gone} of {large}");
         }
         drop(crowd);
-        settles(|| broker.descriptors() <= files + 8, "descriptors come back");
+        until(|| broker.descriptors() <= files + 8, "descriptors come back");
         witness.is_served();
-    }
-}
-
-/// Waits for something that must come about soon.
-fn settles(is_so: impl Fn() -> bool, what: &str) {
-    let end = Instant::now() + crate::common::PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < end, "{what}");
-        std::thread::sleep(Duration::from_millis(20));
     }
 }

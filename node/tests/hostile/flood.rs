@@ -2,17 +2,17 @@
 //! afterwards nothing is left, neither descriptors nor memory. What would break this: a log line or a scan for each connection,
 //! descriptors that connections take from the logs' files.
 //!
-//! Three seconds by default; `RINGLOG_FLOOD_SECONDS` and `cargo xtask hostile` take longer.
+//! A flood is a fixed number of connections. In a measured run it goes on for at least `RINGLOG_FLOOD_SECONDS`.
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
 use crate::alone;
-use crate::common::witness::Witness;
-use crate::common::{Broker, DRIVERS, PATIENCE, memory_folder, ringlog};
-use std::io::{BufRead, BufReader, Read, Write};
+use crate::common::witness::{Ends, Witness};
+use crate::common::{Broker, DRIVERS, PATIENCE, memory_folder, ringlog, timing, until};
+use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 /// Memory that may be resident after a flood and was not before, in KiB: pools of idle buffers, however long the flood was.
@@ -23,11 +23,8 @@ const LEFT_DESCRIPTORS: usize = 8;
 
 fn seconds() -> Duration {
     let text = std::env::var("RINGLOG_FLOOD_SECONDS").ok();
-    Duration::from_secs(text.map_or(3, |text| text.parse().expect("a number of seconds")))
+    Duration::from_secs(text.map_or(0, |text| text.parse().expect("a number of seconds")))
 }
-
-/// Where the flooding process floods to.
-const TARGET: &str = "RINGLOG_FLOOD_TARGET";
 
 /// One connection that comes and goes; in a different way each time.
 fn come_and_go(address: SocketAddr, number: usize) -> bool {
@@ -45,68 +42,28 @@ fn come_and_go(address: SocketAddr, number: usize) -> bool {
     true
 }
 
-/// Not a test but what floods, in a process of its own: two threads, until it is killed.
-#[test]
-fn flooding_process() {
-    let Ok(target) = std::env::var(TARGET) else { return };
-    let address: SocketAddr = target.parse().expect("an address");
-    let (count, begin) = (AtomicUsize::new(0), Instant::now());
-    std::thread::scope(|scope| {
-        for _ in 0..2 {
-            scope.spawn(|| {
-                for number in 0.. {
-                    count.fetch_add(usize::from(come_and_go(address, number)), Ordering::Relaxed);
-                }
-            });
+/// Opens and closes connections until `count` reaches `connections`, or in a measured run until the flood is over.
+fn flood(address: SocketAddr, connections: usize, count: &AtomicUsize, is_over: &AtomicBool) {
+    let is_measured = timing::is_measured();
+    if is_measured {
+        // At the lowest priority, the flood's own CPU time does not show up as the broker's latency.
+        // SAFETY: a call without pointers; 0 is this thread.
+        unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, 19) };
+    }
+
+    while !is_over.load(Ordering::Relaxed) {
+        let number = count.load(Ordering::Relaxed);
+        if number >= connections && !is_measured {
+            return;
         }
-        loop {
-            std::thread::sleep(Duration::from_millis(100));
-            let rate = count.load(Ordering::Relaxed) as f64 / begin.elapsed().as_secs_f64();
-            eprintln!("flood: {} connections, {rate:.0} a second", count.load(Ordering::Relaxed));
-        }
-    });
-}
-
-/// The flooding process; killed when dropped.
-struct Flood(Child);
-
-impl Flood {
-    /// At the lowest priority: what its work costs this machine is not what its connections cost the broker.
-    fn begin(address: SocketAddr) -> Flood {
-        let mut command = Command::new("nice");
-        command.args(["-n", "19"]).arg(std::env::current_exe().expect("it runs"));
-        command.args(["--exact", "flood::flooding_process", "--nocapture"]).env(TARGET, address.to_string());
-        Flood(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("nice is there"))
-    }
-
-    /// What it last said of itself, and how many connections that were.
-    fn end(mut self) -> (String, usize) {
-        self.0.kill().expect("it is our child");
-        let lines = BufReader::new(self.0.stderr.take().expect("piped")).lines().map_while(Result::ok);
-        let last = lines.filter(|line| line.starts_with("flood: ")).last().expect("it says so");
-        let count = last.split(' ').nth(1).and_then(|word| word.parse().ok()).expect("a number");
-        (last, count)
-    }
-}
-
-impl Drop for Flood {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-/// Waits for something that must come about soon.
-fn settles(is_so: impl Fn() -> bool, what: &str) {
-    let end = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < end, "{what}");
-        std::thread::sleep(Duration::from_millis(20));
+        count.fetch_add(usize::from(come_and_go(address, number)), Ordering::Relaxed);
     }
 }
 
 #[test]
 fn connections_that_come_and_go_hold_nobody_up() {
+    // Each leaves a port in TIME_WAIT. An unbounded flood would take all ports from the tests that run beside it.
+    const CONNECTIONS: usize = 4_000;
     let _alone = alone();
     for driver in DRIVERS {
         let data = memory_folder();
@@ -117,14 +74,26 @@ fn connections_that_come_and_go_hold_nobody_up() {
         let mut control = Witness::new(&quiet, "control");
         (0..200).for_each(|_| witness.is_served());
         let (before, before_kib, files) = (witness.p99(), broker.resident_kib(), broker.descriptors());
-        let (begin, flood) = (Instant::now(), Flood::begin(broker.address));
-        std::thread::sleep(Duration::from_millis(300));
-        let mut during = witness.assert_p99(before, &mut control, driver);
-        while begin.elapsed() < seconds() {
-            during = witness.assert_p99(before, &mut control, driver);
-        }
-        let (flood, count) = flood.end();
-        settles(|| broker.descriptors() <= files + LEFT_DESCRIPTORS, "descriptors come back");
+
+        let (address, begin, count, is_over) =
+            (broker.address, Instant::now(), AtomicUsize::new(0), AtomicBool::new(false));
+        let during = std::thread::scope(|scope| {
+            let _ends = Ends(&is_over);
+            for _ in 0..2 {
+                scope.spawn(|| flood(address, CONNECTIONS, &count, &is_over));
+            }
+            loop {
+                let during = witness.report_p99(before, &mut control, driver);
+                if count.load(Ordering::Relaxed) >= CONNECTIONS && begin.elapsed() >= seconds() {
+                    break during;
+                }
+                assert!(begin.elapsed() < seconds() + 2 * PATIENCE, "{driver}: connections are not accepted");
+            }
+        });
+        let count = count.into_inner();
+        let flood = format!("flood: {count} connections, {:.0} a second", count as f64 / begin.elapsed().as_secs_f64());
+
+        until(|| broker.descriptors() <= files + LEFT_DESCRIPTORS, "descriptors come back");
         let left_kib = broker.resident_kib().saturating_sub(before_kib);
         let lines = broker.log_so_far().len();
         println!(
@@ -132,7 +101,7 @@ fn connections_that_come_and_go_hold_nobody_up() {
         );
         assert!(left_kib <= LEFT_KIB, "{driver}: {left_kib} KiB");
         let lines_max = 20 * 2 * (begin.elapsed().as_secs() as usize + 2);
-        assert!(count > 1000 && lines <= lines_max, "{driver}: {lines} lines for {count} connections");
+        assert!(lines <= lines_max, "{driver}: {lines} lines for {count} connections");
         witness.is_served();
     }
 }
@@ -141,6 +110,9 @@ fn connections_that_come_and_go_hold_nobody_up() {
 #[test]
 fn bursts_beyond_the_limit_are_turned_away() {
     const MAX: usize = 200;
+    if node::sys::raise_descriptors().expect("the kernel says") < 4096 {
+        return skips::skip("needs 4096 open files (ulimit -Hn)");
+    }
     let _alone = alone();
     for driver in DRIVERS {
         let data = memory_folder();
@@ -156,21 +128,21 @@ fn bursts_beyond_the_limit_are_turned_away() {
             let burst: Vec<TcpStream> =
                 (0..10 * MAX).map(|_| TcpStream::connect(broker.address).expect("it listens")).collect();
             witness.is_served();
-            peak = peak.max(broker.descriptors());
             let is_open = |mut peer: &TcpStream| {
-                peer.set_read_timeout(Some(Duration::from_millis(1))).expect("not zero");
+                peer.set_nonblocking(true).expect("a socket option");
                 peer.read(&mut [0]).is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
             };
-            let open = burst.iter().filter(|peer| is_open(peer)).count();
-            assert!(open < MAX, "{driver}: {open} are open, and the witness");
+            // The witness has one of the connections.
+            until(|| burst.iter().filter(|peer| is_open(peer)).count() < MAX, "connections over the limit are closed");
+            peak = peak.max(broker.descriptors());
         }
-        let during = witness.assert_p99(before, &mut control, driver);
+        let during = witness.report_p99(before, &mut control, driver);
         println!(
             "figure: {driver}: bursts of {} with {MAX} allowed: honest p99 {before:.2?} before, {during}",
             10 * MAX
         );
         assert!(peak <= files + MAX + LEFT_DESCRIPTORS, "{driver}: {peak} descriptors");
-        settles(|| broker.descriptors() <= files + LEFT_DESCRIPTORS, "descriptors come back");
+        until(|| broker.descriptors() <= files + LEFT_DESCRIPTORS, "descriptors come back");
         assert_eq!(broker.client().list_offset("honest", 0, -2), (0, 0), "{driver}: there is room again");
     }
 }
@@ -192,7 +164,7 @@ fn a_crowd_leaves_descriptors_for_files() {
             assert_eq!(witness.produce(topic, 0, &["x"]), (0, 0), "{driver}");
         }
         drop(crowd);
-        settles(|| broker.descriptors() < 80, "descriptors come back");
+        until(|| broker.descriptors() < 80, "descriptors come back");
         assert_eq!(broker.client().fetch_all("a", 0), ["x"], "{driver}");
     }
 }

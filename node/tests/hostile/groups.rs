@@ -10,7 +10,7 @@ use crate::common::groups::MEMBER_ID_REQUIRED;
 use crate::common::witness::{Ends, Witness};
 use crate::common::{Broker, Client, Join, memory_folder};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 const UNKNOWN_SERVER_ERROR: i16 = -1;
 const ILLEGAL_GENERATION: i16 = 22;
@@ -104,14 +104,13 @@ fn a_member_with_megabytes_to_say_costs_no_more_than_they_are() {
     assert_eq!(client.commit_as(("next", &member, generation), None, "t", 1), 0);
 }
 
-/// How long joins come without pause.
-const FLOOD: Duration = Duration::from_secs(3);
+/// JoinGroups of the flood: several times as many as a group has pending members.
+const JOINS: u64 = 40_000;
 
 /// JoinGroups that a flooder has in flight.
 const IN_FLIGHT: usize = 50;
 
-/// What ten thousand members that never come back may cost, in KiB, with the witness's log. The ids of all who come in these
-/// seconds would be several times as much.
+/// What ten thousand members that never come back may cost, in KiB, with the witness's log.
 const PENDING_KIB: u64 = 48 << 10;
 
 #[test]
@@ -126,12 +125,10 @@ fn joins_by_the_ten_thousand_leave_members_alone() {
         (broker.peak_kib(), AtomicBool::new(false), AtomicU64::new(0), AtomicU64::new(0));
     let begin = Instant::now();
     std::thread::scope(|scope| {
-        for _ in 0..2 {
-            let client = broker.client();
-            scope.spawn(|| flood(client, &is_over, &answered, &full));
-        }
+        let flooders =
+            [broker.client(), broker.client()].map(|client| scope.spawn(|| flood(client, &is_over, &answered, &full)));
         let _ends = Ends(&is_over);
-        while begin.elapsed() < FLOOD || (full.load(Ordering::Relaxed) == 0 && begin.elapsed() < FLOOD * 10) {
+        while !flooders.iter().all(|flooder| flooder.is_finished()) {
             witness.is_served();
             assert_eq!(client.heartbeat("honest", &member, None, generation), 0);
             assert_eq!(client.heartbeat("flooded", &inside, None, at), 0, "ids that are handed out disturb no member");
@@ -143,7 +140,6 @@ fn joins_by_the_ten_thousand_leave_members_alone() {
         "figure: {per_s:.0} joins a second, {} refused, moved the peak by {moved} KiB",
         full.load(Ordering::Relaxed)
     );
-    assert!(count > 10_000, "only {count} joins");
     assert!(full.into_inner() > 0, "from some number on a group hands out no more ids");
     assert!(moved <= PENDING_KIB, "{moved} KiB");
     assert_eq!(client.commit_as(("flooded", &inside, at), None, "t", 4), 0);
@@ -151,7 +147,7 @@ fn joins_by_the_ten_thousand_leave_members_alone() {
 
 /// Joins as somebody new, again and again, and never comes back with the id.
 fn flood(mut client: Client, is_over: &AtomicBool, answered: &AtomicU64, full: &AtomicU64) {
-    while !is_over.load(Ordering::Relaxed) {
+    while !is_over.load(Ordering::Relaxed) && answered.load(Ordering::Relaxed) < JOINS {
         (0..IN_FLIGHT).for_each(|_| client.send_join(&Join::of("flooded")));
         for _ in 0..IN_FLIGHT {
             match client.joined().error {

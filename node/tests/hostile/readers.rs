@@ -3,7 +3,7 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, Client, EVERY_DRIVER, folder};
+use crate::common::{Broker, Client, EVERY_DRIVER, folder, timing, until};
 use node::budget::ShardBudget;
 use node::machine::Machine;
 
@@ -40,8 +40,13 @@ fn cold_fetches_that_nobody_takes_stay_within_their_budget() {
             assert_eq!(witness.produce("hot", 0, &["x"]), (0, produced));
             assert_eq!(witness.fetch("hot", 0, produced).1, ["x"]);
         }
-        let (error, values) = witness.fetch("cold", 0, 1);
-        assert!(error == 0 && !values.is_empty(), "{driver}: an honest reader of the disk gets {error}");
+        // A fetch returns nothing while stalled readers hold the budget, until the broker disconnects them.
+        let is_served = || {
+            let (error, values) = witness.fetch("cold", 0, 1);
+            assert_eq!(error, 0, "{driver}");
+            !values.is_empty()
+        };
+        timing::measure("cold-fetch", driver, || until(is_served, "an honest consumer reads from disk"));
         let moved_kib = broker.moved_kib(before_kib);
         let budget = ShardBudget::share(Machine::probe().memory_bytes, 1);
         let allowed_kib = (budget.cold_bytes as u64 >> 10) + POOL_KIB;

@@ -232,6 +232,7 @@ impl Life {
             producers.iter_mut().for_each(|producer| drop(scope.spawn(move || producer.run(target))));
             scope.spawn(move || consumer::consume(target, consumer_seed));
             scope.spawn(move || consumer::administer(target, admin_seed));
+            self.await_first_acknowledgement();
             std::thread::sleep(load);
             self.report_if_ended(node);
             if let Some(later) = stopping {
@@ -247,6 +248,14 @@ impl Life {
         struck?;
         self.power_up()?;
         Ok(if stopping.is_some() { Moment::Stop } else { Moment::Load })
+    }
+
+    /// On a busy machine every load of a short life could end before any record is acknowledged, which would prove nothing.
+    fn await_first_acknowledgement(&self) {
+        let until = Instant::now() + PATIENCE;
+        while self.history.acknowledged() == 0 && Instant::now() < until {
+            std::thread::sleep(Duration::from_millis(1));
+        }
     }
 
     fn report_if_ended(&self, node: &mut Node) {

@@ -29,10 +29,10 @@ fn connect(rig: &mut Rig) -> (ConnId, Peer) {
 /// A driver that sends without a copy, or nothing where there is none.
 fn with_zero_copy(case: impl Fn(&mut Rig)) {
     let Some(mut rig) = Rig::zero_copy() else { return };
-    if !rig.driver.caps().notes.iter().any(|note| note.contains("zero-copy")) {
-        eprintln!("skipped: this kernel has no zero-copy sendmsg");
+    if !skips::require(skips::Need::Linux(6, 1)) {
         return;
     }
+    assert!(rig.driver.caps().notes.iter().any(|note| note.contains("zero-copy")), "the kernel has zero-copy sendmsg");
     case(&mut rig);
 }
 
@@ -75,8 +75,7 @@ fn small_sends_are_copied() {
         let (conn, peer) = connect(rig);
         let bufs = vec![Slice::copy_of(&[7; (16 << 10) - 1])];
         let token = rig.submit(Op::Send { conn, bufs });
-        rig.linger();
-        assert!(rig.poll(token).is_some(), "the kernel has its copy, whatever the peer does");
+        assert!(rig.wait(token).result.is_ok(), "the kernel has its copy, whatever the peer does");
         assert_eq!(rig.read_from(&peer, (16 << 10) - 1), [7; (16 << 10) - 1]);
         rig.ok(Op::CloseConn { conn });
     });

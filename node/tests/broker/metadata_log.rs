@@ -3,7 +3,7 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, files, folder, refused, ringlog};
+use crate::common::{Broker, binary, files, folder, refused, ringlog};
 use crate::hand_back::{contents, run};
 use broker::BrokerSettings;
 use broker::controller::plan::{TakeOver, first_image};
@@ -22,6 +22,9 @@ type Files = BTreeMap<PathBuf, Vec<u8>>;
 
 const DATA: &str = "/data";
 const FIRST: &str = "__cluster_metadata-0/00000000000000000000.log";
+
+/// Unpacks the archives of released data.
+const PYTHON: skips::Need = skips::Need::Program { name: "python3", package: "python3" };
 
 /// The metadata in a data folder of the first release.
 fn of_release(name: &str) -> Files {
@@ -116,6 +119,9 @@ fn a_new_log_begins_wherever_its_start_ends() {
 
 #[test]
 fn the_log_of_the_first_release_is_converted_wherever_its_start_ends() {
+    if !skips::require(PYTHON) {
+        return;
+    }
     let (_, image) = ended_anywhere(&of_release("configured"), &BrokerSettings::default());
     assert_eq!(names(&image), ["__consumer_offsets", "lazy", "orders", "state"]);
     assert_eq!(image.deleted().len(), 1, "its snapshots do not say which topics were deleted; its log does");
@@ -170,6 +176,9 @@ fn a_log_that_is_not_ours_to_go_on_with_is_left_alone() {
 
 #[test]
 fn half_a_log_of_the_first_release_is_not_converted() {
+    if !skips::require(PYTHON) {
+        return;
+    }
     let mut files = of_release("stopped");
     files.get_mut(Path::new(".ringlog/cluster/metadata-0/00000000000000000000.log")).expect("it has one")[200] ^= 1;
     let (_, image) =
@@ -192,7 +201,7 @@ fn served() -> tempfile::TempDir {
 }
 
 fn verify(data: &Path) -> (Option<i32>, String) {
-    let run = Command::new(env!("CARGO_BIN_EXE_ringlog")).arg("verify").arg(data).output().expect("it starts");
+    let run = Command::new(binary()).arg("verify").arg(data).output().expect("it starts");
     (run.status.code(), String::from_utf8_lossy(&run.stdout).into_owned())
 }
 

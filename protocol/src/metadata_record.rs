@@ -59,7 +59,7 @@ impl Note {
 }
 
 impl Wire for Note {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.varint(1);
         let start = s.begin_tag(Note::TAG);
         s.string(&self.cluster_id, true)?;
@@ -74,7 +74,7 @@ impl Wire for Note {
 struct Framed<'r, M>(&'r M, i16);
 
 impl<M: Wire> Wire for Framed<'_, M> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         for number in [FRAME.max, self.1, version] {
             s.varint(number.unsigned_abs().into());
         }
@@ -181,7 +181,7 @@ metadata_records! {
 }
 
 impl Wire for UnknownRecord<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         for number in [1, self.record_type, self.version] {
             s.varint(number);
         }

@@ -155,7 +155,7 @@ impl<'a> Reader<'a> {
     }
 
     /// A string or null.
-    #[inline]
+    #[inline(never)]
     pub fn string_opt(&mut self, flexible: bool) -> Result<Option<Str<'a>>, DecodeError> {
         let Some(len) = self.length(flexible, |r| r.i16().map(i32::from))? else { return Ok(None) };
         let at = self.position;
@@ -164,7 +164,7 @@ impl<'a> Reader<'a> {
     }
 
     /// A string.
-    #[inline]
+    #[inline(never)]
     pub fn string(&mut self, flexible: bool) -> Result<Str<'a>, DecodeError> {
         let at = self.position;
         self.string_opt(flexible)?.ok_or(DecodeError::Null { at })
@@ -201,9 +201,7 @@ impl<'a> Reader<'a> {
         item_bytes: usize,
         mut read: impl FnMut(&mut Self) -> Result<T, DecodeError>,
     ) -> Result<Option<Vec<T>>, DecodeError> {
-        let at = self.position;
-        let Some(count) = self.length(flexible, Self::i32)? else { return Ok(None) };
-        self.charge(at, count, item_bytes, size_of::<T>())?;
+        let Some(count) = self.count(flexible, item_bytes, size_of::<T>())? else { return Ok(None) };
         let mut items = Vec::with_capacity(count);
         for _ in 0..count {
             items.push(read(self)?);
@@ -221,6 +219,15 @@ impl<'a> Reader<'a> {
     ) -> Result<Vec<T>, DecodeError> {
         let at = self.position;
         self.array_opt(flexible, item_bytes, read)?.ok_or(DecodeError::Null { at })
+    }
+
+    /// The number of items in a list, charged to the budget. Not inlined: the decoders have hundreds of lists.
+    #[inline(never)]
+    fn count(&mut self, flexible: bool, item_bytes: usize, item_size: usize) -> LengthResult {
+        let at = self.position;
+        let Some(count) = self.length(flexible, Self::i32)? else { return Ok(None) };
+        self.charge(at, count, item_bytes, item_size)?;
+        Ok(Some(count))
     }
 
     /// Holds `count` items against the bytes that remain and takes their memory from the budget.
@@ -267,6 +274,15 @@ impl<'a> Reader<'a> {
     pub fn tags(
         &mut self,
         mut read: impl FnMut(&mut Self, u32) -> Result<bool, DecodeError>,
+    ) -> Result<(), DecodeError> {
+        self.tags_with(&mut read)
+    }
+
+    /// Neither generic nor inlined: every flexible struct ends with it.
+    #[inline(never)]
+    fn tags_with(
+        &mut self,
+        mut read: &mut dyn FnMut(&mut Self, u32) -> Result<bool, DecodeError>,
     ) -> Result<(), DecodeError> {
         let at = self.position;
         let count = self.varint()? as usize;

@@ -128,8 +128,24 @@ impl Writer {
         Ok(())
     }
 
-    /// Encodes `message`: measured, reserved for, written.
+    /// Encodes `message`: measured, reserved for, written. Both passes share one copy of its code, at an indirect call per field.
     pub(crate) fn message(&mut self, message: &impl Wire, version: i16) -> Result<(), EncodeError> {
+        self.measure_and_write(&|sink| message.write(sink, version))
+    }
+
+    #[inline(never)]
+    fn measure_and_write(
+        &mut self,
+        write: &dyn Fn(&mut dyn Sink) -> Result<(), EncodeError>,
+    ) -> Result<(), EncodeError> {
+        let mut measure = Measure::default();
+        write(&mut measure)?;
+        self.bytes.reserve(measure.own);
+        write(self)
+    }
+
+    /// Like [`Writer::message`], with the field encoders inlined into a copy for each pass.
+    pub(crate) fn hot_message(&mut self, message: &impl Wire, version: i16) -> Result<(), EncodeError> {
         let mut measure = Measure::default();
         message.write(&mut measure, version)?;
         self.bytes.reserve(measure.own);
@@ -145,7 +161,7 @@ fn push_own(pieces: &mut Vec<Piece>, own: &[u8]) {
 
 /// A struct that knows its fields' order in every version.
 pub(crate) trait Wire {
-    fn write<S: Sink>(&self, sink: &mut S, version: i16) -> Result<(), EncodeError>;
+    fn write<S: Sink + ?Sized>(&self, sink: &mut S, version: i16) -> Result<(), EncodeError>;
 }
 
 /// Counts what a message takes.

@@ -7,6 +7,10 @@ use std::fmt::Write as _;
 
 use crate::codegen_model::{Api, Field, File, Kind, Message, Range, Struct, Type, snake};
 
+/// Messages that are encoded for every batch. All others share their field encoders, which compiles faster.
+const HOT: [&str; 6] =
+    ["RequestHeader", "ResponseHeader", "ProduceRequest", "ProduceResponse", "FetchRequest", "FetchResponse"];
+
 /// What code for a struct needs to know about where it stands.
 #[derive(Clone, Copy)]
 pub(crate) struct Scope<'f> {
@@ -277,6 +281,7 @@ fn public_face(out: &mut String, api: Option<&Api>, m: &Message, reader: &str) {
         );
     }
     let Range { min, max } = m.body.versions;
+    let encoder = if HOT.contains(&m.body.name.as_str()) { "hot_message" } else { "message" };
     let _ = writeln!(
         out,
         "/// Versions that can be decoded and encoded.
@@ -295,7 +300,7 @@ fn public_face(out: &mut String, api: Option<&Api>, m: &Message, reader: &str) {
             if !Self::VERSIONS.contains(version) {{
                 return Err(EncodeError::Version {{ got: version, known: Self::VERSIONS }});
             }}
-            w.message(self, version)
+            w.{encoder}(self, version)
         }}
         "
     );
@@ -459,7 +464,7 @@ fn write_impl(out: &mut String, scope: Scope<'_>, s: &Struct, lifetime: &str) {
     let (version, flexible) = used(scope, &body);
     let _ = writeln!(
         out,
-        "impl Wire for {}{lifetime} {{\nfn write<S: Sink>(&self, s: &mut S, {version}: i16) -> Result<(), EncodeError> {{\n{flexible}{body}}}\n}}\n",
+        "impl Wire for {}{lifetime} {{\nfn write<S: Sink + ?Sized>(&self, s: &mut S, {version}: i16) -> Result<(), EncodeError> {{\n{flexible}{body}}}\n}}\n",
         s.name
     );
 }

@@ -61,7 +61,7 @@ impl<'a> AddOffsetsToTxnRequest<'a> {
 }
 
 impl Wire for AddOffsetsToTxnRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         s.string(&self.transactional_id, flexible)?;
         s.i64(self.producer_id);
@@ -117,7 +117,7 @@ impl AddOffsetsToTxnResponse {
 }
 
 impl Wire for AddOffsetsToTxnResponse {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);

@@ -81,7 +81,7 @@ impl<'a> AddPartitionsToTxnRequest<'a> {
 }
 
 impl Wire for AddPartitionsToTxnRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         if version >= 4 {
             s.length(self.transactions.len(), flexible)?;
@@ -180,7 +180,7 @@ impl<'a> AddPartitionsToTxnResponse<'a> {
 }
 
 impl Wire for AddPartitionsToTxnResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         s.throttle_time(self.throttle_time_ms);
         if version >= 4 {
@@ -234,7 +234,7 @@ impl<'a> AddPartitionsToTxnTopic<'a> {
 }
 
 impl Wire for AddPartitionsToTxnTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         s.string(&self.name, flexible)?;
         s.length(self.partitions.len(), flexible)?;
@@ -273,7 +273,7 @@ impl AddPartitionsToTxnPartitionResult {
 }
 
 impl Wire for AddPartitionsToTxnPartitionResult {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         s.i32(self.partition_index);
         s.i16(self.partition_error_code);
@@ -311,7 +311,7 @@ impl<'a> AddPartitionsToTxnTopicResult<'a> {
 }
 
 impl Wire for AddPartitionsToTxnTopicResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         s.string(&self.name, flexible)?;
         s.length(self.results_by_partition.len(), flexible)?;
@@ -357,7 +357,7 @@ impl<'a> AddPartitionsToTxnTransaction<'a> {
 }
 
 impl Wire for AddPartitionsToTxnTransaction<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.transactional_id, true)?;
         s.i64(self.producer_id);
         s.i16(self.producer_epoch);
@@ -395,7 +395,7 @@ impl<'a> AddPartitionsToTxnResult<'a> {
 }
 
 impl Wire for AddPartitionsToTxnResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.transactional_id, true)?;
         s.length(self.topic_results.len(), true)?;
         for item in &self.topic_results {

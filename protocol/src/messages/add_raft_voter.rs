@@ -77,7 +77,7 @@ impl<'a> AddRaftVoterRequest<'a> {
 }
 
 impl Wire for AddRaftVoterRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         match &self.cluster_id {
             None => s.null_string(true),
             Some(v) => {
@@ -150,7 +150,7 @@ impl<'a> AddRaftVoterResponse<'a> {
 }
 
 impl Wire for AddRaftVoterResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         match &self.error_message {
@@ -189,7 +189,7 @@ impl<'a> Listener<'a> {
 }
 
 impl Wire for Listener<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.string(&self.host, true)?;
         s.u16(self.port);

@@ -56,7 +56,7 @@ impl AllocateProducerIdsRequest {
 }
 
 impl Wire for AllocateProducerIdsRequest {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.broker_id);
         s.i64(self.broker_epoch);
         s.varint(0);
@@ -110,7 +110,7 @@ impl AllocateProducerIdsResponse {
 }
 
 impl Wire for AllocateProducerIdsResponse {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.i64(self.producer_id_start);

@@ -54,7 +54,7 @@ impl<'a> AlterClientQuotasRequest<'a> {
 }
 
 impl Wire for AlterClientQuotasRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.length(self.entries.len(), flexible)?;
         for item in &self.entries {
@@ -111,7 +111,7 @@ impl<'a> AlterClientQuotasResponse<'a> {
 }
 
 impl Wire for AlterClientQuotasResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.throttle_time(self.throttle_time_ms);
         s.length(self.entries.len(), flexible)?;
@@ -150,7 +150,7 @@ impl<'a> EntryData<'a> {
 }
 
 impl Wire for EntryData<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.length(self.entity.len(), flexible)?;
         for item in &self.entity {
@@ -198,7 +198,7 @@ impl<'a> EntityData<'a> {
 }
 
 impl Wire for EntityData<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.string(&self.entity_type, flexible)?;
         match &self.entity_name {
@@ -242,7 +242,7 @@ impl<'a> OpData<'a> {
 }
 
 impl Wire for OpData<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.string(&self.key, flexible)?;
         s.f64(self.value);
@@ -288,7 +288,7 @@ impl<'a> AnsweredEntry<'a> {
 }
 
 impl Wire for AnsweredEntry<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.i16(self.error_code);
         match &self.error_message {

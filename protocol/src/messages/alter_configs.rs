@@ -56,7 +56,7 @@ impl<'a> AlterConfigsRequest<'a> {
 }
 
 impl Wire for AlterConfigsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.length(self.resources.len(), flexible)?;
         for item in &self.resources {
@@ -115,7 +115,7 @@ impl<'a> AlterConfigsResponse<'a> {
 }
 
 impl Wire for AlterConfigsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.throttle_time(self.throttle_time_ms);
         s.length(self.responses.len(), flexible)?;
@@ -157,7 +157,7 @@ impl<'a> AlterConfigsResource<'a> {
 }
 
 impl Wire for AlterConfigsResource<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.i8(self.resource_type);
         s.string(&self.resource_name, flexible)?;
@@ -203,7 +203,7 @@ impl<'a> AlterableConfig<'a> {
 }
 
 impl Wire for AlterableConfig<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.string(&self.name, flexible)?;
         match &self.value {
@@ -261,7 +261,7 @@ impl<'a> AlterConfigsResourceResponse<'a> {
 }
 
 impl Wire for AlterConfigsResourceResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.i16(self.error_code);
         match &self.error_message {

@@ -61,7 +61,7 @@ impl AlterPartitionRequest {
 }
 
 impl Wire for AlterPartitionRequest {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.broker_id);
         s.i64(self.broker_epoch);
         s.length(self.topics.len(), true)?;
@@ -116,7 +116,7 @@ impl AlterPartitionResponse {
 }
 
 impl Wire for AlterPartitionResponse {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.length(self.topics.len(), true)?;
@@ -150,7 +150,7 @@ impl TopicData {
 }
 
 impl Wire for TopicData {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -199,7 +199,7 @@ impl PartitionData {
 }
 
 impl Wire for PartitionData {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         s.i32(self.leader_epoch);
         if version == 2 {
@@ -253,7 +253,7 @@ impl BrokerState {
 }
 
 impl Wire for BrokerState {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.broker_id);
         s.i64(self.broker_epoch);
         s.varint(0);
@@ -283,7 +283,7 @@ impl TopicResult {
 }
 
 impl Wire for TopicResult {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -331,7 +331,7 @@ impl PartitionResult {
 }
 
 impl Wire for PartitionResult {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         s.i16(self.error_code);
         s.i32(self.leader_id);

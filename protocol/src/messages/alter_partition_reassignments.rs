@@ -61,7 +61,7 @@ impl<'a> AlterPartitionReassignmentsRequest<'a> {
 }
 
 impl Wire for AlterPartitionReassignmentsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.timeout_ms);
         if version == 1 {
             s.bool(self.allow_replication_factor_change);
@@ -139,7 +139,7 @@ impl<'a> AlterPartitionReassignmentsResponse<'a> {
 }
 
 impl Wire for AlterPartitionReassignmentsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         if version == 1 {
             s.bool(self.allow_replication_factor_change);
@@ -183,7 +183,7 @@ impl<'a> ReassignableTopic<'a> {
 }
 
 impl Wire for ReassignableTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -216,7 +216,7 @@ impl ReassignablePartition {
 }
 
 impl Wire for ReassignablePartition {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         match &self.replicas {
             None => s.null(true),
@@ -256,7 +256,7 @@ impl<'a> ReassignableTopicResponse<'a> {
 }
 
 impl Wire for ReassignableTopicResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -298,7 +298,7 @@ impl<'a> ReassignablePartitionResponse<'a> {
 }
 
 impl Wire for ReassignablePartitionResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         s.i16(self.error_code);
         match &self.error_message {

@@ -52,7 +52,7 @@ impl<'a> AlterReplicaLogDirsRequest<'a> {
 }
 
 impl Wire for AlterReplicaLogDirsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.length(self.dirs.len(), flexible)?;
         for item in &self.dirs {
@@ -110,7 +110,7 @@ impl<'a> AlterReplicaLogDirsResponse<'a> {
 }
 
 impl Wire for AlterReplicaLogDirsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.throttle_time(self.throttle_time_ms);
         s.length(self.results.len(), flexible)?;
@@ -150,7 +150,7 @@ impl<'a> AlterReplicaLogDir<'a> {
 }
 
 impl Wire for AlterReplicaLogDir<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.string(&self.path, flexible)?;
         s.length(self.topics.len(), flexible)?;
@@ -189,7 +189,7 @@ impl<'a> AlterReplicaLogDirTopic<'a> {
 }
 
 impl Wire for AlterReplicaLogDirTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.string(&self.name, flexible)?;
         s.length(self.partitions.len(), flexible)?;
@@ -230,7 +230,7 @@ impl<'a> AlterReplicaLogDirTopicResult<'a> {
 }
 
 impl Wire for AlterReplicaLogDirTopicResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.string(&self.topic_name, flexible)?;
         s.length(self.partitions.len(), flexible)?;
@@ -269,7 +269,7 @@ impl AlterReplicaLogDirPartitionResult {
 }
 
 impl Wire for AlterReplicaLogDirPartitionResult {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.i32(self.partition_index);
         s.i16(self.error_code);

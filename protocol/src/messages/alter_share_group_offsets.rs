@@ -54,7 +54,7 @@ impl<'a> AlterShareGroupOffsetsRequest<'a> {
 }
 
 impl Wire for AlterShareGroupOffsetsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.group_id, true)?;
         s.length(self.topics.len(), true)?;
         for item in &self.topics {
@@ -113,7 +113,7 @@ impl<'a> AlterShareGroupOffsetsResponse<'a> {
 }
 
 impl Wire for AlterShareGroupOffsetsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         match &self.error_message {
@@ -155,7 +155,7 @@ impl<'a> AlterShareGroupOffsetsRequestTopic<'a> {
 }
 
 impl Wire for AlterShareGroupOffsetsRequestTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.topic_name, true)?;
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -188,7 +188,7 @@ impl AlterShareGroupOffsetsRequestPartition {
 }
 
 impl Wire for AlterShareGroupOffsetsRequestPartition {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         s.i64(self.start_offset);
         s.varint(0);
@@ -223,7 +223,7 @@ impl<'a> AlterShareGroupOffsetsResponseTopic<'a> {
 }
 
 impl Wire for AlterShareGroupOffsetsResponseTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.topic_name, true)?;
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
@@ -260,7 +260,7 @@ impl<'a> AlterShareGroupOffsetsResponsePartition<'a> {
 }
 
 impl Wire for AlterShareGroupOffsetsResponsePartition<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         s.i16(self.error_code);
         match &self.error_message {

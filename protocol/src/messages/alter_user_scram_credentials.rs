@@ -53,7 +53,7 @@ impl<'a> AlterUserScramCredentialsRequest<'a> {
 }
 
 impl Wire for AlterUserScramCredentialsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.length(self.deletions.len(), true)?;
         for item in &self.deletions {
             item.write(s, version)?;
@@ -109,7 +109,7 @@ impl<'a> AlterUserScramCredentialsResponse<'a> {
 }
 
 impl Wire for AlterUserScramCredentialsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.length(self.results.len(), true)?;
         for item in &self.results {
@@ -142,7 +142,7 @@ impl<'a> ScramCredentialDeletion<'a> {
 }
 
 impl Wire for ScramCredentialDeletion<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.i8(self.mechanism);
         s.varint(0);
@@ -181,7 +181,7 @@ impl<'a> ScramCredentialUpsertion<'a> {
 }
 
 impl Wire for ScramCredentialUpsertion<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.i8(self.mechanism);
         s.i32(self.iterations);
@@ -223,7 +223,7 @@ impl<'a> AlterUserScramCredentialsResult<'a> {
 }
 
 impl Wire for AlterUserScramCredentialsResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.user, true)?;
         s.i16(self.error_code);
         match &self.error_message {

@@ -57,7 +57,7 @@ impl<'a> ApiVersionsRequest<'a> {
 }
 
 impl Wire for ApiVersionsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         if version >= 3 {
             s.string(&self.client_software_name, flexible)?;
@@ -175,7 +175,7 @@ impl<'a> ApiVersionsResponse<'a> {
 }
 
 impl Wire for ApiVersionsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         s.i16(self.error_code);
         s.length(self.api_keys.len(), flexible)?;
@@ -258,7 +258,7 @@ impl ApiVersion {
 }
 
 impl Wire for ApiVersion {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         s.i16(self.api_key);
         s.i16(self.min_version);
@@ -295,7 +295,7 @@ impl<'a> SupportedFeatureKey<'a> {
 }
 
 impl Wire for SupportedFeatureKey<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.i16(self.min_version);
         s.i16(self.max_version);
@@ -329,7 +329,7 @@ impl<'a> FinalizedFeatureKey<'a> {
 }
 
 impl Wire for FinalizedFeatureKey<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.i16(self.max_version_level);
         s.i16(self.min_version_level);

@@ -60,7 +60,7 @@ impl AssignReplicasToDirsRequest {
 }
 
 impl Wire for AssignReplicasToDirsRequest {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.broker_id);
         s.i64(self.broker_epoch);
         s.length(self.directories.len(), true)?;
@@ -115,7 +115,7 @@ impl AssignReplicasToDirsResponse {
 }
 
 impl Wire for AssignReplicasToDirsResponse {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.length(self.directories.len(), true)?;
@@ -149,7 +149,7 @@ impl DirectoryData {
 }
 
 impl Wire for DirectoryData {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.uuid(self.id);
         s.length(self.topics.len(), true)?;
         for item in &self.topics {
@@ -182,7 +182,7 @@ impl TopicData {
 }
 
 impl Wire for TopicData {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -212,7 +212,7 @@ impl PartitionData {
 }
 
 impl Wire for PartitionData {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         s.varint(0);
         Ok(())
@@ -241,7 +241,7 @@ impl DirectoryResult {
 }
 
 impl Wire for DirectoryResult {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.uuid(self.id);
         s.length(self.topics.len(), true)?;
         for item in &self.topics {
@@ -274,7 +274,7 @@ impl TopicResult {
 }
 
 impl Wire for TopicResult {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -307,7 +307,7 @@ impl PartitionResult {
 }
 
 impl Wire for PartitionResult {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         s.i16(self.error_code);
         s.varint(0);

@@ -72,7 +72,7 @@ impl<'a> BeginQuorumEpochRequest<'a> {
 }
 
 impl Wire for BeginQuorumEpochRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         match &self.cluster_id {
             None => s.null_string(flexible),
@@ -155,7 +155,7 @@ impl<'a> BeginQuorumEpochResponse<'a> {
 }
 
 impl Wire for BeginQuorumEpochResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.i16(self.error_code);
         s.length(self.topics.len(), flexible)?;
@@ -205,7 +205,7 @@ impl<'a> TopicData<'a> {
 }
 
 impl Wire for TopicData<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.string(&self.topic_name, flexible)?;
         s.length(self.partitions.len(), flexible)?;
@@ -250,7 +250,7 @@ impl PartitionData {
 }
 
 impl Wire for PartitionData {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.i32(self.partition_index);
         if version == 1 {
@@ -290,7 +290,7 @@ impl<'a> LeaderEndpoint<'a> {
 }
 
 impl Wire for LeaderEndpoint<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.string(&self.host, true)?;
         s.u16(self.port);
@@ -324,7 +324,7 @@ impl<'a> TopicResult<'a> {
 }
 
 impl Wire for TopicResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.string(&self.topic_name, flexible)?;
         s.length(self.partitions.len(), flexible)?;
@@ -369,7 +369,7 @@ impl PartitionResult {
 }
 
 impl Wire for PartitionResult {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.i32(self.partition_index);
         s.i16(self.error_code);
@@ -407,7 +407,7 @@ impl<'a> NodeEndpoint<'a> {
 }
 
 impl Wire for NodeEndpoint<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.node_id);
         s.string(&self.host, true)?;
         s.u16(self.port);

@@ -96,7 +96,7 @@ impl BrokerHeartbeatRequest {
 }
 
 impl Wire for BrokerHeartbeatRequest {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.broker_id);
         s.i64(self.broker_epoch);
         s.i64(self.current_metadata_offset);
@@ -193,7 +193,7 @@ impl BrokerHeartbeatResponse {
 }
 
 impl Wire for BrokerHeartbeatResponse {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.bool(self.is_caught_up);

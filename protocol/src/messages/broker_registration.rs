@@ -100,7 +100,7 @@ impl<'a> BrokerRegistrationRequest<'a> {
 }
 
 impl Wire for BrokerRegistrationRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.broker_id);
         s.string(&self.cluster_id, true)?;
         s.uuid(self.incarnation_id);
@@ -186,7 +186,7 @@ impl BrokerRegistrationResponse {
 }
 
 impl Wire for BrokerRegistrationResponse {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.i64(self.broker_epoch);
@@ -223,7 +223,7 @@ impl<'a> Listener<'a> {
 }
 
 impl Wire for Listener<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.string(&self.host, true)?;
         s.u16(self.port);
@@ -258,7 +258,7 @@ impl<'a> Feature<'a> {
 }
 
 impl Wire for Feature<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.i16(self.min_supported_version);
         s.i16(self.max_supported_version);

@@ -53,7 +53,7 @@ impl<'a> ConsumerGroupDescribeRequest<'a> {
 }
 
 impl Wire for ConsumerGroupDescribeRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.length(self.group_ids.len(), true)?;
         for item in &self.group_ids {
             s.string(item, true)?;
@@ -104,7 +104,7 @@ impl<'a> ConsumerGroupDescribeResponse<'a> {
 }
 
 impl Wire for ConsumerGroupDescribeResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.length(self.groups.len(), true)?;
         for item in &self.groups {
@@ -184,7 +184,7 @@ impl<'a> DescribedGroup<'a> {
 }
 
 impl Wire for DescribedGroup<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i16(self.error_code);
         match &self.error_message {
             None => s.null_string(true),
@@ -286,7 +286,7 @@ impl<'a> Member<'a> {
 }
 
 impl Wire for Member<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.member_id, true)?;
         match &self.instance_id {
             None => s.null_string(true),
@@ -339,7 +339,7 @@ impl<'a> Assignment<'a> {
 }
 
 impl Wire for Assignment<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.length(self.topic_partitions.len(), true)?;
         for item in &self.topic_partitions {
             item.write(s, version)?;
@@ -374,7 +374,7 @@ impl<'a> TopicPartitions<'a> {
 }
 
 impl Wire for TopicPartitions<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.string(&self.topic_name, true)?;
         s.length(self.partitions.len(), true)?;

@@ -50,7 +50,7 @@ impl<'a> ConsumerGroupMetadataKey<'a> {
 }
 
 impl Wire for ConsumerGroupMetadataKey<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.group_id, false)?;
         Ok(())
     }
@@ -102,7 +102,7 @@ impl ConsumerGroupMetadataValue {
 }
 
 impl Wire for ConsumerGroupMetadataValue {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.epoch);
         s.varint(u32::from(self.metadata_hash != 0));
         if self.metadata_hash != 0 {
@@ -151,7 +151,7 @@ impl<'a> ConsumerGroupPartitionMetadataKey<'a> {
 }
 
 impl Wire for ConsumerGroupPartitionMetadataKey<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.group_id, false)?;
         Ok(())
     }
@@ -194,7 +194,7 @@ impl<'a> ConsumerGroupPartitionMetadataValue<'a> {
 }
 
 impl Wire for ConsumerGroupPartitionMetadataValue<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.length(self.topics.len(), true)?;
         for item in &self.topics {
             item.write(s, version)?;
@@ -243,7 +243,7 @@ impl<'a> ConsumerGroupMemberMetadataKey<'a> {
 }
 
 impl Wire for ConsumerGroupMemberMetadataKey<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.group_id, false)?;
         s.string(&self.member_id, false)?;
         Ok(())
@@ -346,7 +346,7 @@ impl<'a> ConsumerGroupMemberMetadataValue<'a> {
 }
 
 impl Wire for ConsumerGroupMemberMetadataValue<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         match &self.instance_id {
             None => s.null_string(true),
             Some(v) => {
@@ -431,7 +431,7 @@ impl<'a> ConsumerGroupTargetAssignmentMetadataKey<'a> {
 }
 
 impl Wire for ConsumerGroupTargetAssignmentMetadataKey<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.group_id, false)?;
         Ok(())
     }
@@ -483,7 +483,7 @@ impl ConsumerGroupTargetAssignmentMetadataValue {
 }
 
 impl Wire for ConsumerGroupTargetAssignmentMetadataValue {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.assignment_epoch);
         s.varint(u32::from(self.assignment_timestamp != 0));
         if self.assignment_timestamp != 0 {
@@ -535,7 +535,7 @@ impl<'a> ConsumerGroupTargetAssignmentMemberKey<'a> {
 }
 
 impl Wire for ConsumerGroupTargetAssignmentMemberKey<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.group_id, false)?;
         s.string(&self.member_id, false)?;
         Ok(())
@@ -579,7 +579,7 @@ impl ConsumerGroupTargetAssignmentMemberValue {
 }
 
 impl Wire for ConsumerGroupTargetAssignmentMemberValue {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.length(self.topic_partitions.len(), true)?;
         for item in &self.topic_partitions {
             item.write(s, version)?;
@@ -628,7 +628,7 @@ impl<'a> ConsumerGroupCurrentMemberAssignmentKey<'a> {
 }
 
 impl Wire for ConsumerGroupCurrentMemberAssignmentKey<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.group_id, false)?;
         s.string(&self.member_id, false)?;
         Ok(())
@@ -685,7 +685,7 @@ impl ConsumerGroupCurrentMemberAssignmentValue {
 }
 
 impl Wire for ConsumerGroupCurrentMemberAssignmentValue {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.member_epoch);
         s.i32(self.previous_member_epoch);
         s.i8(self.state);
@@ -741,7 +741,7 @@ impl<'a> ConsumerGroupRegularExpressionKey<'a> {
 }
 
 impl Wire for ConsumerGroupRegularExpressionKey<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.group_id, false)?;
         s.string(&self.regular_expression, false)?;
         Ok(())
@@ -791,7 +791,7 @@ impl<'a> ConsumerGroupRegularExpressionValue<'a> {
 }
 
 impl Wire for ConsumerGroupRegularExpressionValue<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.length(self.topics.len(), true)?;
         for item in &self.topics {
             s.string(item, true)?;
@@ -832,7 +832,7 @@ impl<'a> TopicMetadata<'a> {
 }
 
 impl Wire for TopicMetadata<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.string(&self.topic_name, true)?;
         s.i32(self.num_partitions);
@@ -867,7 +867,7 @@ impl<'a> PartitionMetadata<'a> {
 }
 
 impl Wire for PartitionMetadata<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.partition);
         s.length(self.racks.len(), true)?;
         for item in &self.racks {
@@ -897,7 +897,7 @@ impl<'a> ClassicMemberMetadata<'a> {
 }
 
 impl Wire for ClassicMemberMetadata<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.session_timeout_ms);
         s.length(self.supported_protocols.len(), true)?;
         for item in &self.supported_protocols {
@@ -930,7 +930,7 @@ impl<'a> ClassicProtocol<'a> {
 }
 
 impl Wire for ClassicProtocol<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.bytes(&self.metadata, true)?;
         s.varint(0);
@@ -960,7 +960,7 @@ impl TopicPartition {
 }
 
 impl Wire for TopicPartition {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -1008,7 +1008,7 @@ impl TopicPartitions {
 }
 
 impl Wire for TopicPartitions {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {

@@ -49,7 +49,7 @@ impl<'a> ConsumerProtocolAssignment<'a> {
 }
 
 impl Wire for ConsumerProtocolAssignment<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.length(self.assigned_partitions.len(), false)?;
         for item in &self.assigned_partitions {
             item.write(s, version)?;
@@ -120,7 +120,7 @@ impl<'a> ConsumerProtocolSubscription<'a> {
 }
 
 impl Wire for ConsumerProtocolSubscription<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.length(self.topics.len(), false)?;
         for item in &self.topics {
             s.string(item, false)?;
@@ -173,7 +173,7 @@ impl<'a> TopicPartition<'a> {
 }
 
 impl Wire for TopicPartition<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.topic, false)?;
         s.length(self.partitions.len(), false)?;
         for item in &self.partitions {

@@ -61,7 +61,7 @@ impl<'a> ControllerRegistrationRequest<'a> {
 }
 
 impl Wire for ControllerRegistrationRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.controller_id);
         s.uuid(self.incarnation_id);
         s.bool(self.zk_migration_ready);
@@ -127,7 +127,7 @@ impl<'a> ControllerRegistrationResponse<'a> {
 }
 
 impl Wire for ControllerRegistrationResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         match &self.error_message {
@@ -169,7 +169,7 @@ impl<'a> Listener<'a> {
 }
 
 impl Wire for Listener<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.string(&self.host, true)?;
         s.u16(self.port);
@@ -204,7 +204,7 @@ impl<'a> Feature<'a> {
 }
 
 impl Wire for Feature<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.i16(self.min_supported_version);
         s.i16(self.max_supported_version);

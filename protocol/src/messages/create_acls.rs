@@ -52,7 +52,7 @@ impl<'a> CreateAclsRequest<'a> {
 }
 
 impl Wire for CreateAclsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.length(self.creations.len(), flexible)?;
         for item in &self.creations {
@@ -108,7 +108,7 @@ impl<'a> CreateAclsResponse<'a> {
 }
 
 impl Wire for CreateAclsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.throttle_time(self.throttle_time_ms);
         s.length(self.results.len(), flexible)?;
@@ -176,7 +176,7 @@ impl<'a> AclCreation<'a> {
 }
 
 impl Wire for AclCreation<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.i8(self.resource_type);
         s.string(&self.resource_name, flexible)?;
@@ -227,7 +227,7 @@ impl<'a> AclCreationResult<'a> {
 }
 
 impl Wire for AclCreationResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.i16(self.error_code);
         match &self.error_message {

@@ -72,7 +72,7 @@ impl<'a> CreateDelegationTokenRequest<'a> {
 }
 
 impl Wire for CreateDelegationTokenRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         if version == 3 {
             match &self.owner_principal_type {
@@ -188,7 +188,7 @@ impl<'a> CreateDelegationTokenResponse<'a> {
 }
 
 impl Wire for CreateDelegationTokenResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.i16(self.error_code);
         s.string(&self.principal_type, flexible)?;
@@ -241,7 +241,7 @@ impl<'a> CreatableRenewers<'a> {
 }
 
 impl Wire for CreatableRenewers<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.string(&self.principal_type, flexible)?;
         s.string(&self.principal_name, flexible)?;

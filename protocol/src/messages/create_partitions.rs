@@ -59,7 +59,7 @@ impl<'a> CreatePartitionsRequest<'a> {
 }
 
 impl Wire for CreatePartitionsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.length(self.topics.len(), flexible)?;
         for item in &self.topics {
@@ -119,7 +119,7 @@ impl<'a> CreatePartitionsResponse<'a> {
 }
 
 impl Wire for CreatePartitionsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.throttle_time(self.throttle_time_ms);
         s.length(self.results.len(), flexible)?;
@@ -169,7 +169,7 @@ impl<'a> CreatePartitionsTopic<'a> {
 }
 
 impl Wire for CreatePartitionsTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.string(&self.name, flexible)?;
         s.i32(self.count);
@@ -211,7 +211,7 @@ impl CreatePartitionsAssignment {
 }
 
 impl Wire for CreatePartitionsAssignment {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.length(self.broker_ids.len(), flexible)?;
         for item in &self.broker_ids {
@@ -252,7 +252,7 @@ impl<'a> CreatePartitionsTopicResult<'a> {
 }
 
 impl Wire for CreatePartitionsTopicResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.string(&self.name, flexible)?;
         s.i16(self.error_code);

@@ -67,7 +67,7 @@ impl<'a> CreateTopicsRequest<'a> {
 }
 
 impl Wire for CreateTopicsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 5;
         s.length(self.topics.len(), flexible)?;
         for item in &self.topics {
@@ -129,7 +129,7 @@ impl<'a> CreateTopicsResponse<'a> {
 }
 
 impl Wire for CreateTopicsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 5;
         if version >= 2 {
             s.throttle_time(self.throttle_time_ms);
@@ -180,7 +180,7 @@ impl<'a> CreatableTopic<'a> {
 }
 
 impl Wire for CreatableTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 5;
         s.string(&self.name, flexible)?;
         s.i32(self.num_partitions);
@@ -225,7 +225,7 @@ impl CreatableReplicaAssignment {
 }
 
 impl Wire for CreatableReplicaAssignment {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 5;
         s.i32(self.partition_index);
         s.length(self.broker_ids.len(), flexible)?;
@@ -270,7 +270,7 @@ impl<'a> CreatableTopicConfig<'a> {
 }
 
 impl Wire for CreatableTopicConfig<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 5;
         s.string(&self.name, flexible)?;
         match &self.value {
@@ -363,7 +363,7 @@ impl<'a> CreatableTopicResult<'a> {
 }
 
 impl Wire for CreatableTopicResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 5;
         s.string(&self.name, flexible)?;
         if version == 7 {
@@ -451,7 +451,7 @@ impl<'a> CreatableTopicConfigs<'a> {
 }
 
 impl Wire for CreatableTopicConfigs<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         match &self.value {
             None => s.null_string(true),

@@ -52,7 +52,7 @@ impl<'a> DeleteAclsRequest<'a> {
 }
 
 impl Wire for DeleteAclsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.length(self.filters.len(), flexible)?;
         for item in &self.filters {
@@ -109,7 +109,7 @@ impl<'a> DeleteAclsResponse<'a> {
 }
 
 impl Wire for DeleteAclsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.throttle_time(self.throttle_time_ms);
         s.length(self.filter_results.len(), flexible)?;
@@ -185,7 +185,7 @@ impl<'a> DeleteAclsFilter<'a> {
 }
 
 impl Wire for DeleteAclsFilter<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.i8(self.resource_type_filter);
         match &self.resource_name_filter {
@@ -255,7 +255,7 @@ impl<'a> DeleteAclsFilterResult<'a> {
 }
 
 impl Wire for DeleteAclsFilterResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.i16(self.error_code);
         match &self.error_message {
@@ -347,7 +347,7 @@ impl<'a> DeleteAclsMatchingAcl<'a> {
 }
 
 impl Wire for DeleteAclsMatchingAcl<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.i16(self.error_code);
         match &self.error_message {

@@ -51,7 +51,7 @@ impl<'a> DeleteGroupsRequest<'a> {
 }
 
 impl Wire for DeleteGroupsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.length(self.groups_names.len(), flexible)?;
         for item in &self.groups_names {
@@ -107,7 +107,7 @@ impl<'a> DeleteGroupsResponse<'a> {
 }
 
 impl Wire for DeleteGroupsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.throttle_time(self.throttle_time_ms);
         s.length(self.results.len(), flexible)?;
@@ -146,7 +146,7 @@ impl<'a> DeletableGroupResult<'a> {
 }
 
 impl Wire for DeletableGroupResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.string(&self.group_id, flexible)?;
         s.i16(self.error_code);

@@ -54,7 +54,7 @@ impl<'a> DeleteRecordsRequest<'a> {
 }
 
 impl Wire for DeleteRecordsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.length(self.topics.len(), flexible)?;
         for item in &self.topics {
@@ -112,7 +112,7 @@ impl<'a> DeleteRecordsResponse<'a> {
 }
 
 impl Wire for DeleteRecordsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.throttle_time(self.throttle_time_ms);
         s.length(self.topics.len(), flexible)?;
@@ -152,7 +152,7 @@ impl<'a> DeleteRecordsTopic<'a> {
 }
 
 impl Wire for DeleteRecordsTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.string(&self.name, flexible)?;
         s.length(self.partitions.len(), flexible)?;
@@ -191,7 +191,7 @@ impl DeleteRecordsPartition {
 }
 
 impl Wire for DeleteRecordsPartition {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.i32(self.partition_index);
         s.i64(self.offset);
@@ -229,7 +229,7 @@ impl<'a> DeleteRecordsTopicResult<'a> {
 }
 
 impl Wire for DeleteRecordsTopicResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.string(&self.name, flexible)?;
         s.length(self.partitions.len(), flexible)?;
@@ -271,7 +271,7 @@ impl DeleteRecordsPartitionResult {
 }
 
 impl Wire for DeleteRecordsPartitionResult {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.i32(self.partition_index);
         s.i64(self.low_watermark);

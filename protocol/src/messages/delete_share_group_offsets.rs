@@ -54,7 +54,7 @@ impl<'a> DeleteShareGroupOffsetsRequest<'a> {
 }
 
 impl Wire for DeleteShareGroupOffsetsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.group_id, true)?;
         s.length(self.topics.len(), true)?;
         for item in &self.topics {
@@ -113,7 +113,7 @@ impl<'a> DeleteShareGroupOffsetsResponse<'a> {
 }
 
 impl Wire for DeleteShareGroupOffsetsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         match &self.error_message {
@@ -150,7 +150,7 @@ impl<'a> DeleteShareGroupOffsetsRequestTopic<'a> {
 }
 
 impl Wire for DeleteShareGroupOffsetsRequestTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.topic_name, true)?;
         s.varint(0);
         Ok(())
@@ -185,7 +185,7 @@ impl<'a> DeleteShareGroupOffsetsResponseTopic<'a> {
 }
 
 impl Wire for DeleteShareGroupOffsetsResponseTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.topic_name, true)?;
         s.uuid(self.topic_id);
         s.i16(self.error_code);

@@ -52,7 +52,7 @@ impl<'a> DeleteShareGroupStateRequest<'a> {
 }
 
 impl Wire for DeleteShareGroupStateRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.group_id, true)?;
         s.length(self.topics.len(), true)?;
         for item in &self.topics {
@@ -100,7 +100,7 @@ impl<'a> DeleteShareGroupStateResponse<'a> {
 }
 
 impl Wire for DeleteShareGroupStateResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.length(self.results.len(), true)?;
         for item in &self.results {
             item.write(s, version)?;
@@ -132,7 +132,7 @@ impl DeleteStateData {
 }
 
 impl Wire for DeleteStateData {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -162,7 +162,7 @@ impl PartitionData {
 }
 
 impl Wire for PartitionData {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.partition);
         s.varint(0);
         Ok(())
@@ -191,7 +191,7 @@ impl<'a> DeleteStateResult<'a> {
 }
 
 impl Wire for DeleteStateResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -227,7 +227,7 @@ impl<'a> PartitionResult<'a> {
 }
 
 impl Wire for PartitionResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.partition);
         s.i16(self.error_code);
         match &self.error_message {

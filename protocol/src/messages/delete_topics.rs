@@ -63,7 +63,7 @@ impl<'a> DeleteTopicsRequest<'a> {
 }
 
 impl Wire for DeleteTopicsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         if version == 6 {
             s.length(self.topics.len(), flexible)?;
@@ -131,7 +131,7 @@ impl<'a> DeleteTopicsResponse<'a> {
 }
 
 impl Wire for DeleteTopicsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         if version >= 1 {
             s.throttle_time(self.throttle_time_ms);
@@ -169,7 +169,7 @@ impl<'a> DeleteTopicState<'a> {
 }
 
 impl Wire for DeleteTopicState<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         match &self.name {
             None => s.null_string(true),
             Some(v) => {
@@ -219,7 +219,7 @@ impl<'a> DeletableTopicResult<'a> {
 }
 
 impl Wire for DeletableTopicResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         match &self.name {
             None if version == 6 => s.null_string(flexible),

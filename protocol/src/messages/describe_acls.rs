@@ -92,7 +92,7 @@ impl<'a> DescribeAclsRequest<'a> {
 }
 
 impl Wire for DescribeAclsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.i8(self.resource_type_filter);
         match &self.resource_name_filter {
@@ -183,7 +183,7 @@ impl<'a> DescribeAclsResponse<'a> {
 }
 
 impl Wire for DescribeAclsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
@@ -241,7 +241,7 @@ impl<'a> DescribeAclsResource<'a> {
 }
 
 impl Wire for DescribeAclsResource<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.i8(self.resource_type);
         s.string(&self.resource_name, flexible)?;
@@ -292,7 +292,7 @@ impl<'a> AclDescription<'a> {
 }
 
 impl Wire for AclDescription<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.string(&self.principal, flexible)?;
         s.string(&self.host, flexible)?;

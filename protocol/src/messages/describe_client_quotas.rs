@@ -54,7 +54,7 @@ impl<'a> DescribeClientQuotasRequest<'a> {
 }
 
 impl Wire for DescribeClientQuotasRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.length(self.components.len(), flexible)?;
         for item in &self.components {
@@ -123,7 +123,7 @@ impl<'a> DescribeClientQuotasResponse<'a> {
 }
 
 impl Wire for DescribeClientQuotasResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
@@ -183,7 +183,7 @@ impl<'a> ComponentData<'a> {
 }
 
 impl Wire for ComponentData<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.string(&self.entity_type, flexible)?;
         s.i8(self.match_type);
@@ -225,7 +225,7 @@ impl<'a> EntryData<'a> {
 }
 
 impl Wire for EntryData<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.length(self.entity.len(), flexible)?;
         for item in &self.entity {
@@ -273,7 +273,7 @@ impl<'a> EntityData<'a> {
 }
 
 impl Wire for EntityData<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.string(&self.entity_type, flexible)?;
         match &self.entity_name {
@@ -314,7 +314,7 @@ impl<'a> ValueData<'a> {
 }
 
 impl Wire for ValueData<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.string(&self.key, flexible)?;
         s.f64(self.value);

@@ -61,7 +61,7 @@ impl DescribeClusterRequest {
 }
 
 impl Wire for DescribeClusterRequest {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.bool(self.include_cluster_authorized_operations);
         if version >= 1 {
             s.i8(self.endpoint_type);
@@ -160,7 +160,7 @@ impl<'a> DescribeClusterResponse<'a> {
 }
 
 impl Wire for DescribeClusterResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         match &self.error_message {
@@ -217,7 +217,7 @@ impl<'a> DescribeClusterBroker<'a> {
 }
 
 impl Wire for DescribeClusterBroker<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.broker_id);
         s.string(&self.host, true)?;
         s.i32(self.port);

@@ -60,7 +60,7 @@ impl<'a> DescribeConfigsRequest<'a> {
 }
 
 impl Wire for DescribeConfigsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         s.length(self.resources.len(), flexible)?;
         for item in &self.resources {
@@ -127,7 +127,7 @@ impl<'a> DescribeConfigsResponse<'a> {
 }
 
 impl Wire for DescribeConfigsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         s.throttle_time(self.throttle_time_ms);
         s.length(self.results.len(), flexible)?;
@@ -175,7 +175,7 @@ impl<'a> DescribeConfigsResource<'a> {
 }
 
 impl Wire for DescribeConfigsResource<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         s.i8(self.resource_type);
         s.string(&self.resource_name, flexible)?;
@@ -243,7 +243,7 @@ impl<'a> DescribeConfigsResult<'a> {
 }
 
 impl Wire for DescribeConfigsResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         s.i16(self.error_code);
         match &self.error_message {
@@ -341,7 +341,7 @@ impl<'a> DescribeConfigsResourceResult<'a> {
 }
 
 impl Wire for DescribeConfigsResourceResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         s.string(&self.name, flexible)?;
         match &self.value {
@@ -418,7 +418,7 @@ impl<'a> DescribeConfigsSynonym<'a> {
 }
 
 impl Wire for DescribeConfigsSynonym<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         s.string(&self.name, flexible)?;
         match &self.value {

@@ -60,7 +60,7 @@ impl<'a> DescribeDelegationTokenRequest<'a> {
 }
 
 impl Wire for DescribeDelegationTokenRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         match &self.owners {
             None => s.null(flexible),
@@ -125,7 +125,7 @@ impl<'a> DescribeDelegationTokenResponse<'a> {
 }
 
 impl Wire for DescribeDelegationTokenResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.i16(self.error_code);
         s.length(self.tokens.len(), flexible)?;
@@ -165,7 +165,7 @@ impl<'a> DescribeDelegationTokenOwner<'a> {
 }
 
 impl Wire for DescribeDelegationTokenOwner<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.string(&self.principal_type, flexible)?;
         s.string(&self.principal_name, flexible)?;
@@ -238,7 +238,7 @@ impl<'a> DescribedDelegationToken<'a> {
 }
 
 impl Wire for DescribedDelegationToken<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.string(&self.principal_type, flexible)?;
         s.string(&self.principal_name, flexible)?;
@@ -293,7 +293,7 @@ impl<'a> DescribedDelegationTokenRenewer<'a> {
 }
 
 impl Wire for DescribedDelegationTokenRenewer<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.string(&self.principal_type, flexible)?;
         s.string(&self.principal_name, flexible)?;

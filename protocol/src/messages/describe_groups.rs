@@ -56,7 +56,7 @@ impl<'a> DescribeGroupsRequest<'a> {
 }
 
 impl Wire for DescribeGroupsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 5;
         s.length(self.groups.len(), flexible)?;
         for item in &self.groups {
@@ -117,7 +117,7 @@ impl<'a> DescribeGroupsResponse<'a> {
 }
 
 impl Wire for DescribeGroupsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 5;
         if version >= 1 {
             s.throttle_time(self.throttle_time_ms);
@@ -200,7 +200,7 @@ impl<'a> DescribedGroup<'a> {
 }
 
 impl Wire for DescribedGroup<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 5;
         s.i16(self.error_code);
         if version == 6 {
@@ -270,7 +270,7 @@ impl<'a> DescribedGroupMember<'a> {
 }
 
 impl Wire for DescribedGroupMember<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 5;
         s.string(&self.member_id, flexible)?;
         if version >= 4 {

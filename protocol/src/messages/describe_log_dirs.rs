@@ -60,7 +60,7 @@ impl<'a> DescribeLogDirsRequest<'a> {
 }
 
 impl Wire for DescribeLogDirsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         match &self.topics {
             None => s.null(flexible),
@@ -125,7 +125,7 @@ impl<'a> DescribeLogDirsResponse<'a> {
 }
 
 impl Wire for DescribeLogDirsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.throttle_time(self.throttle_time_ms);
         if version >= 3 {
@@ -167,7 +167,7 @@ impl<'a> DescribableLogDirTopic<'a> {
 }
 
 impl Wire for DescribableLogDirTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.string(&self.topic, flexible)?;
         s.length(self.partitions.len(), flexible)?;
@@ -231,7 +231,7 @@ impl<'a> DescribeLogDirsResult<'a> {
 }
 
 impl Wire for DescribeLogDirsResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.i16(self.error_code);
         s.string(&self.log_dir, flexible)?;
@@ -281,7 +281,7 @@ impl<'a> DescribeLogDirsTopic<'a> {
 }
 
 impl Wire for DescribeLogDirsTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.string(&self.name, flexible)?;
         s.length(self.partitions.len(), flexible)?;
@@ -371,7 +371,7 @@ impl DescribeLogDirsPartition {
 }
 
 impl Wire for DescribeLogDirsPartition {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.i32(self.partition_index);
         s.i64(self.partition_size);

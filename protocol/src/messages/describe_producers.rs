@@ -48,7 +48,7 @@ impl<'a> DescribeProducersRequest<'a> {
 }
 
 impl Wire for DescribeProducersRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.length(self.topics.len(), true)?;
         for item in &self.topics {
             item.write(s, version)?;
@@ -98,7 +98,7 @@ impl<'a> DescribeProducersResponse<'a> {
 }
 
 impl Wire for DescribeProducersResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.length(self.topics.len(), true)?;
         for item in &self.topics {
@@ -131,7 +131,7 @@ impl<'a> TopicRequest<'a> {
 }
 
 impl Wire for TopicRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.length(self.partition_indexes.len(), true)?;
         for item in &self.partition_indexes {
@@ -164,7 +164,7 @@ impl<'a> TopicResponse<'a> {
 }
 
 impl Wire for TopicResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -203,7 +203,7 @@ impl<'a> PartitionResponse<'a> {
 }
 
 impl Wire for PartitionResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         s.i16(self.error_code);
         match &self.error_message {
@@ -275,7 +275,7 @@ impl ProducerState {
 }
 
 impl Wire for ProducerState {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i64(self.producer_id);
         s.i32(self.producer_epoch);
         s.i32(self.last_sequence);

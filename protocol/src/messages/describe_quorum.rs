@@ -50,7 +50,7 @@ impl<'a> DescribeQuorumRequest<'a> {
 }
 
 impl Wire for DescribeQuorumRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.length(self.topics.len(), true)?;
         for item in &self.topics {
             item.write(s, version)?;
@@ -112,7 +112,7 @@ impl<'a> DescribeQuorumResponse<'a> {
 }
 
 impl Wire for DescribeQuorumResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i16(self.error_code);
         if version == 2 {
             match &self.error_message {
@@ -161,7 +161,7 @@ impl<'a> TopicData<'a> {
 }
 
 impl Wire for TopicData<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.topic_name, true)?;
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -191,7 +191,7 @@ impl PartitionData {
 }
 
 impl Wire for PartitionData {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         s.varint(0);
         Ok(())
@@ -220,7 +220,7 @@ impl<'a> TopicState<'a> {
 }
 
 impl Wire for TopicState<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.topic_name, true)?;
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -295,7 +295,7 @@ impl<'a> PartitionState<'a> {
 }
 
 impl Wire for PartitionState<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         s.i16(self.error_code);
         if version == 2 {
@@ -365,7 +365,7 @@ impl ReplicaState {
 }
 
 impl Wire for ReplicaState {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.replica_id);
         if version == 2 {
             s.uuid(self.replica_directory_id);
@@ -406,7 +406,7 @@ impl<'a> Node<'a> {
 }
 
 impl Wire for Node<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.node_id);
         s.length(self.listeners.len(), true)?;
         for item in &self.listeners {
@@ -442,7 +442,7 @@ impl<'a> Listener<'a> {
 }
 
 impl Wire for Listener<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.string(&self.host, true)?;
         s.u16(self.port);

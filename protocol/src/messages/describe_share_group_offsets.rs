@@ -51,7 +51,7 @@ impl<'a> DescribeShareGroupOffsetsRequest<'a> {
 }
 
 impl Wire for DescribeShareGroupOffsetsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.length(self.groups.len(), true)?;
         for item in &self.groups {
             item.write(s, version)?;
@@ -103,7 +103,7 @@ impl<'a> DescribeShareGroupOffsetsResponse<'a> {
 }
 
 impl Wire for DescribeShareGroupOffsetsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.length(self.groups.len(), true)?;
         for item in &self.groups {
@@ -144,7 +144,7 @@ impl<'a> DescribeShareGroupOffsetsRequestGroup<'a> {
 }
 
 impl Wire for DescribeShareGroupOffsetsRequestGroup<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.group_id, true)?;
         match &self.topics {
             None => s.null(true),
@@ -182,7 +182,7 @@ impl<'a> DescribeShareGroupOffsetsRequestTopic<'a> {
 }
 
 impl Wire for DescribeShareGroupOffsetsRequestTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.topic_name, true)?;
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -223,7 +223,7 @@ impl<'a> DescribeShareGroupOffsetsResponseGroup<'a> {
 }
 
 impl Wire for DescribeShareGroupOffsetsResponseGroup<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.group_id, true)?;
         s.length(self.topics.len(), true)?;
         for item in &self.topics {
@@ -268,7 +268,7 @@ impl<'a> DescribeShareGroupOffsetsResponseTopic<'a> {
 }
 
 impl Wire for DescribeShareGroupOffsetsResponseTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.topic_name, true)?;
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
@@ -320,7 +320,7 @@ impl<'a> DescribeShareGroupOffsetsResponsePartition<'a> {
 }
 
 impl Wire for DescribeShareGroupOffsetsResponsePartition<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         s.i64(self.start_offset);
         s.i32(self.leader_epoch);

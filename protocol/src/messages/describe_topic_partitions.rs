@@ -62,7 +62,7 @@ impl<'a> DescribeTopicPartitionsRequest<'a> {
 }
 
 impl Wire for DescribeTopicPartitionsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.length(self.topics.len(), true)?;
         for item in &self.topics {
             item.write(s, version)?;
@@ -125,7 +125,7 @@ impl<'a> DescribeTopicPartitionsResponse<'a> {
 }
 
 impl Wire for DescribeTopicPartitionsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.length(self.topics.len(), true)?;
         for item in &self.topics {
@@ -162,7 +162,7 @@ impl<'a> TopicRequest<'a> {
 }
 
 impl Wire for TopicRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.varint(0);
         Ok(())
@@ -188,7 +188,7 @@ impl<'a> Cursor<'a> {
 }
 
 impl Wire for Cursor<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.topic_name, true)?;
         s.i32(self.partition_index);
         s.varint(0);
@@ -245,7 +245,7 @@ impl<'a> DescribeTopicPartitionsResponseTopic<'a> {
 }
 
 impl Wire for DescribeTopicPartitionsResponseTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i16(self.error_code);
         match &self.name {
             None => s.null_string(true),
@@ -334,7 +334,7 @@ impl DescribeTopicPartitionsResponsePartition {
 }
 
 impl Wire for DescribeTopicPartitionsResponsePartition {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i16(self.error_code);
         s.i32(self.partition_index);
         s.i32(self.leader_id);

@@ -48,7 +48,7 @@ impl<'a> DescribeTransactionsRequest<'a> {
 }
 
 impl Wire for DescribeTransactionsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.length(self.transactional_ids.len(), true)?;
         for item in &self.transactional_ids {
             s.string(item, true)?;
@@ -98,7 +98,7 @@ impl<'a> DescribeTransactionsResponse<'a> {
 }
 
 impl Wire for DescribeTransactionsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.length(self.transaction_states.len(), true)?;
         for item in &self.transaction_states {
@@ -158,7 +158,7 @@ impl<'a> TransactionState<'a> {
 }
 
 impl Wire for TransactionState<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i16(self.error_code);
         s.string(&self.transactional_id, true)?;
         s.string(&self.transaction_state, true)?;
@@ -197,7 +197,7 @@ impl<'a> TopicData<'a> {
 }
 
 impl Wire for TopicData<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.topic, true)?;
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {

@@ -54,7 +54,7 @@ impl<'a> DescribeUserScramCredentialsRequest<'a> {
 }
 
 impl Wire for DescribeUserScramCredentialsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         match &self.users {
             None => s.null(true),
             Some(v) => {
@@ -123,7 +123,7 @@ impl<'a> DescribeUserScramCredentialsResponse<'a> {
 }
 
 impl Wire for DescribeUserScramCredentialsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         match &self.error_message {
@@ -160,7 +160,7 @@ impl<'a> UserName<'a> {
 }
 
 impl Wire for UserName<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.varint(0);
         Ok(())
@@ -206,7 +206,7 @@ impl<'a> DescribeUserScramCredentialsResult<'a> {
 }
 
 impl Wire for DescribeUserScramCredentialsResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.user, true)?;
         s.i16(self.error_code);
         match &self.error_message {
@@ -246,7 +246,7 @@ impl CredentialInfo {
 }
 
 impl Wire for CredentialInfo {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i8(self.mechanism);
         s.i32(self.iterations);
         s.varint(0);

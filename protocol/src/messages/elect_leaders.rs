@@ -64,7 +64,7 @@ impl<'a> ElectLeadersRequest<'a> {
 }
 
 impl Wire for ElectLeadersRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         if version >= 1 {
             s.i8(self.election_type);
@@ -135,7 +135,7 @@ impl<'a> ElectLeadersResponse<'a> {
 }
 
 impl Wire for ElectLeadersResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.throttle_time(self.throttle_time_ms);
         if version >= 1 {
@@ -179,7 +179,7 @@ impl<'a> TopicPartitions<'a> {
 }
 
 impl Wire for TopicPartitions<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.string(&self.topic, flexible)?;
         s.length(self.partitions.len(), flexible)?;
@@ -218,7 +218,7 @@ impl<'a> ReplicaElectionResult<'a> {
 }
 
 impl Wire for ReplicaElectionResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.string(&self.topic, flexible)?;
         s.length(self.partition_result.len(), flexible)?;
@@ -266,7 +266,7 @@ impl<'a> PartitionResult<'a> {
 }
 
 impl Wire for PartitionResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.i32(self.partition_id);
         s.i16(self.error_code);

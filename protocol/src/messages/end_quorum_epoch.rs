@@ -63,7 +63,7 @@ impl<'a> EndQuorumEpochRequest<'a> {
 }
 
 impl Wire for EndQuorumEpochRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         match &self.cluster_id {
             None => s.null_string(flexible),
@@ -143,7 +143,7 @@ impl<'a> EndQuorumEpochResponse<'a> {
 }
 
 impl Wire for EndQuorumEpochResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.i16(self.error_code);
         s.length(self.topics.len(), flexible)?;
@@ -193,7 +193,7 @@ impl<'a> TopicData<'a> {
 }
 
 impl Wire for TopicData<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.string(&self.topic_name, flexible)?;
         s.length(self.partitions.len(), flexible)?;
@@ -245,7 +245,7 @@ impl PartitionData {
 }
 
 impl Wire for PartitionData {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.i32(self.partition_index);
         s.i32(self.leader_id);
@@ -291,7 +291,7 @@ impl ReplicaInfo {
 }
 
 impl Wire for ReplicaInfo {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.candidate_id);
         s.uuid(self.candidate_directory_id);
         s.varint(0);
@@ -324,7 +324,7 @@ impl<'a> LeaderEndpoint<'a> {
 }
 
 impl Wire for LeaderEndpoint<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.string(&self.host, true)?;
         s.u16(self.port);
@@ -358,7 +358,7 @@ impl<'a> TopicResult<'a> {
 }
 
 impl Wire for TopicResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.string(&self.topic_name, flexible)?;
         s.length(self.partitions.len(), flexible)?;
@@ -403,7 +403,7 @@ impl PartitionResult {
 }
 
 impl Wire for PartitionResult {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.i32(self.partition_index);
         s.i16(self.error_code);
@@ -441,7 +441,7 @@ impl<'a> NodeEndpoint<'a> {
 }
 
 impl Wire for NodeEndpoint<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.node_id);
         s.string(&self.host, true)?;
         s.u16(self.port);

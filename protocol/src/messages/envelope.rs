@@ -64,7 +64,7 @@ impl<'a> EnvelopeRequest<'a> {
 }
 
 impl Wire for EnvelopeRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.bytes(&self.request_data, true)?;
         match &self.request_principal {
             None => s.null(true),
@@ -118,7 +118,7 @@ impl<'a> EnvelopeResponse<'a> {
 }
 
 impl Wire for EnvelopeResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         match &self.response_data {
             None => s.null(true),
             Some(v) => {

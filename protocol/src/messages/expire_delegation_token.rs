@@ -54,7 +54,7 @@ impl<'a> ExpireDelegationTokenRequest<'a> {
 }
 
 impl Wire for ExpireDelegationTokenRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.bytes(&self.hmac, flexible)?;
         s.i64(self.expiry_time_period_ms);
@@ -111,7 +111,7 @@ impl ExpireDelegationTokenResponse {
 }
 
 impl Wire for ExpireDelegationTokenResponse {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.i16(self.error_code);
         s.i64(self.expiry_timestamp_ms);

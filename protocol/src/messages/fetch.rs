@@ -89,7 +89,7 @@ impl<'a> FetchRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
         }
-        w.message(self, version)
+        w.hot_message(self, version)
     }
 
     fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
@@ -141,7 +141,7 @@ impl<'a> FetchRequest<'a> {
 }
 
 impl Wire for FetchRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 12;
 
         if version <= 14 {
@@ -247,7 +247,7 @@ impl<'a> FetchResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
         }
-        w.message(self, version)
+        w.hot_message(self, version)
     }
 
     fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
@@ -275,7 +275,7 @@ impl<'a> FetchResponse<'a> {
 }
 
 impl Wire for FetchResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 12;
         if version >= 1 {
             s.throttle_time(self.throttle_time_ms);
@@ -335,7 +335,7 @@ impl ReplicaState {
 }
 
 impl Wire for ReplicaState {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.replica_id);
         s.i64(self.replica_epoch);
         s.varint(0);
@@ -371,7 +371,7 @@ impl<'a> FetchTopic<'a> {
 }
 
 impl Wire for FetchTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 12;
         if version <= 12 {
             s.string(&self.topic, flexible)?;
@@ -476,7 +476,7 @@ impl FetchPartition {
 }
 
 impl Wire for FetchPartition {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 12;
         s.i32(self.partition);
         if version >= 9 {
@@ -553,7 +553,7 @@ impl<'a> ForgottenTopic<'a> {
 }
 
 impl Wire for ForgottenTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 12;
         if version <= 12 {
             s.string(&self.topic, flexible)?;
@@ -600,7 +600,7 @@ impl<'a> FetchableTopicResponse<'a> {
 }
 
 impl Wire for FetchableTopicResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 12;
         if version <= 12 {
             s.string(&self.topic, flexible)?;
@@ -713,7 +713,7 @@ impl<'a> PartitionData<'a> {
 }
 
 impl Wire for PartitionData<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 12;
         s.i32(self.partition_index);
         s.i16(self.error_code);
@@ -801,7 +801,7 @@ impl EpochEndOffset {
 }
 
 impl Wire for EpochEndOffset {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.epoch);
         s.i64(self.end_offset);
         s.varint(0);
@@ -834,7 +834,7 @@ impl LeaderIdAndEpoch {
 }
 
 impl Wire for LeaderIdAndEpoch {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.leader_id);
         s.i32(self.leader_epoch);
         s.varint(0);
@@ -867,7 +867,7 @@ impl SnapshotId {
 }
 
 impl Wire for SnapshotId {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i64(self.end_offset);
         s.i32(self.epoch);
         s.varint(0);
@@ -900,7 +900,7 @@ impl AbortedTransaction {
 }
 
 impl Wire for AbortedTransaction {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 12;
         s.i64(self.producer_id);
         s.i64(self.first_offset);
@@ -939,7 +939,7 @@ impl<'a> NodeEndpoint<'a> {
 }
 
 impl Wire for NodeEndpoint<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.node_id);
         s.string(&self.host, true)?;
         s.i32(self.port);

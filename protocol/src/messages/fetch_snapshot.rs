@@ -71,7 +71,7 @@ impl<'a> FetchSnapshotRequest<'a> {
 }
 
 impl Wire for FetchSnapshotRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.replica_id);
         s.i32(self.max_bytes);
         s.length(self.topics.len(), true)?;
@@ -148,7 +148,7 @@ impl<'a> FetchSnapshotResponse<'a> {
 }
 
 impl Wire for FetchSnapshotResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.length(self.topics.len(), true)?;
@@ -194,7 +194,7 @@ impl<'a> TopicSnapshot<'a> {
 }
 
 impl Wire for TopicSnapshot<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -242,7 +242,7 @@ impl PartitionSnapshot {
 }
 
 impl Wire for PartitionSnapshot {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.partition);
         s.i32(self.current_leader_epoch);
         self.snapshot_id.write(s, version)?;
@@ -278,7 +278,7 @@ impl SnapshotId {
 }
 
 impl Wire for SnapshotId {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i64(self.end_offset);
         s.i32(self.epoch);
         s.varint(0);
@@ -308,7 +308,7 @@ impl<'a> TopicResult<'a> {
 }
 
 impl Wire for TopicResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -362,7 +362,7 @@ impl<'a> PartitionResult<'a> {
 }
 
 impl Wire for PartitionResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.index);
         s.i16(self.error_code);
         self.snapshot_id.write(s, version)?;
@@ -399,7 +399,7 @@ impl LeaderIdAndEpoch {
 }
 
 impl Wire for LeaderIdAndEpoch {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.leader_id);
         s.i32(self.leader_epoch);
         s.varint(0);
@@ -432,7 +432,7 @@ impl<'a> NodeEndpoint<'a> {
 }
 
 impl Wire for NodeEndpoint<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.node_id);
         s.string(&self.host, true)?;
         s.u16(self.port);

@@ -59,7 +59,7 @@ impl<'a> FindCoordinatorRequest<'a> {
 }
 
 impl Wire for FindCoordinatorRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         if version <= 3 {
             s.string(&self.key, flexible)?;
@@ -162,7 +162,7 @@ impl<'a> FindCoordinatorResponse<'a> {
 }
 
 impl Wire for FindCoordinatorResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         if version >= 1 {
             s.throttle_time(self.throttle_time_ms);
@@ -257,7 +257,7 @@ impl<'a> Coordinator<'a> {
 }
 
 impl Wire for Coordinator<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.key, true)?;
         s.i32(self.node_id);
         s.string(&self.host, true)?;

@@ -49,7 +49,7 @@ impl GetTelemetrySubscriptionsRequest {
 }
 
 impl Wire for GetTelemetrySubscriptionsRequest {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.uuid(self.client_instance_id);
         s.varint(0);
         Ok(())
@@ -127,7 +127,7 @@ impl<'a> GetTelemetrySubscriptionsResponse<'a> {
 }
 
 impl Wire for GetTelemetrySubscriptionsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.uuid(self.client_instance_id);

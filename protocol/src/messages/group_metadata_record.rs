@@ -48,7 +48,7 @@ impl<'a> GroupMetadataKey<'a> {
 }
 
 impl Wire for GroupMetadataKey<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.group, false)?;
         Ok(())
     }
@@ -122,7 +122,7 @@ impl<'a> GroupMetadataValue<'a> {
 }
 
 impl Wire for GroupMetadataValue<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         s.string(&self.protocol_type, flexible)?;
         s.i32(self.generation);
@@ -219,7 +219,7 @@ impl<'a> MemberMetadata<'a> {
 }
 
 impl Wire for MemberMetadata<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         s.string(&self.member_id, flexible)?;
         if version >= 3 {

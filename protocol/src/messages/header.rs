@@ -47,7 +47,7 @@ impl<'a> RequestHeader<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
         }
-        w.message(self, version)
+        w.hot_message(self, version)
     }
 
     fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
@@ -64,7 +64,7 @@ impl<'a> RequestHeader<'a> {
 }
 
 impl Wire for RequestHeader<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.i16(self.request_api_key);
         s.i16(self.request_api_version);
@@ -106,7 +106,7 @@ impl ResponseHeader {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
         }
-        w.message(self, version)
+        w.hot_message(self, version)
     }
 
     fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
@@ -120,7 +120,7 @@ impl ResponseHeader {
 }
 
 impl Wire for ResponseHeader {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.i32(self.correlation_id);
         if flexible {

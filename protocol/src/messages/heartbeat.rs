@@ -61,7 +61,7 @@ impl<'a> HeartbeatRequest<'a> {
 }
 
 impl Wire for HeartbeatRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         s.string(&self.group_id, flexible)?;
         s.i32(self.generation_id);
@@ -126,7 +126,7 @@ impl HeartbeatResponse {
 }
 
 impl Wire for HeartbeatResponse {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         if version >= 1 {
             s.throttle_time(self.throttle_time_ms);

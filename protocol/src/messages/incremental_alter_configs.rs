@@ -55,7 +55,7 @@ impl<'a> IncrementalAlterConfigsRequest<'a> {
 }
 
 impl Wire for IncrementalAlterConfigsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.length(self.resources.len(), flexible)?;
         for item in &self.resources {
@@ -114,7 +114,7 @@ impl<'a> IncrementalAlterConfigsResponse<'a> {
 }
 
 impl Wire for IncrementalAlterConfigsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.throttle_time(self.throttle_time_ms);
         s.length(self.responses.len(), flexible)?;
@@ -156,7 +156,7 @@ impl<'a> AlterConfigsResource<'a> {
 }
 
 impl Wire for AlterConfigsResource<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.i8(self.resource_type);
         s.string(&self.resource_name, flexible)?;
@@ -205,7 +205,7 @@ impl<'a> AlterableConfig<'a> {
 }
 
 impl Wire for AlterableConfig<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.string(&self.name, flexible)?;
         s.i8(self.config_operation);
@@ -264,7 +264,7 @@ impl<'a> AlterConfigsResourceResponse<'a> {
 }
 
 impl Wire for AlterConfigsResourceResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.i16(self.error_code);
         match &self.error_message {

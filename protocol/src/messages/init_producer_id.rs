@@ -88,7 +88,7 @@ impl<'a> InitProducerIdRequest<'a> {
 }
 
 impl Wire for InitProducerIdRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         match &self.transactional_id {
             None => s.null_string(flexible),
@@ -199,7 +199,7 @@ impl InitProducerIdResponse {
 }
 
 impl Wire for InitProducerIdResponse {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);

@@ -52,7 +52,7 @@ impl<'a> InitializeShareGroupStateRequest<'a> {
 }
 
 impl Wire for InitializeShareGroupStateRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.group_id, true)?;
         s.length(self.topics.len(), true)?;
         for item in &self.topics {
@@ -100,7 +100,7 @@ impl<'a> InitializeShareGroupStateResponse<'a> {
 }
 
 impl Wire for InitializeShareGroupStateResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.length(self.results.len(), true)?;
         for item in &self.results {
             item.write(s, version)?;
@@ -132,7 +132,7 @@ impl InitializeStateData {
 }
 
 impl Wire for InitializeStateData {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -168,7 +168,7 @@ impl PartitionData {
 }
 
 impl Wire for PartitionData {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.partition);
         s.i32(self.state_epoch);
         s.i64(self.start_offset);
@@ -199,7 +199,7 @@ impl<'a> InitializeStateResult<'a> {
 }
 
 impl Wire for InitializeStateResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -235,7 +235,7 @@ impl<'a> PartitionResult<'a> {
 }
 
 impl Wire for PartitionResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.partition);
         s.i16(self.error_code);
         match &self.error_message {

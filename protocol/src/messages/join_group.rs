@@ -101,7 +101,7 @@ impl<'a> JoinGroupRequest<'a> {
 }
 
 impl Wire for JoinGroupRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         s.string(&self.group_id, flexible)?;
         s.i32(self.session_timeout_ms);
@@ -230,7 +230,7 @@ impl<'a> JoinGroupResponse<'a> {
 }
 
 impl Wire for JoinGroupResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         if version >= 2 {
             s.throttle_time(self.throttle_time_ms);
@@ -295,7 +295,7 @@ impl<'a> JoinGroupRequestProtocol<'a> {
 }
 
 impl Wire for JoinGroupRequestProtocol<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         s.string(&self.name, flexible)?;
         s.bytes(&self.metadata, flexible)?;
@@ -334,7 +334,7 @@ impl<'a> JoinGroupResponseMember<'a> {
 }
 
 impl Wire for JoinGroupResponseMember<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         s.string(&self.member_id, flexible)?;
         if version >= 5 {

@@ -62,7 +62,7 @@ impl<'a> LeaveGroupRequest<'a> {
 }
 
 impl Wire for LeaveGroupRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         s.string(&self.group_id, flexible)?;
         if version <= 2 {
@@ -135,7 +135,7 @@ impl<'a> LeaveGroupResponse<'a> {
 }
 
 impl Wire for LeaveGroupResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         if version >= 1 {
             s.throttle_time(self.throttle_time_ms);
@@ -184,7 +184,7 @@ impl<'a> MemberIdentity<'a> {
 }
 
 impl Wire for MemberIdentity<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         s.string(&self.member_id, flexible)?;
         match &self.group_instance_id {
@@ -242,7 +242,7 @@ impl<'a> MemberResponse<'a> {
 }
 
 impl Wire for MemberResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         s.string(&self.member_id, flexible)?;
         match &self.group_instance_id {

@@ -49,7 +49,7 @@ impl ListConfigResourcesRequest {
 }
 
 impl Wire for ListConfigResourcesRequest {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         if version == 1 {
             s.length(self.resource_types.len(), true)?;
             for item in &self.resource_types {
@@ -106,7 +106,7 @@ impl<'a> ListConfigResourcesResponse<'a> {
 }
 
 impl Wire for ListConfigResourcesResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.length(self.config_resources.len(), true)?;
@@ -146,7 +146,7 @@ impl<'a> ConfigResource<'a> {
 }
 
 impl Wire for ConfigResource<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.resource_name, true)?;
         if version == 1 {
             s.i8(self.resource_type);

@@ -55,7 +55,7 @@ impl<'a> ListGroupsRequest<'a> {
 }
 
 impl Wire for ListGroupsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         if version >= 4 {
             s.length(self.states_filter.len(), flexible)?;
@@ -126,7 +126,7 @@ impl<'a> ListGroupsResponse<'a> {
 }
 
 impl Wire for ListGroupsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         if version >= 1 {
             s.throttle_time(self.throttle_time_ms);
@@ -174,7 +174,7 @@ impl<'a> ListedGroup<'a> {
 }
 
 impl Wire for ListedGroup<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         s.string(&self.group_id, flexible)?;
         s.string(&self.protocol_type, flexible)?;

@@ -64,7 +64,7 @@ impl<'a> ListOffsetsRequest<'a> {
 }
 
 impl Wire for ListOffsetsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         s.i32(self.replica_id);
         if version >= 2 {
@@ -130,7 +130,7 @@ impl<'a> ListOffsetsResponse<'a> {
 }
 
 impl Wire for ListOffsetsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         if version >= 2 {
             s.throttle_time(self.throttle_time_ms);
@@ -172,7 +172,7 @@ impl<'a> ListOffsetsTopic<'a> {
 }
 
 impl Wire for ListOffsetsTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         s.string(&self.name, flexible)?;
         s.length(self.partitions.len(), flexible)?;
@@ -223,7 +223,7 @@ impl ListOffsetsPartition {
 }
 
 impl Wire for ListOffsetsPartition {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         s.i32(self.partition_index);
         if version >= 4 {
@@ -269,7 +269,7 @@ impl<'a> ListOffsetsTopicResponse<'a> {
 }
 
 impl Wire for ListOffsetsTopicResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         s.string(&self.name, flexible)?;
         s.length(self.partitions.len(), flexible)?;
@@ -333,7 +333,7 @@ impl ListOffsetsPartitionResponse {
 }
 
 impl Wire for ListOffsetsPartitionResponse {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         s.i32(self.partition_index);
         s.i16(self.error_code);

@@ -59,7 +59,7 @@ impl<'a> ListPartitionReassignmentsRequest<'a> {
 }
 
 impl Wire for ListPartitionReassignmentsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.timeout_ms);
         match &self.topics {
             None => s.null(true),
@@ -128,7 +128,7 @@ impl<'a> ListPartitionReassignmentsResponse<'a> {
 }
 
 impl Wire for ListPartitionReassignmentsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         match &self.error_message {
@@ -168,7 +168,7 @@ impl<'a> ListPartitionReassignmentsTopics<'a> {
 }
 
 impl Wire for ListPartitionReassignmentsTopics<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.length(self.partition_indexes.len(), true)?;
         for item in &self.partition_indexes {
@@ -202,7 +202,7 @@ impl<'a> OngoingTopicReassignment<'a> {
 }
 
 impl Wire for OngoingTopicReassignment<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -241,7 +241,7 @@ impl OngoingPartitionReassignment {
 }
 
 impl Wire for OngoingPartitionReassignment {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         s.length(self.replicas.len(), true)?;
         for item in &self.replicas {

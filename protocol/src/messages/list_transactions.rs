@@ -69,7 +69,7 @@ impl<'a> ListTransactionsRequest<'a> {
 }
 
 impl Wire for ListTransactionsRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.length(self.state_filters.len(), true)?;
         for item in &self.state_filters {
             s.string(item, true)?;
@@ -144,7 +144,7 @@ impl<'a> ListTransactionsResponse<'a> {
 }
 
 impl Wire for ListTransactionsResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.length(self.unknown_state_filters.len(), true)?;
@@ -185,7 +185,7 @@ impl<'a> TransactionState<'a> {
 }
 
 impl Wire for TransactionState<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.transactional_id, true)?;
         s.i64(self.producer_id);
         s.string(&self.transaction_state, true)?;

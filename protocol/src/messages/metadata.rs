@@ -85,7 +85,7 @@ impl<'a> MetadataRequest<'a> {
 }
 
 impl Wire for MetadataRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 9;
         match &self.topics {
             None if version >= 1 => s.null(flexible),
@@ -201,7 +201,7 @@ impl<'a> MetadataResponse<'a> {
 }
 
 impl Wire for MetadataResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 9;
         if version >= 3 {
             s.throttle_time(self.throttle_time_ms);
@@ -271,7 +271,7 @@ impl<'a> MetadataRequestTopic<'a> {
 }
 
 impl Wire for MetadataRequestTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 9;
         if version >= 10 {
             s.uuid(self.topic_id);
@@ -321,7 +321,7 @@ impl<'a> MetadataResponseBroker<'a> {
 }
 
 impl Wire for MetadataResponseBroker<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 9;
         s.i32(self.node_id);
         s.string(&self.host, flexible)?;
@@ -392,7 +392,7 @@ impl<'a> MetadataResponseTopic<'a> {
 }
 
 impl Wire for MetadataResponseTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 9;
         s.i16(self.error_code);
         match &self.name {
@@ -478,7 +478,7 @@ impl MetadataResponsePartition {
 }
 
 impl Wire for MetadataResponsePartition {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 9;
         s.i16(self.error_code);
         s.i32(self.partition_index);

@@ -116,7 +116,7 @@ impl<'a> RegisterBrokerRecord<'a> {
 }
 
 impl Wire for RegisterBrokerRecord<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.broker_id);
         if version >= 2 {
             s.bool(self.is_migrating_zk_broker);
@@ -221,7 +221,7 @@ impl UnregisterBrokerRecord {
 }
 
 impl Wire for UnregisterBrokerRecord {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.broker_id);
         s.i64(self.broker_epoch);
         s.varint(0);
@@ -269,7 +269,7 @@ impl<'a> TopicRecord<'a> {
 }
 
 impl Wire for TopicRecord<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.uuid(self.topic_id);
         s.varint(0);
@@ -392,7 +392,7 @@ impl PartitionRecord {
 }
 
 impl Wire for PartitionRecord {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_id);
         s.uuid(self.topic_id);
         s.length(self.replicas.len(), true)?;
@@ -526,7 +526,7 @@ impl<'a> ConfigRecord<'a> {
 }
 
 impl Wire for ConfigRecord<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i8(self.resource_type);
         s.string(&self.resource_name, true)?;
         s.string(&self.name, true)?;
@@ -652,7 +652,7 @@ impl PartitionChangeRecord {
 }
 
 impl Wire for PartitionChangeRecord {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_id);
         s.uuid(self.topic_id);
         if version < 1 && self.directories.is_some() {
@@ -821,7 +821,7 @@ impl FenceBrokerRecord {
 }
 
 impl Wire for FenceBrokerRecord {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.id);
         s.i64(self.epoch);
         s.varint(0);
@@ -869,7 +869,7 @@ impl UnfenceBrokerRecord {
 }
 
 impl Wire for UnfenceBrokerRecord {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.id);
         s.i64(self.epoch);
         s.varint(0);
@@ -914,7 +914,7 @@ impl RemoveTopicRecord {
 }
 
 impl Wire for RemoveTopicRecord {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.varint(0);
         Ok(())
@@ -976,7 +976,7 @@ impl<'a> DelegationTokenRecord<'a> {
 }
 
 impl Wire for DelegationTokenRecord<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.owner, true)?;
         s.string(&self.requester, true)?;
         s.length(self.renewers.len(), true)?;
@@ -1044,7 +1044,7 @@ impl<'a> UserScramCredentialRecord<'a> {
 }
 
 impl Wire for UserScramCredentialRecord<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.i8(self.mechanism);
         s.bytes(&self.salt, true)?;
@@ -1096,7 +1096,7 @@ impl<'a> FeatureLevelRecord<'a> {
 }
 
 impl Wire for FeatureLevelRecord<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.i16(self.feature_level);
         s.varint(0);
@@ -1150,7 +1150,7 @@ impl<'a> ClientQuotaRecord<'a> {
 }
 
 impl Wire for ClientQuotaRecord<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.length(self.entity.len(), true)?;
         for item in &self.entity {
             item.write(s, version)?;
@@ -1212,7 +1212,7 @@ impl ProducerIdsRecord {
 }
 
 impl Wire for ProducerIdsRecord {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.broker_id);
         s.i64(self.broker_epoch);
         s.i64(self.next_producer_id);
@@ -1282,7 +1282,7 @@ impl BrokerRegistrationChangeRecord {
 }
 
 impl Wire for BrokerRegistrationChangeRecord {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.broker_id);
         s.i64(self.broker_epoch);
         if version < 1 && self.in_controlled_shutdown != 0 {
@@ -1394,7 +1394,7 @@ impl<'a> AccessControlEntryRecord<'a> {
 }
 
 impl Wire for AccessControlEntryRecord<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.uuid(self.id);
         s.i8(self.resource_type);
         s.string(&self.resource_name, true)?;
@@ -1445,7 +1445,7 @@ impl RemoveAccessControlEntryRecord {
 }
 
 impl Wire for RemoveAccessControlEntryRecord {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.uuid(self.id);
         s.varint(0);
         Ok(())
@@ -1485,7 +1485,7 @@ impl NoOpRecord {
 }
 
 impl Wire for NoOpRecord {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.varint(0);
         Ok(())
     }
@@ -1528,7 +1528,7 @@ impl ZkMigrationStateRecord {
 }
 
 impl Wire for ZkMigrationStateRecord {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i8(self.zk_migration_state);
         s.varint(0);
         Ok(())
@@ -1575,7 +1575,7 @@ impl<'a> RemoveUserScramCredentialRecord<'a> {
 }
 
 impl Wire for RemoveUserScramCredentialRecord<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.i8(self.mechanism);
         s.varint(0);
@@ -1626,7 +1626,7 @@ impl<'a> BeginTransactionRecord<'a> {
 }
 
 impl Wire for BeginTransactionRecord<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.varint(u32::from(self.name.is_some()));
         if self.name.is_some() {
             let start = s.begin_tag(0);
@@ -1676,7 +1676,7 @@ impl EndTransactionRecord {
 }
 
 impl Wire for EndTransactionRecord {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.varint(0);
         Ok(())
     }
@@ -1725,7 +1725,7 @@ impl<'a> AbortTransactionRecord<'a> {
 }
 
 impl Wire for AbortTransactionRecord<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.varint(u32::from(self.reason.is_some()));
         if self.reason.is_some() {
             let start = s.begin_tag(0);
@@ -1779,7 +1779,7 @@ impl<'a> RemoveDelegationTokenRecord<'a> {
 }
 
 impl Wire for RemoveDelegationTokenRecord<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.token_id, true)?;
         s.varint(0);
         Ok(())
@@ -1835,7 +1835,7 @@ impl<'a> RegisterControllerRecord<'a> {
 }
 
 impl Wire for RegisterControllerRecord<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.controller_id);
         s.uuid(self.incarnation_id);
         s.bool(self.zk_migration_ready);
@@ -1889,7 +1889,7 @@ impl<'a> ClearElrRecord<'a> {
 }
 
 impl Wire for ClearElrRecord<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.topic_name, true)?;
         s.varint(0);
         Ok(())
@@ -1924,7 +1924,7 @@ impl<'a> BrokerEndpoint<'a> {
 }
 
 impl Wire for BrokerEndpoint<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.string(&self.host, true)?;
         s.u16(self.port);
@@ -1959,7 +1959,7 @@ impl<'a> BrokerFeature<'a> {
 }
 
 impl Wire for BrokerFeature<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.i16(self.min_supported_version);
         s.i16(self.max_supported_version);
@@ -1996,7 +1996,7 @@ impl<'a> EntityData<'a> {
 }
 
 impl Wire for EntityData<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.entity_type, true)?;
         match &self.entity_name {
             None => s.null_string(true),
@@ -2037,7 +2037,7 @@ impl<'a> ControllerEndpoint<'a> {
 }
 
 impl Wire for ControllerEndpoint<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.string(&self.host, true)?;
         s.u16(self.port);
@@ -2072,7 +2072,7 @@ impl<'a> ControllerFeature<'a> {
 }
 
 impl Wire for ControllerFeature<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.i16(self.min_supported_version);
         s.i16(self.max_supported_version);

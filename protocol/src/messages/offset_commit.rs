@@ -85,7 +85,7 @@ impl<'a> OffsetCommitRequest<'a> {
 }
 
 impl Wire for OffsetCommitRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 8;
         s.string(&self.group_id, flexible)?;
         if version >= 1 {
@@ -162,7 +162,7 @@ impl<'a> OffsetCommitResponse<'a> {
 }
 
 impl Wire for OffsetCommitResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 8;
         if version >= 3 {
             s.throttle_time(self.throttle_time_ms);
@@ -208,7 +208,7 @@ impl<'a> OffsetCommitRequestTopic<'a> {
 }
 
 impl Wire for OffsetCommitRequestTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 8;
         if version <= 9 {
             s.string(&self.name, flexible)?;
@@ -273,7 +273,7 @@ impl<'a> OffsetCommitRequestPartition<'a> {
 }
 
 impl Wire for OffsetCommitRequestPartition<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 8;
         s.i32(self.partition_index);
         s.i64(self.committed_offset);
@@ -328,7 +328,7 @@ impl<'a> OffsetCommitResponseTopic<'a> {
 }
 
 impl Wire for OffsetCommitResponseTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 8;
         if version <= 9 {
             s.string(&self.name, flexible)?;
@@ -372,7 +372,7 @@ impl OffsetCommitResponsePartition {
 }
 
 impl Wire for OffsetCommitResponsePartition {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 8;
         s.i32(self.partition_index);
         s.i16(self.error_code);

@@ -56,7 +56,7 @@ impl<'a> LegacyOffsetCommitKey<'a> {
 }
 
 impl Wire for LegacyOffsetCommitKey<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.group, false)?;
         s.string(&self.topic, false)?;
         s.i32(self.partition);
@@ -106,7 +106,7 @@ impl<'a> LegacyOffsetCommitValue<'a> {
 }
 
 impl Wire for LegacyOffsetCommitValue<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i64(self.offset);
         s.string(&self.metadata, false)?;
         s.i64(self.commit_timestamp);
@@ -156,7 +156,7 @@ impl<'a> OffsetCommitKey<'a> {
 }
 
 impl Wire for OffsetCommitKey<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.group, false)?;
         s.string(&self.topic, false)?;
         s.i32(self.partition);
@@ -238,7 +238,7 @@ impl<'a> OffsetCommitValue<'a> {
 }
 
 impl Wire for OffsetCommitValue<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         s.i64(self.offset);
         if version >= 3 {

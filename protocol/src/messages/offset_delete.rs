@@ -51,7 +51,7 @@ impl<'a> OffsetDeleteRequest<'a> {
 }
 
 impl Wire for OffsetDeleteRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.group_id, false)?;
         s.length(self.topics.len(), false)?;
         for item in &self.topics {
@@ -104,7 +104,7 @@ impl<'a> OffsetDeleteResponse<'a> {
 }
 
 impl Wire for OffsetDeleteResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i16(self.error_code);
         s.throttle_time(self.throttle_time_ms);
         s.length(self.topics.len(), false)?;
@@ -138,7 +138,7 @@ impl<'a> OffsetDeleteRequestTopic<'a> {
 }
 
 impl Wire for OffsetDeleteRequestTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.name, false)?;
         s.length(self.partitions.len(), false)?;
         for item in &self.partitions {
@@ -166,7 +166,7 @@ impl OffsetDeleteRequestPartition {
 }
 
 impl Wire for OffsetDeleteRequestPartition {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         Ok(())
     }
@@ -195,7 +195,7 @@ impl<'a> OffsetDeleteResponseTopic<'a> {
 }
 
 impl Wire for OffsetDeleteResponseTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.name, false)?;
         s.length(self.partitions.len(), false)?;
         for item in &self.partitions {
@@ -226,7 +226,7 @@ impl OffsetDeleteResponsePartition {
 }
 
 impl Wire for OffsetDeleteResponsePartition {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         s.i16(self.error_code);
         Ok(())

@@ -87,7 +87,7 @@ impl<'a> OffsetFetchRequest<'a> {
 }
 
 impl Wire for OffsetFetchRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         if version <= 7 {
             s.string(&self.group_id, flexible)?;
@@ -185,7 +185,7 @@ impl<'a> OffsetFetchResponse<'a> {
 }
 
 impl Wire for OffsetFetchResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         if version >= 3 {
             s.throttle_time(self.throttle_time_ms);
@@ -241,7 +241,7 @@ impl<'a> OffsetFetchRequestTopic<'a> {
 }
 
 impl Wire for OffsetFetchRequestTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         s.string(&self.name, flexible)?;
         s.length(self.partition_indexes.len(), flexible)?;
@@ -290,7 +290,7 @@ impl<'a> OffsetFetchRequestGroup<'a> {
 }
 
 impl Wire for OffsetFetchRequestGroup<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.group_id, true)?;
         if version >= 9 {
             match &self.member_id {
@@ -342,7 +342,7 @@ impl<'a> OffsetFetchRequestTopics<'a> {
 }
 
 impl Wire for OffsetFetchRequestTopics<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         if version <= 9 {
             s.string(&self.name, true)?;
         }
@@ -385,7 +385,7 @@ impl<'a> OffsetFetchResponseTopic<'a> {
 }
 
 impl Wire for OffsetFetchResponseTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         s.string(&self.name, flexible)?;
         s.length(self.partitions.len(), flexible)?;
@@ -445,7 +445,7 @@ impl<'a> OffsetFetchResponsePartition<'a> {
 }
 
 impl Wire for OffsetFetchResponsePartition<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 6;
         s.i32(self.partition_index);
         s.i64(self.committed_offset);
@@ -492,7 +492,7 @@ impl<'a> OffsetFetchResponseGroup<'a> {
 }
 
 impl Wire for OffsetFetchResponseGroup<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.group_id, true)?;
         s.length(self.topics.len(), true)?;
         for item in &self.topics {
@@ -531,7 +531,7 @@ impl<'a> OffsetFetchResponseTopics<'a> {
 }
 
 impl Wire for OffsetFetchResponseTopics<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         if version <= 9 {
             s.string(&self.name, true)?;
         }
@@ -590,7 +590,7 @@ impl<'a> OffsetFetchResponsePartitions<'a> {
 }
 
 impl Wire for OffsetFetchResponsePartitions<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         s.i64(self.committed_offset);
         s.i32(self.committed_leader_epoch);

@@ -62,7 +62,7 @@ impl<'a> OffsetForLeaderEpochRequest<'a> {
 }
 
 impl Wire for OffsetForLeaderEpochRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         if version >= 3 {
             s.i32(self.replica_id);
@@ -122,7 +122,7 @@ impl<'a> OffsetForLeaderEpochResponse<'a> {
 }
 
 impl Wire for OffsetForLeaderEpochResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         if version >= 2 {
             s.throttle_time(self.throttle_time_ms);
@@ -164,7 +164,7 @@ impl<'a> OffsetForLeaderTopic<'a> {
 }
 
 impl Wire for OffsetForLeaderTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         s.string(&self.topic, flexible)?;
         s.length(self.partitions.len(), flexible)?;
@@ -212,7 +212,7 @@ impl OffsetForLeaderPartition {
 }
 
 impl Wire for OffsetForLeaderPartition {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         s.i32(self.partition);
         if version >= 2 {
@@ -251,7 +251,7 @@ impl<'a> OffsetForLeaderTopicResult<'a> {
 }
 
 impl Wire for OffsetForLeaderTopicResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         s.string(&self.topic, flexible)?;
         s.length(self.partitions.len(), flexible)?;
@@ -302,7 +302,7 @@ impl EpochEndOffset {
 }
 
 impl Wire for EpochEndOffset {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         s.i16(self.error_code);
         s.i32(self.partition);

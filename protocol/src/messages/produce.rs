@@ -51,7 +51,7 @@ impl<'a> ProduceRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
         }
-        w.message(self, version)
+        w.hot_message(self, version)
     }
 
     fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
@@ -68,7 +68,7 @@ impl<'a> ProduceRequest<'a> {
 }
 
 impl Wire for ProduceRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 9;
         if version >= 3 {
             match &self.transactional_id {
@@ -123,7 +123,7 @@ impl<'a> ProduceResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
         }
-        w.message(self, version)
+        w.hot_message(self, version)
     }
 
     fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
@@ -149,7 +149,7 @@ impl<'a> ProduceResponse<'a> {
 }
 
 impl Wire for ProduceResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 9;
         s.length(self.responses.len(), flexible)?;
         for item in &self.responses {
@@ -205,7 +205,7 @@ impl<'a> TopicProduceData<'a> {
 }
 
 impl Wire for TopicProduceData<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 9;
         if version <= 12 {
             s.string(&self.name, flexible)?;
@@ -264,7 +264,7 @@ impl<'a> PartitionProduceData<'a> {
 }
 
 impl Wire for PartitionProduceData<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 9;
         s.i32(self.index);
         s.records(&self.records, flexible)?;
@@ -312,7 +312,7 @@ impl<'a> TopicProduceResponse<'a> {
 }
 
 impl Wire for TopicProduceResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 9;
         if version <= 12 {
             s.string(&self.name, flexible)?;
@@ -408,7 +408,7 @@ impl<'a> PartitionProduceResponse<'a> {
 }
 
 impl Wire for PartitionProduceResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 9;
         s.i32(self.index);
         s.i16(self.error_code);
@@ -473,7 +473,7 @@ impl<'a> BatchIndexAndErrorMessage<'a> {
 }
 
 impl Wire for BatchIndexAndErrorMessage<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 9;
         s.i32(self.batch_index);
         match &self.batch_index_error_message {
@@ -514,7 +514,7 @@ impl LeaderIdAndEpoch {
 }
 
 impl Wire for LeaderIdAndEpoch {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.leader_id);
         s.i32(self.leader_epoch);
         s.varint(0);
@@ -550,7 +550,7 @@ impl<'a> NodeEndpoint<'a> {
 }
 
 impl Wire for NodeEndpoint<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.node_id);
         s.string(&self.host, true)?;
         s.i32(self.port);

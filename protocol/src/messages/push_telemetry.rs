@@ -61,7 +61,7 @@ impl<'a> PushTelemetryRequest<'a> {
 }
 
 impl Wire for PushTelemetryRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.uuid(self.client_instance_id);
         s.i32(self.subscription_id);
         s.bool(self.terminating);
@@ -112,7 +112,7 @@ impl PushTelemetryResponse {
 }
 
 impl Wire for PushTelemetryResponse {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.varint(0);

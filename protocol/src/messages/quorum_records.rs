@@ -57,7 +57,7 @@ impl LeaderChangeMessage {
 }
 
 impl Wire for LeaderChangeMessage {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i16(self.version_);
         s.i32(self.leader_id);
         s.length(self.voters.len(), true)?;
@@ -111,7 +111,7 @@ impl SnapshotHeaderRecord {
 }
 
 impl Wire for SnapshotHeaderRecord {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i16(self.version_);
         s.i64(self.last_contained_log_timestamp);
         s.varint(0);
@@ -154,7 +154,7 @@ impl SnapshotFooterRecord {
 }
 
 impl Wire for SnapshotFooterRecord {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i16(self.version_);
         s.varint(0);
         Ok(())
@@ -199,7 +199,7 @@ impl KRaftVersionRecord {
 }
 
 impl Wire for KRaftVersionRecord {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i16(self.version_);
         s.i16(self.k_raft_version);
         s.varint(0);
@@ -245,7 +245,7 @@ impl<'a> VotersRecord<'a> {
 }
 
 impl Wire for VotersRecord<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i16(self.version_);
         s.length(self.voters.len(), true)?;
         for item in &self.voters {
@@ -278,7 +278,7 @@ impl ElectionVoter {
 }
 
 impl Wire for ElectionVoter {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.voter_id);
         if version == 1 {
             s.uuid(self.voter_directory_id);
@@ -318,7 +318,7 @@ impl<'a> Voter<'a> {
 }
 
 impl Wire for Voter<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.voter_id);
         s.uuid(self.voter_directory_id);
         s.length(self.endpoints.len(), true)?;
@@ -356,7 +356,7 @@ impl<'a> Endpoint<'a> {
 }
 
 impl Wire for Endpoint<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.string(&self.host, true)?;
         s.u16(self.port);
@@ -384,7 +384,7 @@ impl KRaftVersionFeature {
 }
 
 impl Wire for KRaftVersionFeature {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i16(self.min_supported_version);
         s.i16(self.max_supported_version);
         s.varint(0);

@@ -53,7 +53,7 @@ impl<'a> ReadShareGroupStateSummaryRequest<'a> {
 }
 
 impl Wire for ReadShareGroupStateSummaryRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.group_id, true)?;
         s.length(self.topics.len(), true)?;
         for item in &self.topics {
@@ -101,7 +101,7 @@ impl<'a> ReadShareGroupStateSummaryResponse<'a> {
 }
 
 impl Wire for ReadShareGroupStateSummaryResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.length(self.results.len(), true)?;
         for item in &self.results {
             item.write(s, version)?;
@@ -133,7 +133,7 @@ impl ReadStateSummaryData {
 }
 
 impl Wire for ReadStateSummaryData {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -166,7 +166,7 @@ impl PartitionData {
 }
 
 impl Wire for PartitionData {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.partition);
         s.i32(self.leader_epoch);
         s.varint(0);
@@ -196,7 +196,7 @@ impl<'a> ReadStateSummaryResult<'a> {
 }
 
 impl Wire for ReadStateSummaryResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -266,7 +266,7 @@ impl<'a> PartitionResult<'a> {
 }
 
 impl Wire for PartitionResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.partition);
         s.i16(self.error_code);
         match &self.error_message {

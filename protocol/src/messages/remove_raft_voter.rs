@@ -61,7 +61,7 @@ impl<'a> RemoveRaftVoterRequest<'a> {
 }
 
 impl Wire for RemoveRaftVoterRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         match &self.cluster_id {
             None => s.null_string(true),
             Some(v) => {
@@ -124,7 +124,7 @@ impl<'a> RemoveRaftVoterResponse<'a> {
 }
 
 impl Wire for RemoveRaftVoterResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         match &self.error_message {

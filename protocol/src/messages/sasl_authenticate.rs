@@ -51,7 +51,7 @@ impl<'a> SaslAuthenticateRequest<'a> {
 }
 
 impl Wire for SaslAuthenticateRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.bytes(&self.auth_bytes, flexible)?;
         if flexible {
@@ -121,7 +121,7 @@ impl<'a> SaslAuthenticateResponse<'a> {
 }
 
 impl Wire for SaslAuthenticateResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 2;
         s.i16(self.error_code);
         match &self.error_message {

@@ -48,7 +48,7 @@ impl<'a> SaslHandshakeRequest<'a> {
 }
 
 impl Wire for SaslHandshakeRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.mechanism, false)?;
         Ok(())
     }
@@ -93,7 +93,7 @@ impl<'a> SaslHandshakeResponse<'a> {
 }
 
 impl Wire for SaslHandshakeResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i16(self.error_code);
         s.length(self.mechanisms.len(), false)?;
         for item in &self.mechanisms {

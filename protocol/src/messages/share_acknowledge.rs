@@ -73,7 +73,7 @@ impl<'a> ShareAcknowledgeRequest<'a> {
 }
 
 impl Wire for ShareAcknowledgeRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         match &self.group_id {
             None => s.null_string(true),
             Some(v) => {
@@ -155,7 +155,7 @@ impl<'a> ShareAcknowledgeResponse<'a> {
 }
 
 impl Wire for ShareAcknowledgeResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         match &self.error_message {
@@ -202,7 +202,7 @@ impl AcknowledgeTopic {
 }
 
 impl Wire for AcknowledgeTopic {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -236,7 +236,7 @@ impl AcknowledgePartition {
 }
 
 impl Wire for AcknowledgePartition {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         s.length(self.acknowledgement_batches.len(), true)?;
         for item in &self.acknowledgement_batches {
@@ -272,7 +272,7 @@ impl AcknowledgementBatch {
 }
 
 impl Wire for AcknowledgementBatch {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i64(self.first_offset);
         s.i64(self.last_offset);
         s.length(self.acknowledge_types.len(), true)?;
@@ -306,7 +306,7 @@ impl<'a> ShareAcknowledgeTopicResponse<'a> {
 }
 
 impl Wire for ShareAcknowledgeTopicResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -345,7 +345,7 @@ impl<'a> PartitionData<'a> {
 }
 
 impl Wire for PartitionData<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         s.i16(self.error_code);
         match &self.error_message {
@@ -379,7 +379,7 @@ impl LeaderIdAndEpoch {
 }
 
 impl Wire for LeaderIdAndEpoch {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.leader_id);
         s.i32(self.leader_epoch);
         s.varint(0);
@@ -415,7 +415,7 @@ impl<'a> NodeEndpoint<'a> {
 }
 
 impl Wire for NodeEndpoint<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.node_id);
         s.string(&self.host, true)?;
         s.i32(self.port);

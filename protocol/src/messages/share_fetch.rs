@@ -115,7 +115,7 @@ impl<'a> ShareFetchRequest<'a> {
 }
 
 impl Wire for ShareFetchRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         match &self.group_id {
             None => s.null_string(true),
             Some(v) => {
@@ -208,7 +208,7 @@ impl<'a> ShareFetchResponse<'a> {
 }
 
 impl Wire for ShareFetchResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         match &self.error_message {
@@ -253,7 +253,7 @@ impl FetchTopic {
 }
 
 impl Wire for FetchTopic {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -287,7 +287,7 @@ impl FetchPartition {
 }
 
 impl Wire for FetchPartition {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         s.length(self.acknowledgement_batches.len(), true)?;
         for item in &self.acknowledgement_batches {
@@ -323,7 +323,7 @@ impl AcknowledgementBatch {
 }
 
 impl Wire for AcknowledgementBatch {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i64(self.first_offset);
         s.i64(self.last_offset);
         s.length(self.acknowledge_types.len(), true)?;
@@ -357,7 +357,7 @@ impl ForgottenTopic {
 }
 
 impl Wire for ForgottenTopic {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -390,7 +390,7 @@ impl<'a> ShareFetchableTopicResponse<'a> {
 }
 
 impl Wire for ShareFetchableTopicResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -450,7 +450,7 @@ impl<'a> PartitionData<'a> {
 }
 
 impl Wire for PartitionData<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         s.i16(self.error_code);
         match &self.error_message {
@@ -496,7 +496,7 @@ impl LeaderIdAndEpoch {
 }
 
 impl Wire for LeaderIdAndEpoch {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.leader_id);
         s.i32(self.leader_epoch);
         s.varint(0);
@@ -529,7 +529,7 @@ impl AcquiredRecords {
 }
 
 impl Wire for AcquiredRecords {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i64(self.first_offset);
         s.i64(self.last_offset);
         s.i16(self.delivery_count);
@@ -566,7 +566,7 @@ impl<'a> NodeEndpoint<'a> {
 }
 
 impl Wire for NodeEndpoint<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.node_id);
         s.string(&self.host, true)?;
         s.i32(self.port);

@@ -52,7 +52,7 @@ impl<'a> ShareGroupDescribeRequest<'a> {
 }
 
 impl Wire for ShareGroupDescribeRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.length(self.group_ids.len(), true)?;
         for item in &self.group_ids {
             s.string(item, true)?;
@@ -103,7 +103,7 @@ impl<'a> ShareGroupDescribeResponse<'a> {
 }
 
 impl Wire for ShareGroupDescribeResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.length(self.groups.len(), true)?;
         for item in &self.groups {
@@ -183,7 +183,7 @@ impl<'a> DescribedGroup<'a> {
 }
 
 impl Wire for DescribedGroup<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i16(self.error_code);
         match &self.error_message {
             None => s.null_string(true),
@@ -243,7 +243,7 @@ impl<'a> Member<'a> {
 }
 
 impl Wire for Member<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.member_id, true)?;
         match &self.rack_id {
             None => s.null_string(true),
@@ -280,7 +280,7 @@ impl<'a> Assignment<'a> {
 }
 
 impl Wire for Assignment<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.length(self.topic_partitions.len(), true)?;
         for item in &self.topic_partitions {
             item.write(s, version)?;
@@ -315,7 +315,7 @@ impl<'a> TopicPartitions<'a> {
 }
 
 impl Wire for TopicPartitions<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.string(&self.topic_name, true)?;
         s.length(self.partitions.len(), true)?;

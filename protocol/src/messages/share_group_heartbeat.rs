@@ -61,7 +61,7 @@ impl<'a> ShareGroupHeartbeatRequest<'a> {
 }
 
 impl Wire for ShareGroupHeartbeatRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.group_id, true)?;
         s.string(&self.member_id, true)?;
         s.i32(self.member_epoch);
@@ -148,7 +148,7 @@ impl<'a> ShareGroupHeartbeatResponse<'a> {
 }
 
 impl Wire for ShareGroupHeartbeatResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         match &self.error_message {
@@ -193,7 +193,7 @@ impl Assignment {
 }
 
 impl Wire for Assignment {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.length(self.topic_partitions.len(), true)?;
         for item in &self.topic_partitions {
             item.write(s, version)?;
@@ -225,7 +225,7 @@ impl TopicPartitions {
 }
 
 impl Wire for TopicPartitions {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {

@@ -51,7 +51,7 @@ impl<'a> StreamsGroupDescribeRequest<'a> {
 }
 
 impl Wire for StreamsGroupDescribeRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.length(self.group_ids.len(), true)?;
         for item in &self.group_ids {
             s.string(item, true)?;
@@ -102,7 +102,7 @@ impl<'a> StreamsGroupDescribeResponse<'a> {
 }
 
 impl Wire for StreamsGroupDescribeResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.length(self.groups.len(), true)?;
         for item in &self.groups {
@@ -182,7 +182,7 @@ impl<'a> DescribedGroup<'a> {
 }
 
 impl Wire for DescribedGroup<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i16(self.error_code);
         match &self.error_message {
             None => s.null_string(true),
@@ -230,7 +230,7 @@ impl<'a> Topology<'a> {
 }
 
 impl Wire for Topology<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.epoch);
         match &self.subtopologies {
             None => s.null(true),
@@ -283,7 +283,7 @@ impl<'a> Subtopology<'a> {
 }
 
 impl Wire for Subtopology<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.subtopology_id, true)?;
         s.length(self.source_topics.len(), true)?;
         for item in &self.source_topics {
@@ -334,7 +334,7 @@ impl<'a> TopicInfo<'a> {
 }
 
 impl Wire for TopicInfo<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.i32(self.partitions);
         s.i16(self.replication_factor);
@@ -369,7 +369,7 @@ impl<'a> KeyValue<'a> {
 }
 
 impl Wire for KeyValue<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.key, true)?;
         s.string(&self.value, true)?;
         s.varint(0);
@@ -454,7 +454,7 @@ impl<'a> Member<'a> {
 }
 
 impl Wire for Member<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.member_id, true)?;
         s.i32(self.member_epoch);
         match &self.instance_id {
@@ -519,7 +519,7 @@ impl<'a> Endpoint<'a> {
 }
 
 impl Wire for Endpoint<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.host, true)?;
         s.u16(self.port);
         s.varint(0);
@@ -552,7 +552,7 @@ impl<'a> TaskOffset<'a> {
 }
 
 impl Wire for TaskOffset<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.subtopology_id, true)?;
         s.i32(self.partition);
         s.i64(self.offset);
@@ -583,7 +583,7 @@ impl<'a> Assignment<'a> {
 }
 
 impl Wire for Assignment<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.length(self.active_tasks.len(), true)?;
         for item in &self.active_tasks {
             item.write(s, version)?;
@@ -623,7 +623,7 @@ impl<'a> TaskIds<'a> {
 }
 
 impl Wire for TaskIds<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.subtopology_id, true)?;
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {

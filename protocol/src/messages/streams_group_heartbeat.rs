@@ -139,7 +139,7 @@ impl<'a> StreamsGroupHeartbeatRequest<'a> {
 }
 
 impl Wire for StreamsGroupHeartbeatRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.group_id, true)?;
         s.string(&self.member_id, true)?;
         s.i32(self.member_epoch);
@@ -350,7 +350,7 @@ impl<'a> StreamsGroupHeartbeatResponse<'a> {
 }
 
 impl Wire for StreamsGroupHeartbeatResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         match &self.error_message {
@@ -434,7 +434,7 @@ impl<'a> Topology<'a> {
 }
 
 impl Wire for Topology<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.epoch);
         s.length(self.subtopologies.len(), true)?;
         for item in &self.subtopologies {
@@ -490,7 +490,7 @@ impl<'a> Subtopology<'a> {
 }
 
 impl Wire for Subtopology<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.subtopology_id, true)?;
         s.length(self.source_topics.len(), true)?;
         for item in &self.source_topics {
@@ -549,7 +549,7 @@ impl<'a> TopicInfo<'a> {
 }
 
 impl Wire for TopicInfo<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.i32(self.partitions);
         s.i16(self.replication_factor);
@@ -584,7 +584,7 @@ impl<'a> KeyValue<'a> {
 }
 
 impl Wire for KeyValue<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.key, true)?;
         s.string(&self.value, true)?;
         s.varint(0);
@@ -617,7 +617,7 @@ impl CopartitionGroup {
 }
 
 impl Wire for CopartitionGroup {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.length(self.source_topics.len(), true)?;
         for item in &self.source_topics {
             s.i16(*item);
@@ -657,7 +657,7 @@ impl<'a> TaskIds<'a> {
 }
 
 impl Wire for TaskIds<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.subtopology_id, true)?;
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -687,7 +687,7 @@ impl<'a> Endpoint<'a> {
 }
 
 impl Wire for Endpoint<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.host, true)?;
         s.u16(self.port);
         s.varint(0);
@@ -720,7 +720,7 @@ impl<'a> TaskOffset<'a> {
 }
 
 impl Wire for TaskOffset<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.subtopology_id, true)?;
         s.i32(self.partition);
         s.i64(self.offset);
@@ -751,7 +751,7 @@ impl<'a> Status<'a> {
 }
 
 impl Wire for Status<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i8(self.status_code);
         s.string(&self.status_detail, true)?;
         s.varint(0);
@@ -784,7 +784,7 @@ impl<'a> EndpointToPartitions<'a> {
 }
 
 impl Wire for EndpointToPartitions<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         self.user_endpoint.write(s, version)?;
         s.length(self.active_partitions.len(), true)?;
         for item in &self.active_partitions {
@@ -821,7 +821,7 @@ impl<'a> TopicPartition<'a> {
 }
 
 impl Wire for TopicPartition<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.topic, true)?;
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {

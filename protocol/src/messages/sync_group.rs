@@ -71,7 +71,7 @@ impl<'a> SyncGroupRequest<'a> {
 }
 
 impl Wire for SyncGroupRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         s.string(&self.group_id, flexible)?;
         s.i32(self.generation_id);
@@ -165,7 +165,7 @@ impl<'a> SyncGroupResponse<'a> {
 }
 
 impl Wire for SyncGroupResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         if version >= 1 {
             s.throttle_time(self.throttle_time_ms);
@@ -220,7 +220,7 @@ impl<'a> SyncGroupRequestAssignment<'a> {
 }
 
 impl Wire for SyncGroupRequestAssignment<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 4;
         s.string(&self.member_id, flexible)?;
         s.bytes(&self.assignment, flexible)?;

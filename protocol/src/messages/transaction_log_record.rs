@@ -47,7 +47,7 @@ impl<'a> TransactionLogKey<'a> {
 }
 
 impl Wire for TransactionLogKey<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.transactional_id, false)?;
         Ok(())
     }
@@ -163,7 +163,7 @@ impl<'a> TransactionLogValue<'a> {
 }
 
 impl Wire for TransactionLogValue<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.i64(self.producer_id);
         if version != 1 && self.previous_producer_id != -1 {
@@ -249,7 +249,7 @@ impl<'a> PartitionsSchema<'a> {
 }
 
 impl Wire for PartitionsSchema<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.string(&self.topic, flexible)?;
         s.length(self.partition_ids.len(), flexible)?;

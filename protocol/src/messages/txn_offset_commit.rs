@@ -99,7 +99,7 @@ impl<'a> TxnOffsetCommitRequest<'a> {
 }
 
 impl Wire for TxnOffsetCommitRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         s.string(&self.transactional_id, flexible)?;
         s.string(&self.group_id, flexible)?;
@@ -181,7 +181,7 @@ impl<'a> TxnOffsetCommitResponse<'a> {
 }
 
 impl Wire for TxnOffsetCommitResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         s.throttle_time(self.throttle_time_ms);
         s.length(self.topics.len(), flexible)?;
@@ -222,7 +222,7 @@ impl<'a> TxnOffsetCommitRequestTopic<'a> {
 }
 
 impl Wire for TxnOffsetCommitRequestTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         s.string(&self.name, flexible)?;
         s.length(self.partitions.len(), flexible)?;
@@ -278,7 +278,7 @@ impl<'a> TxnOffsetCommitRequestPartition<'a> {
 }
 
 impl Wire for TxnOffsetCommitRequestPartition<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         s.i32(self.partition_index);
         s.i64(self.committed_offset);
@@ -325,7 +325,7 @@ impl<'a> TxnOffsetCommitResponseTopic<'a> {
 }
 
 impl Wire for TxnOffsetCommitResponseTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         s.string(&self.name, flexible)?;
         s.length(self.partitions.len(), flexible)?;
@@ -364,7 +364,7 @@ impl TxnOffsetCommitResponsePartition {
 }
 
 impl Wire for TxnOffsetCommitResponsePartition {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 3;
         s.i32(self.partition_index);
         s.i16(self.error_code);

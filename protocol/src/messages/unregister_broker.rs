@@ -48,7 +48,7 @@ impl UnregisterBrokerRequest {
 }
 
 impl Wire for UnregisterBrokerRequest {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.broker_id);
         s.varint(0);
         Ok(())
@@ -104,7 +104,7 @@ impl<'a> UnregisterBrokerResponse<'a> {
 }
 
 impl Wire for UnregisterBrokerResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         match &self.error_message {

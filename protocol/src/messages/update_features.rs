@@ -61,7 +61,7 @@ impl<'a> UpdateFeaturesRequest<'a> {
 }
 
 impl Wire for UpdateFeaturesRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.timeout_ms);
         s.length(self.feature_updates.len(), true)?;
         for item in &self.feature_updates {
@@ -133,7 +133,7 @@ impl<'a> UpdateFeaturesResponse<'a> {
 }
 
 impl Wire for UpdateFeaturesResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         match &self.error_message {
@@ -187,7 +187,7 @@ impl<'a> FeatureUpdateKey<'a> {
 }
 
 impl Wire for FeatureUpdateKey<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.feature, true)?;
         s.i16(self.max_version_level);
         if version == 0 {
@@ -236,7 +236,7 @@ impl<'a> UpdatableFeatureResult<'a> {
 }
 
 impl Wire for UpdatableFeatureResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.feature, true)?;
         s.i16(self.error_code);
         match &self.error_message {

@@ -77,7 +77,7 @@ impl<'a> UpdateRaftVoterRequest<'a> {
 }
 
 impl Wire for UpdateRaftVoterRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         match &self.cluster_id {
             None => s.null_string(true),
             Some(v) => {
@@ -146,7 +146,7 @@ impl<'a> UpdateRaftVoterResponse<'a> {
 }
 
 impl Wire for UpdateRaftVoterResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.throttle_time(self.throttle_time_ms);
         s.i16(self.error_code);
         s.varint(u32::from(self.current_leader != CurrentLeader::default()));
@@ -185,7 +185,7 @@ impl<'a> Listener<'a> {
 }
 
 impl Wire for Listener<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.string(&self.name, true)?;
         s.string(&self.host, true)?;
         s.u16(self.port);
@@ -213,7 +213,7 @@ impl KRaftVersionFeature {
 }
 
 impl Wire for KRaftVersionFeature {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i16(self.min_supported_version);
         s.i16(self.max_supported_version);
         s.varint(0);
@@ -252,7 +252,7 @@ impl<'a> CurrentLeader<'a> {
 }
 
 impl Wire for CurrentLeader<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.leader_id);
         s.i32(self.leader_epoch);
         s.string(&self.host, true)?;

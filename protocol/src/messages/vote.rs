@@ -63,7 +63,7 @@ impl<'a> VoteRequest<'a> {
 }
 
 impl Wire for VoteRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         match &self.cluster_id {
             None => s.null_string(true),
             Some(v) => {
@@ -133,7 +133,7 @@ impl<'a> VoteResponse<'a> {
 }
 
 impl Wire for VoteResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i16(self.error_code);
         s.length(self.topics.len(), true)?;
         for item in &self.topics {
@@ -178,7 +178,7 @@ impl<'a> TopicData<'a> {
 }
 
 impl Wire for TopicData<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.topic_name, true)?;
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -238,7 +238,7 @@ impl PartitionData {
 }
 
 impl Wire for PartitionData {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         s.i32(self.replica_epoch);
         s.i32(self.replica_id);
@@ -282,7 +282,7 @@ impl<'a> TopicResult<'a> {
 }
 
 impl Wire for TopicResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.topic_name, true)?;
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -324,7 +324,7 @@ impl PartitionResult {
 }
 
 impl Wire for PartitionResult {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.partition_index);
         s.i16(self.error_code);
         s.i32(self.leader_id);
@@ -360,7 +360,7 @@ impl<'a> NodeEndpoint<'a> {
 }
 
 impl Wire for NodeEndpoint<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.node_id);
         s.string(&self.host, true)?;
         s.u16(self.port);

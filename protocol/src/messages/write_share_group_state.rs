@@ -53,7 +53,7 @@ impl<'a> WriteShareGroupStateRequest<'a> {
 }
 
 impl Wire for WriteShareGroupStateRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.string(&self.group_id, true)?;
         s.length(self.topics.len(), true)?;
         for item in &self.topics {
@@ -101,7 +101,7 @@ impl<'a> WriteShareGroupStateResponse<'a> {
 }
 
 impl Wire for WriteShareGroupStateResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.length(self.results.len(), true)?;
         for item in &self.results {
             item.write(s, version)?;
@@ -133,7 +133,7 @@ impl WriteStateData {
 }
 
 impl Wire for WriteStateData {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -191,7 +191,7 @@ impl PartitionData {
 }
 
 impl Wire for PartitionData {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.i32(self.partition);
         s.i32(self.state_epoch);
         s.i32(self.leader_epoch);
@@ -236,7 +236,7 @@ impl StateBatch {
 }
 
 impl Wire for StateBatch {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i64(self.first_offset);
         s.i64(self.last_offset);
         s.i8(self.delivery_state);
@@ -268,7 +268,7 @@ impl<'a> WriteStateResult<'a> {
 }
 
 impl Wire for WriteStateResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         s.uuid(self.topic_id);
         s.length(self.partitions.len(), true)?;
         for item in &self.partitions {
@@ -304,7 +304,7 @@ impl<'a> PartitionResult<'a> {
 }
 
 impl Wire for PartitionResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.i32(self.partition);
         s.i16(self.error_code);
         match &self.error_message {

@@ -53,7 +53,7 @@ impl<'a> WriteTxnMarkersRequest<'a> {
 }
 
 impl Wire for WriteTxnMarkersRequest<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.length(self.markers.len(), flexible)?;
         for item in &self.markers {
@@ -107,7 +107,7 @@ impl<'a> WriteTxnMarkersResponse<'a> {
 }
 
 impl Wire for WriteTxnMarkersResponse<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.length(self.markers.len(), flexible)?;
         for item in &self.markers {
@@ -158,7 +158,7 @@ impl<'a> WritableTxnMarker<'a> {
 }
 
 impl Wire for WritableTxnMarker<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.i64(self.producer_id);
         s.i16(self.producer_epoch);
@@ -203,7 +203,7 @@ impl<'a> WritableTxnMarkerTopic<'a> {
 }
 
 impl Wire for WritableTxnMarkerTopic<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.string(&self.name, flexible)?;
         s.length(self.partition_indexes.len(), flexible)?;
@@ -244,7 +244,7 @@ impl<'a> WritableTxnMarkerResult<'a> {
 }
 
 impl Wire for WritableTxnMarkerResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.i64(self.producer_id);
         s.length(self.topics.len(), flexible)?;
@@ -285,7 +285,7 @@ impl<'a> WritableTxnMarkerTopicResult<'a> {
 }
 
 impl Wire for WritableTxnMarkerTopicResult<'_> {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.string(&self.name, flexible)?;
         s.length(self.partitions.len(), flexible)?;
@@ -324,7 +324,7 @@ impl WritableTxnMarkerPartitionResult {
 }
 
 impl Wire for WritableTxnMarkerPartitionResult {
-    fn write<S: Sink>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
+    fn write<S: Sink + ?Sized>(&self, s: &mut S, version: i16) -> Result<(), EncodeError> {
         let flexible = version >= 1;
         s.i32(self.partition_index);
         s.i16(self.error_code);

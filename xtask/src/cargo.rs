@@ -8,9 +8,6 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-/// The profile of all that CI runs; see Cargo.toml.
-pub(crate) const CI: &str = "dev";
-
 /// A build of the workspace with more flags than the product has.
 #[derive(Clone, Copy)]
 pub(crate) struct Variant {
@@ -59,12 +56,7 @@ impl Variant {
     }
 }
 
-/// Where a build of `profile` puts its binaries.
-pub(crate) fn binaries(root: &Path, variant: Option<Variant>, profile: &str) -> PathBuf {
-    let target = root.join("target");
-    variant.map_or_else(|| target.clone(), |variant| target.join(variant.name)).join(if profile == CI {
-        "debug"
-    } else {
-        profile
-    })
+/// A binary of the debug build.
+pub(crate) fn debug_binary(root: &Path, name: &str) -> PathBuf {
+    root.join("target/debug").join(name)
 }

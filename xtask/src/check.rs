@@ -1,31 +1,21 @@
 //! `cargo xtask check` and `quick`: what a change is held against while it is being made, in the order in which a mistake is cheapest
-//! to find. Neither changes anything. What CI runs on top is in `test.rs`.
+//! to find. Neither changes anything. What CI runs on top is in `test/tiers.rs`.
 
-use crate::{codegen, layering, models, packages, tidy};
+use crate::{codegen, layering, packages, test, tidy};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
-/// Cargo's own profile for those who edit.
-const DEV: &str = "dev";
-
 /// Format, text rules, layers, generated code, clippy, every Rust test, the models under loom, shards under shuttle.
 pub(crate) fn check(root: &Path) -> Result<(), String> {
-    text(root)?;
-    step("clippy", || clippy(root, DEV))?;
-    let tests = ["test", "--quiet", "--workspace", "--no-fail-fast"];
-    all([
-        step("tests", || run(root, "cargo", &tests, &[])),
-        step("loom", || models::loom(root)),
-        step("shuttle, briefly", || models::shuttle(root, None)),
-    ])
+    test::test(root, &["text", "clippy", "examples", "tests", "loom", "shuttle"])
 }
 
 /// The same without what takes long: of the tests only the unit tests of the crates that are being edited.
 pub(crate) fn quick(root: &Path) -> Result<(), String> {
     text(root)?;
-    step("clippy", || clippy(root, DEV))?;
+    step("clippy", || clippy(root))?;
     let crates = edited(root)?;
     if crates.is_empty() {
         return Ok(());
@@ -60,31 +50,26 @@ pub(crate) fn text(root: &Path) -> Result<(), String> {
     step("format", || run(root, "cargo", &["fmt", "--all", "--check"], &[]))?;
     step("tidy", || tidy::check(root))?;
     step("layers", || layering::check(root))?;
+    step("package manifest", || packages::check_manifest(root))?;
     step("generated code", || codegen::check(root))
 }
 
-/// Clippy for all there is, with the dependencies of `profile`.
-pub(crate) fn clippy(root: &Path, profile: &str) -> Result<(), String> {
-    let all = ["clippy", "--quiet", "--workspace", "--all-targets", "--profile", profile, "--", "-D", "warnings"];
+/// Clippy for all there is.
+pub(crate) fn clippy(root: &Path) -> Result<(), String> {
+    let all = ["clippy", "--quiet", "--workspace", "--all-targets", "--", "-D", "warnings"];
     run(root, "cargo", &all, &[])
-}
-
-/// What failed of steps that do not need each other: one run tells everything.
-fn all<const N: usize>(steps: [Result<(), String>; N]) -> Result<(), String> {
-    let failed: Vec<String> = steps.into_iter().filter_map(Result::err).collect();
-    if failed.is_empty() { Ok(()) } else { Err(failed.join("\n")) }
 }
 
 /// Writes what `check` would complain about and a machine can mend.
 pub(crate) fn fix(root: &Path) -> Result<(), String> {
     codegen::write(root)?;
-    packages::lock(root)?;
+    packages::sync_manifest(root)?;
     run(root, "cargo", &["fmt", "--all"], &[])
 }
 
 /// Writes the tables of settings on their page in `docs/`.
 pub(crate) fn write_settings_page(root: &Path) -> Result<(), String> {
-    let test = ["test", "--quiet", "-p", "broker", "--test", "api", "settings_page"];
+    let test = ["test", "--quiet", "--workspace", "--test", "api", "settings_page"];
     run(root, "cargo", &test, &[("RINGLOG_WRITE_DOCS", "1")])
 }
 
@@ -97,11 +82,17 @@ pub(crate) fn step(name: &str, what: impl FnOnce() -> Result<(), String>) -> Res
     Ok(())
 }
 
+/// A command in `root`. If it is cargo, it builds in `target/`, where the other commands look for binaries.
+pub(crate) fn command(root: &Path, program: &str) -> Command {
+    let mut command = Command::new(program);
+    command.current_dir(root).env("CARGO_TARGET_DIR", root.join("target"));
+    command
+}
+
 pub(crate) fn run(root: &Path, program: &str, args: &[&str], env: &[(&str, &str)]) -> Result<(), String> {
-    let status = Command::new(program)
+    let status = command(root, program)
         .args(args)
         .envs(env.iter().copied())
-        .current_dir(root)
         .status()
         .map_err(|error| format!("{program}: {error}; is it installed?"))?;
     if status.success() { Ok(()) } else { Err(format!("`{program} {}` ended with {status}", args.join(" "))) }

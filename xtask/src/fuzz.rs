@@ -13,15 +13,15 @@ pub(crate) fn brief(root: &Path, seconds: &str) -> Result<(), String> {
     run(root, &["all", "--seconds", seconds])
 }
 
-/// What CI runs: every seed, and every target for a moment, by the runner that was built with the tests. It has no counters: in one
-/// second they steer little, and all code would be built once more.
+/// The quick tier: the same inputs every time, on the debug build. Coverage counters would need another build of all code.
 pub(crate) fn short(root: &Path) -> Result<(), String> {
-    let each = ["all", "--seconds", "1", "--slower", SLOWER];
-    finish(Command::new(crate::test::program(root, "fuzz")).args(each).current_dir(root))
+    finish(Command::new(crate::cargo::debug_binary(root, "fuzz")).args(["all", "--mutations", "1000"]).current_dir(root))
 }
 
-/// How much longer an input may take in that build, which is not optimized, beside another part of CI.
-const SLOWER: &str = "100";
+/// The full tier: guided by coverage, from a new seed.
+pub(crate) fn guided(root: &Path) -> Result<(), String> {
+    run(root, &["all", "--mutations", "20000", "--seed", &crate::simulate::fresh_seed()])
+}
 
 /// All targets in turns of equal time until `executions` inputs were run in all; `rest` may hold `--seed N`.
 pub(crate) fn long(root: &Path, executions: &str, rest: &[&str]) -> Result<(), String> {

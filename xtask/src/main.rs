@@ -2,6 +2,7 @@
 //!
 //! Only the table of commands is here; each command has a file of its own.
 
+mod advisories;
 mod agreement;
 mod bench;
 mod cargo;
@@ -17,10 +18,10 @@ mod codegen_samples;
 mod codegen_shapes;
 mod fuzz;
 mod hostile;
+mod kafka_tests;
 mod layering;
 mod models;
 mod packages;
-mod parts;
 mod programs;
 mod rigs;
 mod sanitize;
@@ -37,7 +38,9 @@ const USAGE: &str = "usage: cargo xtask <command>
   check                         format, text rules, layers, generated code, clippy, Rust tests, loom models, shuttle; changes nothing
   quick                         check for the edit loop: of the tests only the unit tests of the crates that are being edited
   fix                           write what check would complain about: generated code, the tables of settings in docs/, format
-  test [PART…]                  everything there is, real clients too, after installing them into .cache/; or parts of it by name
+  test [PART…]                  the quick tier, as in CI, or the named parts; installs real clients into .cache/ first
+  test --full [--resume]        the full tier, on the installed binary; --resume leaves out parts that passed; --list names the parts
+  kafka-tests [CLASS…]          Apache Kafka's own integration tests against Ringlog; see testing/kafka-tests/README.md
   clients [PYTEST ARGS]         only the client suite, e.g. `clients -k groups`, `clients --against kafka`
   deb                           build the Debian package into target/debian
   install                       install the clients and Kafka 4.3.1 into .cache/
@@ -68,6 +71,7 @@ fn main() -> ExitCode {
         // What `test` starts for each part.
         ["part", name] => test::part(&root(), name),
         ["clients", rest @ ..] => clients::clients(&root(), rest),
+        ["kafka-tests", rest @ ..] => clients::kafka_tests(&root(), rest),
         ["install"] => clients::install(&root()),
         ["deb"] => packages::deb(&root()),
         ["loom"] => models::loom(&root()),

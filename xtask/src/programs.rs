@@ -1,38 +1,26 @@
 //! The Rust tests: built once for everything that CI runs, then several of their programs at a time. Unlike `cargo test`, which
 //! runs one after the other: many of them wait for a broker or a disk and leave the cores idle.
 
-use crate::cargo::CI;
-use crate::check::run;
-use crate::parts::UNSTEADY;
+use crate::check::{command, run};
+use crate::packages;
+use crate::test::report::reported;
+use crate::test::skipped;
 use serde_json::Value;
-use std::fs;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Instant;
 
 /// Programs at a time; each has a thread for every core.
 const AT_ONCE: usize = 2;
 
-/// Tests that judge how long real processes take, or how their bytes come, by program and beginning of the name. What runs beside them
-/// changes both. Tests of what is stored are not among them: a record that is lost now and then is lost.
-const OF_THE_MACHINE: [(&str, &str); 7] = [
-    ("engine, tests/drivers", "holding::glommio::"),
-    ("node, tests/broker", "copies::"),
-    ("node, tests/broker", "heartbeats::"),
-    ("node, tests/broker", "start_time::"),
-    ("node, tests/broker", "stopping::"),
-    ("node, tests/disks", "slow::"),
-    ("node, tests/hostile", ""),
-];
-
-/// A program is named with its time if it took so long.
-const LONG: Duration = Duration::from_secs(5);
+/// A test binary that runs this long is hung. Its log then names the tests that did not finish.
+const HANG_TIMEOUT: &str = "30m";
 
 /// What cargo is told wherever something of this build is wanted. Always the whole workspace with its tests: for less, cargo would
 /// choose other features of the dependencies, and build them again.
-const TESTS: [&str; 6] = ["test", "--quiet", "--workspace", "--profile", CI, "--no-run"];
+const TESTS: [&str; 4] = ["test", "--quiet", "--workspace", "--no-run"];
 
 /// Builds the broker that clients meet.
 pub(crate) fn build_broker(root: &Path) -> Result<(), String> {
@@ -47,8 +35,8 @@ pub(crate) fn build_some(root: &Path, tests: &[&str], env: &[(&str, &str)]) -> R
 
 /// Builds all tests and programs, and writes down where they are.
 pub(crate) fn build(root: &Path) -> Result<(), String> {
-    let mut cargo = Command::new("cargo");
-    cargo.args(TESTS).arg("--message-format=json-render-diagnostics").current_dir(root);
+    let mut cargo = command(root, "cargo");
+    cargo.args(TESTS).arg("--message-format=json-render-diagnostics");
     let output = cargo.stderr(std::process::Stdio::inherit()).output().map_err(|error| format!("cargo: {error}"))?;
     if !output.status.success() {
         return Err(format!("the tests do not build: {}", output.status));
@@ -58,7 +46,7 @@ pub(crate) fn build(root: &Path) -> Result<(), String> {
 }
 
 fn list(root: &Path) -> PathBuf {
-    root.join("target").join("debug").join("tests.json")
+    root.join("target/debug/tests.json")
 }
 
 /// A test program and the folder that cargo would run it in.
@@ -88,91 +76,60 @@ fn program(message: &Value) -> Option<Program> {
     Some(Program { name, path: path.into(), folder: folder.into() })
 }
 
-/// Runs all of them; what failed says its output in one piece.
-pub(crate) fn run_all(root: &Path) -> Result<(), String> {
+/// The examples in doc comments.
+pub(crate) fn doc_tests(root: &Path) -> Result<(), String> {
+    run(root, "cargo", &["test", "--quiet", "--workspace", "--doc"], &[])
+}
+
+/// The tests that are not marked `#[ignore]`.
+pub(crate) fn quick(root: &Path) -> Result<(), String> {
+    run_all(root, &[], &[])
+}
+
+/// All tests; those that start a broker start the installed binary.
+pub(crate) fn full(root: &Path) -> Result<(), String> {
+    run_all(root, &["--include-ignored"], &[("RINGLOG_BIN", &packages::installed(root).display().to_string())])
+}
+
+/// Runs each test binary once, and prints the output of those that fail.
+fn run_all(root: &Path, args: &[&str], env: &[(&str, &str)]) -> Result<(), String> {
     let list = list(root);
     let messages = fs::read_to_string(&list).map_err(|error| format!("{}: {error}", list.display()))?;
     let programs = programs(&messages);
     if programs.is_empty() {
         return Err(format!("{} names no tests", list.display()));
     }
-    let (next, failed) = (AtomicUsize::new(0), Mutex::new(Vec::<(&Program, Vec<String>)>::new()));
-    std::thread::scope(|scope| {
-        for _ in 0..AT_ONCE {
-            scope.spawn(|| {
-                while let Some(program) = programs.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    if let Err(tests) = passes(program, &[]) {
-                        failed.lock().unwrap_or_else(PoisonError::into_inner).push((program, tests));
-                    }
-                }
-            });
+
+    let [next, passed, failed] = [0; 3].map(AtomicUsize::new);
+    let worker = || {
+        while let Some(program) = programs.get(next.fetch_add(1, Relaxed)) {
+            let started = Instant::now();
+            let (succeeded, output) = execute(program, args, env).unwrap_or_else(|error| (false, error.to_string()));
+            println!("{}: {:.1?}", program.name, started.elapsed());
+            passed.fetch_add(reported(&output, "passed"), Relaxed);
+            if !succeeded {
+                failed.fetch_add(reported(&output, "failed").max(1), Relaxed);
+                println!("==== {} FAILED\n  {}", program.name, output.replace('\n', "\n  "));
+            }
         }
-    });
-    let mut failed = failed.into_inner().unwrap_or_else(PoisonError::into_inner);
-    println!("{} test programs", programs.len());
-    failed.retain(|(program, tests)| !may_run_again(&program.name, tests) || !passes_alone(program, tests));
-    let failed: Vec<&str> = failed.iter().map(|(program, _)| program.name.as_str()).collect();
-    if failed.is_empty() { Ok(()) } else { Err(format!("failed: {}", failed.join("; "))) }
-}
-
-fn may_run_again(program: &str, tests: &[String]) -> bool {
-    let of_machine = |test: &String| OF_THE_MACHINE.iter().any(|(of, begin)| *of == program && test.starts_with(begin));
-    !tests.is_empty() && tests.iter().all(of_machine)
-}
-
-/// Runs tests again, one by one. That they pass now is told: their limits are too narrow, or something is wrong now and then.
-fn passes_alone(program: &Program, tests: &[String]) -> bool {
-    let passes = passes(program, tests).is_ok();
-    if passes {
-        println!("{UNSTEADY} {}: failed beside others, passed alone: {}", program.name, tests.join(", "));
-    }
-    passes
-}
-
-/// Runs a program's tests, all of them side by side, or only these one by one. An error has the names of those that failed.
-fn passes(program: &Program, only: &[String]) -> Result<(), Vec<String>> {
-    let began = Instant::now();
-    let mut command = Command::new(&program.path);
-    command.arg("--quiet").current_dir(&program.folder);
-    if !only.is_empty() {
-        command.args(["--exact", "--test-threads", "1"]).args(only);
-    }
-    let output = command.output();
-    let took = began.elapsed();
-    let (passed, said) = match output {
-        Ok(output) => (output.status.success(), [output.stdout, output.stderr].concat()),
-        Err(error) => (false, error.to_string().into_bytes()),
     };
-    if !passed {
-        println!("==== {} failed after {took:.1?}:\n{}", program.name, String::from_utf8_lossy(&said));
-    } else if took >= LONG {
-        println!("{}: {took:.1?}", program.name);
-    }
-    if passed { Ok(()) } else { Err(failures(&String::from_utf8_lossy(&said))) }
+    std::thread::scope(|scope| (0..AT_ONCE).for_each(|_| drop(scope.spawn(worker))));
+
+    // libtest counts a skipped test as passed.
+    let skips = std::env::var(skipped::VARIABLE).ok().and_then(|path| fs::read_to_string(path).ok());
+    let skips = skipped::count(&skipped::parse(&skips.unwrap_or_default()));
+    let (passed, failed) = (passed.into_inner().saturating_sub(skips), failed.into_inner());
+    println!("{passed} passed, {failed} failed, {skips} skipped in {} test binaries", programs.len());
+    if failed == 0 { Ok(()) } else { Err("Rust tests failed".to_owned()) }
 }
 
-/// The names under the last `failures:` of a test program's output.
-fn failures(said: &str) -> Vec<String> {
-    let list = said.rsplit_once("\nfailures:\n").map_or("", |(_, list)| list);
-    list.lines().map_while(|line| line.strip_prefix("    ")).map(str::to_owned).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn what_is_about_records_never_runs_again() {
-        let may = |program, tests: &[&str]| {
-            super::may_run_again(program, &tests.iter().map(|t| (*t).to_owned()).collect::<Vec<_>>())
-        };
-        assert!(may("node, tests/broker", &["copies::a", "stopping::b"]) && may("node, tests/hostile", &["crowd::a"]));
-        assert!(!may("node, tests/broker", &["copies::a", "deletions::b"]) && !may("rigs, tests/short", &["kills"]));
-        assert!(!may("node, tests/hostile", &[]), "it ended without a word");
-    }
-
-    #[test]
-    fn failed_tests_are_known_by_name() {
-        let said = "F.\nfailures:\n\n---- a::b stdout ----\nno\n\nfailures:\n    a::b\n    c\n\ntest result: FAILED. 1 passed\n";
-        assert_eq!(super::failures(said), ["a::b", "c"]);
-        assert!(super::failures("killed").is_empty());
-    }
+/// Whether the binary succeeded, and its output.
+fn execute(program: &Program, args: &[&str], env: &[(&str, &str)]) -> std::io::Result<(bool, String)> {
+    // A file rather than a pipe, which a broker that outlives a failed test would hold open.
+    let path = program.path.with_extension("log");
+    let log = File::create(&path)?;
+    let mut command = Command::new("timeout");
+    command.args(["--foreground", "--verbose", HANG_TIMEOUT]).arg(&program.path).arg("--quiet").args(args);
+    command.envs(env.iter().copied()).current_dir(&program.folder).stdout(log.try_clone()?).stderr(log);
+    Ok((command.status()?.success(), String::from_utf8_lossy(&fs::read(path)?).into_owned()))
 }

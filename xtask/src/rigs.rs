@@ -2,48 +2,49 @@
 //!
 //! What the faults are and what is checked after them is in `sim/rigs`.
 
-use crate::cargo::{CI, PLANTED_NODE, Variant, binaries};
+use crate::cargo::{PLANTED_NODE, debug_binary};
 use crate::check::{run, step};
-use crate::programs;
-use std::path::Path;
-use std::process::Command;
+use crate::test::skipped;
+use crate::{packages, programs};
+use skips::Need;
+use std::path::{Path, PathBuf};
 
 /// Each file system that power is cut on.
-const FILE_SYSTEMS: [&str; 2] = ["ext4", "xfs"];
+const FILE_SYSTEMS: [(&str, Need); 2] = [("ext4", Need::LoopExt4), ("xfs", Need::LoopXfs)];
 /// Loses what was acknowledged in any fault.
 const EARLY: &str = "engine: acknowledge before the write";
 /// Loses it in power cuts only.
 const UNFLUSHED: &str = "engine: skip the data sync";
 /// Most faults that a planted bug may survive unseen.
 const CONTROL_TIMES: &str = "60";
-/// With which the rigs say that this machine cannot have such faults.
-const NOT_HERE: i32 = 77;
 
-/// A few faults of each kind, and the controls, as CI has them.
+/// A few faults of each kind, and the controls.
 pub(crate) fn short(root: &Path) -> Result<(), String> {
-    programs::build_some(root, &["disks", "short"], &[])?;
-    faults(root)?;
-    build_planted(root)?;
-    controls(root)
+    crate::test::test(root, &["rigs", "rigs' controls"])
 }
 
 /// The figures of docs/durability.md: a thousand kills, five hundred cuts on each file system, on a release build.
 pub(crate) fn long(root: &Path) -> Result<(), String> {
     run(root, "cargo", &["build", "--quiet", "--release", "-p", "node", "-p", "rigs"], &[])?;
-    let rigs = Rigs { root, profile: "release" };
-    rigs.faults("1000", "500", "500")?;
+    let [program, node] = ["rigs", "ringlog"].map(|name| root.join("target/release").join(name));
+    Rigs { root, program: program.clone(), node }.faults("1000", "500", "500")?;
     build_planted(root)?;
-    rigs.controls()
+    Rigs { root, program, node: planted_node(root) }.controls()
 }
 
-/// A few faults of each kind against the broker that CI has built.
+/// A few faults of each kind against the debug build.
 pub(crate) fn faults(root: &Path) -> Result<(), String> {
-    Rigs { root, profile: CI }.faults("15", "8", "5")
+    Rigs { root, program: debug_binary(root, "rigs"), node: debug_binary(root, "ringlog") }.faults("15", "8", "5")
+}
+
+/// More of them against the installed binary.
+pub(crate) fn on_release(root: &Path) -> Result<(), String> {
+    Rigs { root, program: debug_binary(root, "rigs"), node: packages::installed(root) }.faults("50", "25", "15")
 }
 
 /// A node that acknowledges too early must be caught by the same rigs.
 pub(crate) fn controls(root: &Path) -> Result<(), String> {
-    Rigs { root, profile: CI }.controls()
+    Rigs { root, program: debug_binary(root, "rigs"), node: planted_node(root) }.controls()
 }
 
 /// The node with planted bugs, in a folder of its own.
@@ -53,52 +54,46 @@ pub(crate) fn build_planted(root: &Path) -> Result<(), String> {
     programs::build_some(root, &["disks"], &env)
 }
 
+fn planted_node(root: &Path) -> PathBuf {
+    root.join("target").join(PLANTED_NODE.name).join("debug/ringlog")
+}
+
 struct Rigs<'a> {
     root: &'a Path,
-    profile: &'static str,
+    program: PathBuf,
+    /// The binary under test.
+    node: PathBuf,
 }
 
 impl Rigs<'_> {
     fn faults(&self, kills: &str, cuts: &str, kills_without_flush: &str) -> Result<(), String> {
-        step("kill -9", || self.start(None, &["kill", "--times", kills]))?;
-        for fs in FILE_SYSTEMS {
-            step(&format!("power cuts on {fs}"), || self.start(None, &["powercut", "--fs", fs, "--times", cuts]))?;
+        self.start(&[], &["kill", "--times", kills])?;
+        for (fs, need) in FILE_SYSTEMS {
+            self.start(&[need], &["powercut", "--fs", fs, "--times", cuts])?;
         }
-        step("kill -9, durability=none", || {
-            self.start(None, &["kill", "--times", kills_without_flush, "--durability", "none"])
-        })
+        self.start(&[], &["kill", "--times", kills_without_flush, "--durability", "none"])
     }
 
     fn controls(&self) -> Result<(), String> {
-        let control = |what: &[&str], bug: &str| {
-            let expect = ["--times", CONTROL_TIMES, "--planted", bug, "--expect-loss"];
-            let args = [what, &expect].concat();
-            step(&format!("negative control, {}, {bug}", what.join(" ")), || self.start(Some(PLANTED_NODE), &args))
+        let control = |needs: &[Need], fault: &[&str], bug: &str| {
+            self.start(needs, &[fault, &["--times", CONTROL_TIMES, "--planted", bug, "--expect-loss"]].concat())
         };
-        control(&["kill"], EARLY)?;
-        for fs in FILE_SYSTEMS {
-            control(&["powercut", "--fs", fs], EARLY)?;
-            control(&["powercut", "--fs", fs], UNFLUSHED)?;
+        control(&[], &["kill"], EARLY)?;
+        for (fs, need) in FILE_SYSTEMS {
+            control(&[need], &["powercut", "--fs", fs], EARLY)?;
+            control(&[need], &["powercut", "--fs", fs], UNFLUSHED)?;
         }
         Ok(())
     }
 
-    /// Runs the rigs against a node, of the product or of a variant. What cannot be done on this machine is said and passed over.
-    fn start(&self, node: Option<Variant>, args: &[&str]) -> Result<(), String> {
-        // The planted node is always CI's.
-        let profile = if node.is_some() { CI } else { self.profile };
-        let node = binaries(self.root, node, profile).join("ringlog");
-        let program = binaries(self.root, None, self.profile).join("rigs");
-        let mut command = Command::new(&program);
-        command.args(args).env("RINGLOG_BIN", node).current_dir(self.root);
-        let status = command.status().map_err(|error| format!("{}: {error}", program.display()))?;
-        match status.code() {
-            Some(0) => Ok(()),
-            Some(NOT_HERE) => {
-                eprintln!("== passed over: this machine cannot do it, see above");
-                Ok(())
-            }
-            _ => Err(format!("`rigs {}` ended with {status}", args.join(" "))),
-        }
+    fn start(&self, needs: &[Need], args: &[&str]) -> Result<(), String> {
+        let name = format!("rigs {}", args.join(" "));
+        let [program, node] = [&self.program, &self.node].map(|path| path.display().to_string());
+        // Its own directory: the rigs remove what earlier runs left in theirs.
+        let directory = self.root.join("target/rigs").display().to_string();
+        std::fs::create_dir_all(&directory).map_err(|error| format!("{directory}: {error}"))?;
+        let args = [args, &["--dir", &directory]].concat();
+        let rig = || run(self.root, &program, &args, &[("RINGLOG_BIN", &node)]);
+        skipped::unless_met(&name, &[needs, &[Need::IoUring]].concat(), || step(&name, rig))
     }
 }

@@ -2,8 +2,9 @@
 //! the toolchain that not every machine has. What is missing is asked of rustup once; where it cannot be had, the command
 //! says what, and how to get it, and fails.
 
-use crate::cargo::{ADDRESS, CI};
+use crate::cargo::ADDRESS;
 use crate::check::{run, step};
+use crate::test::skipped;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -18,6 +19,9 @@ const TESTS: &[&[&str]] = &[
 /// What miri runs of it: it has no io_uring, and is some hundred times slower.
 const MIRI_TESTS: &[&[&str]] =
     &[&["-p", "engine", "--lib", "--", "mem::", "mailbox::", "log::chunk"], &["-p", "loom-tests", "--test", "stress"]];
+
+/// A file of the component `rust-src`, relative to the sysroot.
+const STD_SOURCE: &str = "lib/rustlib/src/rust/library/std/src/lib.rs";
 
 /// Both sanitizers, or the named one.
 pub(crate) fn sanitize(root: &Path, only: Option<&str>) -> Result<(), String> {
@@ -35,7 +39,7 @@ pub(crate) fn address(root: &Path) -> Result<(), String> {
     // A driver that is dropped leaks on purpose what the kernel still holds.
     let leaks = ("ASAN_OPTIONS", "detect_leaks=0");
     let env: Vec<_> = env.iter().map(|(name, value)| (*name, value.as_str())).chain([leaks]).collect();
-    step("address sanitizer", || under(root, &["--profile", CI], &env))
+    step("address sanitizer", || under(root, &[], &env))
 }
 
 /// It needs the standard library rebuilt: that one's own accesses count as well, and a reference count's fence, which the sanitizer
@@ -72,6 +76,25 @@ pub(crate) fn miri(root: &Path) -> Result<(), String> {
     MIRI_TESTS.iter().try_for_each(|tests| run(root, "cargo", &[&["+nightly", "miri", "test"], *tests].concat(), &env))
 }
 
+/// For the full tier, which does not change the toolchain.
+pub(crate) fn thread_if_installed(root: &Path) -> Result<(), String> {
+    if sysroot(&[])?.join(STD_SOURCE).exists() {
+        return thread(root);
+    }
+    skipped::record("thread sanitizer", "needs the standard library's source (rustup component add rust-src)")
+}
+
+/// For the full tier, which does not change the toolchain.
+pub(crate) fn miri_if_installed(root: &Path) -> Result<(), String> {
+    // Unlike `rustc +nightly`, this never downloads a missing toolchain.
+    let nightly = Command::new("rustup").args(["run", "nightly", "rustc", "--print", "sysroot"]).output();
+    let nightly = nightly.map(|output| PathBuf::from(String::from_utf8_lossy(&output.stdout).trim()));
+    if nightly.is_ok_and(|sysroot| sysroot.join("bin/miri").exists() && sysroot.join(STD_SOURCE).exists()) {
+        return miri(root);
+    }
+    skipped::record("miri", "needs miri (rustup toolchain install nightly --component miri,rust-src)")
+}
+
 /// Where the toolchain of `rustc` with these arguments lives; the folder has its name.
 fn sysroot(rustc: &[&str]) -> Result<PathBuf, String> {
     let output = Command::new("rustc").args(rustc).args(["--print", "sysroot"]).output();
@@ -85,7 +108,7 @@ fn sysroot(rustc: &[&str]) -> Result<PathBuf, String> {
 
 fn source_of_std(rustc: &[&str]) -> Result<(), String> {
     let sysroot = sysroot(rustc)?;
-    component(&sysroot, "rust-src", || sysroot.join("lib/rustlib/src/rust/library/std/src/lib.rs").exists())
+    component(&sysroot, "rust-src", || sysroot.join(STD_SOURCE).exists())
 }
 
 /// Asks rustup for a component that is not there.

@@ -1,44 +1,63 @@
 //! The simulator's commands: a campaign for CI, and the proof that planted bugs are caught.
 
-use crate::cargo::PLANTED;
+use crate::cargo::{PLANTED, debug_binary};
 use crate::check::run;
-use crate::test;
+use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
 
-/// Seeds of CI's campaign: the same ones each time, so that what fails there failed because of the change. `sim/tests/seeds/cluster.rs` runs
-/// more of them, QUIC among them, in short.
-const BRIEF_SEEDS: &str = "4";
+/// The quick tier runs the same seeds every time, so a failure comes from the change. `sim/tests/seeds` has more.
+const QUICK: &[&[&str]] = &[
+    &["--seeds", "4", "--seconds", "6"],
+    &["--nodes", "--seeds", "3", "--seconds", "8", "--twice"],
+    &["--nodes", "--garbled", "--seeds", "4", "--seconds", "8"],
+    &["--nodes", "--regions", "--seeds", "2", "--seconds", "8"],
+    &["--nodes", "--seed", "1", "--seconds", "8", "--only", "rules,kill,partitions"],
+];
 
-/// Clusters cost more: a few short ones, each twice to see that a seed repeats its run.
-const BRIEF_NODES: &[&str] = &["--nodes", "--seeds", "3", "--seconds", "8", "--twice"];
-/// The same with nonsense between the nodes.
-const BRIEF_GARBLED: &[&str] = &["--nodes", "--garbled", "--seeds", "4", "--seconds", "8"];
-/// Two regions that change their parts.
-const BRIEF_REGIONS: &[&str] = &["--nodes", "--regions", "--seeds", "2", "--seconds", "8"];
+const FULL: &[&[&str]] = &[
+    &["--seeds", "100"],
+    &["--nodes", "--seeds", "500"],
+    &["--nodes", "--garbled", "--seeds", "100"],
+    &["--nodes", "--regions", "--seeds", "50"],
+];
 
-/// Logins and access rules while nodes end and fall behind.
-const BRIEF_RULES: &[&str] = &["--nodes", "--seed", "1", "--seconds", "8", "--only", "rules,kill,partitions"];
-
-/// Far more than they need, on a machine that does other things too: all of them are to be run.
-const BRIEF_MINUTES: &str = "20";
+const RUN_RELEASE: &[&str] = &["run", "--quiet", "--release", "-p", "sim", "--"];
 
 /// A campaign of so many minutes on all cores.
 pub(crate) fn campaign(root: &Path, minutes: &str) -> Result<(), String> {
-    run(root, "cargo", &["run", "--quiet", "--release", "-p", "sim", "--", "--minutes", minutes], &[])
+    run(root, "cargo", &[RUN_RELEASE, &["--minutes", minutes]].concat(), &[])
 }
 
-/// The first seeds, by the simulator that CI has built.
+/// Fixed seeds, on the debug build.
 pub(crate) fn brief(root: &Path) -> Result<(), String> {
-    run(root, &test::program(root, "sim"), BRIEF_RULES, &[])?;
-    [&["--seeds", BRIEF_SEEDS], BRIEF_NODES, BRIEF_GARBLED, BRIEF_REGIONS].into_iter().try_for_each(|options| {
-        run(root, &test::program(root, "sim"), &[&["--minutes", BRIEF_MINUTES], options].concat(), &[])
-    })
+    let simulator = debug_binary(root, "sim").display().to_string();
+    QUICK.iter().try_for_each(|options| run(root, &simulator, options, &[]))
+}
+
+/// New seeds, on a release build.
+pub(crate) fn fresh_seeds(root: &Path) -> Result<(), String> {
+    // A consumer whose fetch needs several disk reads; too long for the quick tier.
+    run(root, "cargo", &[RUN_RELEASE, &["--seed", "266", "--seeds", "1"]].concat(), &[])?;
+    let first = fresh_seed();
+    FULL.iter().try_for_each(|options| run(root, "cargo", &[RUN_RELEASE, options, &["--seed", &first]].concat(), &[]))
+}
+
+/// Draws a seed and prints it, so that a failure can be reproduced.
+pub(crate) fn fresh_seed() -> String {
+    let seed = RandomState::new().hash_one(()) % 1_000_000_000;
+    println!("seed: {seed}");
+    seed.to_string()
+}
+
+/// Plants each bug in turn, for a fixed number of runs.
+pub(crate) fn all_planted(root: &Path) -> Result<(), String> {
+    planted(root, "", &["--runs", "600"])
 }
 
 /// Plants every bug whose name contains `name`.
 pub(crate) fn planted(root: &Path, name: &str, rest: &[&str]) -> Result<(), String> {
     let env = PLANTED.env(root)?;
     let env: Vec<_> = env.iter().map(|(name, value)| (*name, value.as_str())).collect();
-    let args = [&["run", "--quiet", "--release", "-p", "sim", "--", "--planted", name], rest].concat();
+    let args = [RUN_RELEASE, &["--planted", name], rest].concat();
     run(root, "cargo", &args, &env)
 }

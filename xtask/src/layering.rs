@@ -62,7 +62,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "fuzz",
         &["protocol", "security", "engine", "broker", "transport", "transport-tcp", "transport-quic", "node", "sim"],
     ),
-    ("xtask", &[]),
+    ("xtask", &["skips"]),
 ];
 
 /// What tests and benches of a crate may use on top.

@@ -42,7 +42,7 @@ const CAP_SYS_ADMIN: u32 = 21;
 
 impl Need {
     /// The reason for a skip, if the machine does not meet this need.
-    pub(crate) fn missing(self) -> Option<String> {
+    pub fn missing(self) -> Option<String> {
         match self {
             Need::IoUring => unless(has_io_uring(), "io_uring (Linux 5.19, allowed by seccomp and sysctl)"),
             Need::Linux(major, minor) => unless(kernel_version() >= (major, minor), &format!("Linux {major}.{minor}")),

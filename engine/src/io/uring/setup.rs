@@ -180,9 +180,14 @@ fn probe(ring: &IoUring, needs: &[(u8, &'static str)]) -> Result<Probe, UringRef
 pub(in crate::io) fn require(needs: &[(u8, &'static str)]) -> Result<Probe, UringRefused> {
     /// Enough to be asked what it can do.
     const ENTRIES: u32 = 2;
-    let ring = Style::Plain.build(ENTRIES).map_err(|error| refusal(error, ENTRIES))?;
-    probe(&ring, NEEDED)?;
-    probe(&ring, needs)
+
+    // Under the lock: a shard that starts at the same time could take this ring for one of its own.
+    let (probed, _) = rings::watched(|| {
+        let ring = Style::Plain.build(ENTRIES).map_err(|error| refusal(error, ENTRIES))?;
+        probe(&ring, NEEDED)?;
+        probe(&ring, needs)
+    });
+    probed
 }
 
 fn reserve(kernel: Kernel, count: usize) -> Result<Vec<Ring>, UringRefused> {

@@ -4,7 +4,7 @@ use crate::rig::Rig;
 use engine::io::{ConnId, Op, RecvInto};
 use engine::mem::{Buf, Slice};
 use std::io::ErrorKind;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 
 crate::on_every_driver!(
     both_ends_are_the_same_kind,
@@ -72,8 +72,11 @@ fn many_connect_at_once(rig: &mut Rig) {
 }
 
 fn nobody_listens(rig: &mut Rig) {
-    let closed = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port");
-    let error = rig.run(connect(rig, closed, SOON_MS)).result.expect_err("it was given back");
+    // A port that was merely released could be given to another test.
+    let reserved = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).expect("a socket");
+    reserved.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).expect("a free port");
+    let closed = reserved.local_addr().ok().and_then(|address| address.as_socket()).expect("it is bound");
+    let error = rig.run(connect(rig, closed, SOON_MS)).result.expect_err("it does not listen");
     assert_eq!(error.kind(), ErrorKind::ConnectionRefused);
 }
 

@@ -2,7 +2,7 @@
 
 use super::relay::Relay;
 use super::{QUIC, gateway, printed, program};
-use crate::common::{Broker, Client, EVERY_DRIVER, PATIENCE, folder, refused};
+use crate::common::{Broker, Client, EVERY_DRIVER, PATIENCE, folder, refused, until};
 use protocol::batch::BatchBuilder;
 use protocol::messages::MetadataRequest;
 use std::io::Write;
@@ -100,7 +100,9 @@ fn a_command_ends_behind_its_records_and_gives_its_connections_back() {
         let output = produce.stdin(std::fs::File::open(&lines).unwrap()).output().unwrap();
         assert!(output.status.success(), "{output:?}");
     }
-    assert_eq!(broker.client().list_offset("t", 0, -1), (0, 7_000));
+    // With acks=0 the command does not wait for the flush that makes its records visible.
+    let mut client = broker.client();
+    until(|| client.list_offset("t", 0, -1) == (0, 7_000), "all records are stored");
 }
 
 #[test]

@@ -168,7 +168,17 @@ fn run(seed: u64, turns: u64, kill: bool) {
 
 #[test]
 fn a_power_cut_at_any_moment_leaves_what_was_durable_and_no_phantom() {
-    for seed in 0..12 {
+    power_cuts(0..3);
+}
+
+#[test]
+#[ignore = "full tier: more seeds"]
+fn power_cuts_with_more_seeds() {
+    power_cuts(3..12);
+}
+
+fn power_cuts(seeds: std::ops::Range<u64>) {
+    for seed in seeds {
         for turns in (1..120).step_by(3).chain([200, 400, 700]) {
             run(seed, turns, false);
         }

@@ -2,8 +2,8 @@
 //! must be found, by a start, by `ringlog verify`, by the scrub or by the read, with its file and records; it must never
 //! reach a consumer; and in space that holds nothing it must change nothing.
 //!
-//! Alone it takes some blocks of each large file. `RINGLOG_FLIPS=1 cargo test --release -p node --test bit_flips` takes every
-//! block of every file, `RINGLOG_FLIPS=16` sixteen bits of each.
+//! The full tier takes every batch header and some blocks of each large file, the quick tier a sample of those.
+//! `RINGLOG_FLIPS=1 cargo test --release -p node --test bit_flips` takes every block of every file, `RINGLOG_FLIPS=16` sixteen bits of each.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a broken set-up should fail its test")]
 
@@ -21,6 +21,8 @@ use written::{End, File, written};
 const BLOCK: usize = 4096;
 /// Blocks of one file that are taken unless all are asked for.
 const BLOCKS_A_FILE: usize = 12;
+/// The quick tier takes one in so many of those blocks, and of the batch headers.
+const QUICK_ONE_IN: usize = 8;
 const SPARE: &str = ".ringlog/spare";
 /// Room for a start on a full disk.
 const RESERVE: &str = ".ringlog/reserve";
@@ -110,7 +112,7 @@ fn check_facts(truth: &BTreeMap<PathBuf, Seen>, got: &Look, what: &str) {
     }
 }
 
-fn flip_everything(folder: &[File], end: End, seed: u64) -> Tally {
+fn flip_everything(folder: &[File], end: End, seed: u64, one_in: usize) -> Tally {
     let truth = look(&world(folder), None);
     let before = verify(&world(folder));
     assert_eq!(before.findings, [], "nobody has spoilt anything");
@@ -119,7 +121,7 @@ fn flip_everything(folder: &[File], end: End, seed: u64) -> Tally {
     let mut rng = Rng::new(seed);
     let mut tally = Tally::default();
     for file in folder {
-        let stride = if asked.is_some() { 1 } else { (file.bytes.len() / BLOCK / BLOCKS_A_FILE).max(1) };
+        let stride = if asked.is_some() { 1 } else { (file.bytes.len() / BLOCK / BLOCKS_A_FILE).max(1) * one_in };
         let blocks = (0..file.bytes.len()).step_by(BLOCK * stride);
         for block in blocks.flat_map(|block| (0..asked.unwrap_or(1)).map(move |_| block)) {
             let len = (file.bytes.len() - block).min(BLOCK) as u64;
@@ -131,7 +133,7 @@ fn flip_everything(folder: &[File], end: End, seed: u64) -> Tally {
 }
 
 /// What a walk of the batches goes by, in each: the twelve bytes that no checksum of its own covers, and its last offset.
-fn flip_headers(folder: &[File], end: End, seed: u64) -> Tally {
+fn flip_headers(folder: &[File], end: End, seed: u64, one_in: usize) -> Tally {
     let truth = look(&world(folder), None);
     let mut rng = Rng::new(seed);
     let mut tally = Tally::default();
@@ -141,10 +143,12 @@ fn flip_headers(folder: &[File], end: End, seed: u64) -> Tally {
         let base: i64 = path.file_stem().unwrap().to_string_lossy().parse().expect("a segment");
         let (_, end_offset, _) = *seen.segments.iter().find(|&&(of, _, _)| of == base).expect("recovery knows it");
         let mut position = 0;
-        for batch in seen.batches.range(base..end_offset).map(|(_, batch)| batch) {
+        for (index, (_, batch)) in seen.batches.range(base..end_offset).enumerate() {
             // Base offset is 0 to 7, leader epoch 12 to 15, last offset delta 23 to 26.
             for at in [rng.below(8), 12 + rng.below(4), 23 + rng.below(4)] {
-                flip(folder, &truth, file, (position + at as usize, rng.below(8) as u8), end, &mut tally);
+                if index.is_multiple_of(one_in) {
+                    flip(folder, &truth, file, (position + at as usize, rng.below(8) as u8), end, &mut tally);
+                }
             }
             position += batch.len();
         }
@@ -217,7 +221,7 @@ fn leave_out_obsolete(folder: &mut Vec<File>) {
     }
 }
 
-fn check(end: End, seed: u64) {
+fn check(end: End, seed: u64, one_in: usize) {
     let mut folder = written(end);
     // The node proves snapshots of the metadata, not the engine (tests/broker/metadata_log.rs); the fence is for older versions alone.
     folder.retain(|file| {
@@ -225,19 +229,31 @@ fn check(end: End, seed: u64) {
     });
     leave_out_obsolete(&mut folder);
     let begin = std::time::Instant::now();
-    let headers = flip_headers(&folder, end, seed);
+    let headers = flip_headers(&folder, end, seed, one_in);
     println!("{end:?}, headers: {headers:?} in {:.1} s", begin.elapsed().as_secs_f64());
-    let tally = flip_everything(&folder, end, seed);
+    let tally = flip_everything(&folder, end, seed, one_in);
     println!("{end:?}: {tally:?} in {:.1} s", begin.elapsed().as_secs_f64());
-    assert!(tally.flips > 100 && tally.verify == tally.flips - tally.unaffected, "{tally:?}");
+    assert!(tally.flips > 100 / one_in as u64 && tally.verify == tally.flips - tally.unaffected, "{tally:?}");
 }
 
 #[test]
 fn of_a_stopped_node() {
-    check(End::Stopped, 1);
+    check(End::Stopped, 1, QUICK_ONE_IN);
 }
 
 #[test]
 fn of_a_killed_node() {
-    check(End::Killed, 2);
+    check(End::Killed, 2, QUICK_ONE_IN);
+}
+
+#[test]
+#[ignore = "full tier: every batch header"]
+fn more_of_a_stopped_node() {
+    check(End::Stopped, 1, 1);
+}
+
+#[test]
+#[ignore = "full tier: every batch header"]
+fn more_of_a_killed_node() {
+    check(End::Killed, 2, 1);
 }

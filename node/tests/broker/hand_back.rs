@@ -165,6 +165,16 @@ pub(crate) fn run<T: 'static, F: Future<Output = T> + 'static>(
 
 #[test]
 fn the_power_may_fail_at_any_moment() {
+    cut_power(7);
+}
+
+#[test]
+#[ignore = "full tier: exhaustive"]
+fn the_power_may_fail_after_every_operation() {
+    cut_power(1);
+}
+
+fn cut_power(stride: usize) {
     let (temp, _) = served();
     let id = Uuid([5; 16]);
     let folder = Folder { path: DATA.into(), id };
@@ -179,7 +189,7 @@ fn the_power_may_fail_at_any_moment() {
     disk.hand_back(&world).expect("nothing fails");
     let steps = world.completions();
     assert!(steps > 50, "{steps}");
-    for nth in 1..steps {
+    for nth in (1..steps).step_by(stride) {
         let world = disk.world(nth);
         world.end_after(nth, End::PowerCut);
         if disk.hand_back(&world).is_some() {

@@ -85,13 +85,31 @@ fn kafkas_are_whole(world: &SimWorld, files: &Files) {
     }
 }
 
-/// A kill or a power cut after each op, and then a power cut somewhere in the next start. Gives what all of them come to.
+/// The quick tier's sample of [`ended_every`].
 fn ended_anywhere(files: &Files, settings: &BrokerSettings) -> (MetadataLog, MetadataImage) {
+    ended_every(7, files, settings)
+}
+
+#[test]
+#[ignore = "full tier: exhaustive"]
+fn a_start_may_end_after_every_operation() {
+    let broker_only = BrokerSettings::new(1, Vec::new(), [("process.roles".to_owned(), "broker".to_owned())].into());
+    ended_every(1, &Files::new(), &broker_only);
+    ended_every(1, &Files::new(), &BrokerSettings::default());
+    ended_every(1, &of_kafka(), &BrokerSettings::default());
+    if skips::require(PYTHON) {
+        ended_every(1, &of_release("configured"), &BrokerSettings::default());
+    }
+}
+
+/// A kill or a power cut after every `stride`-th op, and then a power cut somewhere in the next start. Gives what all of them
+/// come to.
+fn ended_every(stride: usize, files: &Files, settings: &BrokerSettings) -> (MetadataLog, MetadataImage) {
     let calm = world(files, 0);
     let expect = start(&calm, settings).expect("nothing ends it").expect("it opens");
     let steps = calm.completions();
     assert!(steps > 30, "{steps}");
-    for (nth, end) in (1..steps).flat_map(|nth| [(nth, End::PowerCut), (nth, End::Kill)]) {
+    for (nth, end) in (1..steps).step_by(stride).flat_map(|nth| [(nth, End::PowerCut), (nth, End::Kill)]) {
         let world = world(files, nth);
         for (after, end) in [(nth, end), (1 + nth * 7 % steps, End::PowerCut)] {
             world.end_after(after, end);

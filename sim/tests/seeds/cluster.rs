@@ -12,7 +12,17 @@ fn brief(seed: u64) -> Plan {
 
 #[test]
 fn a_seed_runs_the_same_way_twice() {
-    for seed in [1, 4, 7] {
+    run_twice(&[1]);
+}
+
+#[test]
+#[ignore = "full tier: more seeds"]
+fn more_seeds_run_the_same_way_twice() {
+    run_twice(&[4, 7]);
+}
+
+fn run_twice(seeds: &[u64]) {
+    for &seed in seeds {
         let outcome = || run(&brief(seed), &mut |_| ()).map_err(|finding| finding.to_string());
         assert_eq!(outcome(), outcome(), "seed {seed}");
     }
@@ -20,12 +30,16 @@ fn a_seed_runs_the_same_way_twice() {
 
 #[test]
 fn other_seeds_run_other_ways() {
-    let trace =
-        |seed| run(&brief(seed), &mut |_| ()).map(|summary| summary.trace).map_err(|finding| finding.to_string());
+    let trace = |seed| {
+        run(&Plan { seconds: 2, ..brief(seed) }, &mut |_| ())
+            .map(|summary| summary.trace)
+            .map_err(|finding| finding.to_string())
+    };
     assert_ne!(trace(2), trace(3));
 }
 
 #[test]
+#[ignore = "full tier: the quick tier's simulator run has the first seeds"]
 fn a_dozen_seeds_break_no_promise() {
     let findings: Vec<String> = (1..=12).filter_map(|seed| caught_plan(&brief(seed)).err()).map(|f| f.text).collect();
     assert!(findings.is_empty(), "{}", findings.join("\n"));

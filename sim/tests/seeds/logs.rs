@@ -15,11 +15,21 @@ fn a_seed_runs_the_same_way_twice() {
 
 #[test]
 fn logs_survive_their_moves_between_folders() {
-    let outcomes: Vec<_> = (1..=30).map(|seed| run_moving(seed, STEPS, |_| ())).collect();
+    check_moves(6, 1);
+}
+
+#[test]
+#[ignore = "full tier: more seeds"]
+fn moves_with_more_seeds() {
+    check_moves(30, 51);
+}
+
+fn check_moves(seeds: u64, moves_min: u64) {
+    let outcomes: Vec<_> = (1..=seeds).map(|seed| run_moving(seed, STEPS, |_| ())).collect();
     let lines: Vec<_> = outcomes.iter().filter_map(|outcome| outcome.as_ref().err()).map(|f| f.to_string()).collect();
-    assert!(lines.is_empty(), "{} of 30 seeds:\n{}", lines.len(), lines.join("\n"));
+    assert!(lines.is_empty(), "{} of {seeds} seeds:\n{}", lines.len(), lines.join("\n"));
     let moves: u64 = outcomes.iter().flatten().map(|summary| summary.moves).sum();
-    assert!(moves > 50, "only {moves} logs arrived");
+    assert!(moves >= moves_min, "only {moves} logs arrived");
 }
 
 #[test]
@@ -51,10 +61,20 @@ fn other_seeds_run_other_ways() {
 }
 
 #[test]
+fn eight_seeds_break_no_promise() {
+    check_seeds(8);
+}
+
+#[test]
+#[ignore = "full tier: more seeds"]
 fn fifty_seeds_break_no_promise() {
-    let findings: Vec<_> = (1..=50).filter_map(|seed| run(seed, STEPS, |_| ()).err()).collect();
+    check_seeds(50);
+}
+
+fn check_seeds(seeds: u64) {
+    let findings: Vec<_> = (1..=seeds).filter_map(|seed| run(seed, STEPS, |_| ()).err()).collect();
     let lines: Vec<_> = findings.iter().map(|finding| finding.to_string()).collect();
-    assert!(lines.is_empty(), "{} of 50 seeds:\n{}", lines.len(), lines.join("\n"));
+    assert!(lines.is_empty(), "{} of {seeds} seeds:\n{}", lines.len(), lines.join("\n"));
 }
 
 /// Seeds that found something once: a torn tail that came back in a file of the right length (1134), a clean stop that met

@@ -5,6 +5,12 @@ use super::Broker;
 /// What hostile input may move a broker's peak by, in KiB.
 pub const MOVES_MAX_KIB: u64 = if cfg!(debug_assertions) { 9 << 10 } else { 8 << 10 };
 
+/// Turns transparent huge pages off for this process and the brokers that it starts. With them resident memory grows in steps of
+/// 2 MiB, also whenever khugepaged comes by, so a peak would depend on how long the test takes.
+pub(super) fn disable_huge_pages() {
+    nix::sys::prctl::set_thp_disable(true).expect("any process may do that");
+}
+
 impl Broker {
     /// The most that was ever resident, in KiB.
     pub fn peak_kib(&self) -> u64 {

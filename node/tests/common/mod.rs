@@ -115,6 +115,7 @@ impl Broker {
 
     /// Starts `command` and waits until it is ready.
     pub fn spawn(mut command: Command) -> Broker {
+        memory::disable_huge_pages();
         let (to_log, log) = channel();
         let (to_lines, lines) = channel();
         let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");

@@ -144,9 +144,12 @@ fn bombs_are_refused_and_cost_no_memory() {
         ("zstd", in_pieces(Codec::Zstd), too_large),
         ("zstd with a large window", zstd_window(), too_large),
     ];
-    // Buffers for a megabyte that comes and goes.
+    // Buffers for a megabyte that comes and goes, in the tail of each log too.
     let warm_up = [&good()[..], &vec![0; BOMB_BYTES]].concat();
-    (0..3).for_each(|_| assert_ne!(client.produce_batch("plain", 0, &warm_up).0, 0));
+    for (name, _) in &topics {
+        assert_eq!(client.produce_batch(name, 0, &good()).0, 0);
+        (0..3).for_each(|_| assert_ne!(client.produce_batch(name, 0, &warm_up).0, 0));
+    }
     for (what, bomb, code) in &bombs {
         let before_kib = broker.peak_kib();
         let mut slowest = Duration::ZERO;
@@ -166,7 +169,7 @@ fn bombs_are_refused_and_cost_no_memory() {
         timing::report("bomb-refused", what, slowest);
     }
     for (name, _) in &topics {
-        assert_eq!(client.fetch_all(name, 0).len(), bombs.len(), "{name}");
+        assert_eq!(client.fetch_all(name, 0).len(), 1 + bombs.len(), "{name}");
     }
 }
 

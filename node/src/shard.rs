@@ -31,7 +31,7 @@ use crate::stages::Stages;
 use crate::store::{self, EngineStore, Mem};
 use broker::controller::plan::TakeOver;
 use broker::io::ReplyPart;
-use broker::store::{LogId, Store};
+use broker::store::LogId;
 use broker::{Broker, Effect, Input, Now};
 use engine::io::{Done, ListenerId, Owner};
 use engine::log::{LogEvent, ShutdownError};

@@ -156,8 +156,26 @@ fn send_all(broker: &Broker, frames: &[Vec<u8>], what: &str) {
 
 #[test]
 fn counts_of_two_gi_in_every_request() {
+    check_counts(Versions::Newest);
+}
+
+#[test]
+#[ignore = "full tier: over 50,000 connections"]
+fn counts_of_two_gi_in_every_version() {
+    check_counts(Versions::All);
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Versions {
+    Newest,
+    All,
+}
+
+fn check_counts(versions: Versions) {
     let served = served();
     for (nth, driver) in DRIVERS.into_iter().enumerate() {
+        // The decoders are the same with each driver.
+        let has_all_versions = versions == Versions::All && nth == 0;
         let data = folder();
         // Each refused frame is a warning: not for a test's output.
         let mut command = ringlog(data.path(), &["--io", driver, "--shards", "1"]);
@@ -169,8 +187,7 @@ fn counts_of_two_gi_in_every_request() {
         send_all(&broker, &vec![frame(&[0x7f, 0xff, 0, 0, 0, 0, 0, 0]); 2 * AT_ONCE], "warm-up");
         let (before, mut sent) = (broker.peak_kib(), 0);
         for (number, served) in served.iter().enumerate() {
-            // The decoders are the same with each driver.
-            let skipped = if nth == 0 { 0 } else { served.versions.len() - 1 };
+            let skipped = if has_all_versions { 0 } else { served.versions.len() - 1 };
             for version in &served.versions[skipped..] {
                 let head = header(served.key, *version);
                 let body = sample_body(served, *version);
@@ -183,7 +200,7 @@ fn counts_of_two_gi_in_every_request() {
         }
         let moved = broker.moved_kib(before);
         println!("{driver}: {sent} frames moved the peak by {moved} KiB");
-        let least = if nth == 0 { 50_000 } else { 5_000 };
+        let least = if has_all_versions { 50_000 } else { 5_000 };
         assert!(sent > least && moved <= MOVES_MAX_KIB, "{driver}: {sent} frames, {moved} KiB");
         assert_eq!(witness.fetch_all("t", 0).len(), served.len() + 1);
     }

@@ -12,20 +12,18 @@ fn brief(seed: u64) -> Plan {
 
 #[test]
 fn a_seed_runs_the_same_way_twice() {
-    run_twice(&[1]);
+    run_twice(&Plan { seconds: 2, ..brief(1) });
 }
 
 #[test]
 #[ignore = "full tier: more seeds"]
 fn more_seeds_run_the_same_way_twice() {
-    run_twice(&[4, 7]);
+    [1, 4, 7].map(brief).iter().for_each(run_twice);
 }
 
-fn run_twice(seeds: &[u64]) {
-    for &seed in seeds {
-        let outcome = || run(&brief(seed), &mut |_| ()).map_err(|finding| finding.to_string());
-        assert_eq!(outcome(), outcome(), "seed {seed}");
-    }
+fn run_twice(plan: &Plan) {
+    let outcome = || run(plan, &mut |_| ()).map_err(|finding| finding.to_string());
+    assert_eq!(outcome(), outcome(), "seed {}", plan.seed);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use crate::group::classic::member::Protocol;
 use crate::group::classic::sync::{SyncReply, SyncRequest};
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply, timeout_ms};
-use crate::group::ids::{InstanceId, MemberId, RequestTicket};
+use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
 use crate::group::limits::SUBSCRIPTION_BYTES_MAX;
 use crate::group::state::{CONSUMER, Group, GroupKind};
 use crate::group::timers::Timer;
@@ -27,7 +27,7 @@ impl Coordinator {
         let Some(group) = self.groups.get_mut(&request.group) else { return false };
         group.become_classic(&mut self.fx);
         let Some(state) = group.consumer() else { return false };
-        let told_id = request.member.as_str();
+
         let (id, place) = match state.check_classic_join(&mut self.fx, request) {
             Ok(admitted) => admitted,
             Err(ErrorCode::MemberIdRequired) => {
@@ -37,20 +37,13 @@ impl Coordinator {
                 return true;
             }
             Err(error) => {
-                self.fx.reply(to, Reply::Join(JoinReply::error(told_id, error)));
+                self.fx.reply(to, Reply::Join(JoinReply::error("", error)));
                 return true;
             }
         };
-        if let Place::Of(old) = &place
-            && state.members.iter().all(|(other, member)| other == old || member.is_classic())
-            && state.members.get(old).is_some_and(|member| !member.is_classic())
-            && self.fx.settings.consumer.migration.downgrades
-        {
-            let old = old.clone();
-            group.yield_instance(&mut self.fx, &old);
-            group.become_classic(&mut self.fx);
-            return group.consumer().is_some();
-        }
+        let replaces_consumer =
+            matches!(&place, Place::Of(old) if state.members.get(old).is_some_and(|member| !member.is_classic()));
+
         let Group { kind: GroupKind::Consumer(state), id: name, .. } = &mut *group else { return false };
         let mut turn = Turn::new(&mut self.fx, name);
         if let Place::Of(old) = place {
@@ -58,7 +51,12 @@ impl Coordinator {
         }
         let reply = state.classic_join(&mut turn, &id, request);
         let records = turn.records;
-        group.store(&mut self.fx, records, Some(Held { to, reply: Reply::Join(reply) }));
+        let held = Some(Held { to, reply: Reply::Join(reply) });
+        if replaces_consumer {
+            group.store_and_settle(&mut self.fx, records, held);
+        } else {
+            group.store(&mut self.fx, records, held);
+        }
         true
     }
 }
@@ -67,8 +65,9 @@ impl ConsumerGroup {
     /// The id and the place of a member that may join; changes nothing but the source of ids.
     fn check_classic_join(&self, fx: &mut Effects, request: &JoinRequest) -> Result<(MemberId, Place), ErrorCode> {
         let is_unnamed = request.member.as_str().is_empty();
-        let subscription = request.protocols.first().map(|p| migrate::subscription(&p.metadata));
-        let Some(Ok(_)) = subscription else { return Err(ErrorCode::InconsistentGroupProtocol) };
+        if fx.settings.consumer.migration.is_disabled() {
+            return Err(ErrorCode::InconsistentGroupProtocol);
+        }
         if &*request.protocol_type != CONSUMER || !self.supports(&request.member, &request.protocols) {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
@@ -79,8 +78,12 @@ impl ConsumerGroup {
         if is_unnamed && request.instance.is_none() && request.version >= MEMBER_ID_REQUIRED_SINCE {
             return Err(ErrorCode::MemberIdRequired);
         }
+
+        // As in Kafka, the subscription is parsed only once the member has an id.
+        let subscription = request.protocols.first().map(|p| migrate::subscription(&p.metadata));
+        let Some(Ok(_)) = subscription else { return Err(ErrorCode::InconsistentGroupProtocol) };
         if !is_unnamed && request.instance.is_some() {
-            self.find(&request.member, request.instance.as_ref()).map_err(|refused| refused.error)?;
+            self.find(&request.group, &request.member, request.instance.as_ref()).map_err(|refused| refused.error)?;
         }
         let prefix = request.instance.as_ref().map_or(&*request.client_id, InstanceId::as_str);
         let id = if is_unnamed { fx.ids.next(prefix) } else { request.member.clone() };
@@ -124,16 +127,17 @@ impl ConsumerGroup {
     /// The classic member that a request names, in the generation that it names.
     fn find_classic(
         &self,
+        group: &GroupId,
         id: &MemberId,
         instance: Option<&InstanceId>,
     ) -> Result<(&ConsumerMember, &Classic), ErrorCode> {
-        let member = self.find(id, instance).map_err(|refused| refused.error)?;
+        let member = self.find(group, id, instance).map_err(|refused| refused.error)?;
         let classic = member.facts.classic.as_ref().ok_or(ErrorCode::UnknownMemberId)?;
         Ok((member, classic))
     }
 
     /// A member has to join again, within its rebalance timeout from when it was first told.
-    fn await_join(&self, fx: &mut Effects, group: &crate::group::ids::GroupId, id: &MemberId, member: &ConsumerMember) {
+    fn await_join(&self, fx: &mut Effects, group: &GroupId, id: &MemberId, member: &ConsumerMember) {
         let timer = Timer::Rebalance(group.clone(), id.clone());
         if !fx.timers.is_set(&timer) {
             fx.set_timer(timer, timeout_ms(member.facts.rebalance_timeout_ms));
@@ -174,7 +178,7 @@ impl Group {
 
     fn try_sync(&self, fx: &mut Effects, request: &SyncRequest) -> Result<SyncReply, ErrorCode> {
         let state = self.consumer().ok_or(ErrorCode::UnknownMemberId)?;
-        let (member, classic) = state.find_classic(&request.member, request.instance.as_ref())?;
+        let (member, classic) = state.find_classic(&self.id, &request.member, request.instance.as_ref())?;
         let protocol = classic.protocols.first().map(|p| p.name.clone());
         if member.epoch != request.generation {
             return Err(ErrorCode::IllegalGeneration);
@@ -185,7 +189,8 @@ impl Group {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         // One that has to give partitions up has joined already, and will again when it has.
-        if state.epoch > member.epoch && member.progress != Progress::Unrevoked {
+        // While the next target assignment is pending, rejoining would only return the same generation.
+        if state.assignment_epoch > member.epoch && member.progress != Progress::Unrevoked {
             state.await_join(fx, &self.id, &request.member, member);
             return Err(ErrorCode::RebalanceInProgress);
         }
@@ -198,7 +203,7 @@ impl Group {
     /// What a Heartbeat in a group of the new protocol is to be told.
     pub(crate) fn verdict_in_consumer(&self, fx: &mut Effects, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         let state = self.consumer().ok_or(ErrorCode::UnknownMemberId)?;
-        let (member, _) = state.find_classic(&request.member, request.instance.as_ref())?;
+        let (member, _) = state.find_classic(&self.id, &request.member, request.instance.as_ref())?;
         if member.epoch != request.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
@@ -210,7 +215,8 @@ impl Group {
         Ok(())
     }
 
-    /// LeaveGroup in a group of the new protocol.
+    /// LeaveGroup in a group of the new protocol. It removes members of both protocols, because it is also the request behind
+    /// `removeMembersFromConsumerGroup`.
     pub(crate) fn leave_consumer(&mut self, fx: &mut Effects, leaving: &[Leaving]) -> Vec<Result<(), ErrorCode>> {
         let GroupKind::Consumer(state) = &mut self.kind else {
             return vec![Err(ErrorCode::UnknownMemberId); leaving.len()];
@@ -221,7 +227,8 @@ impl Group {
             // An administrator names the instance alone.
             let named = leaving.instance.as_ref().filter(|_| leaving.member.as_str().is_empty());
             let id = named.and_then(|instance| state.statics.get(instance)).unwrap_or(&leaving.member).clone();
-            let found = state.find_classic(&id, leaving.instance.as_ref()).map(|_| id);
+            let found =
+                state.find(&self.id, &id, leaving.instance.as_ref()).map(|_| id).map_err(|refused| refused.error);
             outcomes.push(found.map(|id| state.fence(&mut turn, &id)));
         }
         let records = turn.records;

@@ -13,7 +13,7 @@ use crate::group::coordinator::Coordinator;
 use crate::group::effects::{Effects, Reply};
 use crate::group::hold::Beat;
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
-use crate::group::limits::{AWAIT_MS, PATTERNS_MAX, RECORD_TEXT_BYTES_MAX, SUBSCRIPTION_BYTES_MAX};
+use crate::group::limits::{PATTERNS_MAX, RECORD_TEXT_BYTES_MAX, SUBSCRIPTION_BYTES_MAX};
 use crate::group::records::GroupRecord;
 use crate::group::state::{Group, GroupKind};
 use protocol::ErrorCode;
@@ -80,19 +80,18 @@ impl ConsumerHeartbeat {
         match member_epoch {
             JOINS => self.check_join()?,
             LEFT_FOR_NOW if self.instance.is_none() => {
-                return invalid("epoch -2 is for static members: an instance id is needed".to_owned());
+                return invalid("InstanceId can't be null.".to_owned());
             }
             LEFT_FOR_NOW | LEAVES => {}
             1.. => {}
-            other => {
-                return invalid(format!("the member epoch is {other}; -2, -1, 0 and positive ones have a meaning"));
-            }
+            _ => return invalid("MemberEpoch is invalid.".to_owned()),
         }
         let settings = &effects.settings.consumer;
         if let Some(name) = &self.assignor
             && !settings.assignors.iter().any(|known| known.name() == &**name)
         {
-            let message = format!("there is no assignor {name}; there are {}", settings.assignor_names());
+            let message =
+                format!("ServerAssignor {name} is not supported. Supported assignors: {}.", settings.assignor_names());
             return Err(Refused::new(ErrorCode::UnsupportedAssignor, message));
         }
         match self.regex.as_deref().filter(|regex| !regex.is_empty()).map(Pattern::new) {
@@ -105,16 +104,16 @@ impl ConsumerHeartbeat {
         let invalid = |message: String| Err(Refused::new(ErrorCode::InvalidRequest, message));
         let is_unnamed = self.member.as_str().is_empty();
         if self.group.as_str().trim().is_empty() {
-            return invalid("the group id is empty".to_owned());
+            return invalid("GroupId can't be empty.".to_owned());
         }
         if is_unnamed && (self.version > 0 || self.epoch != JOINS) {
-            return invalid("the member id is empty; a member chooses one and keeps it".to_owned());
+            return invalid("MemberId can't be empty.".to_owned());
         }
         for (what, text) in
-            [("instance", self.instance.as_ref().map(InstanceId::as_str)), ("rack", self.rack.as_deref())]
+            [("InstanceId", self.instance.as_ref().map(InstanceId::as_str)), ("RackId", self.rack.as_deref())]
         {
             if text.is_some_and(|text| text.trim().is_empty()) {
-                return invalid(format!("the {what} id is empty; leave it out instead"));
+                return invalid(format!("{what} can't be empty."));
             }
         }
         let texts = [
@@ -139,11 +138,11 @@ impl ConsumerHeartbeat {
     fn check_join(&self) -> Result<(), Refused> {
         let invalid = |message: &str| Err(Refused::new(ErrorCode::InvalidRequest, message));
         if self.rebalance_timeout_ms == -1 {
-            invalid("a member that joins must tell its rebalance timeout")
+            invalid("RebalanceTimeoutMs must be provided in first request.")
         } else if self.owned.as_ref().is_none_or(|owned| !owned.is_empty()) {
-            invalid("a member that joins must tell that it uses no partitions: the list must be there and empty")
+            invalid("TopicPartitions must be empty when (re-)joining.")
         } else if self.names.is_none() && self.regex.is_none() {
-            invalid("a member that joins must subscribe: to topics by name, by a regular expression, or both")
+            invalid("Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.")
         } else {
             Ok(())
         }
@@ -237,7 +236,7 @@ impl Coordinator {
         let Group { kind: GroupKind::Consumer(state), id, .. } = group else {
             return Err(no_such_group(&request.group));
         };
-        let member = state.find(&request.member, request.instance.as_ref())?;
+        let member = state.find(id, &request.member, request.instance.as_ref())?;
         ConsumerGroup::check_epoch(member, request.epoch, request.owned.as_ref())?;
         state.check_pattern(request)?;
         let mut turn = Turn::new(&mut self.fx, id);
@@ -288,7 +287,7 @@ impl Coordinator {
         let Group { kind: GroupKind::Consumer(state), id, .. } = &mut *group else {
             return Err(no_such_group(&request.group));
         };
-        state.find(&request.member, request.instance.as_ref())?;
+        state.find(id, &request.member, request.instance.as_ref())?;
         let reply =
             HeartbeatReply { member: request.member.clone(), epoch: request.epoch, interval_ms: 0, assignment: None };
         let held = Held { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) };
@@ -326,7 +325,7 @@ impl Coordinator {
         let Group { kind: GroupKind::Consumer(state), id, .. } = group else {
             return Err(no_such_group(&waiting.group));
         };
-        let member = state.find(&waiting.member, waiting.instance.as_ref())?;
+        let member = state.find(id, &waiting.member, waiting.instance.as_ref())?;
         ConsumerGroup::check_epoch(member, waiting.epoch, None)?;
         let mut turn = Turn::new(&mut self.fx, id);
         let has_more = state.advance(&mut turn, &waiting.member, false, None);
@@ -355,7 +354,7 @@ impl ConsumerGroup {
         let place = self.place_for(&request.member, request.instance.as_ref(), false)?;
         let is_more = place == Place::Own && !self.members.contains_key(&request.member);
         if is_more && self.members.len() >= members_max {
-            let message = format!("the group has {members_max} members, as many as group.consumer.max.size lets in");
+            let message = format!("The consumer group has reached its maximum capacity of {members_max} members.");
             return Err(Refused::new(ErrorCode::GroupMaxSizeReached, message));
         }
         self.check_pattern(request)?;
@@ -392,7 +391,7 @@ impl ConsumerGroup {
     pub(crate) fn interval_ms(&self, fx: &Effects, group: &GroupId, id: &MemberId) -> u64 {
         let interval_ms = fx.group_config(group).heartbeat_interval_ms;
         let awaits_others = self.members.get(id).is_some_and(|member| member.progress == Progress::Unreleased);
-        if awaits_others { interval_ms.min(AWAIT_MS) } else { interval_ms }
+        if awaits_others { interval_ms.min(fx.settings.consumer.reconciliation_interval_ms) } else { interval_ms }
     }
 
     /// What a member is told; its whole share where that is news.
@@ -410,9 +409,13 @@ impl ConsumerGroup {
 
 /// The group, if it is one of the new protocol.
 pub(super) fn find_consumer<'a>(group: Option<&'a mut Group>, id: &GroupId) -> Result<&'a mut Group, Refused> {
-    group.filter(|group| group.consumer().is_some()).ok_or_else(|| no_such_group(id))
+    match group {
+        Some(group) if group.consumer().is_some() => Ok(group),
+        Some(_) => Err(Refused::new(ErrorCode::GroupIdNotFound, format!("Group {id} is not a consumer group."))),
+        None => Err(no_such_group(id)),
+    }
 }
 
-pub(super) fn no_such_group(id: &GroupId) -> Refused {
-    Refused::new(ErrorCode::GroupIdNotFound, format!("there is no consumer group {id}; join with epoch 0 to make one"))
+fn no_such_group(id: &GroupId) -> Refused {
+    Refused::new(ErrorCode::GroupIdNotFound, format!("Consumer group {id} not found."))
 }

@@ -27,15 +27,15 @@ impl ConsumerGroup {
         instance: Option<&InstanceId>,
         is_classic: bool,
     ) -> Result<Place, Refused> {
-        let Some(current) = instance.and_then(|instance| self.statics.get(instance)).filter(|current| *current != id)
-        else {
-            return Ok(Place::Own);
-        };
+        let Some(instance) = instance else { return Ok(Place::Own) };
+        let Some(current) = self.statics.get(instance).filter(|current| *current != id) else { return Ok(Place::Own) };
         let Some(member) = self.members.get(current) else { return Ok(Place::Own) };
         // Members of the classic protocol never say that they will be back, so that their instance is taken over without.
         if !is_classic && !member.is_classic() && member.epoch != LEFT_FOR_NOW {
-            let message =
-                format!("the instance is in use by member {current}; it must leave, or its session must end, first");
+            let message = format!(
+                "Static member {id} with instance id {instance} cannot join the group because the instance id is owned \
+                 by {current} member."
+            );
             return Err(Refused::new(ErrorCode::UnreleasedInstanceId, message));
         }
         Ok(Place::Of(current.clone()))
@@ -57,7 +57,9 @@ impl ConsumerGroup {
         }
         marks::reached!("broker: a member of an old epoch was fenced");
         let message = format!(
-            "the member epoch is {epoch} and should be {}; give all partitions up and join again with epoch 0",
+            "The consumer group member has a {} member epoch ({epoch}) than the one known by the group coordinator \
+             ({}). The member must abandon all its partitions and rejoin.",
+            if epoch > member.epoch { "greater" } else { "smaller" },
             member.epoch
         );
         Err(Refused::new(ErrorCode::FencedMemberEpoch, message))
@@ -93,20 +95,24 @@ impl ConsumerGroup {
         }
     }
 
-    /// Takes over what a member says about itself. Whether it subscribes to something else than before, or is new.
+    /// Takes over what a member says about itself. Returns whether the group needs a new target assignment.
     pub(super) fn update(&mut self, turn: &mut Turn<'_>, id: &MemberId, facts: Facts) -> bool {
         let before = self.members.get(id).map(|member| &member.facts);
         if before == Some(&facts) {
             return false;
         }
-        let subscribes_otherwise = before.is_none_or(|before| before.subscribes_otherwise(&facts));
+        let subscribes_otherwise = before.map(|before| before.subscribes_otherwise(&facts));
+        let has_names = !facts.names.is_empty();
         let gone = before.and_then(|before| before.pattern().cloned());
         let come = facts.pattern().cloned();
         turn.records.push(records::member(turn.group, id, &facts));
         self.put_facts(id, facts);
         self.members.get_mut(id).into_iter().for_each(|member| member.charge_to(&turn.fx.memory));
-        self.follow_patterns(turn, gone, come);
-        subscribes_otherwise
+        self.follow_patterns(turn, gone, come.clone());
+
+        // A new member without any topic changes no assignment, so it joins in the current epoch.
+        let resolved = come.and_then(|pattern| self.patterns.get(&pattern));
+        subscribes_otherwise.unwrap_or(has_names || resolved.is_some_and(|resolved| !resolved.topics.is_empty()))
     }
 
     /// A member is gone for good: what it had is free.

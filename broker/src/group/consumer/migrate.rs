@@ -2,21 +2,20 @@
 //! joins a classic group of consumers, down when the last such member goes. An empty group just becomes what its next member speaks.
 //!
 //! Deviations: librdkafka's sticky assignors send user data with assignments; groups of theirs are upgraded, which Kafka 4.3.1
-//! refuses. A static member of the classic protocol that takes the place of the last member of the new one joins anew after the
-//! change, while in Kafka it keeps that member's share.
+//! refuses. A static member of the classic protocol that takes the place of the last member of the new one causes a rebalance, which
+//! Kafka skips. Only the leader of a classic group watches for new partitions, and without a rebalance no member knows that it leads.
 
-use super::heartbeat::no_such_group;
 use super::member::{Classic, ConsumerMember, Facts, sorted_names};
 use super::partitions::{self, PartitionSet};
 use super::records;
-use super::state::{ConsumerGroup, Refused};
+use super::state::{ConsumerGroup, INITIAL_EPOCH, Refused};
 use super::store::Held;
 use crate::group::classic::member::{Awaiting, Member};
 use crate::group::classic::rebalance::refuse_awaiting;
 use crate::group::classic::state::{ClassicGroup, Formed, State};
 use crate::group::coordinator::Coordinator;
-use crate::group::effects::Effects;
-use crate::group::ids::{GroupId, MemberId};
+use crate::group::effects::{Effects, Reply};
+use crate::group::ids::GroupId;
 use crate::group::memory::Charge;
 use crate::group::records::{GroupRecord, group_metadata, group_tombstone};
 use crate::group::state::{CONSUMER, Group, GroupKind};
@@ -58,7 +57,7 @@ enum Origin {
 impl Coordinator {
     /// The state of a group that a member of the new protocol wants to join. Either adopt or abandon it.
     pub(super) fn enter_consumer(&mut self, id: &GroupId) -> Result<Entry, Refused> {
-        let new = |records| Entry { state: Box::default(), origin: Origin::New, records };
+        let new = |records| Entry { state: Box::new(ConsumerGroup::initial()), origin: Origin::New, records };
         let Some(group) = self.groups.get_mut(id) else { return Ok(new(Vec::new())) };
         if let Some(state) = group.take_consumer() {
             return Ok(Entry { state, origin: Origin::Own, records: Vec::new() });
@@ -80,7 +79,12 @@ impl Coordinator {
     }
 
     /// The member is in: the group has that state from now on, and the member is answered when it is written down.
-    pub(super) fn adopt_consumer(&mut self, id: &GroupId, entry: Entry, records: Vec<GroupRecord>, held: Held) {
+    pub(super) fn adopt_consumer(&mut self, id: &GroupId, entry: Entry, mut records: Vec<GroupRecord>, held: Held) {
+        // A first member without topics raises no epoch, so nothing has recorded the initial one.
+        if entry.origin == Origin::New && entry.state.epoch == INITIAL_EPOCH {
+            records.extend([records::group_epoch(id, &entry.state), records::assignment_epoch(id, &entry.state)]);
+        }
+
         let mut group = self.take_or_new(id);
         let fx = &mut self.fx;
         if let GroupKind::Classic(classic) = &mut group.kind {
@@ -108,11 +112,14 @@ impl ClassicGroup {
     /// What a classic group with members would be in the new protocol.
     fn upgraded(&self, fx: &Effects) -> Result<ConsumerGroup, Refused> {
         let settings = &fx.settings.consumer;
-        let is_fit =
-            settings.migration.upgrades && self.is_of_consumers() && self.members.len() <= settings.members_max;
-        if !is_fit {
-            return Err(no_such_group(&self.id));
+        if !settings.migration.upgrades {
+            return Err(self.cannot_upgrade("online upgrade is disabled"));
+        } else if !self.is_of_consumers() {
+            return Err(self.cannot_upgrade("the group does not use the consumer embedded protocol"));
+        } else if self.members.len() > settings.members_max {
+            return Err(self.cannot_upgrade("the group size exceeds the consumer group maximum size"));
         }
+
         let epoch = self.generation.max(0);
         let mut state = ConsumerGroup { epoch, assignment_epoch: epoch, ..ConsumerGroup::default() };
         for (id, member) in &self.members {
@@ -133,15 +140,14 @@ impl ClassicGroup {
         Ok(state)
     }
 
+    fn cannot_upgrade(&self, reason: &str) -> Refused {
+        let message = format!("Cannot upgrade classic group {} to consumer group because {reason}.", self.id);
+        Refused::new(ErrorCode::GroupIdNotFound, message)
+    }
+
     /// A member holds what it was assigned last; while assignments are being made again, what it said it owned.
     fn upgraded_member(&self, member: &Member, image: &MetadataImage) -> Result<(Facts, PartitionSet), Refused> {
-        let malformed = |error: DecodeError| {
-            let message = format!(
-                "the classic group {} cannot be upgraded: a member's subscription is malformed: {error}",
-                self.id
-            );
-            Refused::new(ErrorCode::GroupIdNotFound, message)
-        };
+        let malformed = |_| self.cannot_upgrade("the embedded consumer protocol is malformed");
         let protocol = member.protocols.iter().find(|p| Some(&p.name) == self.protocol()).or(member.protocols.first());
         let subscription = subscription(protocol.map_or(&[][..], |p| &p.metadata)).map_err(malformed)?;
         let mut held = ids_of(&subscription.owned_partitions, image);
@@ -149,11 +155,9 @@ impl ClassicGroup {
             let assignment = assignment(&member.assignment).map_err(malformed)?;
             let is_known = protocol.is_some_and(|p| CLIENT_ASSIGNORS.contains(&&*p.name));
             if !is_known && assignment.user_data.as_ref().is_some_and(|data| !data.is_empty()) {
-                let message = format!(
-                    "the classic group {} cannot be upgraded: its assignor tells its members more than partitions, which would be lost",
-                    self.id
-                );
-                return Err(Refused::new(ErrorCode::GroupIdNotFound, message));
+                return Err(self.cannot_upgrade(
+"an unsupported custom assignor is in use. Please refer to the documentation or switch to a default \
+                     assignor before re-attempting the upgrade"));
             }
             held = ids_of(&assignment.assigned_partitions, image);
         }
@@ -190,7 +194,7 @@ impl ClassicGroup {
 
 impl Group {
     /// Writes what a member's going left; the group becomes a classic one again if nobody else speaks the new protocol.
-    pub(super) fn store_and_settle(&mut self, fx: &mut Effects, mut records: Vec<GroupRecord>, held: Option<Held>) {
+    pub(super) fn store_and_settle(&mut self, fx: &mut Effects, mut records: Vec<GroupRecord>, mut held: Option<Held>) {
         let members_max = fx.settings.members_max;
         let falls_back = fx.settings.consumer.migration.downgrades
             && self.consumer().is_some_and(|state| state.is_all_classic() && state.members.len() <= members_max);
@@ -198,6 +202,11 @@ impl Group {
             return self.store(fx, records, held);
         }
         records.extend(self.downgrade(fx));
+        // The SyncGroup that follows this JoinGroup is validated against the classic group.
+        if let (Some(Held { reply: Reply::Join(joined), .. }), Some(classic)) = (&mut held, self.classic()) {
+            joined.generation = classic.generation;
+            joined.protocol = classic.protocol().cloned();
+        }
         self.store(fx, records, held);
         if let Some(classic) = self.classic_mut() {
             classic.prepare_rebalance(fx, "the last member of the consumer protocol is gone");
@@ -242,15 +251,6 @@ impl Group {
         records.push(group_metadata(&classic, &Default::default()));
         self.kind = GroupKind::Classic(Box::new(classic));
         self.store(fx, records, None);
-    }
-
-    /// The last member of the new protocol gives way to a classic one of its instance, and the group falls back.
-    pub(super) fn yield_instance(&mut self, fx: &mut Effects, old: &MemberId) {
-        let GroupKind::Consumer(state) = &mut self.kind else { return };
-        let mut turn = super::state::Turn::new(fx, &self.id);
-        state.fence(&mut turn, old);
-        let records = turn.records;
-        self.store_and_settle(fx, records, None);
     }
 }
 

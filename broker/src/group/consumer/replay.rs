@@ -21,7 +21,7 @@ impl Group {
             ConsumerFact::Current(..) if marks::planted!("broker: forget who holds what at a start") => {}
             other => {
                 if self.consumer().is_none() {
-                    self.kind = GroupKind::Consumer(Box::default());
+                    self.kind = GroupKind::Consumer(Box::new(ConsumerGroup::initial()));
                 }
                 if let Some(state) = self.consumer_mut() {
                     state.replay(other);

@@ -13,6 +13,11 @@ pub(crate) struct MigrationPolicy {
 }
 
 impl MigrationPolicy {
+    /// Whether members of the two protocols may never share a group.
+    pub(crate) fn is_disabled(self) -> bool {
+        !self.upgrades && !self.downgrades
+    }
+
     /// The policy of that name, in any letter case; Kafka's default for another.
     fn named(name: &str) -> Self {
         let is = |word: &str| name.trim().eq_ignore_ascii_case(word);
@@ -32,6 +37,8 @@ pub(crate) struct ConsumerSettings {
     pub(crate) heartbeat_interval_ms: (u64, u64),
     /// `group.consumer.min.assignment.interval.ms` and `…max…`.
     pub(crate) assignment_interval_ms: (u64, u64),
+    /// `group.consumer.reconciliation.heartbeat.interval.ms`.
+    pub(crate) reconciliation_interval_ms: u64,
     /// `group.consumer.max.size`.
     pub(crate) members_max: usize,
     /// `group.consumer.assignors`, the default first.
@@ -112,6 +119,7 @@ impl From<&BrokerSettings> for ConsumerSettings {
                 ms("group.consumer.min.assignment.interval.ms", 0),
                 ms("group.consumer.max.assignment.interval.ms", 15_000),
             ),
+            reconciliation_interval_ms: ms("group.consumer.reconciliation.heartbeat.interval.ms", 500),
             members_max: usize::try_from(ms("group.consumer.max.size", i32::MAX as u64)).unwrap_or(usize::MAX),
             assignors: assignors.filter(|list| !list.is_empty()).unwrap_or(vec![Assignor::Uniform, Assignor::Range]),
             migration: MigrationPolicy::named(policy.map_or("bidirectional", String::as_str)),

@@ -3,7 +3,7 @@
 
 use super::member::{ConsumerMember, Facts};
 use super::partitions::PartitionSet;
-use super::subscriptions::Resolved;
+use super::subscriptions::{NO_TOPICS_HASH, Resolved};
 use crate::group::effects::Effects;
 use crate::group::ids::{AppendToken, GroupId, InstanceId, MemberId};
 use crate::group::memory::Charge;
@@ -11,6 +11,10 @@ use crate::group::records::GroupRecord;
 use protocol::{ErrorCode, Uuid};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+
+/// Group epoch and assignment epoch of a new group. As in Kafka it stands for the empty assignment, so the first computed one has
+/// epoch 2. It is not 0, because a heartbeat with member epoch 0 is a join.
+pub(super) const INITIAL_EPOCH: i32 = 1;
 
 /// Who holds a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,6 +103,16 @@ impl From<ErrorCode> for Refused {
 }
 
 impl ConsumerGroup {
+    /// A group that has never had a member.
+    pub(super) fn initial() -> Self {
+        ConsumerGroup {
+            epoch: INITIAL_EPOCH,
+            assignment_epoch: INITIAL_EPOCH,
+            topics_hash: NO_TOPICS_HASH,
+            ..ConsumerGroup::default()
+        }
+    }
+
     /// Kafka's name of its state.
     pub(crate) fn state_name(&self) -> &'static str {
         if self.members.is_empty() {
@@ -189,21 +203,24 @@ impl ConsumerGroup {
     }
 
     /// The member that a request names, by instance where it names one.
-    pub(crate) fn find(&self, id: &MemberId, instance: Option<&InstanceId>) -> Result<&ConsumerMember, Refused> {
+    pub(crate) fn find(
+        &self,
+        group: &GroupId,
+        id: &MemberId,
+        instance: Option<&InstanceId>,
+    ) -> Result<&ConsumerMember, Refused> {
+        let unknown = |message: String| Refused::new(ErrorCode::UnknownMemberId, message);
         if let Some(instance) = instance {
             match self.statics.get(instance) {
-                None => return Err(unknown(id)),
+                None => return Err(unknown(format!("Instance id {instance} is unknown."))),
                 Some(current) if current != id => {
-                    let message = format!("instance {instance} is member {current} now; {id} must stop");
+                    let message =
+                        format!("Static member {id} with instance id {instance} was fenced by member {current}.");
                     return Err(Refused::new(ErrorCode::FencedInstanceId, message));
                 }
                 Some(_) => {}
             }
         }
-        self.members.get(id).ok_or_else(|| unknown(id))
+        self.members.get(id).ok_or_else(|| unknown(format!("Member {id} is not a member of group {group}.")))
     }
-}
-
-fn unknown(id: &MemberId) -> Refused {
-    Refused::new(ErrorCode::UnknownMemberId, format!("{id} is not a member of the group; join again with epoch 0"))
 }

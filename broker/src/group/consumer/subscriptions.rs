@@ -13,6 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
+/// The topics hash of a group that reads no topic: FNV's offset basis.
+pub(super) const NO_TOPICS_HASH: i64 = 0xcbf2_9ce4_8422_2325_u64.cast_signed();
+
 /// What a pattern matches.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Resolved {
@@ -34,21 +37,23 @@ impl ConsumerGroup {
         if !(subscription_changed || moved || matches_again) {
             return false;
         }
-        if matches_again {
-            self.match_all(turn);
-        }
+        // The hash alone misses a pattern that now matches a topic which another member already reads.
+        let matches_changed = matches_again && self.match_all(turn);
         if self.patterns.is_empty() || matches_again {
             self.topics_seen = turn.fx.topics_changes;
         }
         let hash = self.hash_topics(&turn.fx.image);
-        std::mem::replace(&mut self.topics_hash, hash) != hash
+        std::mem::replace(&mut self.topics_hash, hash) != hash || matches_changed
     }
 
-    fn match_all(&mut self, turn: &mut Turn<'_>) {
+    /// Returns whether any pattern matches other topics than before.
+    fn match_all(&mut self, turn: &mut Turn<'_>) -> bool {
+        let written = turn.records.len();
         self.matched_ms = turn.fx.now.mono_ms;
         for text in self.patterns.keys().cloned().collect::<Vec<_>>() {
             self.match_one(turn, &text);
         }
+        turn.records.len() > written
     }
 
     /// Matches one pattern against all topics, and writes down what is new.
@@ -98,7 +103,7 @@ impl ConsumerGroup {
 
     /// FNV over those that exist. Kafka hashes otherwise: a group that it wrote gets one rebalance when it comes here.
     fn hash_topics(&self, image: &MetadataImage) -> i64 {
-        let mut hash = 0xcbf2_9ce4_8422_2325_u64;
+        let mut hash = NO_TOPICS_HASH.cast_unsigned();
         let mut take = |bytes: &[u8]| {
             for byte in bytes {
                 hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);

@@ -39,6 +39,10 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .used("Smallest heartbeat interval of a group's own."),
     int("group.consumer.min.session.timeout.ms", Some("45000"), Min(1), Fixed)
         .used("Smallest session timeout of a group's own."),
+    int("group.consumer.reconciliation.heartbeat.interval.ms", Some("500"), Min(1), Fixed).used(
+        "Ours: upper bound on the heartbeat interval of a member that waits for others to revoke its partitions, which shortens \
+         rebalances. With 2147483647 it keeps the group's interval, as in Kafka.",
+    ),
     int("group.consumer.regex.refresh.interval.ms", Some("600000"), Min(10000), Fixed)
         .used("How often subscriptions by regular expression are matched again though no topic changed."),
     int("group.consumer.session.timeout.ms", Some("45000"), Min(1), Fixed)

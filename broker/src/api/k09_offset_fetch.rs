@@ -189,7 +189,11 @@ fn visible<'a>(
     let is_denied =
         move |name: &str| tell.error == ErrorCode::None && !name.is_empty() && access.topic_name(name).is_err();
     let all = tell.topics.iter().map(move |(topic, found)| (topic, &found[..], is_denied(&topic.name)));
-    all.filter(|(.., is_denied)| !(*is_denied && tell.is_of_all))
+    let mut topics: Vec<_> = all.filter(|(.., is_denied)| !(*is_denied && tell.is_of_all)).collect();
+
+    // As in Kafka, unauthorized topics and unknown topic ids follow the others.
+    topics.sort_by_key(|(topic, _, is_denied)| *is_denied || topic.name.is_empty());
+    topics.into_iter()
 }
 
 /// What is said of one partition: `committed` and `error`, unless a transaction may be about to replace it.

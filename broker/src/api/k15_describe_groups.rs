@@ -7,7 +7,7 @@
 //! KIPs: 345 (instances, version 4), 430 (authorized operations, version 3), 1043 (version 6). Deviations: none known.
 
 use crate::group::ask::{GroupAnswer, GroupQuestion};
-use crate::group::describe::{DescribedGroup as Group, DescribedMember};
+use crate::group::describe::{CLASSIC, DescribedGroup as Group, DescribedMember, Undescribed};
 use crate::group::ids::GroupId;
 use crate::request::{Disconnect, Request};
 use crate::serve::group_gather::GroupGather;
@@ -53,20 +53,20 @@ pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, tel
 fn encode<'a>(
     id: &'a GroupId,
     operations: i32,
-    described: &'a Result<Option<Group>, ErrorCode>,
+    described: &'a Result<Group, Undescribed>,
     version: i16,
 ) -> DescribedGroup<'a> {
     let base = DescribedGroup { group_id: id.as_str().into(), ..DescribedGroup::default() };
     match described {
-        Err(error) => DescribedGroup { error_code: error.code(), ..base },
-        Ok(None) if version >= NOT_FOUND_SINCE => DescribedGroup {
+        Err(Undescribed::Failed(error)) => DescribedGroup { error_code: error.code(), ..base },
+        Err(absent) if version >= NOT_FOUND_SINCE => DescribedGroup {
             error_code: ErrorCode::GroupIdNotFound.code(),
-            error_message: Some(format!("there is no group {id}").into()),
+            error_message: absent.message(id, CLASSIC).map(Into::into),
             group_state: "Dead".into(),
             ..base
         },
-        Ok(None) => DescribedGroup { group_state: "Dead".into(), authorized_operations: operations, ..base },
-        Ok(Some(group)) => DescribedGroup {
+        Err(_) => DescribedGroup { group_state: "Dead".into(), authorized_operations: operations, ..base },
+        Ok(group) => DescribedGroup {
             group_state: group.state.into(),
             protocol_type: (&*group.protocol_type).into(),
             protocol_data: (&*group.protocol).into(),

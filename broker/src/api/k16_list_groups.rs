@@ -51,5 +51,7 @@ pub(crate) fn answer<S: Store>(broker: &mut Broker<S>, gather: &GroupGather, tel
     if response.error_code != 0 {
         response.groups.clear();
     }
+    // Kafka lists groups in hash order. Sorting makes the response independent of shards and restarts.
+    response.groups.sort_unstable_by(|a, b| a.group_id.cmp(&b.group_id));
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
 }

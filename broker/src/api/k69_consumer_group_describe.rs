@@ -3,13 +3,14 @@
 //! Behaviour: each group of the new protocol with its epochs, and its members with what they have and what they are to have; a
 //! group that is not there, or is a classic one, is GROUP_ID_NOT_FOUND; the empty name is INVALID_GROUP_ID. Partitions of topics that are gone are left out.
 //!
-//! KIPs: 848, 1099 (type of a member, version 1). Deviations: none known.
+//! KIPs: 848, 1099 (type of a member, version 1). Deviations: members are sorted by id; Kafka's are in hash order.
 
 use crate::access::Access;
 use crate::group::ask::{GroupAnswer, GroupQuestion};
-use crate::group::consumer::describe::DescribedConsumerGroup;
+use crate::group::consumer::describe::{DescribedConsumerGroup, TYPE};
 use crate::group::consumer::member::ConsumerMember;
-use crate::group::consumer::partitions::PartitionSet;
+use crate::group::consumer::partitions::{self, PartitionSet};
+use crate::group::describe::Undescribed;
 use crate::group::ids::{GroupId, MemberId};
 use crate::metadata::MetadataImage;
 use crate::request::{Disconnect, Request};
@@ -58,15 +59,17 @@ fn encode<'a>(
     access: Access<'_>,
     id: &'a GroupId,
     operations: i32,
-    described: &'a Result<Option<DescribedConsumerGroup>, ErrorCode>,
+    described: &'a Result<DescribedConsumerGroup, Undescribed>,
 ) -> DescribedGroup<'a> {
     let base = DescribedGroup { group_id: id.as_str().into(), ..DescribedGroup::default() };
     let is_hidden = |of: &PartitionSet| {
         of.keys().any(|id| matches!(access.topic_by_id(*id), Err(ErrorCode::TopicAuthorizationFailed)))
     };
     match described {
-        Ok(Some(group))
-            if group.members.iter().any(|(_, member, target)| is_hidden(&member.assigned) || is_hidden(target)) =>
+        Ok(group)
+            if group.members.iter().any(|(_, member, target)| {
+                is_hidden(&member.assigned) || is_hidden(&member.revoking) || is_hidden(target)
+            }) =>
         {
             DescribedGroup {
                 error_code: ErrorCode::TopicAuthorizationFailed.code(),
@@ -76,18 +79,14 @@ fn encode<'a>(
                 ..base
             }
         }
-        Err(error) => DescribedGroup { error_code: error.code(), ..base },
-        Ok(None) if id.as_str().is_empty() => DescribedGroup {
-            error_code: ErrorCode::InvalidGroupId.code(),
-            error_message: Some("a group has a name".into()),
-            ..base
-        },
-        Ok(None) => DescribedGroup {
+        Err(Undescribed::Failed(error)) => DescribedGroup { error_code: error.code(), ..base },
+        Err(_) if id.as_str().is_empty() => DescribedGroup { error_code: ErrorCode::InvalidGroupId.code(), ..base },
+        Err(absent) => DescribedGroup {
             error_code: ErrorCode::GroupIdNotFound.code(),
-            error_message: Some(format!("there is no consumer group {id}").into()),
+            error_message: absent.message(id, TYPE).map(Into::into),
             ..base
         },
-        Ok(Some(group)) => DescribedGroup {
+        Ok(group) => DescribedGroup {
             group_state: group.state.into(),
             group_epoch: group.epoch,
             assignment_epoch: group.assignment_epoch,
@@ -109,6 +108,10 @@ fn encode_member<'a>(
     member: &'a ConsumerMember,
     target: &PartitionSet,
 ) -> Member<'a> {
+    // A member owns a partition until it has acknowledged the revocation.
+    let mut owned = PartitionSet::new();
+    member.held().for_each(|(topic, partition)| partitions::insert(&mut owned, topic, partition));
+
     let facts = &member.facts;
     Member {
         member_id: id.as_str().into(),
@@ -118,8 +121,8 @@ fn encode_member<'a>(
         client_id: (&*facts.client_id).into(),
         client_host: (&*facts.client_host).into(),
         subscribed_topic_names: facts.names.iter().map(|name| (&**name).into()).collect(),
-        subscribed_topic_regex: facts.regex.as_deref().map(Into::into),
-        assignment: encode_partitions(image, &member.assigned),
+        subscribed_topic_regex: Some(facts.regex.as_deref().unwrap_or_default().into()),
+        assignment: encode_partitions(image, &owned),
         target_assignment: encode_partitions(image, target),
         member_type: i8::from(!member.is_classic()),
     }

@@ -1,7 +1,7 @@
 //! What a coordinator is asked about groups by another shard, and what it answers.
 
 use super::consumer::describe::DescribedConsumerGroup;
-use super::describe::{DescribedGroup, ListedGroup};
+use super::describe::{DescribedGroup, ListedGroup, Undescribed};
 use super::ids::{GroupId, MemberId};
 use super::offsets::{Committed, TopicPartition};
 use protocol::ErrorCode;
@@ -57,8 +57,8 @@ pub(crate) enum GroupAnswer {
         group: GroupId,
         /// As in the question.
         operations: i32,
-        /// `None` when there is no such group.
-        described: Result<Option<DescribedGroup>, ErrorCode>,
+        /// The group, or why it is not described.
+        described: Result<DescribedGroup, Undescribed>,
     },
     /// To [`GroupQuestion::DescribeConsumer`].
     DescribedConsumer {
@@ -66,8 +66,8 @@ pub(crate) enum GroupAnswer {
         group: GroupId,
         /// As in the question.
         operations: i32,
-        /// `None` when there is no such group.
-        described: Result<Option<DescribedConsumerGroup>, ErrorCode>,
+        /// The group, or why it is not described.
+        described: Result<DescribedConsumerGroup, Undescribed>,
     },
     /// To [`GroupQuestion::Delete`].
     Deleted(GroupId, ErrorCode),
@@ -131,10 +131,10 @@ impl GroupQuestion {
         match self {
             GroupQuestion::Fetch(question) => GroupAnswer::Fetched(question.refused(code)),
             GroupQuestion::Describe { group, operations } => {
-                GroupAnswer::Described { group, operations, described: Err(code) }
+                GroupAnswer::Described { group, operations, described: Err(Undescribed::Failed(code)) }
             }
             GroupQuestion::DescribeConsumer { group, operations } => {
-                GroupAnswer::DescribedConsumer { group, operations, described: Err(code) }
+                GroupAnswer::DescribedConsumer { group, operations, described: Err(Undescribed::Failed(code)) }
             }
             GroupQuestion::Delete(group) => GroupAnswer::Deleted(group, code),
             GroupQuestion::List { .. } => GroupAnswer::Listed(Err(code)),

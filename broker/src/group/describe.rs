@@ -54,7 +54,39 @@ pub(crate) struct DescribedMember {
     pub(crate) assignment: Arc<[u8]>,
 }
 
+/// Why a group is not described.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Undescribed {
+    /// No group has that id.
+    NotFound,
+    /// The group is of the type that the other describe API serves.
+    OtherType,
+    /// The request failed for this group.
+    Failed(ErrorCode),
+}
+
+impl Undescribed {
+    /// Kafka's error message in the API for groups of `group_type`.
+    pub(crate) fn message(self, group: &GroupId, group_type: &str) -> Option<String> {
+        match self {
+            Self::NotFound => Some(format!("Group {group} not found.")),
+            Self::OtherType => Some(format!("Group {group} is not a {group_type} group.")),
+            Self::Failed(_) => None,
+        }
+    }
+}
+
 impl Coordinator {
+    /// The description of `group`, or the reason why there is none.
+    pub(crate) fn explain<T>(
+        &self,
+        group: &GroupId,
+        described: Result<Option<T>, ErrorCode>,
+    ) -> Result<T, Undescribed> {
+        let absent = if self.groups.contains_key(group) { Undescribed::OtherType } else { Undescribed::NotFound };
+        described.map_err(Undescribed::Failed)?.ok_or(absent)
+    }
+
     /// Groups here whose state and type are asked for, in any letter case; an empty filter asks for all.
     ///
     /// COORDINATOR_LOAD_IN_PROGRESS while any partition is being read: the list would have gaps.

@@ -61,11 +61,12 @@ impl<S: Store> Broker<S> {
         let tell = match ask {
             GroupQuestion::Fetch(ask) => GroupAnswer::Fetched(self.fetch_offsets(ask)),
             GroupQuestion::Describe { group, operations } => {
-                let described = self.groups.coordinator.describe(&group);
+                let described = self.groups.coordinator.explain(&group, self.groups.coordinator.describe(&group));
                 GroupAnswer::Described { group, operations, described }
             }
             GroupQuestion::DescribeConsumer { group, operations } => {
-                let described = self.groups.coordinator.describe_consumer(&group);
+                let described =
+                    self.groups.coordinator.explain(&group, self.groups.coordinator.describe_consumer(&group));
                 GroupAnswer::DescribedConsumer { group, operations, described }
             }
             GroupQuestion::Delete(group) => {

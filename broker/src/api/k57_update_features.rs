@@ -2,33 +2,37 @@
 //!
 //! Behaviour: all levels of a request are set, or none. A level falls only where the request says that it may.
 //!
-//! KIPs: 584, 778, 1022. Deviations: `metadata.version` never falls, and `kraft.version` rises without being asked. A node that is alone
+//! KIPs: 584, 778, 1022. Deviations: `kraft.version` rises without being asked. A node that is alone
 //! has only `transaction.version` to change.
 
 use super::answer::{Change, Planning, error_of};
-use crate::controller::plan::Rejection;
+use crate::controller::plan::{Direction, Rejection};
+use crate::metadata::record::METADATA_VERSION;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
-use protocol::ErrorCode;
 use protocol::messages::update_features::{UpdatableFeatureResult, UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 /// Sets feature levels.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(UpdateFeaturesRequest::decode)?;
     let mut plan = planning.controller.plan();
-    let outcome = body.feature_updates.iter().try_for_each(|update| {
-        let (name, level) = (&*update.feature, update.max_version_level);
-        let is_downgrade = update.allow_downgrade || matches!(update.upgrade_type, 2 | 3);
-        if level != plan.level(name) && is_downgrade != (level < plan.level(name)) {
-            let way = if is_downgrade { "a downgrade" } else { "an upgrade" };
-            let message = format!(
-                "Invalid update version {level} for feature {name}. From {} that is not {way}.",
-                plan.level(name)
-            );
-            return Err(Rejection::new(ErrorCode::InvalidUpdateVersion, message));
-        }
-        plan.update_feature(name, level)
+
+    // Other features depend on the metadata.version that the same request sets.
+    let mut updates: Vec<_> = body.feature_updates.iter().collect();
+    updates.sort_by_key(|update| update.feature != METADATA_VERSION);
+    let outcome = updates.into_iter().try_for_each(|update| {
+        let direction = match (update.upgrade_type, update.allow_downgrade) {
+            (3, _) => Direction::UnsafeDowngrade,
+            (2, _) | (_, true) => Direction::SafeDowngrade,
+            _ => Direction::Upgrade,
+        };
+        plan.move_feature(&update.feature, update.max_version_level, direction)
     });
+    let outcome = outcome.map_err(|why| {
+        let message = format!("The update failed for all features since the following feature had an error: {why}");
+        Rejection::new(why.code, message)
+    });
+
     let plan = (outcome.is_ok() && !body.validate_only).then_some(plan);
     let (error_code, error_message) = error_of(outcome);
     let results = body.feature_updates.iter().map(|update| UpdatableFeatureResult {

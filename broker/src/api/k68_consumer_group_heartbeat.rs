@@ -2,7 +2,7 @@
 //!
 //! Behaviour: joins with epoch 0, tells what changed, acknowledges what was given up, leaves with -1 or, as a static member, with
 //! -2. What changed the group is answered once it is durable. The answer has an assignment where that changed, and where
-//! the request told everything.
+//! the request told everything. UNSUPPORTED_VERSION if `group.version` or `group.coordinator.rebalance.protocols` disables the protocol.
 //!
 //! KIPs: 848, 1082 (members choose their ids, version 1), 1263 (assignments at intervals). Deviations: regular expressions are
 //! matched at once, not in the background; racks are stored and told, but assignors ignore them. What a member
@@ -16,6 +16,7 @@ use crate::io::Origin;
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::groups::{Route, java_host};
 use crate::{Broker, Store};
+use protocol::ErrorCode;
 use protocol::messages::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
 };
@@ -24,6 +25,11 @@ use std::sync::Arc;
 /// Takes a heartbeat.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(ConsumerGroupHeartbeatRequest::decode)?;
+    if !broker.image.serves_consumer_protocol() {
+        answer(broker, request.origin, &request.header, &Err(ErrorCode::UnsupportedVersion.into()));
+        return Ok(());
+    }
+
     broker.note_heartbeat(request, &body.group_id);
     if broker.route_group(request, &body.group_id) == Route::Done {
         return Ok(());

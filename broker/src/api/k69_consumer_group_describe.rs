@@ -26,6 +26,15 @@ use std::sync::Arc;
 /// Describes the groups of one request.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(ConsumerGroupDescribeRequest::decode)?;
+    if !broker.image.serves_consumer_protocol() {
+        let error_code = ErrorCode::UnsupportedVersion.code();
+        let groups =
+            body.group_ids.into_iter().map(|group_id| DescribedGroup { group_id, error_code, ..Default::default() });
+        let response = ConsumerGroupDescribeResponse { groups: groups.collect(), ..Default::default() };
+        broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
+        return Ok(());
+    }
+
     let asks = body.group_ids.iter().map(|group| {
         let operations = broker.access(request).operations(body.include_authorized_operations, Resource::Group, group);
         let ask = GroupQuestion::DescribeConsumer { group: GroupId::from(&**group), operations };

@@ -16,6 +16,7 @@ mod region;
 mod takeover;
 
 pub use configs::{How, Target};
+pub(crate) use features::Direction;
 pub(crate) use inherited::passed_over;
 pub(crate) use internal::defaults as internal_defaults;
 pub(crate) use region::PeerTopic;

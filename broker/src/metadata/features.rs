@@ -6,6 +6,8 @@ use super::record::{METADATA_VERSION, METADATA_VERSIONS};
 pub const ELR_VERSION: &str = "eligible.leader.replicas.version";
 /// Level 1 has tagged fields in `__transaction_state`, level 2 an epoch for each transaction (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
+/// Level 1 has the consumer rebalance protocol (KIP-848).
+pub const GROUP_VERSION: &str = "group.version";
 /// Voters in the log (KIP-853).
 pub const KRAFT_VERSION: &str = "kraft.version";
 /// Ours, and never in force: a node that registers with it sends quick heartbeats and understands our tagged fields in Fetch.
@@ -22,12 +24,16 @@ pub const ELR_SINCE: i16 = 23;
 /// The first in which directories can be cordoned (4.3-IV0).
 pub const CORDONS_SINCE: i16 = 30;
 
+/// The levels of `metadata.version` that changed the records (Kafka's `didMetadataChange`). No downgrade goes below one of them.
+pub(crate) const RECORD_CHANGES: [i16; 8] =
+    [8, 11, 13, 14, CONTROLLERS_SINCE, DIRECTORIES_SINCE, ELR_SINCE, CORDONS_SINCE];
+
 /// Name, lowest and highest level.
 pub const SUPPORTED: [(&str, i16, i16); 7] = [
     (METADATA_VERSION, *METADATA_VERSIONS.start(), *METADATA_VERSIONS.end()),
     (KRAFT_VERSION, 0, 1),
     (TRANSACTION_VERSION, 0, 2),
-    ("group.version", 0, 1),
+    (GROUP_VERSION, 0, 1),
     (ELR_VERSION, 0, 1),
     ("share.version", 0, 0),
     ("streams.version", 0, 0),

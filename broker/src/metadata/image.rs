@@ -15,6 +15,7 @@ mod records;
 use super::quorum::QuorumState;
 use super::record::METADATA_VERSION;
 use crate::config::resource::ResourceType;
+use crate::config::value::words_of;
 use crate::config::{Layers, TopicSettings, Values, group};
 use crate::io::ShardId;
 use crate::settings::BrokerSettings;
@@ -98,6 +99,8 @@ pub struct MetadataImage {
     node_name: Arc<str>,
     /// Levels above 0, by feature.
     features: Arc<BTreeMap<String, i16>>,
+    /// A record has set `group.version` to 0, which differs from a log that never had the feature.
+    is_group_version_disabled: bool,
     members: Arc<Members>,
     quorum: Arc<QuorumState>,
     clients: Clients,
@@ -125,6 +128,7 @@ impl MetadataImage {
             deleted: Arc::default(),
             configs: BTreeMap::new(),
             features: Arc::default(),
+            is_group_version_disabled: false,
             members: Arc::default(),
             quorum: Arc::default(),
             clients: Clients::default(),
@@ -151,6 +155,16 @@ impl MetadataImage {
     /// The levels of all features that are switched on.
     pub fn features(&self) -> &BTreeMap<String, i16> {
         &self.features
+    }
+
+    /// Whether this broker serves the consumer rebalance protocol (KIP-848).
+    ///
+    /// Unlike Kafka it does so where `group.version` was never set, as in a cluster that began with Kafka 3: earlier releases served
+    /// the protocol there, and an upgrade must not stop their consumers. A single-node cluster always advertises level 1.
+    pub(crate) fn serves_consumer_protocol(&self) -> bool {
+        let protocols = self.settings.statics.get("group.coordinator.rebalance.protocols");
+        protocols.is_none_or(|list| words_of(list).any(|name| name.eq_ignore_ascii_case("consumer")))
+            && (self.is_alone() || !self.is_group_version_disabled)
     }
 
     /// The level of `metadata.version`; 0 where no record has set it.

@@ -11,7 +11,6 @@ pub(super) const JAVA_TLS: &str = "it is for Java's TLS";
 pub(super) const KERBEROS: &str = "GSSAPI is not spoken here";
 pub(super) const METADATA: &str = "the metadata log has its own sizes";
 pub(super) const METRICS: &str = "metrics are built in and need no Java classes";
-pub(super) const NEW_GROUPS: &str = "the classic and the consumer protocol are always there, and clients choose";
 pub(super) const NO_ASSERTIONS: &str = "nodes get their tokens by a client id and a secret, or from a file";
 pub(super) const NO_CLASS: &str =
     "classes of Java cannot run here, and going on without this one would change who gets in or may do what";

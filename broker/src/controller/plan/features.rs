@@ -3,12 +3,20 @@
 use super::{Plan, Rejection};
 use crate::config::resource::ResourceType;
 use crate::controller::elect::Election;
-use crate::metadata::features::{self, ELR_SINCE, ELR_VERSION, KRAFT_VERSION};
+use crate::metadata::features::{self, ELR_SINCE, ELR_VERSION, GROUP_VERSION, KRAFT_VERSION, RECORD_CHANGES};
 use crate::metadata::record::{self, METADATA_VERSION};
 use protocol::ErrorCode;
 use protocol::messages::AbortTransactionRecord;
 
 pub(super) const MIN_ISR: &str = "min.insync.replicas";
+
+/// The upgrade type of an UpdateFeatures request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Direction {
+    Upgrade,
+    SafeDowngrade,
+    UnsafeDowngrade,
+}
 
 impl Plan {
     /// Takes back a transaction that an earlier controller left open.
@@ -28,45 +36,34 @@ impl Plan {
         self.elect_all(Election::AsNeeded, |_| true);
     }
 
-    /// Sets a level that every registered node has.
+    /// Sets a level that every registered node supports. A lower level is a safe downgrade.
     pub fn update_feature(&mut self, name: &str, level: i16) -> Result<(), Rejection> {
-        let refuse = |why: &str| {
-            let message = format!("Invalid update version {level} for feature {name}. {why}");
-            Err(Rejection::new(ErrorCode::InvalidUpdateVersion, message))
-        };
-        let members = self.image.members();
-        // What a Kafka has registered in the log of a node that is alone is history.
-        let broker = members.brokers.values().filter(|_| !self.image.is_alone()).find(|broker| {
-            !features::has(
-                broker.features.iter().map(|it| (&*it.name, it.min_supported_version, it.max_supported_version)),
-                name,
-                level,
-            )
-        });
-        let controller = members.controllers.values().filter(|_| !self.image.is_alone()).find(|node| {
-            !features::has(
-                node.features.iter().map(|it| (&*it.name, it.min_supported_version, it.max_supported_version)),
-                name,
-                level,
-            )
-        });
-        if level == self.level(name) {
+        let direction = if level < self.level(name) { Direction::SafeDowngrade } else { Direction::Upgrade };
+        self.move_feature(name, level, direction)
+    }
+
+    /// Sets a level if it lies in the requested direction.
+    pub(crate) fn move_feature(&mut self, name: &str, level: i16, direction: Direction) -> Result<(), Rejection> {
+        // Only a record disables the consumer protocol, so a downgrade writes one even if the level was never set.
+        let current = self.level(name);
+        let disables_groups = name == GROUP_VERSION && level == 0 && direction != Direction::Upgrade;
+        if level == current && !disables_groups {
             return Ok(());
-        } else if !features::has(features::SUPPORTED, name, level)
-            || (self.image.is_alone() && name != features::TRANSACTION_VERSION)
-        {
-            return refuse("The controller does not support this version.");
-        } else if let Some(id) = broker.map(|it| it.broker_id).or(controller.map(|it| it.controller_id)) {
-            return refuse(&format!("Node {id} does not support this version."));
-        } else if name == KRAFT_VERSION {
-            return refuse(
-                "It rises by itself once all voters are Ringlogs that have reached the leader, and never falls.",
-            );
-        } else if name == METADATA_VERSION && level < self.level(name) {
-            return refuse("The records that were written cannot be taken back.");
-        } else if name == ELR_VERSION && self.image.metadata_version() < ELR_SINCE {
-            return refuse(&format!("It needs metadata.version {ELR_SINCE}."));
         }
+
+        let refuse = |message: String| Err(Rejection::new(ErrorCode::InvalidUpdateVersion, message));
+        if let Err(reason) = self.check_support(name, level).and_then(|()| self.check_move(name, level, direction)) {
+            return refuse(format!("Invalid update version {level} for feature {name}. {reason}"));
+        }
+        if name == METADATA_VERSION && RECORD_CHANGES.iter().any(|change| (level + 1..=current).contains(change)) {
+            let reason = if direction == Direction::UnsafeDowngrade {
+                "Unsafe metadata downgrade is not supported in this version."
+            } else {
+                "Refusing to perform the requested downgrade because it might delete metadata information."
+            };
+            return refuse(format!("Unsupported metadata.version downgrade from {current} to {level}. {reason}"));
+        }
+
         self.push_level(name, level);
         if !self.image.is_alone() {
             self.elect_all(Election::AsNeeded, |partition| partition.eligible_leader_replicas.is_some());
@@ -74,8 +71,59 @@ impl Plan {
         Ok(())
     }
 
+    /// Checks that this controller and all registered nodes support a level.
+    fn check_support(&self, name: &str, level: i16) -> Result<(), String> {
+        if level < 0 {
+            return Err("A feature version cannot be less than 0.".to_owned());
+        }
+        let check = |role: &str, id: i32, range: Option<(i16, i16)>| match range.unwrap_or_default() {
+            (min, max) if (min..=max).contains(&level) => Ok(()),
+            (_, 0) => Err(format!("{role} {id} does not support this feature.")),
+            (min, max) => Err(format!("{role} {id} only supports versions {min}-{max}")),
+        };
+        let own = features::SUPPORTED.into_iter().find(|(known, ..)| *known == name);
+        check("Local controller", self.image.settings().node_id, own.map(|(_, min, max)| (min, max)))?;
+
+        // Registrations in the log of a single-node cluster are left over from Kafka.
+        if self.image.is_alone() {
+            return Ok(());
+        }
+        for (id, broker) in &self.image.members().brokers {
+            let feature = broker.features.iter().find(|it| it.name == name);
+            check("Broker", *id, feature.map(|it| (it.min_supported_version, it.max_supported_version)))?;
+        }
+        for (id, controller) in &self.image.members().controllers {
+            let feature = controller.features.iter().find(|it| it.name == name);
+            check("Controller", *id, feature.map(|it| (it.min_supported_version, it.max_supported_version)))?;
+        }
+        Ok(())
+    }
+
+    /// Checks that a supported level can be reached from the current one.
+    fn check_move(&self, name: &str, level: i16, direction: Direction) -> Result<(), String> {
+        let reason = if level < self.level(name) && direction == Direction::Upgrade {
+            "Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe \
+             downgrade."
+        } else if level > self.level(name) && direction != Direction::Upgrade {
+            "Can't downgrade to a newer version."
+        } else if self.image.is_alone() && name != features::TRANSACTION_VERSION {
+            "A single-node cluster can change only transaction.version."
+        } else if name == KRAFT_VERSION {
+            "It rises by itself once all voters are Ringlogs that have reached the leader, and never falls."
+        } else if name == ELR_VERSION && self.image.metadata_version() < ELR_SINCE {
+            &format!("{name} could not be set to {level} because it depends on metadata.version level {ELR_SINCE}")
+        } else {
+            return Ok(());
+        };
+        Err(reason.to_owned())
+    }
+
     /// The level that is in force.
     pub fn level(&self, feature: &str) -> i16 {
+        // A single-node cluster advertises and serves this level whatever its log says.
+        if self.image.is_alone() && feature == GROUP_VERSION {
+            return 1;
+        }
         self.image.levels().find(|(name, _)| *name == feature).map_or(0, |(_, level)| level)
     }
 

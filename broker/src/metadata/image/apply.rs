@@ -3,6 +3,7 @@
 use super::{INTERNAL_TOPICS, MetadataImage, PartitionImage, TopicImage};
 use crate::config::resource::ResourceType;
 use crate::config::{TopicSettings, Values};
+use crate::metadata::features::GROUP_VERSION;
 use protocol::Uuid;
 use protocol::messages::{ConfigRecord, PartitionChangeRecord};
 use protocol::metadata_record::MetadataRecord;
@@ -80,11 +81,14 @@ impl MetadataImage {
             ProducerIds(ids) => self.next_producer_id = ids.next_producer_id,
             // Its level stands in a control record (KAFKA-18979).
             FeatureLevel(level) if level.name == "kraft.version" => {}
-            FeatureLevel(level) if level.feature_level == 0 => {
-                _ = Arc::make_mut(&mut self.features).remove(&*level.name)
-            }
             FeatureLevel(level) => {
-                _ = Arc::make_mut(&mut self.features).insert(level.name.to_string(), level.feature_level)
+                if level.name == GROUP_VERSION {
+                    self.is_group_version_disabled = level.feature_level == 0;
+                }
+                match level.feature_level {
+                    0 => _ = Arc::make_mut(&mut self.features).remove(&*level.name),
+                    number => _ = Arc::make_mut(&mut self.features).insert(level.name.to_string(), number),
+                }
             }
             RegisterBroker(broker) => Arc::make_mut(&mut self.members).register_broker(broker),
             UnregisterBroker(gone) => _ = Arc::make_mut(&mut self.members).brokers.remove(&gone.broker_id),

@@ -2,7 +2,7 @@
 
 use super::{BrokerKey, int, list, long, short};
 use crate::config::broker::Scope::{Cluster, Fixed};
-use crate::config::broker::why::{BUFFERS, NEW_GROUPS, OFFSETS, THREADS};
+use crate::config::broker::why::{BUFFERS, OFFSETS, THREADS};
 use crate::config::value::Rule::{Any, AnyOf, Min, Range};
 
 pub(super) const KEYS: &[BrokerKey] = &[
@@ -18,7 +18,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
         AnyOf(&["consumer", "classic", "share", "streams"]),
         Fixed,
     )
-    .unused(NEW_GROUPS, "Protocols that groups may speak."),
+    .used("Enabled rebalance protocols. Without \"consumer\" that protocol is refused; the classic one is always served."),
     int("group.coordinator.threads", Some("4"), Min(1), Fixed).unused(THREADS, "Threads that run the coordinator."),
     int("group.heartbeat.hold.ms", Some("0"), Range(0, 20_000), Cluster).used(
         "Ours: how long the answer to a heartbeat of Java's consumers that has nothing to tell waits for news, so that they hear of a \

@@ -11,7 +11,8 @@ pub use protection::{SecuritySettings, TokenSettings};
 use crate::config::LegacyClients;
 use crate::config::Values;
 use crate::config::broker::default;
-use crate::config::value::{boolean, words_of};
+use crate::config::cordon;
+use crate::config::value::boolean;
 use crate::log_dirs::LogDir;
 use crate::loggers::Loggers;
 use std::net::{IpAddr, SocketAddr};
@@ -170,10 +171,9 @@ impl BrokerSettings {
         self.cluster.as_ref().is_none_or(|cluster| !cluster.is_metadata_apart || at != cluster.metadata_directory)
     }
 
-    /// Whether new partitions keep away from the log directory at `path` (`cordoned.log.dirs`).
+    /// Whether the static `cordoned.log.dirs` names the log directory at `path`. A dynamic value in the metadata overrides it.
     pub fn is_cordoned(&self, path: &str) -> bool {
-        let cordoned = self.statics.get("cordoned.log.dirs").map_or("", String::as_str);
-        words_of(cordoned).any(|word| word == "*" || word == path)
+        self.statics.get(cordon::KEY).is_some_and(|list| cordon::covers(list, path))
     }
 
     /// The name of the listener that a client reached at `local`.

@@ -383,6 +383,8 @@ pub trait Store {
     fn compact(&mut self, log: LogId, terms: CompactionTerms);
     /// Compacts as `settings` say from now on, and as at its start where they say nothing.
     fn set_cleaner(&mut self, settings: &CleanerSettings);
+    /// Replaces the set of directories that [`Home::Any`] avoids.
+    fn set_cordoned(&mut self, _dirs: &[DirId]) {}
     /// Keeps the owner's opaque state as of offset `upto`; recovery hands the newest usable one back.
     fn put_snapshot(&mut self, log: LogId, upto: i64, state: Vec<u8>);
 }

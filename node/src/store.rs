@@ -453,6 +453,12 @@ impl Store for EngineStore {
         self.logs.compact(engine_id(log), log::CompactionTerms { upto, last_batches, aborted });
     }
 
+    fn set_cordoned(&mut self, dirs: &[DirId]) {
+        for (at, folder) in (0..).zip(&mut self.dirs) {
+            folder.is_cordoned = dirs.contains(&DirId(at));
+        }
+    }
+
     fn set_cleaner(&mut self, settings: &CleanerSettings) {
         self.logs.set_compaction_pace(&self.share.pace(settings));
     }

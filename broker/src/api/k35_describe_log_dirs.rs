@@ -44,7 +44,8 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, mut gather: DirGather) {
     let dirs = settings.log_dirs.iter().zip(volumes).enumerate().filter(|(at, _)| settings.is_for_partitions(*at));
     let results = dirs.map(|(at, (dir, volume))| {
         let here = gather.replicas.iter().filter(|replica| usize::from(replica.dir.0) == at);
-        result(dir, broker.is_cordoned(DirId(at as u16)), volume.filter(|_| !dir.is_offline), here)
+        let is_cordoned = broker.image.supports_cordons() && broker.is_cordoned(DirId(at as u16));
+        result(dir, is_cordoned, volume.filter(|_| !dir.is_offline), here)
     });
     let response = DescribeLogDirsResponse { results: results.collect(), ..DescribeLogDirsResponse::default() };
     broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));

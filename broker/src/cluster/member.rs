@@ -6,6 +6,7 @@
 
 use super::links::{Call, CallError};
 use super::{Predecessors, incarnation_id};
+use crate::config::cordon;
 use crate::io::Timer;
 use crate::limits::CONTROLLER_RETRY_MS;
 use crate::log_dirs::LogDir;
@@ -17,7 +18,7 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, Uuid};
 
-/// Milliseconds between heartbeats while the broker waits to be unfenced or to be let go.
+/// Milliseconds between heartbeats while the broker waits to be unfenced, to be let go, or for its cordons to be recorded.
 const HURRIED_MS: u64 = 20;
 /// A stop waits so many milliseconds for a controller that is silent: one election.
 const LEAVE_SILENCE_MS: u64 = 2_000;
@@ -73,7 +74,8 @@ impl Member {
 
     /// Whether a registration or a heartbeat is due; it counts as sent then. Heartbeats do not wait for each other's answers.
     pub(crate) fn is_due(&mut self, image: &MetadataImage, cluster: &ClusterSettings, timer: &mut Timer) -> bool {
-        let is_waiting = self.leaving.is_some() || !image.is_alive(image.settings().node_id);
+        let is_waiting =
+            self.leaving.is_some() || !image.is_alive(image.settings().node_id) || has_unregistered_cordons(image);
         let pause_ms = match self.unanswered {
             0 if self.has_failed => CONTROLLER_RETRY_MS,
             0 if is_waiting => HURRIED_MS,
@@ -169,9 +171,11 @@ impl Member {
     }
 
     /// The heartbeat, when all shards act on the metadata below `applied`.
-    pub(crate) fn heartbeat(&self, settings: &BrokerSettings, cluster: &ClusterSettings, applied: i64) -> Call {
-        let cordoned =
-            directories(settings, cluster).filter(|(dir, _)| settings.is_cordoned(&dir.path)).map(|(_, id)| id);
+    pub(crate) fn heartbeat(&self, image: &MetadataImage, cluster: &ClusterSettings, applied: i64) -> Call {
+        let settings = image.settings();
+        let cordoned = directories(settings, cluster)
+            .filter(|(dir, _)| cordon::is_cordoned(image.layers(), &dir.path))
+            .map(|(_, id)| id);
         let request = BrokerHeartbeatRequest {
             broker_id: settings.node_id,
             broker_epoch: self.epoch.unwrap_or(-1),
@@ -232,6 +236,16 @@ impl Member {
             features: features.collect(),
         }))
     }
+}
+
+/// Whether this broker's registration, by which the controller places replicas, lags behind its `cordoned.log.dirs`.
+pub(crate) fn has_unregistered_cordons(image: &MetadataImage) -> bool {
+    let settings = image.settings();
+    let (Some(cluster), Some(own)) = (&settings.cluster, image.broker(settings.node_id)) else { return false };
+    let registered = own.cordoned_log_dirs.as_deref().unwrap_or_default();
+    let mut dirs = directories(settings, cluster).filter(|(_, id)| own.log_dirs.contains(id));
+    image.supports_cordons()
+        && dirs.any(|(dir, id)| cordon::is_cordoned(image.layers(), &dir.path) != registered.contains(&id))
 }
 
 /// Those that can take partitions, with their ids.

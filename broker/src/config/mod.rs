@@ -7,6 +7,7 @@ pub mod alter;
 pub mod broker;
 pub mod cleaner;
 pub mod client_metrics;
+pub(crate) mod cordon;
 pub mod durability;
 pub mod group;
 pub mod layers;

@@ -219,7 +219,15 @@ impl Effects {
     /// What a group has of its own, over what the broker says.
     pub(crate) fn group_config(&self, group: &GroupId) -> GroupConfig {
         let own = self.image.group_configs(group.as_str());
-        self.settings.consumer.group_config(|key| own?.get(key)?.trim().parse().ok())
+        // Of the broker's defaults only the assignment interval is dynamic.
+        let dynamic = |key: &str| {
+            let name = (key == "consumer.assignment.interval.ms").then_some("group.consumer.assignment.interval.ms")?;
+            let layers = self.image.layers();
+            layers.broker.get(name).or(layers.cluster.get(name))
+        };
+        self.settings
+            .consumer
+            .group_config(|key| own.and_then(|own| own.get(key)).or_else(|| dynamic(key))?.trim().parse().ok())
     }
 
     /// `group.heartbeat.hold.ms`; none where every heartbeat is answered at once.

@@ -229,9 +229,14 @@ impl<S: Store> Broker<S> {
 
     /// Has the active controller serve a request, wherever that is.
     pub(super) fn change(&mut self, request: &Request<S::Chunk>, planner: Planner<S::Chunk>) -> Result<(), Disconnect> {
-        if !request.client.is_at_controller
-            && (self.forward_to_controller(request) || self.try_stores(request, planner))
-        {
+        let is_at_broker = !request.client.is_at_controller;
+        if is_at_broker && self.forward_to_controller(request) {
+            return Ok(());
+        }
+        if let Err(why) = self.check_local_configs(request) {
+            return self.answer_without_controller(request, planner, Some(&why));
+        }
+        if is_at_broker && self.try_stores(request, planner) {
             return Ok(());
         }
         self.change_now(request, planner)

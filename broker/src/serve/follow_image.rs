@@ -54,6 +54,7 @@ impl<S: Store> Broker<S> {
         self.coordinators_follow_image(&old);
         self.settle_strays();
         if !self.image.has_same_broker_configs(&old) {
+            self.apply_cordons();
             self.partitions.take_region(self.image.region_role());
             self.partitions.store_mut().set_cleaner(&CleanerSettings::resolve(self.image.layers()));
             if self.me == CONTROLLER {
@@ -162,7 +163,7 @@ impl<S: Store> Broker<S> {
         if (may_be_hidden || is_blocked) && !self.partitions.is_adopted(&key) {
             return Home::Offline;
         }
-        self.dirs.take_wish(topic, key.index).map_or(Home::Any, Home::Dir)
+        self.dirs.take_wish(topic, key.index).filter(|dir| !self.is_cordoned(*dir)).map_or(Home::Any, Home::Dir)
     }
 
     fn configure_partition(&mut self, key: PartitionKey, topic: &TopicImage) {

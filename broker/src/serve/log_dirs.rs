@@ -3,6 +3,7 @@
 
 use super::effects::Effect;
 use super::message::Message;
+use crate::config::cordon;
 use crate::io::{Origin, ShardId};
 use crate::limits::DIR_WISHES_MAX;
 use crate::log_dirs::{DirId, DirWish, Replica, Volume, Wanted};
@@ -57,7 +58,14 @@ impl<S: Store> Broker<S> {
     /// Whether new partitions keep away from a directory (`cordoned.log.dirs`, a list of paths or `*`).
     pub(crate) fn is_cordoned(&self, dir: DirId) -> bool {
         let Some(dir) = self.settings.log_dirs.get(usize::from(dir.0)) else { return false };
-        self.settings.is_cordoned(&dir.path)
+        cordon::is_cordoned(self.image.layers(), &dir.path)
+    }
+
+    /// Passes the cordons of the current image on to storage, which chooses the directory of each new log.
+    pub(super) fn apply_cordons(&mut self) {
+        let dirs = (0..).map(DirId).take(self.settings.log_dirs.len());
+        let cordoned: Vec<DirId> = dirs.filter(|dir| self.is_cordoned(*dir)).collect();
+        self.partitions.store_mut().set_cordoned(&cordoned);
     }
 
     /// Asks all shards what they have where, and the system how large the directories are.

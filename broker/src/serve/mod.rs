@@ -18,6 +18,7 @@ pub(crate) mod group_gather;
 pub(crate) mod groups;
 mod hanging;
 pub(crate) mod leaving;
+mod local_configs;
 pub(crate) mod log_dirs;
 mod login;
 mod markers;

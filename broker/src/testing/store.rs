@@ -82,6 +82,7 @@ pub enum Spoiled {
 pub struct Memory {
     pub(super) logs: BTreeMap<LogId, Log>,
     next: u32,
+    cordoned: Vec<DirId>,
     /// How compaction was told to go about last.
     pub cleaner: Option<CleanerSettings>,
     /// Appends to refuse as Busy.
@@ -257,10 +258,10 @@ impl Memory {
     }
 }
 
-/// The first directory stands for the emptiest.
-fn dir_of(home: Home) -> Option<DirId> {
+/// The first directory that is not cordoned stands for the emptiest.
+fn dir_of(home: Home, cordoned: &[DirId]) -> Option<DirId> {
     match home {
-        Home::Any => Some(DirId(0)),
+        Home::Any => (0..=u16::MAX).map(DirId).find(|dir| !cordoned.contains(dir)),
         Home::Dir(dir) => Some(dir),
         Home::Offline => None,
     }
@@ -297,7 +298,7 @@ impl Store for Memory {
             compaction: None,
             deleted: false,
             has_left: false,
-            place: LogPlace { dir: dir_of(spec.home), future: None },
+            place: LogPlace { dir: dir_of(spec.home, &self.cordoned), future: None },
         };
         self.logs.insert(id, log);
         id
@@ -465,6 +466,10 @@ impl Store for Memory {
         if let Some(log) = self.logs.get_mut(&log) {
             log.compaction = Some((terms.upto, terms.last_batches));
         }
+    }
+
+    fn set_cordoned(&mut self, dirs: &[DirId]) {
+        self.cordoned = dirs.to_vec();
     }
 
     fn set_cleaner(&mut self, settings: &CleanerSettings) {

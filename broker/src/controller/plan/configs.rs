@@ -10,7 +10,7 @@ use crate::config::broker::dynamic::{self, Whose};
 use crate::config::client_metrics::{self, Fault};
 use crate::config::resource::ResourceType;
 use crate::config::value::Kind;
-use crate::config::{InvalidValue, TopicSettings, Values, broker, group, topic};
+use crate::config::{InvalidValue, TopicSettings, Values, broker, cordon, group, topic};
 use crate::controller::elect::Election;
 use crate::metadata::record::{self, config_changes};
 use crate::metadata::{MetadataImage, TopicImage};
@@ -104,14 +104,18 @@ impl Plan {
     fn check_configs(&self, target: &Target, values: &Values) -> Result<(), Rejection> {
         check_sizes(values)?;
         match target {
+            Target::Broker(_) if !self.image.supports_cordons() && self.sets_cordon(target, values) => {
+                let message = "The cordoned.log.dirs configuration value cannot be set because it requires \
+                               metadata.version >= 4.3-IV0";
+                Err(Rejection::new(ErrorCode::InvalidConfig, message))
+            }
             // Controller and leader must agree on when the high watermark stands still.
             Target::Broker(_) if self.image.has_elr() && values.contains_key(MIN_ISR) => {
-                let message =
-                    "With eligible leader replicas, min.insync.replicas is set for a topic or for all brokers";
+                let message = "Broker-level min.insync.replicas cannot be altered while ELR is enabled.";
                 Err(Rejection::new(ErrorCode::InvalidConfig, message))
             }
             Target::AllBrokers if self.image.has_elr() && !values.contains_key(MIN_ISR) => {
-                let message = "With eligible leader replicas, min.insync.replicas of all brokers cannot be removed";
+                let message = "Cluster-level min.insync.replicas cannot be removed while ELR is enabled.";
                 Err(Rejection::new(ErrorCode::InvalidConfig, message))
             }
             Target::Topic(name) => {
@@ -129,6 +133,11 @@ impl Plan {
                 Fault::Request(refusal) => of_request(refusal),
             }),
         }
+    }
+
+    /// A value that an earlier release stored must not block changes of other keys.
+    fn sets_cordon(&self, target: &Target, values: &Values) -> bool {
+        values.get(cordon::KEY).is_some_and(|new| self.values_of(target).get(cordon::KEY) != Some(new))
     }
 
     /// Records for what differs.

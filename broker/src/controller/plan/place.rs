@@ -13,7 +13,7 @@ pub(super) fn place(
     factor: usize,
     partitions: Range<usize>,
 ) -> Result<Vec<Vec<i32>>, Rejection> {
-    let open = image.brokers().into_iter().filter(|id| !is_cordoned(image, *id));
+    let open = image.brokers().into_iter().filter(|id| !image.is_fully_cordoned(*id));
     let (active, others): (Vec<i32>, Vec<i32>) = open.partition(|id| image.is_active(*id));
     if active.is_empty() || active.len() + others.len() < factor {
         let message = format!(
@@ -47,11 +47,4 @@ pub(super) fn first_directory(image: &MetadataImage, id: i32) -> Option<Uuid> {
     let only = image.broker(id).map(|broker| &broker.log_dirs).filter(|all| all.len() == 1);
     (!image.is_alone() && image.metadata_version() >= DIRECTORIES_SINCE)
         .then(|| only.map_or(UNASSIGNED_DIRECTORY, |all| all[0]))
-}
-
-fn is_cordoned(image: &MetadataImage, id: i32) -> bool {
-    image.broker(id).is_some_and(|broker| {
-        let cordoned = broker.cordoned_log_dirs.as_deref().unwrap_or_default();
-        !cordoned.is_empty() && broker.log_dirs.iter().all(|directory| cordoned.contains(directory))
-    })
 }

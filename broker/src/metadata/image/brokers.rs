@@ -2,6 +2,7 @@
 //! is the one broker, whatever its log says of a Kafka before it.
 
 use super::{MetadataImage, PartitionImage};
+use crate::config::cordon;
 use crate::cores::Endpoint;
 use crate::metadata::features::{self, ELR_VERSION, KRAFT_VERSION};
 use protocol::Uuid;
@@ -73,6 +74,23 @@ impl MetadataImage {
             LOST_DIRECTORY => false,
             Uuid::ZERO | UNASSIGNED_DIRECTORY => true,
             directory => broker.log_dirs.is_empty() || broker.log_dirs.contains(&directory),
+        })
+    }
+
+    /// Whether the metadata can record cordoned log directories.
+    pub(crate) fn supports_cordons(&self) -> bool {
+        self.is_alone() || self.metadata_version() >= features::CORDONS_SINCE
+    }
+
+    /// Whether all log directories of a broker are cordoned.
+    pub(crate) fn is_fully_cordoned(&self, id: i32) -> bool {
+        if self.is_alone() {
+            let dirs = &self.settings.log_dirs;
+            return !dirs.is_empty() && dirs.iter().all(|dir| cordon::is_cordoned(self.layers(), &dir.path));
+        }
+        self.broker(id).is_some_and(|broker| {
+            let cordoned = broker.cordoned_log_dirs.as_deref().unwrap_or_default();
+            !cordoned.is_empty() && broker.log_dirs.iter().all(|directory| cordoned.contains(directory))
         })
     }
 

@@ -6,6 +6,7 @@
 use super::{NO_CONTROLLER, Purpose};
 use crate::api::{self, Api, k03_metadata, k58_envelope};
 use crate::cluster::links::{Call, Lane, Outcome};
+use crate::cluster::member::has_unregistered_cordons;
 use crate::controller::plan::{Layout, Rejection, auto_topic, internal_defaults};
 use crate::io::{ReplyPart, Timer};
 use crate::limits::{CONTROLLER_RETRY_MS, CONTROLLER_WAIT_MS, FORWARDED_MAX};
@@ -183,7 +184,8 @@ impl<S: Store> Broker<S> {
         let applied = self.cluster.seat.as_ref().map_or(0, |seat| seat.standing.applied());
         let ended = self.cluster.forwards.by_id.extract_if(.., |_, forward| match forward.step {
             Step::Sent => false,
-            Step::Answered(_, version) if version <= applied => true,
+            // A new cordon reaches the controller by heartbeat, and must hold for the next topic that the client creates.
+            Step::Answered(_, version) if version <= applied && !has_unregistered_cordons(&self.image) => true,
             _ => timer.is_due(forward.deadline_ms),
         });
         for (_, Forward { asker, step, .. }) in ended.collect::<Vec<_>>() {

@@ -86,7 +86,7 @@ impl<S: Store> Broker<S> {
             links.call(
                 to,
                 Lane::Heartbeats,
-                member.heartbeat(&self.settings, cluster, standing.applied()),
+                member.heartbeat(image, cluster, standing.applied()),
                 Purpose::Heartbeat,
                 deadline_ms,
             );

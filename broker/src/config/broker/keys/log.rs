@@ -24,7 +24,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("compression.zstd.level", Some("3"), Range(-131_072, 22), Cluster)
         .used("Effort of zstd for topics without a compression.zstd.level."),
     list("cordoned.log.dirs", Some(""), Any, Broker)
-        .used("Folders of log.dirs that new partitions keep away from, or *."),
+        .used("Entries of log.dirs that get no new replicas, or *. A broker with all of them cordoned gets none."),
     string("durability", Some("fsync"), OneOf(DurabilityClass::WORDS), Fixed)
         .used("Ours: when a write is acknowledged, for topics that do not say: \"fsync\", \"interval\" or \"none\"."),
     list("log.cleanup.policy", Some("delete"), AnyOf(&["compact", "delete"]), Cluster)

@@ -24,22 +24,72 @@ pub(super) fn place(
         );
         return Err(Rejection::new(ErrorCode::InvalidReplicationFactor, message));
     }
-    let replicas = |turn: usize| {
-        let mut rest = active.clone();
-        rest.rotate_left(turn % active.len());
-        let mut chosen = vec![rest.remove(0)];
-        // Each round has other second replicas, so that a failed leader's partitions spread over all brokers.
-        let shift = (turn / active.len()).checked_rem(rest.len()).unwrap_or(0);
-        rest.rotate_left(shift);
-        rest.extend(&others);
+
+    // Each topic starts one broker further, so that topics with few partitions spread too.
+    let (ring, start) = (Ring::new(image, &active), image.topic_count());
+    let replicas = |index: usize| {
+        let mut candidates = ring.candidates(start + index, start / active.len() + index / active.len());
+        candidates.extend(others.iter().cycle().skip((start + index) % others.len().max(1)).take(others.len()));
+        let mut chosen = Vec::with_capacity(factor);
         while chosen.len() < factor {
             let in_rack = |id: i32| chosen.iter().filter(|other| image.rack(**other) == image.rack(id)).count();
-            let best = (0..rest.len()).min_by_key(|at| (in_rack(rest[*at]), !image.is_active(rest[*at])));
-            chosen.push(rest.remove(best.unwrap_or(0)));
+            let best = (0..candidates.len()).min_by_key(|at| in_rack(candidates[*at]));
+            chosen.push(candidates.remove(best.unwrap_or(0)));
         }
         chosen
     };
-    Ok(partitions.map(|index| replicas(image.topic_count() + index)).collect())
+    Ok(partitions.map(replicas).collect())
+}
+
+/// The active brokers in a circle that alternates between racks: `a1 b1 c1 a2 b2 c2`.
+///
+/// With racks of equal size the circle looks the same from every leader, so a round, in which each broker leads once, gives every
+/// broker the same number of replicas.
+struct Ring {
+    /// The brokers of each rack.
+    racks: Vec<Vec<i32>>,
+    /// Each position as an index within a rack, and that rack.
+    slots: Vec<(usize, usize)>,
+}
+
+impl Ring {
+    fn new(image: &MetadataImage, brokers: &[i32]) -> Ring {
+        assert!(!brokers.is_empty(), "a partition needs a leader");
+        let mut racks: Vec<Vec<i32>> = Vec::new();
+        for &id in brokers {
+            match racks.iter_mut().find(|rack| image.rack(rack[0]) == image.rack(id)) {
+                Some(rack) => rack.push(id),
+                None => racks.push(vec![id]),
+            }
+        }
+
+        let slots = racks.iter().enumerate().flat_map(|(rack, ids)| (0..ids.len()).map(move |index| (index, rack)));
+        let mut slots: Vec<_> = slots.collect();
+        slots.sort_unstable();
+        Ring { racks, slots }
+    }
+
+    /// All brokers in order of preference, beginning with the leader at `position`.
+    fn candidates(&self, position: usize, round: usize) -> Vec<i32> {
+        let mut slots = self.slots.clone();
+        slots.rotate_left(position % self.slots.len());
+        let (_, leader_rack) = slots[0];
+
+        // Each round has other second replicas, so that a failed leader's partitions spread over all brokers.
+        let followers = (slots.len() - 1).max(1);
+        let shift = round % followers;
+        slots[1..].rotate_left(shift);
+
+        // With racks of unequal size some slots are chosen more often, so a rack's brokers take turns in its slots. Every shift meets
+        // every rotation.
+        let are_equal = self.racks.iter().all(|rack| rack.len() == self.racks[0].len());
+        let rotation = if are_equal { 0 } else { shift + round / followers };
+        let broker = |(index, rack): (usize, usize)| {
+            let ids = &self.racks[rack];
+            if rack == leader_rack { ids[index] } else { ids[(index + rotation) % ids.len()] }
+        };
+        slots.into_iter().map(broker).collect()
+    }
 }
 
 /// The directory that a new replica on this broker is written down with; `None` where replicas have none.

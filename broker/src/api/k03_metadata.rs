@@ -17,6 +17,7 @@
 use crate::access::{Access, NOT_ASKED};
 use crate::controller::CONTROLLER;
 use crate::controller::names;
+use crate::cores::Endpoint;
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Store};
@@ -113,7 +114,11 @@ fn response<'a>(
         topic.topic_authorized_operations =
             access.operations(true, Resource::Topic, topic.name.as_deref().unwrap_or_default());
     }
-    let brokers = image.live_endpoints(local).into_iter().map(|at| MetadataResponseBroker {
+    let live = image.live_endpoints(local);
+    if version == 0 {
+        topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|it| drop_unavailable(it, &live));
+    }
+    let brokers = live.into_iter().map(|at| MetadataResponseBroker {
         node_id: at.id,
         host: at.host.into(),
         port: i32::from(at.port),
@@ -128,6 +133,16 @@ fn response<'a>(
         cluster_authorized_operations: access.cluster_operations(body.include_cluster_authorized_operations),
         error_code: ErrorCode::None.code(),
     }
+}
+
+/// Clients of version 0 look every replica up among the brokers of the response, so it lists only those that are there.
+fn drop_unavailable(partition: &mut MetadataResponsePartition, live: &[Endpoint]) {
+    let is_live = |id: &i32| live.iter().any(|broker| broker.id == *id);
+    if partition.error_code == ErrorCode::None.code() && !partition.replica_nodes.iter().all(is_live) {
+        partition.error_code = ErrorCode::ReplicaNotAvailable.code();
+    }
+    partition.replica_nodes.retain(is_live);
+    partition.isr_nodes.retain(is_live);
 }
 
 fn one<'a>(

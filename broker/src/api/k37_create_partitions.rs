@@ -30,7 +30,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         // Answered once, at the first mention.
         let Some(times) = times.remove(&*topic.name) else { continue };
         let outcome = if times > 1 {
-            Err(Rejection::new(ErrorCode::InvalidRequest, "The request names this topic more than once"))
+            Err(Rejection::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
         } else {
             let had = plan.image().topic(&topic.name).map_or(0, |known| known.partitions.len());
             let may = planning.access.topic_name(&topic.name).map_err(Rejection::from).and_then(|()| mutations.check());

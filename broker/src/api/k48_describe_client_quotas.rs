@@ -60,7 +60,7 @@ fn check(components: &[ComponentData<'_>]) -> Result<(), (ErrorCode, &'static st
     for (at, component) in components.iter().enumerate() {
         let entity = &*component.entity_type;
         if entity.is_empty() {
-            return invalid("an entity type is empty");
+            return invalid("Invalid empty entity type.");
         }
         if components[..at].iter().any(|earlier| *earlier.entity_type == *entity) {
             return invalid("an entity type appears more than once in the filter");
@@ -77,7 +77,10 @@ fn check(components: &[ComponentData<'_>]) -> Result<(), (ErrorCode, &'static st
     }
     let has_ip = components.iter().any(|component| *component.entity_type == *IP);
     if has_ip && components.len() > 1 {
-        return invalid("ip cannot be combined with user or client-id");
+        return invalid(
+            "Invalid entity filter component combination. IP filter component should not be used with user or clientId \
+             filter component.",
+        );
     }
     Ok(())
 }

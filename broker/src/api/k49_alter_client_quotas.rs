@@ -56,6 +56,15 @@ fn alter(plan: &mut Plan, entity: &Entity, entry: &EntryData<'_>) -> Result<(), 
     } else if let Some(name) = entity.get(IP).and_then(Option::as_ref).filter(|name| name.parse::<IpAddr>().is_err()) {
         return Err(invalid(format!("{name} is not a valid IP address.")));
     }
+
+    // Earlier releases accepted empty names, and those quotas must stay removable.
+    let is_cleanup = plan.image().clients().quotas.get(entity).is_some_and(|_| entry.ops.iter().all(|op| op.remove));
+    if let Some((kind, _)) = entity.iter().find(|(_, name)| name.as_deref() == Some(""))
+        && !is_cleanup
+    {
+        return Err(invalid(format!("Empty {kind} not supported")));
+    }
+
     let mut values: Vec<(&str, Option<f64>)> = Vec::new();
     for op in &entry.ops {
         let (key, value) = (&*op.key, (!op.remove).then_some(op.value));

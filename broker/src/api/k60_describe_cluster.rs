@@ -35,12 +35,16 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         _ if is_denied => {
             Some((ErrorCode::ClusterAuthorizationFailed, "A controller tells this only with ALTER on the cluster"))
         }
-        BROKERS if is_at_controller => {
-            Some((ErrorCode::MismatchedEndpointType, "Controllers listen here, not brokers"))
-        }
+        BROKERS if is_at_controller => Some((
+            ErrorCode::MismatchedEndpointType,
+            "The request was sent to an endpoint of type CONTROLLER, but we wanted an endpoint of type BROKER",
+        )),
         BROKERS => None,
         CONTROLLERS if is_at_controller => None,
-        CONTROLLERS => Some((ErrorCode::MismatchedEndpointType, "Brokers listen here, not controllers")),
+        CONTROLLERS => Some((
+            ErrorCode::MismatchedEndpointType,
+            "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER",
+        )),
         _ => Some((ErrorCode::UnsupportedEndpointType, "Endpoint types are 1 for brokers and 2 for controllers")),
     };
     let settings = image.settings();

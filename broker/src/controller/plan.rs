@@ -225,7 +225,10 @@ impl Plan {
             None => place::place(&self.image, factor, have..have + more)?,
             Some(manual) if manual.len() == more => self.check_manual(manual, Some(factor))?,
             Some(manual) => {
-                let message = format!("{more} partition(s) are to be added, and {} are assigned", manual.len());
+                let message = format!(
+                    "Attempted to add {more} additional partition(s), but only {} assignment(s) were specified.",
+                    manual.len()
+                );
                 return Err(Rejection::new(ErrorCode::InvalidReplicaAssignment, message));
             }
         };
@@ -305,17 +308,23 @@ impl Plan {
         let factor = factor.or(manual.first().map(Vec::len)).unwrap_or_default();
         for replicas in &manual {
             if replicas.is_empty() {
-                return bad("A manual assignment names no broker".to_owned());
+                return bad("The manual partition assignment includes an empty replica list.".to_owned());
             }
             if replicas.len() != factor {
-                return bad(format!("The assignment names {} replicas where {factor} belong", replicas.len()));
+                return bad(format!(
+                    "The manual partition assignment includes a partition with {} replica(s), but this is not consistent \
+                     with previous partitions, which have {factor} replica(s).",
+                    replicas.len()
+                ));
             }
             for (index, id) in replicas.iter().enumerate() {
                 if replicas[..index].contains(id) {
-                    return bad(format!("The assignment names broker {id} twice"));
+                    return bad(format!("The manual partition assignment includes the broker {id} more than once."));
                 }
                 if !brokers.contains(id) {
-                    return bad(format!("The assignment names broker {id}, which is not registered"));
+                    return bad(format!(
+                        "The manual partition assignment includes broker {id}, but no such broker is registered."
+                    ));
                 }
             }
         }

@@ -5,6 +5,7 @@ use crate::controller::elect::Election;
 use crate::controller::sessions::Sessions;
 use crate::io::ConnId;
 use crate::metadata::features::{self, CORDONS_SINCE, DIRECTORIES_SINCE};
+use crate::metadata::record::METADATA_VERSION;
 use protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationChangeRecord, RegisterBrokerRecord,
     RegisterControllerRecord, UnregisterBrokerRecord,
@@ -29,10 +30,13 @@ impl Plan {
         if old.is_some() && same.is_none() && sessions.of(id).is_some() {
             return Err(ErrorCode::DuplicateBrokerRegistration.into());
         }
-        if id < 0 || new.is_migrating_zk_broker {
+        if new.is_migrating_zk_broker {
+            return Err(Rejection::new(ErrorCode::BrokerIdNotRegistered, "it runs under ZooKeeper"));
+        }
+        if id < 0 || !new.features.iter().any(|it| it.name == METADATA_VERSION) {
             return Err(Rejection::new(
                 ErrorCode::InvalidRegistration,
-                "its id is negative, or it runs under ZooKeeper",
+                "its id is negative, or it names no metadata.version",
             ));
         }
         if self.image.metadata_version() >= DIRECTORIES_SINCE {

@@ -31,7 +31,7 @@ pub(crate) struct TopicEntry {
 
 /// What the configuration of a topic comes to, by key.
 pub(crate) fn topic_entries(image: &MetadataImage, topic: &TopicImage) -> Vec<TopicEntry> {
-    let entries = topic::KEYS.iter().map(|key| {
+    let entries = topic::described(&topic.overrides).map(|key| {
         let (value, source) = image.layers().topic_value(key, &topic.overrides);
         TopicEntry { name: key.name, value: shown(key.kind, &value), source }
     });
@@ -51,7 +51,7 @@ pub(crate) struct Describe<'i> {
 
 impl Describe<'_> {
     pub(crate) fn topic(&self, topic: &TopicImage) -> Vec<Entry> {
-        let entries = topic::KEYS.iter().map(|key| self.topic_entry(topic, key));
+        let entries = topic::described(&topic.overrides).map(|key| self.topic_entry(topic, key));
         entries.filter(is_shown).collect()
     }
 

@@ -3,8 +3,8 @@
 //! Behaviour: by name, from version 6 on by name or id. Both or neither is INVALID_REQUEST, as is a topic that is named
 //! twice. With `delete.topic.enable=false` everything is refused: TOPIC_DELETION_DISABLED, INVALID_REQUEST before version 3.
 //!
-//! KIPs: 4, 516 (ids). Deviations: the broker's own topics are refused with INVALID_TOPIC_EXCEPTION; Kafka leaves that
-//! check to its command line.
+//! KIPs: 4, 516 (ids). Deviations: the broker's own topics are refused with INVALID_TOPIC_EXCEPTION; Kafka deletes
+//! them. `offsets.topic.delete.enable` allows it for `__consumer_offsets`.
 
 use super::answer::{Change, Planning};
 use super::mutations::Mutations;

@@ -4,6 +4,7 @@
 //! What the values come to for one topic is in [`topic_settings`](super::topic_settings).
 
 use super::durability::DurabilityClass;
+use super::layers::Values;
 use super::value::{InvalidValue, Kind, Rule, check};
 
 /// How the value of a broker key becomes the value of a topic key.
@@ -61,7 +62,12 @@ pub struct TopicKey {
 
 /// The key of that name.
 pub fn find(name: &str) -> Option<&'static TopicKey> {
-    KEYS.iter().find(|key| key.name == name)
+    KEYS.iter().chain([&INTERNAL_SEGMENT_BYTES]).find(|key| key.name == name)
+}
+
+/// The keys that describe a topic with these overrides: an internal key is listed only where it is set.
+pub(crate) fn described(overrides: &Values) -> impl Iterator<Item = &'static TopicKey> {
+    KEYS.iter().chain(overrides.contains_key(INTERNAL_SEGMENT_BYTES.name).then_some(&INTERNAL_SEGMENT_BYTES))
 }
 
 /// Checks one override. Unknown keys are refused, as Kafka does for topics.
@@ -99,6 +105,16 @@ const fn key(
 ) -> TopicKey {
     TopicKey { name, kind, rule, default, synonyms, doc }
 }
+
+/// Kafka's internal key for small segments. It has no default.
+pub(crate) const INTERNAL_SEGMENT_BYTES: TopicKey = key(
+    "internal.segment.bytes",
+    Kind::Int,
+    Rule::Min(1),
+    "",
+    &[],
+    "Overrides segment.bytes, without its lower bound of 1 MiB. Meant for tests.",
+);
 
 /// Keys that Kafka does not have.
 pub const OWN: &[&str] = &["durability", "mirror.source"];

@@ -134,7 +134,10 @@ impl TopicSettings {
             remote_storage_enable: look.flag("remote.storage.enable"),
             retention_bytes: look.long("retention.bytes"),
             retention_ms: look.long("retention.ms"),
-            segment_bytes: look.int("segment.bytes"),
+            segment_bytes: look
+                .explicit(topic::INTERNAL_SEGMENT_BYTES.name)
+                .and_then(|bytes| bytes.parse().ok())
+                .unwrap_or_else(|| look.int("segment.bytes")),
             segment_index_bytes: look.int("segment.index.bytes"),
             segment_jitter_ms: look.long("segment.jitter.ms"),
             segment_ms: look.long("segment.ms"),

@@ -26,6 +26,7 @@ use super::limits::PARTITIONS_PER_REQUEST_MAX;
 use super::names;
 use super::random::Random;
 use crate::config::resource::ResourceType;
+use crate::config::value::boolean;
 use crate::config::{InvalidValue, Values};
 use crate::metadata::record::{self, Record};
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicImage, cluster_id, random_uuid};
@@ -193,7 +194,17 @@ impl Plan {
 
     /// Plans the end of a topic.
     pub fn delete_topic(&mut self, topic: &TopicImage) -> Result<(), Rejection> {
-        if topic.internal {
+        if &*topic.name == OFFSETS_TOPIC {
+            // Kafka has no such guard, and there a script that deletes every listed topic also erases all committed offsets.
+            let enabled = self.image.layers().broker_value("offsets.topic.delete.enable");
+            if enabled.and_then(|(value, _)| boolean(value.trim())) != Some(true) {
+                let message = format!(
+                    "The topic '{OFFSETS_TOPIC}' holds the committed offsets of all groups and cannot be deleted unless \
+                     offsets.topic.delete.enable is true"
+                );
+                return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
+            }
+        } else if topic.internal {
             let message = format!("The topic '{}' belongs to the broker itself and cannot be deleted", topic.name);
             return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
         }

@@ -1,6 +1,6 @@
 //! Keys about groups of every protocol, and about their offsets.
 
-use super::{BrokerKey, int, list, long, short};
+use super::{BrokerKey, boolean, int, list, long, short};
 use crate::config::broker::Scope::{Cluster, Fixed};
 use crate::config::broker::why::{BUFFERS, OFFSETS, THREADS};
 use crate::config::value::Rule::{Any, AnyOf, Min, Range};
@@ -46,6 +46,10 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .used("How long offsets of a group without members are kept."),
     int("offsets.topic.compression.codec", Some("0"), Any, Fixed)
         .unused(OFFSETS, "Number of the codec that commits are stored with."),
+    boolean("offsets.topic.delete.enable", Some("false"), Any, Cluster).used(
+        "Ours: whether __consumer_offsets can be deleted, as in Kafka. That erases all groups and committed offsets; the topic is \
+         created again on demand. The controller reads it, so set it for all brokers.",
+    ),
     int("offsets.topic.num.partitions", Some("50"), Min(1), Fixed)
         .used("Partitions of __consumer_offsets when it is made."),
     short("offsets.topic.replication.factor", Some("3"), Min(1), Fixed)

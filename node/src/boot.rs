@@ -247,6 +247,11 @@ fn settings(
     broker.legacy_bytes_max = budget.legacy_bytes;
     broker.log_dirs = places.log_dirs();
     broker.cluster.clone_from(&config.cluster);
+    if let Some(cluster) = &mut broker.cluster
+        && let Some(bootstrap) = crate::kafka_bootstrap::read(&config.data_dirs)
+    {
+        cluster.bootstrap_features.clone_from(bootstrap.features());
+    }
     config.security.fill(&mut broker.security);
     broker.security.first_users =
         first_users::read(&config.data_dirs).map_err(system("read the users of --add-scram"))?;

@@ -3,8 +3,8 @@
 
 use crate::cluster::join::Past;
 use crate::identity;
+use crate::kafka_bootstrap;
 use crate::metadata_log::FOLDER;
-use broker::metadata::replay::Replay;
 use security::sasl::Mechanism;
 use security::sasl::scram::{Credential, Salted};
 use std::collections::BTreeMap;
@@ -56,12 +56,7 @@ pub fn of_kafka(dirs: &[PathBuf], is_alone: bool) -> BTreeMap<(String, i8), Cred
     if is_alone && (Past::of(dirs) != Past::Unused || files.any(is_segment)) {
         return BTreeMap::new();
     }
-    let users = |dir: &PathBuf| {
-        let mut replay = Replay::default();
-        replay.restore(0, &fs::read(dir.join("bootstrap.checkpoint")).ok()?).ok()?;
-        Some(BTreeMap::clone(&replay.image().clients().credentials))
-    };
-    dirs.iter().find_map(users).unwrap_or_default()
+    kafka_bootstrap::read(dirs).map(|image| BTreeMap::clone(&image.clients().credentials)).unwrap_or_default()
 }
 
 /// They are not needed any more.

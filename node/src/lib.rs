@@ -18,6 +18,7 @@ pub mod endpoints;
 pub mod first_users;
 pub mod hand_back;
 pub mod identity;
+mod kafka_bootstrap;
 pub mod kafka_folder;
 pub mod links;
 pub mod listen;

@@ -19,6 +19,8 @@ pub const RINGLOG_QUIC: &str = "ringlog.quic";
 pub const CONTROLLERS_SINCE: i16 = 15;
 /// The first in which replicas have directories (3.7-IV2).
 pub const DIRECTORIES_SINCE: i16 = 17;
+/// The first with which Kafka formats `group.version=1` by default (4.0-IV0).
+pub(crate) const GROUPS_SINCE: i16 = 22;
 /// The first in which partitions have eligible leader replicas (4.0-IV1).
 pub const ELR_SINCE: i16 = 23;
 /// The first in which directories can be cordoned (4.3-IV0).

@@ -3,8 +3,10 @@
 use super::{Plan, Rejection};
 use crate::config::resource::ResourceType;
 use crate::controller::elect::Election;
-use crate::metadata::features::{self, ELR_SINCE, ELR_VERSION, GROUP_VERSION, KRAFT_VERSION, RECORD_CHANGES};
-use crate::metadata::record::{self, METADATA_VERSION};
+use crate::metadata::features::{
+    self, ELR_SINCE, ELR_VERSION, GROUP_VERSION, GROUPS_SINCE, KRAFT_VERSION, RECORD_CHANGES,
+};
+use crate::metadata::record::{self, METADATA_VERSION, METADATA_VERSIONS};
 use protocol::ErrorCode;
 use protocol::messages::AbortTransactionRecord;
 
@@ -27,13 +29,22 @@ impl Plan {
     /// What a controller does first: it gives an empty log its levels, and completes the elections of its predecessor.
     pub fn activate(&mut self) {
         if self.image.metadata_version() == 0 {
-            record::FEATURES
-                .into_iter()
-                .chain([(ELR_VERSION, 1)])
-                .for_each(|(name, level)| self.push_level(name, level));
+            for (name, newest) in record::FEATURES.into_iter().chain([(ELR_VERSION, 1)]) {
+                let level = self.bootstrap_level(name).map_or(newest, |level| level.min(newest));
+                // Kafka's formatter omits level 0. Where its default is 1, the operator has disabled the feature.
+                if level > 0 || (name == GROUP_VERSION && self.image.metadata_version() >= GROUPS_SINCE) {
+                    self.push_level(name, level);
+                }
+            }
             self.add_kafkas_first_users();
         }
         self.elect_all(Election::AsNeeded, |_| true);
+    }
+
+    /// The level that Kafka's `kafka-storage format` chose, if it has formatted this node for a version that is supported.
+    fn bootstrap_level(&self, feature: &str) -> Option<i16> {
+        let levels = &self.image.settings().cluster.as_ref()?.bootstrap_features;
+        (levels.get(METADATA_VERSION)? >= METADATA_VERSIONS.start()).then(|| levels.get(feature).copied().unwrap_or(0))
     }
 
     /// Sets a level that every registered node supports. A lower level is a safe downgrade.

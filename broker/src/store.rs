@@ -385,6 +385,8 @@ pub trait Store {
     fn set_cleaner(&mut self, settings: &CleanerSettings);
     /// Replaces the set of directories that [`Home::Any`] avoids.
     fn set_cordoned(&mut self, _dirs: &[DirId]) {}
+    /// Throttles the moves between log directories of all shards together; `None` restores the rate of the start.
+    fn set_move_rate(&mut self, _bytes_per_s: Option<u64>) {}
     /// Keeps the owner's opaque state as of offset `upto`; recovery hands the newest usable one back.
     fn put_snapshot(&mut self, log: LogId, upto: i64, state: Vec<u8>);
 }

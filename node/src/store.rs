@@ -459,6 +459,10 @@ impl Store for EngineStore {
         }
     }
 
+    fn set_move_rate(&mut self, bytes_per_s: Option<u64>) {
+        self.logs.set_relocation_rate(bytes_per_s.map(|all| self.share.bytes_per_s(all)));
+    }
+
     fn set_cleaner(&mut self, settings: &CleanerSettings) {
         self.logs.set_compaction_pace(&self.share.pace(settings));
     }

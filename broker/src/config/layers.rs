@@ -59,6 +59,11 @@ impl<'a> Layers<'a> {
         self.said([name].into_iter()).next().map(|(_, value, source)| (value.into(), source)).or_else(default)
     }
 
+    /// The value that was set at run time for this broker, or else for all brokers.
+    pub(crate) fn dynamic(self, name: &str) -> Option<&'a str> {
+        self.broker.get(name).or_else(|| self.cluster.get(name)).map(|value| value.trim())
+    }
+
     /// A broker key as a number or word of type `T`.
     pub fn broker_parsed<T: std::str::FromStr>(self, name: &'a str) -> Option<T> {
         self.broker_value(name)?.0.trim().parse().ok()

@@ -222,12 +222,11 @@ impl Effects {
         // Of the broker's defaults only the assignment interval is dynamic.
         let dynamic = |key: &str| {
             let name = (key == "consumer.assignment.interval.ms").then_some("group.consumer.assignment.interval.ms")?;
-            let layers = self.image.layers();
-            layers.broker.get(name).or(layers.cluster.get(name))
+            self.image.layers().dynamic(name)
         };
-        self.settings
-            .consumer
-            .group_config(|key| own.and_then(|own| own.get(key)).or_else(|| dynamic(key))?.trim().parse().ok())
+        self.settings.consumer.group_config(|key| {
+            own.and_then(|own| own.get(key)).map(String::as_str).or_else(|| dynamic(key))?.trim().parse().ok()
+        })
     }
 
     /// `group.heartbeat.hold.ms`; none where every heartbeat is answered at once.

@@ -54,7 +54,7 @@ impl<S: Store> Broker<S> {
         self.coordinators_follow_image(&old);
         self.settle_strays();
         if !self.image.has_same_broker_configs(&old) {
-            self.apply_cordons();
+            self.configure_log_dirs();
             self.partitions.take_region(self.image.region_role());
             self.partitions.store_mut().set_cleaner(&CleanerSettings::resolve(self.image.layers()));
             if self.me == CONTROLLER {

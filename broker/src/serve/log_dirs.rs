@@ -61,8 +61,11 @@ impl<S: Store> Broker<S> {
         cordon::is_cordoned(self.image.layers(), &dir.path)
     }
 
-    /// Passes the cordons of the current image on to storage, which chooses the directory of each new log.
-    pub(super) fn apply_cordons(&mut self) {
+    /// Passes the dynamic settings of log directories on to storage, which places and moves the logs.
+    pub(super) fn configure_log_dirs(&mut self) {
+        let rate = self.image.layers().dynamic("replica.alter.log.dirs.io.max.bytes.per.second");
+        self.partitions.store_mut().set_move_rate(rate.and_then(|rate| rate.parse().ok()));
+
         let dirs = (0..).map(DirId).take(self.settings.log_dirs.len());
         let cordoned: Vec<DirId> = dirs.filter(|dir| self.is_cordoned(*dir)).collect();
         self.partitions.store_mut().set_cordoned(&cordoned);

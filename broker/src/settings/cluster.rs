@@ -1,7 +1,7 @@
 //! What a node of a cluster knows of the static configuration. Whether a file describes one is decided by the `node` crate.
 
 use super::Typed;
-use crate::config::Values;
+use crate::config::{Layers, Values};
 use protocol::Uuid;
 use raft::{Address, Timeouts};
 use std::collections::BTreeMap;
@@ -141,8 +141,9 @@ impl ClusterSettings {
     }
 
     /// Among how many fetchers a shard divides the partitions of one leader.
-    pub(crate) fn fetchers_from(&self, is_ringlog: bool) -> u8 {
+    pub(crate) fn fetchers_from(&self, layers: Layers<'_>, is_ringlog: bool) -> u8 {
         let usual = if self.has_quic_links && is_ringlog { FETCHERS_OVER_QUIC } else { 1 };
-        self.num_replica_fetchers.map_or(usual, |count| count.clamp(1, FETCHERS_MAX.into()) as u8)
+        let configured = layers.dynamic("num.replica.fetchers").and_then(|count| count.parse().ok());
+        configured.or(self.num_replica_fetchers).map_or(usual, |count| count.clamp(1, FETCHERS_MAX.into()) as u8)
     }
 }

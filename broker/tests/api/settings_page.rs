@@ -111,7 +111,7 @@ fn tables() -> String {
 fn with_effect(key: &BrokerKey) -> Vec<String> {
     let change = match key.scope {
         _ if dynamic::is_of_stores(&format!("listener.name.any.{}", key.name)) => "live, one listener",
-        _ if is_of_protection(key.name) => "restart",
+        _ if is_of_protection(key.name) || dynamic::AT_START.contains(&key.name) => "restart",
         Scope::Fixed => "restart",
         Scope::Broker => "live, one broker",
         Scope::Cluster => "live",

@@ -19,7 +19,7 @@ pub enum Whose {
 }
 
 /// Keys that Kafka changes at run time and that are read once here.
-const AT_START: &[&str] = &["listeners", "listener.security.protocol.map"];
+pub const AT_START: &[&str] = &["config.providers", "listeners", "listener.security.protocol.map"];
 
 /// Names of their own that a broker, or all brokers, may have at a time. Kafka sets no bound.
 pub const UNKNOWN_MAX: usize = 1_000;

@@ -215,7 +215,8 @@ impl<S: Store> Broker<S> {
             self.partitions.observe_nothing(key, peer.is_some_and(|peer| peer.has(key.topic)));
         }
         let of_leaders = observed.iter().map(|(key, (leader, _))| (*leader, *key));
-        fetchers.observed_numbers = spread(&fetchers.observed_numbers, of_leaders, |_| cluster.fetchers_from(true));
+        fetchers.observed_numbers =
+            spread(&fetchers.observed_numbers, of_leaders, |_| cluster.fetchers_from(image.layers(), true));
         for (key, (leader, epoch)) in observed {
             self.partitions.observe(&key, epoch);
             dealt
@@ -223,7 +224,7 @@ impl<S: Store> Broker<S> {
                 .or_default()
                 .insert(key, epoch);
         }
-        let count = |leader| cluster.fetchers_from(image.is_ringlog(leader));
+        let count = |leader| cluster.fetchers_from(image.layers(), image.is_ringlog(leader));
         fetchers.numbers =
             spread(&fetchers.numbers, followed.iter().map(|(_, state, key)| (state.leader, *key)), count);
         for (topic, state, key) in followed {

@@ -161,6 +161,24 @@ impl LogSet {
         Ok(())
     }
 
+    /// Sets the rate of all moves together, in bytes per second; `None` restores that of the limits.
+    pub fn set_relocation_rate(&mut self, bytes_per_s: Option<u64>) {
+        let bytes_per_s = bytes_per_s.unwrap_or(self.limits.relocate_bytes_per_s).max(1);
+        if std::mem::replace(&mut self.relocations.bytes_per_s, bytes_per_s) == bytes_per_s {
+            return;
+        }
+
+        // A pause computed from a very low rate could outlast the throttle by days.
+        let now = self.now;
+        self.relocations.next.set(now);
+        for id in (0..).map(LogId).take(self.logs.len()) {
+            if let Some(moving) = self.log_mut(id).and_then(|log| log.relocation.as_mut()) {
+                moving.not_before = now;
+                self.mark_dirty(id);
+            }
+        }
+    }
+
     /// The copy of a log that is being moved.
     pub fn future(&self, id: LogId) -> Option<FutureLog> {
         let moving = self.log(id)?.relocation.as_ref().filter(|moving| moving.ends.is_none())?;

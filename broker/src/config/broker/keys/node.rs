@@ -24,8 +24,10 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .unused(THREADS, "Threads that open the logs of a folder at a start and close them at a stop."),
     int("num.replica.alter.log.dirs.threads", None, Any, Fixed)
         .unused(THREADS, "Threads that copy replicas from one log directory to another."),
-    int("num.replica.fetchers", Some("1"), Min(1), Cluster)
-        .used("Connections or streams on which a shard fetches from each leader, as of the start. Up to 24; over QUIC 16 unless set."),
+    int("num.replica.fetchers", Some("1"), Min(1), Cluster).used(
+        "Connections or streams on which a shard fetches from each leader. Up to 24; over QUIC 16 unless set. \
+               After a change a partition keeps its fetcher until its leader changes.",
+    ),
     list("process.roles", None, AnyOf(&["broker", "controller"]), Fixed)
         .used("What the node is in a cluster; both unless set."),
     long("replica.alter.log.dirs.io.max.bytes.per.second", Some("9223372036854775807"), Min(0), Cluster)

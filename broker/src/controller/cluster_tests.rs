@@ -1,7 +1,7 @@
 //! The controller's rules for brokers and leaders, on one partition with the replicas 1, 2 and 3 and `min.insync.replicas=2`.
 
 use super::elect::Election;
-use super::plan::{Layout, NewTopic, Plan};
+use super::plan::{How, Layout, NewTopic, Plan, Target};
 use super::random::Random;
 use super::sessions::Sessions;
 use crate::config::Values;
@@ -208,6 +208,30 @@ fn a_second_process_a_shared_directory_and_an_old_epoch_are_refused() {
     assert_eq!(cluster.start(1, disk(10)), Err(ErrorCode::DuplicateBrokerRegistration));
     assert_eq!(cluster.start(5, disk(1)), Err(ErrorCode::InvalidRegistration));
     assert_eq!(cluster.beat(1, |beat| beat.broker_epoch -= 1), Err(ErrorCode::StaleBrokerEpoch));
+}
+
+#[test]
+fn a_zookeeper_broker_and_one_without_a_metadata_version_are_refused() {
+    let Cluster { mut plan, sessions, .. } = Cluster::new();
+    for (is_migrating_zk_broker, code) in
+        [(true, ErrorCode::BrokerIdNotRegistered), (false, ErrorCode::InvalidRegistration)]
+    {
+        let record = RegisterBrokerRecord {
+            broker_id: 5,
+            is_migrating_zk_broker,
+            log_dirs: vec![disk(5)],
+            ..Default::default()
+        };
+        assert_eq!(plan.register_broker(&sessions, record, -1).unwrap_err().code, code);
+    }
+}
+
+#[test]
+fn the_number_of_fetchers_is_dynamic() {
+    let mut plan = Cluster::new().plan;
+    let values = Values::from([("num.replica.fetchers".to_owned(), "2".to_owned())]);
+    plan.alter_configs(&Target::Broker(1), &How::Replace(values)).unwrap();
+    assert_eq!(plan.image().settings().cluster.as_ref().unwrap().fetchers_from(plan.image().layers(), true), 2);
 }
 
 #[test]

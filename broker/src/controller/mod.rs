@@ -238,4 +238,8 @@ fn encode_batch(image: &MetadataImage, records: &[Record]) -> Vec<u8> {
 #[cfg(test)]
 mod cluster_tests;
 #[cfg(test)]
+mod feature_tests;
+#[cfg(test)]
+mod placement_tests;
+#[cfg(test)]
 mod tests;

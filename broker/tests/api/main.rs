@@ -11,6 +11,7 @@ mod groups;
 mod idempotence;
 mod inherited;
 mod kafka_metadata;
+mod kafka_semantics;
 mod legacy;
 mod log_dirs;
 mod metadata_snapshots;

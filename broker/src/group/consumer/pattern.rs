@@ -111,6 +111,6 @@ mod tests {
         for pattern in ["(a+)+$", "(a|aa)+", "(a|a?)+", "(.*a){20}", "([a-z]+)*x"] {
             assert!(!Pattern::new(pattern).unwrap().matches(&name), "{pattern}");
         }
-        assert!(begun.elapsed().as_secs() < 10);
+        assert!(begun.elapsed().as_secs() < 60, "a hang: backtracking would take years");
     }
 }

@@ -2,6 +2,7 @@
 
 use super::consumers::{Beat, Client, SESSION, id_of, partition_record};
 use super::*;
+use crate::config::resource::ResourceType;
 use crate::group::consumer::heartbeat::ConsumerHeartbeat;
 use crate::group::consumer::partitions::PartitionSet;
 use crate::group::consumer::settings::GroupConfig;
@@ -12,12 +13,12 @@ use std::collections::BTreeSet;
 fn one_member_gets_everything_at_once() {
     let mut s = Scene::with_topics(&[("t", 3)]);
     let reply = s.ask(Beat::join("a")).unwrap();
-    assert_eq!((reply.epoch, reply.interval_ms), (1, 5_000));
+    assert_eq!((reply.epoch, reply.interval_ms), (2, 5_000));
     assert_eq!(reply.assignment, Some(PartitionSet::from([(id_of("t"), BTreeSet::from([0, 1, 2]))])));
-    assert_eq!(s.ask(Beat::at("a", 1)).unwrap().assignment, None, "nothing new, nothing told");
+    assert_eq!(s.ask(Beat::at("a", 2)).unwrap().assignment, None, "nothing new, nothing told");
     assert_eq!(s.consumer_state(), "Stable");
     let written = s.log.len();
-    (0..10).for_each(|_| _ = s.ask(Beat::at("a", 1)));
+    (0..10).for_each(|_| _ = s.ask(Beat::at("a", 2)));
     assert_eq!(s.log.len(), written, "a heartbeat that changes nothing writes nothing");
 }
 
@@ -190,7 +191,7 @@ fn a_static_member_may_come_back_under_its_own_id() {
     clients[1].cycle(&mut s);
     // It is to have less than it had, and uses nothing: there is nothing to be given up.
     let back = s.ask(Beat::join("a").instance("i")).unwrap();
-    assert_eq!((back.epoch, back.assignment.map(|all| all[&id_of("t")].len())), (2, Some(2)));
+    assert_eq!((back.epoch, back.assignment.map(|all| all[&id_of("t")].len())), (3, Some(2)));
     clients[1].cycle(&mut s);
     assert_eq!(clients[1].count(), 2);
 }
@@ -274,7 +275,7 @@ pub(super) fn commits_need_the_epoch_in_which_the_partition_was_assigned() {
     let mut s = Scene::with_topics(&[("t", 2)]);
     let mut clients = [Client::new("a")];
     s.settle(&mut clients);
-    let mut commit = commit_request("a", 1, &[("t", 0, 5)]);
+    let mut commit = commit_request("a", 2, &[("t", 0, 5)]);
     commit.version = 9;
     let ask = |s: &mut Scene, commit: &CommitRequest| {
         let ticket = s.commit_with(commit.clone());
@@ -282,21 +283,21 @@ pub(super) fn commits_need_the_epoch_in_which_the_partition_was_assigned() {
     };
     assert_eq!(ask(&mut s, &commit), ErrorCode::None);
     s.add_topic("u", 1);
-    s.ask(Beat::at("a", 1).names(&["t", "u"])).unwrap();
+    s.ask(Beat::at("a", 2).names(&["t", "u"])).unwrap();
     assert_eq!(ask(&mut s, &commit), ErrorCode::None, "it has had it since then");
     commit.topics[0].name = "u".into();
-    assert_eq!(ask(&mut s, &commit), ErrorCode::StaleMemberEpoch, "this one it has had since epoch 2");
+    assert_eq!(ask(&mut s, &commit), ErrorCode::StaleMemberEpoch, "this one it has had since epoch 3");
     commit.generation = 9;
     assert_eq!(ask(&mut s, &commit), ErrorCode::StaleMemberEpoch);
     commit.member = "z".into();
     assert_eq!(ask(&mut s, &commit), ErrorCode::UnknownMemberId);
     commit.group = "nobody".into();
     assert_eq!(ask(&mut s, &commit), ErrorCode::GroupIdNotFound);
-    let mut old = commit_request("a", 2, &[("t", 0, 5)]);
+    let mut old = commit_request("a", 3, &[("t", 0, 5)]);
     old.version = 8;
     assert_eq!(ask(&mut s, &old), ErrorCode::UnsupportedVersion);
     let reader = |epoch| s.coordinator.check_reader(&"g".into(), Some(("a".into(), epoch)));
-    assert_eq!((reader(2), reader(1)), (Ok(()), Err(ErrorCode::StaleMemberEpoch)));
+    assert_eq!((reader(3), reader(2)), (Ok(()), Err(ErrorCode::StaleMemberEpoch)));
 }
 
 #[test]
@@ -309,8 +310,8 @@ fn answers_wait_for_the_disk() {
     let again = s.beat(Beat::join("a"));
     assert!(s.is_waiting(again));
     s.disk(Disk::Fine);
-    assert_eq!(s.beaten(join).unwrap().epoch, 1);
-    assert_eq!(s.beaten(again).unwrap().epoch, 1);
+    assert_eq!(s.beaten(join).unwrap().epoch, 2);
+    assert_eq!(s.beaten(again).unwrap().epoch, 2);
 }
 
 #[test]
@@ -376,12 +377,12 @@ fn changes_are_collected_for_the_assignment_interval() {
     let mut s = Scene::with_topics(&[("t", 3)]);
     s.coordinator.fx.settings.consumer.group.assignment_interval_ms = 1_000;
     assert_eq!(s.ask(Beat::join("a")).unwrap().assignment.unwrap().len(), 1);
-    assert_eq!(s.ask(Beat::join("b")).unwrap().epoch, 1, "there is no newer target yet");
-    assert_eq!(s.ask(Beat::join("c")).unwrap().epoch, 1);
+    assert_eq!(s.ask(Beat::join("b")).unwrap().epoch, 2, "there is no newer target yet");
+    assert_eq!(s.ask(Beat::join("c")).unwrap().epoch, 2);
     assert_eq!(s.consumer_state(), "Assigning");
     s.wait(1_000);
     assert_eq!(s.consumer_state(), "Reconciling");
-    assert_eq!(s.ask(Beat::at("b", 1)).unwrap().epoch, 3);
+    assert_eq!(s.ask(Beat::at("b", 2)).unwrap().epoch, 4);
 }
 
 #[test]
@@ -411,4 +412,62 @@ fn who_left_while_the_disk_refused_is_gone_after_a_restart_too() {
     assert_eq!(s.ask(Beat::at("b", clients[1].epoch)), Err(ErrorCode::UnknownMemberId));
     s.settle(&mut clients[..1]);
     assert_eq!(clients[0].count(), 2);
+}
+
+#[test]
+fn an_administrator_removes_members_by_instance_or_member_id() {
+    for identity in [("", Some("i")), ("a", Some("i")), ("a", None)] {
+        let mut s = Scene::with_topics(&[("t", 2)]);
+        let first = s.ask(Beat::join("a").instance("i")).unwrap();
+        let wrong = s.leave(&[("other", Some("i")), ("", Some("other"))]);
+        assert_eq!(wrong, Ok(vec![Err(ErrorCode::FencedInstanceId), Err(ErrorCode::UnknownMemberId)]));
+
+        assert_eq!(s.leave(&[identity]), Ok(vec![Ok(())]));
+        s.restart();
+        assert_eq!(s.consumer_state(), "Empty");
+        assert_eq!(s.ask(Beat::join("b").instance("i")).unwrap().assignment, first.assignment);
+    }
+}
+
+#[test]
+fn a_member_without_topics_stays_in_the_initial_epoch_until_one_matches() {
+    let mut s = Scene::with_topics(&[]);
+    assert_eq!(s.ask(Beat::join("a").names(&[]).regex("t.*")).unwrap().epoch, 1);
+    s.restart();
+    assert_eq!(s.ask(Beat::at("a", 1)).unwrap().epoch, 1);
+
+    s.add_topic("t", 1);
+    s.wait(1_000);
+    let reply = s.ask(Beat::at("a", 1)).unwrap();
+    assert_eq!((reply.epoch, reply.assignment.unwrap().len()), (2, 1));
+}
+
+#[test]
+fn a_pattern_gets_its_share_of_a_topic_that_another_member_saw_first() {
+    let mut s = Scene::with_topics(&[]);
+    s.wait(1_000);
+    let mut clients = [Client::new("a"), Client::new("b")];
+    clients[1].hear(&s.ask(Beat::join("b").names(&[]).regex("t.*")).unwrap());
+    s.add_topic("other", 1);
+    s.settle(&mut clients);
+
+    // Patterns have just been matched, so only the subscription by name sees the topic at once.
+    s.add_topic("t", 2);
+    s.settle(&mut clients);
+    assert_eq!(clients.each_ref().map(Client::count), [2, 0]);
+    s.wait(1_000);
+    s.settle(&mut clients);
+    assert_eq!(clients.each_ref().map(Client::count), [1, 1]);
+}
+
+#[test]
+fn the_brokers_assignment_interval_is_dynamic() {
+    let mut s = Scene::with_topics(&[("t", 2)]);
+    s.change_topics(&[record::config(ResourceType::Broker, "", "group.consumer.assignment.interval.ms", Some("3000"))]);
+    s.ask(Beat::join("a")).unwrap();
+    s.ask(Beat::join("b")).unwrap();
+    s.wait(2_999);
+    assert_eq!(s.consumer_state(), "Assigning");
+    s.wait(1);
+    assert_eq!(s.consumer_state(), "Reconciling");
 }

@@ -89,7 +89,7 @@ fn members_of_the_consumer_protocol_are_charged_for_their_subscriptions() {
     s.restart();
     assert_eq!(used(&s), before);
     // Heartbeats that say nothing new are not held up.
-    let ticket = s.beat(Beat::at("m0", 1));
+    let ticket = s.beat(Beat::at("m0", 2));
     assert_ne!(s.beaten(ticket), Err(ErrorCode::GroupMaxSizeReached));
     for n in 0..7 {
         let ticket = s.beat(Beat::at(&format!("m{n}"), -1));

@@ -120,7 +120,7 @@ fn a_classic_member_joins_a_group_of_the_new_protocol() {
     assert_eq!(s.leave(&[(&told.member, None)]), Ok(vec![Ok(())]));
     new.cycle(&mut s);
     assert_eq!(new.count(), 4);
-    assert_eq!(s.leave(&[("n", None)]), Ok(vec![Err(ErrorCode::UnknownMemberId)]), "it does not leave like that");
+    assert_eq!(s.leave(&[("n", None)]), Ok(vec![Ok(())]), "LeaveGroup removes members of either protocol");
 }
 
 #[test]
@@ -212,4 +212,45 @@ fn a_static_member_changes_its_protocol_and_keeps_its_share() {
     s.wait(2 * DELAY_MS);
     assert_eq!(s.joined(ticket).error, ErrorCode::None);
     assert_eq!(s.consumer_state(), "none");
+}
+
+#[test]
+fn with_migration_disabled_no_classic_member_joins() {
+    let mut s = Scene::with_topics(&[("t", 4)]);
+    let policy = &mut s.coordinator.fx.settings.consumer.migration;
+    (policy.upgrades, policy.downgrades) = (false, false);
+    s.ask(Beat::join("n").instance("i")).unwrap();
+
+    for request in [join(&[]), join(&[]).member("m"), join(&[]).instance("i"), join(&[]).instance("other")] {
+        let ticket = s.join(request);
+        let refused = s.joined(ticket);
+        assert_eq!((refused.error, &*refused.member), (ErrorCode::InconsistentGroupProtocol, ""));
+    }
+    assert_eq!(s.consumer_state(), "Stable");
+}
+
+#[test]
+fn a_classic_member_syncs_while_the_next_assignment_is_pending() {
+    let mut s = Scene::with_topics(&[("t", 4)]);
+    s.coordinator.fx.settings.consumer.group.assignment_interval_ms = 1_000;
+    s.ask(Beat::join("n")).unwrap();
+    let (id, ticket) = s.enter(join(&[]));
+    assert_eq!((s.joined(ticket).generation, s.consumer_state()), (2, "Assigning"));
+    let ticket = s.sync(&id, 2, &[]);
+    assert_eq!(s.synced(ticket).error, ErrorCode::None);
+}
+
+#[test]
+fn replacing_the_last_consumer_member_downgrades_and_rebalances() {
+    let mut s = Scene::with_topics(&[("t", 4)]);
+    classic(&mut s);
+    s.ask(Beat::join("n").instance("i")).unwrap();
+
+    // Its preferred assignor is not the one that the classic group can agree on.
+    let metadata = subscription(&[]);
+    let ticket = s.join(Join::new().protocols(&[("sticky", &metadata), ("range", &metadata)]).instance("i"));
+    let joined = s.joined(ticket);
+    assert_eq!((joined.error, joined.protocol.as_deref()), (ErrorCode::None, Some("range")));
+    let ticket = s.sync_as(&joined.member, Some("i"), joined.generation, &[]);
+    assert_eq!((s.synced(ticket).error, s.state()), (ErrorCode::RebalanceInProgress, "PreparingRebalance"));
 }

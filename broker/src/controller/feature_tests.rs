@@ -1,0 +1,72 @@
+//! Feature levels of a cluster. If this breaks, a downgrade disables nothing, or an upgrade of Ringlog stops running consumers.
+
+use super::plan::{Direction, How, Plan, Target};
+use crate::BrokerSettings;
+use crate::config::Values;
+use crate::metadata::MetadataImage;
+use crate::metadata::features::GROUP_VERSION;
+use crate::metadata::record::METADATA_VERSION;
+use crate::settings::ClusterSettings;
+use protocol::ErrorCode;
+use std::sync::Arc;
+
+/// A new cluster whose controller was formatted with these levels.
+fn founded(levels: &[(&str, i16)]) -> Plan {
+    let bootstrap_features = levels.iter().map(|(name, level)| ((*name).to_owned(), *level)).collect();
+    let cluster = Some(ClusterSettings { bootstrap_features, ..ClusterSettings::new(&Values::new()) });
+    let mut plan = Plan::new(MetadataImage::new(Arc::new(BrokerSettings { cluster, ..BrokerSettings::default() })));
+    plan.activate();
+    plan
+}
+
+/// Whether the consumer protocol is served, which a snapshot must preserve.
+fn serves_consumers(plan: &Plan) -> bool {
+    let mut restored = MetadataImage::new(Arc::clone(plan.image().settings()));
+    plan.image().records().iter().for_each(|record| restored.apply(record).unwrap());
+    assert_eq!(restored.serves_consumer_protocol(), plan.image().serves_consumer_protocol());
+    restored.serves_consumer_protocol()
+}
+
+#[test]
+fn only_an_explicit_level_0_disables_the_consumer_protocol() {
+    for mut plan in [founded(&[]), founded(&[(METADATA_VERSION, 21)])] {
+        assert!(serves_consumers(&plan));
+        plan.move_feature(GROUP_VERSION, 0, Direction::SafeDowngrade).unwrap();
+        assert!(!serves_consumers(&plan));
+        plan.update_feature(GROUP_VERSION, 1).unwrap();
+        assert!(serves_consumers(&plan));
+    }
+    assert!(!serves_consumers(&founded(&[(METADATA_VERSION, 30)])), "formatted with group.version=0");
+}
+
+#[test]
+fn a_single_node_refuses_a_downgrade_that_it_would_not_follow() {
+    let mut plan = Plan::new(MetadataImage::default());
+    assert_eq!(plan.update_feature(GROUP_VERSION, 0).unwrap_err().code, ErrorCode::InvalidUpdateVersion);
+    assert!(serves_consumers(&plan));
+}
+
+#[test]
+fn bootstrap_levels_are_limited_to_what_is_supported() {
+    let plan = founded(&[(METADATA_VERSION, 99), (GROUP_VERSION, 1), ("share.version", 1)]);
+    assert_eq!(Vec::from_iter(plan.image().levels()), [(GROUP_VERSION, 1), (METADATA_VERSION, 30)]);
+}
+
+#[test]
+fn metadata_version_falls_only_where_no_record_changed() {
+    for (from, to, is_safe) in [(30, 29, false), (29, 23, true), (29, 22, false), (21, 17, true), (8, 7, false)] {
+        let mut plan = founded(&[(METADATA_VERSION, from)]);
+        assert!(plan.move_feature(METADATA_VERSION, to, Direction::Upgrade).is_err());
+        assert_eq!(plan.update_feature(METADATA_VERSION, to).is_ok(), is_safe, "{from} to {to}");
+        assert_eq!(plan.image().metadata_version(), if is_safe { to } else { from });
+    }
+}
+
+#[test]
+fn cordons_need_their_metadata_version() {
+    let mut plan = founded(&[(METADATA_VERSION, 29)]);
+    let cordon = How::Replace(Values::from([("cordoned.log.dirs".to_owned(), "*".to_owned())]));
+    assert_eq!(plan.alter_configs(&Target::Broker(1), &cordon).unwrap_err().code, ErrorCode::InvalidConfig);
+    plan.update_feature(METADATA_VERSION, 30).unwrap();
+    assert_eq!(plan.alter_configs(&Target::Broker(1), &cordon), Ok(()));
+}

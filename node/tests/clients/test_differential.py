@@ -15,6 +15,7 @@ DELIBERATE = [
      "Kafka formats with eligible leader replicas, which write a default for the whole cluster; one node has no use for them"),
     (r"config of the broker (core\..*|legacy\.clients|log\.scrub\..*|group\.(members\.bytes\.max|heartbeat\.hold\.ms)|zookeeper\.listener|region\..*|inter\.broker\.transport)",
      "settings of ours"),
+    (r"config of the broker (group\.consumer\.reconciliation\..*|offsets\.topic\.delete\.enable)", "settings of ours"),
     (r"config of the broker ((admin|metrics)\.listener|burrow\..*)", "settings of ours"),
     (r"versions of (GET_TELEMETRY_SUBSCRIPTIONS|PUSH_TELEMETRY)", "a subscription exists, and Kafka has no receiver without a plugin"),
     (r"config of the broker log\.dir", "where the data is; Kafka shows a default that does not count"),

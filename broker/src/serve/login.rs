@@ -15,7 +15,8 @@ use crate::limits::{GUESS_DELAY_MS, LOGIN_MS, RELOGIN_MS_MIN};
 use crate::request::{Disconnect, Header, Request};
 use crate::{Broker, Client, ConnId, Origin, Store};
 use protocol::messages::{
-    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+    ApiVersionsRequest, ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+    SaslHandshakeResponse,
 };
 use protocol::{ApiKey, EncodeError, ErrorCode, Writer};
 use security::listener::Certificates;
@@ -141,10 +142,23 @@ impl<S: Store> Broker<S> {
             }
         };
         let is_greeting = is_first && matches!(login.stage, Stage::Handshake);
+        let is_exchanging = is_first && matches!(login.stage, Stage::Messages { .. });
         let reason = match Request::decode(origin, client, frame) {
             Ok(request) => match request.header.key {
                 ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => return self.serve_request(&request),
                 ApiKey::ApiVersions if is_greeting => return self.serve_request(&request),
+                ApiKey::ApiVersions
+                    if is_exchanging && ApiVersionsRequest::VERSIONS.contains(request.header.version) =>
+                {
+                    // As in Kafka, a client that negotiates versions too late learns why it is disconnected.
+                    let response =
+                        ApiVersionsResponse { error_code: ErrorCode::IllegalSaslState.code(), ..Default::default() };
+                    let refusal =
+                        Some((format!("ApiVersions is refused: {why}"), self.settings.security.refusal_delay_ms));
+                    return self.answer_login(origin, &request.header, refusal, |w| {
+                        response.encode(w, request.header.version)
+                    });
+                }
                 key => format!("{} is refused: {why}", key.name()),
             },
             Err(refusal) => format!("{refusal}; {why}"),

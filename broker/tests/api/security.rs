@@ -294,3 +294,16 @@ fn the_page_of_rights_is_the_table() {
     }
     assert!(std::fs::read_to_string(path).unwrap() == page, "run this test with RINGLOG_WRITE_DOCS=1");
 }
+
+#[test]
+fn api_versions_after_the_handshake_is_an_illegal_state() {
+    let mut world = world(1);
+    let conn = world.connect(0);
+    ask(&mut world, conn, &SaslHandshakeRequest { mechanism: "PLAIN".into() });
+    let seq = world.send(conn, frame(&ApiVersionsRequest::default()));
+    world.advance(1_000);
+
+    let body = calls::body_of(world.outcome(conn, seq).unwrap(), ApiKey::ApiVersions, ApiVersionsRequest::VERSIONS.max);
+    assert_eq!(body[..2], ErrorCode::IllegalSaslState.code().to_be_bytes());
+    assert!(has_ended(&mut world, conn));
+}

@@ -146,6 +146,8 @@ fn controller_row<S: Store>(key: ApiKey) -> Api<S> {
         | Key::SaslAuthenticate
         | Key::DescribeAcls
         | Key::DescribeConfigs
+        | Key::DescribeDelegationToken
+        | Key::DescribeUserScramCredentials
         | Key::DescribeCluster => row(key),
         _ if raft::VERSIONS.iter().any(|known| known.key == key) => Api::Quorum,
         Key::AlterPartition => Api::Change(k56_alter_partition::change),

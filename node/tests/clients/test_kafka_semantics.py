@@ -170,3 +170,10 @@ def test_metadata_v0_omits_a_stopped_replica(cluster):
     assert partition() == (0, [1, 2])
     cluster[2].stop()
     wait_for(lambda: partition() == (REPLICA_NOT_AVAILABLE, [1]))
+
+
+def test_a_controller_describes_users_and_tokens(cluster):
+    controller = f"127.0.0.1:{cluster[1].controller_port}"
+    for key, version, everything, flexible in [(50, 0, bytes(2), True), (41, 1, struct.pack(">i", -1), False)]:
+        responses = {raw.ask(address, key, version, everything, flexible).data for address in (controller, cluster[1].address)}
+        assert len(responses) == 1

@@ -35,6 +35,9 @@ use protocol::metadata_record::Note;
 use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
 
+/// Kafka's message for more than [`PARTITIONS_PER_REQUEST_MAX`].
+const TOO_MANY_PARTITIONS: &str = "Excessively large number of partitions per request.";
+
 /// Why one topic of a request is not changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -269,8 +272,7 @@ impl Plan {
     fn check_size(&mut self, more: usize) -> Result<(), Rejection> {
         let total = self.new_partitions.saturating_add(more);
         if total > PARTITIONS_PER_REQUEST_MAX {
-            let message = format!("One request makes at most {PARTITIONS_PER_REQUEST_MAX} partitions");
-            return Err(Rejection::new(ErrorCode::PolicyViolation, message));
+            return Err(Rejection::new(ErrorCode::PolicyViolation, TOO_MANY_PARTITIONS));
         }
         self.new_partitions = total;
         Ok(())
@@ -300,8 +302,7 @@ impl Plan {
                     Err(Rejection::new(ErrorCode::InvalidPartitions, message))
                 }
                 Ok(partitions) if partitions > PARTITIONS_PER_REQUEST_MAX => {
-                    let message = format!("One request makes at most {PARTITIONS_PER_REQUEST_MAX} partitions");
-                    Err(Rejection::new(ErrorCode::PolicyViolation, message))
+                    Err(Rejection::new(ErrorCode::PolicyViolation, TOO_MANY_PARTITIONS))
                 }
                 Ok(partitions) => place::place(&self.image, factor, 0..partitions),
             },

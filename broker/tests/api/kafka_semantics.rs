@@ -259,3 +259,17 @@ fn a_salted_password_of_the_wrong_length_is_refused() {
         assert_eq!(code(call!(node, 0, request, AlterUserScramCredentialsResponse).results[0].error_code), expected);
     }
 }
+
+#[test]
+fn too_many_partitions_have_kafkas_message() {
+    let mut node = Node::start(&[]);
+    let topic = create_topics::CreatableTopic {
+        name: "t".into(),
+        num_partitions: 10_001,
+        replication_factor: 1,
+        ..Default::default()
+    };
+    let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
+    let refused = call!(node, 7, request, CreateTopicsResponse).topics.remove(0);
+    assert_eq!(refused.error_message.unwrap(), "Excessively large number of partitions per request.");
+}

@@ -453,6 +453,16 @@ impl Store for EngineStore {
         self.logs.compact(engine_id(log), log::CompactionTerms { upto, last_batches, aborted });
     }
 
+    fn set_cordoned(&mut self, dirs: &[DirId]) {
+        for (at, folder) in (0..).zip(&mut self.dirs) {
+            folder.is_cordoned = dirs.contains(&DirId(at));
+        }
+    }
+
+    fn set_move_rate(&mut self, bytes_per_s: Option<u64>) {
+        self.logs.set_relocation_rate(bytes_per_s.map(|all| self.share.bytes_per_s(all)));
+    }
+
     fn set_cleaner(&mut self, settings: &CleanerSettings) {
         self.logs.set_compaction_pace(&self.share.pace(settings));
     }

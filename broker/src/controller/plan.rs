@@ -16,6 +16,7 @@ mod region;
 mod takeover;
 
 pub use configs::{How, Target};
+pub(crate) use features::Direction;
 pub(crate) use inherited::passed_over;
 pub(crate) use internal::defaults as internal_defaults;
 pub(crate) use region::PeerTopic;
@@ -25,6 +26,7 @@ use super::limits::PARTITIONS_PER_REQUEST_MAX;
 use super::names;
 use super::random::Random;
 use crate::config::resource::ResourceType;
+use crate::config::value::boolean;
 use crate::config::{InvalidValue, Values};
 use crate::metadata::record::{self, Record};
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicImage, cluster_id, random_uuid};
@@ -32,6 +34,9 @@ use protocol::messages::{PartitionChangeRecord, PartitionRecord};
 use protocol::metadata_record::Note;
 use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
+
+/// Kafka's message for more than [`PARTITIONS_PER_REQUEST_MAX`].
+const TOO_MANY_PARTITIONS: &str = "Excessively large number of partitions per request.";
 
 /// Why one topic of a request is not changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -192,7 +197,17 @@ impl Plan {
 
     /// Plans the end of a topic.
     pub fn delete_topic(&mut self, topic: &TopicImage) -> Result<(), Rejection> {
-        if topic.internal {
+        if &*topic.name == OFFSETS_TOPIC {
+            // Kafka has no such guard, and there a script that deletes every listed topic also erases all committed offsets.
+            let enabled = self.image.layers().broker_value("offsets.topic.delete.enable");
+            if enabled.and_then(|(value, _)| boolean(value.trim())) != Some(true) {
+                let message = format!(
+                    "The topic '{OFFSETS_TOPIC}' holds the committed offsets of all groups and cannot be deleted unless \
+                     offsets.topic.delete.enable is true"
+                );
+                return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
+            }
+        } else if topic.internal {
             let message = format!("The topic '{}' belongs to the broker itself and cannot be deleted", topic.name);
             return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
         }
@@ -224,7 +239,10 @@ impl Plan {
             None => place::place(&self.image, factor, have..have + more)?,
             Some(manual) if manual.len() == more => self.check_manual(manual, Some(factor))?,
             Some(manual) => {
-                let message = format!("{more} partition(s) are to be added, and {} are assigned", manual.len());
+                let message = format!(
+                    "Attempted to add {more} additional partition(s), but only {} assignment(s) were specified.",
+                    manual.len()
+                );
                 return Err(Rejection::new(ErrorCode::InvalidReplicaAssignment, message));
             }
         };
@@ -254,8 +272,7 @@ impl Plan {
     fn check_size(&mut self, more: usize) -> Result<(), Rejection> {
         let total = self.new_partitions.saturating_add(more);
         if total > PARTITIONS_PER_REQUEST_MAX {
-            let message = format!("One request makes at most {PARTITIONS_PER_REQUEST_MAX} partitions");
-            return Err(Rejection::new(ErrorCode::PolicyViolation, message));
+            return Err(Rejection::new(ErrorCode::PolicyViolation, TOO_MANY_PARTITIONS));
         }
         self.new_partitions = total;
         Ok(())
@@ -285,8 +302,7 @@ impl Plan {
                     Err(Rejection::new(ErrorCode::InvalidPartitions, message))
                 }
                 Ok(partitions) if partitions > PARTITIONS_PER_REQUEST_MAX => {
-                    let message = format!("One request makes at most {PARTITIONS_PER_REQUEST_MAX} partitions");
-                    Err(Rejection::new(ErrorCode::PolicyViolation, message))
+                    Err(Rejection::new(ErrorCode::PolicyViolation, TOO_MANY_PARTITIONS))
                 }
                 Ok(partitions) => place::place(&self.image, factor, 0..partitions),
             },
@@ -304,17 +320,23 @@ impl Plan {
         let factor = factor.or(manual.first().map(Vec::len)).unwrap_or_default();
         for replicas in &manual {
             if replicas.is_empty() {
-                return bad("A manual assignment names no broker".to_owned());
+                return bad("The manual partition assignment includes an empty replica list.".to_owned());
             }
             if replicas.len() != factor {
-                return bad(format!("The assignment names {} replicas where {factor} belong", replicas.len()));
+                return bad(format!(
+                    "The manual partition assignment includes a partition with {} replica(s), but this is not consistent \
+                     with previous partitions, which have {factor} replica(s).",
+                    replicas.len()
+                ));
             }
             for (index, id) in replicas.iter().enumerate() {
                 if replicas[..index].contains(id) {
-                    return bad(format!("The assignment names broker {id} twice"));
+                    return bad(format!("The manual partition assignment includes the broker {id} more than once."));
                 }
                 if !brokers.contains(id) {
-                    return bad(format!("The assignment names broker {id}, which is not registered"));
+                    return bad(format!(
+                        "The manual partition assignment includes broker {id}, but no such broker is registered."
+                    ));
                 }
             }
         }

@@ -1,7 +1,7 @@
 //! What a node of a cluster knows of the static configuration. Whether a file describes one is decided by the `node` crate.
 
 use super::Typed;
-use crate::config::Values;
+use crate::config::{Layers, Values};
 use protocol::Uuid;
 use raft::{Address, Timeouts};
 use std::collections::BTreeMap;
@@ -38,6 +38,8 @@ pub struct ControllerListener {
 pub struct ClusterSettings {
     /// `process.roles` has `broker`.
     pub is_broker: bool,
+    /// The feature levels in Kafka's `bootstrap.checkpoint`, with which a new cluster begins; empty without that file.
+    pub bootstrap_features: BTreeMap<String, i16>,
     /// Where `process.roles` has `controller`.
     pub controller: Option<ControllerListener>,
     /// The first of `controller.listener.names`.
@@ -98,6 +100,7 @@ impl ClusterSettings {
 
         Self {
             is_broker: true,
+            bootstrap_features: BTreeMap::new(),
             controller: None,
             controller_listener_name: "CONTROLLER".to_owned(),
             inter_broker_listener_name: "PLAINTEXT".to_owned(),
@@ -138,8 +141,9 @@ impl ClusterSettings {
     }
 
     /// Among how many fetchers a shard divides the partitions of one leader.
-    pub(crate) fn fetchers_from(&self, is_ringlog: bool) -> u8 {
+    pub(crate) fn fetchers_from(&self, layers: Layers<'_>, is_ringlog: bool) -> u8 {
         let usual = if self.has_quic_links && is_ringlog { FETCHERS_OVER_QUIC } else { 1 };
-        self.num_replica_fetchers.map_or(usual, |count| count.clamp(1, FETCHERS_MAX.into()) as u8)
+        let configured = layers.dynamic("num.replica.fetchers").and_then(|count| count.parse().ok());
+        configured.or(self.num_replica_fetchers).map_or(usual, |count| count.clamp(1, FETCHERS_MAX.into()) as u8)
     }
 }

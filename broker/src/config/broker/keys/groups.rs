@@ -1,8 +1,8 @@
 //! Keys about groups of every protocol, and about their offsets.
 
-use super::{BrokerKey, int, list, long, short};
+use super::{BrokerKey, boolean, int, list, long, short};
 use crate::config::broker::Scope::{Cluster, Fixed};
-use crate::config::broker::why::{BUFFERS, NEW_GROUPS, OFFSETS, THREADS};
+use crate::config::broker::why::{BUFFERS, OFFSETS, THREADS};
 use crate::config::value::Rule::{Any, AnyOf, Min, Range};
 
 pub(super) const KEYS: &[BrokerKey] = &[
@@ -18,7 +18,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
         AnyOf(&["consumer", "classic", "share", "streams"]),
         Fixed,
     )
-    .unused(NEW_GROUPS, "Protocols that groups may speak."),
+    .used("Enabled rebalance protocols. Without \"consumer\" that protocol is refused; the classic one is always served."),
     int("group.coordinator.threads", Some("4"), Min(1), Fixed).unused(THREADS, "Threads that run the coordinator."),
     int("group.heartbeat.hold.ms", Some("0"), Range(0, 20_000), Cluster).used(
         "Ours: how long the answer to a heartbeat of Java's consumers that has nothing to tell waits for news, so that they hear of a \
@@ -46,6 +46,10 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .used("How long offsets of a group without members are kept."),
     int("offsets.topic.compression.codec", Some("0"), Any, Fixed)
         .unused(OFFSETS, "Number of the codec that commits are stored with."),
+    boolean("offsets.topic.delete.enable", Some("false"), Any, Cluster).used(
+        "Ours: whether __consumer_offsets can be deleted, as in Kafka. That erases all groups and committed offsets; the topic is \
+         created again on demand. The controller reads it, so set it for all brokers.",
+    ),
     int("offsets.topic.num.partitions", Some("50"), Min(1), Fixed)
         .used("Partitions of __consumer_offsets when it is made."),
     short("offsets.topic.replication.factor", Some("3"), Min(1), Fixed)

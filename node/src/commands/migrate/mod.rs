@@ -4,6 +4,7 @@
 //! [`judge`] says what a look at the cluster means and [`show`] prints it; [`step`] replaces the [`local`] node, [`voters`] hands the
 //! quorum to other nodes.
 
+mod connect;
 mod judge;
 mod local;
 mod show;
@@ -11,7 +12,7 @@ mod step;
 mod voters;
 
 use clap::{Args, Subcommand};
-use cli::client::{Client, Program};
+use cli::client::{Client, Error, Program, Settings};
 use cli::cluster::survey::{Survey, Surveyor};
 use cli::exit::Exit;
 use cli::failure::{Failure, Outcome};
@@ -110,6 +111,16 @@ impl Whose {
 
     /// Connects as the options say, or else as the node does.
     fn surveyor(&self, local: Option<&Local>, io: &mut Io<'_>) -> Result<Surveyor, Failure> {
+        self.surveyor_by(connect::with_retries, local, io)
+    }
+
+    /// The same with another way to connect, for callers that retry by themselves.
+    fn surveyor_by(
+        &self,
+        connect: fn(Settings) -> Result<Client, Error>,
+        local: Option<&Local>,
+        io: &mut Io<'_>,
+    ) -> Result<Surveyor, Failure> {
         let (mut settings, _) = self.cluster.settings(io, &[])?;
         let mut to_controllers = settings.clone();
         if let Some(local) = local {
@@ -125,7 +136,7 @@ impl Whose {
                 settings.way = self.cluster.command_config.is_none().then_some(way);
             }
         }
-        let mut surveyor = Surveyor::new(Client::connect(settings)?, to_controllers);
+        let mut surveyor = Surveyor::new(connect(settings)?, to_controllers);
         if surveyor.has_quorum()? {
             return Ok(surveyor);
         }

@@ -4,7 +4,7 @@
 use super::local::{self, Holder, Local};
 use super::{StepArgs, judge, say, show};
 use crate::sys;
-use cli::client::Program;
+use cli::client::{Client, Program};
 use cli::cluster::survey::{Node, Survey, Surveyor};
 use cli::failure::{self, Failure, Outcome};
 use cli::io::Io;
@@ -230,7 +230,7 @@ fn connected<'s>(
     local: &Local,
     io: &mut Io<'_>,
 ) -> Result<&'s mut Surveyor, Failure> {
-    let made = surveyor.take().map_or_else(|| args.whose.surveyor(Some(local), io), Ok)?;
+    let made = surveyor.take().map_or_else(|| args.whose.surveyor_by(Client::connect, Some(local), io), Ok)?;
     Ok(surveyor.insert(made))
 }
 

@@ -1,59 +1,78 @@
 #!/usr/bin/env bash
-# Installs what the client suite, the rigs and the comparison with Kafka need, from the package registries: clients into .cache/ of
-# the checkout, and from Debian's packages the tools that are missing (Python, npm, Maven, a JDK, Go, kcat, Chromium, XFS's tools). Does nothing
-# where it is already there.
+# Installs the clients that the tests need into .cache/ (or $RINGLOG_CACHE). What is there already is left alone.
+#
+#   install.sh          what the quick tier needs
+#   install.sh --full   also Kafka 3.9, Burrow and franz-go
+#
+# As root, it installs missing tools with apt-get. Otherwise it lists them and exits 0, and the tests that need them are skipped.
+# A download that fails is an error.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-cache=${RINGLOG_CACHE:-$(cd "$here/../../.." && pwd)/.cache}
+case "$*" in
+  '') full=false ;;
+  --full) full=true ;;
+  *) echo "usage: install.sh [--full]" >&2; exit 2 ;;
+esac
+cache=${RINGLOG_CACHE:-$here/../../../.cache}
 mkdir -p "$cache"
-need() { command -v "$1" >/dev/null || { echo "install.sh: '$1' is missing: $2" >&2; exit 1; }; }
-# A part is done when its stamp holds the checksum of the file that asked for it.
-current() { [ -f "$cache/$1.stamp" ] && [ "$(cat "$cache/$1.stamp")" = "$(sha256sum <"$2")" ]; }
-stamp() { sha256sum <"$2" >"$cache/$1.stamp"; }
+cache=$(cd "$cache" && pwd)
 
-sudo=; [ "$(id -u)" = 0 ] || sudo=sudo
-missing=()
-want() { PATH=$PATH:/usr/sbin:/sbin command -v "$1" >/dev/null || missing+=("$2"); }
-want kcat kcat; want python3 python3; want npm npm; want mvn maven; want javac default-jdk-headless; want mkfs.xfs xfsprogs
-want go golang-go; want chromium chromium
-python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)
-if [ ${#missing[@]} != 0 ]; then
-  need apt-get "install by hand: ${missing[*]}"
-  $sudo apt-get update -qq
-  $sudo env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
-fi
+has() { command -v "$1" >/dev/null; }
+has_venv() { python3 -c 'import ensurepip' 2>/dev/null; }
+# From 1.21 on, Go downloads the toolchain that a module requires.
+has_go() { has go && [ -n "$(go env GOTOOLCHAIN)" ]; }
+report() { echo "install.sh: missing: $*" >&2; }
 
-with_maven() {
-  if ! current kafka "$here/pom.xml"; then
-    rm -rf "$cache/kafka"
-    mvn -q -B -f "$here/pom.xml" dependency:copy-dependencies -DoutputDirectory="$cache/kafka/libs"
-    stamp kafka "$here/pom.xml"
-  fi
-  if ! current legacy-java "$here/legacy/pom.xml"; then
-    rm -rf "$cache/legacy/java"
-    mvn -q -B -f "$here/legacy/pom.xml" dependency:copy -DoutputDirectory="$cache/legacy/java"
-    stamp legacy-java "$here/legacy/pom.xml"
-  fi
-  if ! current kafka-3 "$here/legacy/pom-kafka-3.xml"; then
-    rm -rf "$cache/legacy/kafka-3"
-    mvn -q -B -f "$here/legacy/pom-kafka-3.xml" dependency:copy-dependencies -DoutputDirectory="$cache/legacy/kafka-3"
-    stamp kafka-3 "$here/legacy/pom-kafka-3.xml"
-  fi
-  if ! current ecosystem "$here/pom-ecosystem.xml"; then
-    rm -rf "$cache/ecosystem"
-    mvn -q -B -f "$here/pom-ecosystem.xml" dependency:copy-dependencies -DexcludeTransitive=true \
-      -DoutputDirectory="$cache/ecosystem/libs"
-    stamp ecosystem "$here/pom-ecosystem.xml"
+# A part is done when its stamp holds the checksum of the files that describe it.
+checksum() { cat "$@" | sha256sum; }
+current() { [ -f "$cache/$1.stamp" ] && [ "$(cat "$cache/$1.stamp")" = "$(checksum "${@:2}")" ]; }
+stamp() { checksum "${@:2}" >"$cache/$1.stamp"; }
+
+system_tools() {
+  local pair missing=()
+  for pair in kcat:kcat node:nodejs npm:npm mvn:maven javac:default-jdk-headless chromium:chromium openssl:openssl \
+    ip:iproute2 unshare:util-linux mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs; do
+    PATH=$PATH:/usr/sbin:/sbin has "${pair%:*}" || missing+=("$pair")
+  done
+  has_venv || missing+=("python3 with venv:python3-venv")
+  if $full && ! has go; then missing+=(go:golang-go); fi
+  [ ${#missing[@]} != 0 ] || return 0
+
+  if [ "$EUID" = 0 ] && has apt-get; then
+    apt-get update -qq
+    DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]#*:}" >/dev/null
+  else
+    for pair in "${missing[@]}"; do report "${pair%:*} (Debian package ${pair#*:})"; done
   fi
 }
 
-# Into the environment that is there, if there is one: somebody may be using it.
+# jars STAMP POM DIRECTORY GOAL [OPTION…]
+jars() {
+  if current "$1" "$here/$2"; then return; fi
+  rm -rf "${cache:?}/$3"
+  # The class archive is valid only for the jars that it was built from.
+  [ "$1" != kafka ] || rm -f "$cache/kafka/classes.jsa"
+  MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS:-}" mvn -q -B -f "$here/$2" "${@:4}" -DoutputDirectory="$cache/$3"
+  stamp "$1" "$here/$2"
+}
+
+with_maven() {
+  has mvn && has java || return 0
+  jars kafka pom.xml kafka/libs dependency:copy-dependencies
+  jars ecosystem pom-ecosystem.xml ecosystem/libs dependency:copy-dependencies -DexcludeTransitive=true
+  jars legacy-java legacy/pom.xml legacy/java dependency:copy
+  $full || return 0
+  jars kafka-3 legacy/pom-kafka-3.xml legacy/kafka-3 dependency:copy-dependencies
+}
+
+# An existing environment is updated in place, because a test run may be using it.
 environment() {
   "$1/bin/python" -c 'import pip' 2>/dev/null || python3 -m venv --clear "$1"
-  "$1/bin/pip" install -q --disable-pip-version-check -r "$2"
+  "$1/bin/pip" install -q --disable-pip-version-check --no-compile -r "$2"
 }
 
 with_pip() {
+  has_venv || return 0
   if ! current python "$here/requirements.txt"; then
     environment "$cache/venv" "$here/requirements.txt"
     stamp python "$here/requirements.txt"
@@ -67,35 +86,66 @@ with_pip() {
   fi
 }
 
-with_others() {
-  if ! current npm "$here/package.json"; then
-    mkdir -p "$cache/npm" && cp "$here/package.json" "$cache/npm/"
-    npm install --include=dev --prefix "$cache/npm" --no-audit --no-fund --silent
-    stamp npm "$here/package.json"
+with_npm() {
+  if ! has npm || current npm "$here/package.json"; then return; fi
+  mkdir -p "$cache/npm"
+  cp "$here/package.json" "$cache/npm/"
+  npm install --include=dev --prefix "$cache/npm" --no-audit --no-fund --loglevel=error >/dev/null
+  stamp npm "$here/package.json"
+}
+
+with_go() {
+  if ! $full || ! has go || current franz-go "$here"/go/*; then return; fi
+  has_go || { report "Go 1.21 or later, for franz-go"; return; }
+  mkdir -p "$cache/franz-go"
+  cd "$cache/franz-go"
+  cp "$here"/go/* .
+  go build -mod=mod -o bin/logins .
+  go test -mod=mod -c -vet=off -o bin/kgo.test github.com/twmb/franz-go/pkg/kgo
+  stamp franz-go "$here"/go/*
+}
+
+# server PACKAGE DIRECTORY PROGRAM…: links to the programs if they are installed. Otherwise their Debian package is unpacked,
+# because installing it would start a service.
+server() {
+  local package=$1 directory=$cache/$2 program
+  [ ! -x "$directory/usr/bin/$3" ] || return 0
+  if type "${@:3}" &>/dev/null; then
+    mkdir -p "$directory/usr/bin"
+    for program in "${@:3}"; do ln -sf "$(command -v "$program")" "$directory/usr/bin/"; done
+  elif has apt-get && has dpkg-deb; then
+    mkdir -p "$directory"
+    cd "$directory"
+    if ! apt-get download -qq "$package" &>/dev/null; then
+      # The system's package lists are missing or stale. A private copy needs no root.
+      local lists=(-o "Dir::State::Lists=$cache/apt" -o "Dir::Cache=$cache/apt")
+      mkdir -p "$cache/apt/partial"
+      apt-get "${lists[@]}" update -qq
+      apt-get "${lists[@]}" download -qq "$package"
+    fi
+    dpkg-deb -x "$package"_*.deb .
+    rm "$package"_*.deb
+  else
+    report "${*:3} (Debian package $package)"
   fi
-  [ -x /usr/bin/Burrow ] || unpack burrow "$cache/legacy/burrow"
-  unpack prometheus "$cache/prometheus"
 }
 
-# One of Debian's packages, unpacked and not installed, since it would start a service.
-unpack() {
-  [ ! -d "$2/usr/bin" ] || return 0
-  need apt-get "fetches $1; unpack its package into $2 by hand"
-  need dpkg-deb "unpacks $1"
-  mkdir -p "$2"
-  (cd "$2" && { apt-get download -qq "$1" >/dev/null 2>&1 || { $sudo apt-get update -qq && apt-get download -qq "$1" >/dev/null; }; } && dpkg-deb -x "$1"_*.deb . && rm "$1"_*.deb)
+servers() {
+  server prometheus prometheus prometheus promtool
+  if $full; then server burrow legacy/burrow Burrow; fi
 }
 
-# Each in a shell of its own, which ends at its first failure.
-export -f current stamp need unpack environment with_maven with_pip with_others
-export here cache sudo
+system_tools
 pids=()
-for part in with_maven with_pip with_others; do
-  bash -euo pipefail -c "$part" &
+for part in with_maven with_pip with_npm with_go servers; do
+  "$part" &
   pids+=($!)
 done
-failed=
-for pid in "${pids[@]}"; do wait "$pid" || failed=yes; done
-[ -z "$failed" ] || { echo "install.sh: not everything could be installed, see above" >&2; exit 1; }
-[ -f "$cache/kafka/classes.jsa" ] || python3 -B "$here/class_archive.py" || echo "install.sh: no archive of classes; JVMs start slower" >&2
+failed=false
+for pid in "${pids[@]}"; do wait "$pid" || failed=true; done
+if $failed; then echo "install.sh: a download or a build failed, see above" >&2; exit 1; fi
+
+if [ ! -f "$cache/kafka/classes.jsa" ] && [ -d "$cache/kafka/libs" ] && [ -x "$cache/venv/bin/python" ] && has java; then
+  "$cache/venv/bin/python" "$here/class_archive.py" || echo "install.sh: no class archive; JVMs will start more slowly" >&2
+fi
 echo "clients ready in $cache"

@@ -2,19 +2,25 @@
 import asyncio
 import base64
 import json
-import os
 import pathlib
 import shutil
 import subprocess
 import time
 from dataclasses import dataclass, field
 
+import needs
 import servers
 
 HERE = pathlib.Path(__file__).resolve().parent
 # Recent, so that retention by time leaves the records alone.
 STAMP = int(time.time() * 1000) - 60_000
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
+
+
+def kafka_python_consumer(*topics, **settings):
+    """kafka-python forgets to fetch a topic's metadata if another Metadata request is in flight, until its next periodic refresh."""
+    from kafka import KafkaConsumer
+    return KafkaConsumer(*topics, metadata_max_age_ms=1000, **settings)
 
 
 @dataclass
@@ -43,10 +49,9 @@ class KafkaPython:
         producer.close()
         return [(m.partition, m.offset) for m in sent]
 
-    def consume(self, address, topic, count, seconds=30):
-        from kafka import KafkaConsumer
-        consumer = KafkaConsumer(topic, bootstrap_servers=address, auto_offset_reset="earliest", group_id=None,
-                                 enable_auto_commit=False)
+    def consume(self, address, topic, count, seconds=90):
+        consumer = kafka_python_consumer(topic, bootstrap_servers=address, auto_offset_reset="earliest", group_id=None,
+                                         enable_auto_commit=False)
         got, end = [], time.monotonic() + seconds
         while len(got) < count and time.monotonic() < end:
             for batch in consumer.poll(timeout_ms=500).values():
@@ -77,7 +82,7 @@ class Confluent:
         assert producer.flush(30) == 0
         return places
 
-    def consume(self, address, topic, count, seconds=30):
+    def consume(self, address, topic, count, seconds=90):
         from confluent_kafka import Consumer
         consumer = Consumer({"bootstrap.servers": address, "group.id": f"c-{topic}-{time.time()}",
                              "auto.offset.reset": "earliest", "enable.auto.commit": False})
@@ -112,7 +117,7 @@ class Aiokafka:
             return [(m.partition, m.offset) for m in sent]
         return asyncio.run(run())
 
-    def consume(self, address, topic, count, seconds=30):
+    def consume(self, address, topic, count, seconds=90):
         from aiokafka import AIOKafkaConsumer
 
         async def run():
@@ -133,8 +138,7 @@ class Kafkajs:
     name = "kafkajs"
 
     def call(self, *args, payload=None, timeout=60):
-        env = dict(os.environ, NODE_PATH=str(servers.CACHE / "npm" / "node_modules"))
-        done = subprocess.run(["node", str(HERE / "kafkajs_client.js"), *map(str, args)], input=payload, env=env,
+        done = subprocess.run([*needs.node(), str(HERE / "kafkajs_client.js"), *map(str, args)], input=payload,
                               capture_output=True, text=True, timeout=timeout)
         assert done.returncode == 0, done.stderr
         return json.loads(done.stdout)
@@ -152,7 +156,7 @@ class Kafkajs:
                          "partition": r.partition})
         self.call("produce", address, topic, codec, payload=json.dumps(rows))
 
-    def consume(self, address, topic, count, seconds=30):
+    def consume(self, address, topic, count, seconds=90):
         def raw(s):
             return None if s is None else base64.b64decode(s)
         rows = self.call("consume", address, topic, count, seconds, timeout=seconds + 30)
@@ -166,7 +170,7 @@ class Kcat:
     def produce(self, address, topic, records, codec):
         # kcat has one key and one header set a run: each record is a run of its own.
         for r in records:
-            command = ["kcat", "-P", "-b", address, "-t", topic, "-z", codec, "-X", "acks=all",
+            command = [needs.program("kcat"), "-P", "-b", address, "-t", topic, "-z", codec, "-X", "acks=all",
                        "-X", "message.max.bytes=4194304", "-X", "partitioner=murmur2_random"]
             command += [] if r.key is None else ["-k", r.key.decode()]
             command += [] if r.partition is None else ["-p", str(r.partition)]
@@ -178,8 +182,8 @@ class Kcat:
                 continue
             subprocess.run([*command, "-D", "\x01"], input=r.value, check=True, timeout=30)
 
-    def consume(self, address, topic, count, seconds=30):
-        out = subprocess.run(["kcat", "-C", "-b", address, "-t", topic, "-o", "beginning", "-e", "-q",
+    def consume(self, address, topic, count, seconds=90):
+        out = subprocess.run([needs.program("kcat"), "-C", "-b", address, "-t", topic, "-o", "beginning", "-e", "-q",
                               "-f", "%p %T %K %S %h\\n%k%s", "-X", "fetch.message.max.bytes=4194304"],
                              capture_output=True, timeout=seconds, check=True).stdout
         got, at = [], 0
@@ -211,7 +215,7 @@ class Console:
                      "--reader-property", "null.marker=NULL", "--command-property", "max.request.size=4194304",
                      stdin="\n".join(lines) + "\n")
 
-    def consume(self, address, topic, count, seconds=30):
+    def consume(self, address, topic, count, seconds=90):
         out, _ = servers.java("console-consumer", "--bootstrap-server", address, "--topic", topic, "--from-beginning",
                               "--max-messages", count, "--timeout-ms", seconds * 1000,
                               *(x for p in ("print.key", "print.headers", "print.timestamp", "print.partition")

@@ -20,6 +20,7 @@ def loaded_classes(folder):
         servers.java("console-producer", *at, stdin="one\n")
         servers.java("console-consumer", *at, "--from-beginning", "--max-messages", 1)
     finally:
+        kafka.terminate()
         kafka.stop()
         del os.environ["JAVA_TOOL_OPTIONS"]
     # Each JVM numbers its classes by itself.

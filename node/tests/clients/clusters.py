@@ -7,6 +7,7 @@ import subprocess
 import threading
 import time
 
+import needs
 import raw
 import servers
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
@@ -15,6 +16,8 @@ from ours import command, ours, wait_for
 
 CLUSTER_ID = "Ringlog_client_suite_A"
 QUIET = {"log_level": 0, "reconnect.backoff.max.ms": 200}
+#: A fetch that is not ended early outlasts every test.
+ENDLESS_FETCHES = {"replica.fetch.wait.max.ms": 600_000, "replica.socket.timeout.ms": 900_000, "replica.lag.time.max.ms": 1_200_000}
 
 
 Fetched = collections.namedtuple("Fetched", "error high_watermark preferred_replica records")
@@ -24,6 +27,7 @@ def over_quic(folder):
     """The settings of links over QUIC, with one certificate for all nodes in `folder`."""
     pem = folder / "all.pem"
     if not pem.exists():
+        needs.program("openssl")
         line = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=nodes -keyout all.pem -out all.pem"
         subprocess.run(line.split(), cwd=folder, check=True, capture_output=True)
     return {"inter.broker.transport": "quic", "ssl.keystore.location": pem, "ssl.truststore.location": pem}
@@ -44,7 +48,8 @@ class Node:
         listeners = {"broker": f"PLAINTEXT://{self.address}", "controller": f"CONTROLLER://127.0.0.1:{self.controller_port}"}
         servers.write_properties(self.file, {
             "node.id": self.id, "process.roles": self.roles, "controller.listener.names": "CONTROLLER", "log.dirs": self.data,
-            "listeners": ",".join(listeners[role] for role in self.roles.split(",")), "broker.rack": f"rack{self.id}", **settings,
+            "listeners": ",".join(listeners[role] for role in self.roles.split(",")), "broker.rack": f"rack{self.id}",
+            **servers.HTTP_PORTS, **settings,
         })
 
     def format(self, *options, cluster_id=CLUSTER_ID):
@@ -64,7 +69,7 @@ class Node:
         return self.log.read_bytes()[self.log_from:].decode(errors="replace")
 
     def says(self, text):
-        wait_for(lambda: text in self.said() or not self.runs, seconds=90, every=0.02)
+        wait_for(lambda: text in self.said() or not self.runs, seconds=servers.START_S, every=0.02)
         assert text in self.said()
 
     def ready(self):
@@ -96,6 +101,10 @@ class Node:
         answer = raw.ask(self.address, 1, 11, head + asked + raw.array([]) + raw.string(rack)).data
         at = 18 + len(raw.string(topic)) + 8
         return Fetched(*struct.unpack_from(">hq20xi", answer, at), memoryview(answer)[at + 38:])
+
+    def knows(self, topic):
+        """Whether this broker's metadata has the topic."""
+        return raw.describe(self.address, [(raw.TOPIC, topic, ["retention.ms"])])[0][2] == 0
 
     def batches(self, topic, partition, offset=0):
         """Base offset, leader epoch and checksum of each batch that this replica has committed; None where it refuses."""
@@ -197,10 +206,12 @@ class Cluster:
     def create(self, topic, partitions, factor=3, **options):
         admin = AdminClient(self.client)
         admin.create_topics([NewTopic(topic, partitions, factor, **options)])[topic].result(30)
-        wait_for(lambda: self.partitions(topic))
+        # Any broker may get the next request.
+        serving = [node for node in self.nodes if "broker" in node.roles and node.runs and node.READY in node.said()]
+        wait_for(lambda: all(node.knows(topic) for node in serving))
 
     def partitions(self, topic):
-        known = AdminClient(self.client).list_topics(timeout=20).topics.get(topic)
+        known = AdminClient(self.client).list_topics(timeout=60).topics.get(topic)
         return [known.partitions[index] for index in sorted(known.partitions)] if known else []
 
     def settled(self, topic, offset=0):
@@ -211,7 +222,7 @@ class Cluster:
             logs = [self[node].batches(topic, partition.id, offset) for node in partition.replicas]
             return None not in logs and all(log == logs[0] for log in logs)
 
-        wait_for(lambda: all(map(is_settled, self.partitions(topic))), seconds=60)
+        wait_for(lambda: (partitions := self.partitions(topic)) and all(map(is_settled, partitions)), seconds=60)
 
     def read(self, topic, **settings):
         """The values of each partition."""

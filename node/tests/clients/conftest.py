@@ -1,23 +1,28 @@
-"""Fixtures: one broker for the whole run (`--against kafka` runs the same tests on Kafka 4.3.1), a fresh topic a test.
+"""Options and fixtures: a broker for each module (`--against kafka` runs the same tests on Kafka 4.3.1), and a fresh topic for each test.
 
-The whole suite runs in several processes at a time, each with a `broker` of its own. A new `test_*.py` is found by itself. Its tests
+The suite runs in several processes. A new `test_*.py` is found automatically. Its tests
 
-* may run in any order, in different processes, beside others. Those that share a fixture of their module stay together;
-* take names from `topic_name` and ports from `servers.free_port`, and files from `tmp_path`;
-* may kill, restart and configure `broker`: they have it for themselves until they end, and leave it running and as it was;
-* wait for a condition (`test_groups.until`) with a limit that a busy machine keeps: half a minute, not two seconds;
-* compare times with what would happen otherwise (a wait of twenty seconds), or take the best of many tries.
+* may run beside any others. Those that share a fixture of their module run in one process, in order;
+* take names from `topic_name`, ports from `servers.free_port`, files from `tmp_path`, and tools from `needs`;
+* may kill, restart and configure `broker`, and leave it running as they found it;
+* wait for conditions (`ours.wait_for`), with timeouts that only a hang reaches. They sleep only to pace a load, or to outlast a
+  timeout that they have configured, so that a slow machine cannot fail them;
+* assert no upper bound on elapsed time. Those are in `bench/clients`;
+* are marked `full` if they cost more than a few seconds and a cheaper test covers the feature (`tiers.py`).
 """
+import contextlib
 import itertools
 import os
-import re
+import pathlib
 import signal
+import tempfile
 import time
 
 import pytest
 
 import clusters
 import servers
+import tiers
 
 
 # A shell starts what runs in its background with Ctrl-C ignored, and Java's tools would never end with it.
@@ -31,64 +36,81 @@ def pytest_addoption(parser):
                      help="quic starts every Ringlog without TCP, behind a gateway")
     parser.addoption("--links", choices=["tcp", "quic"], default="tcp", help="what the nodes of a cluster speak to each other")
     parser.addoption("--list-failed", metavar="FILE", help="where the tests that failed are written, one a line")
-    parser.addoption("--short", action="store_true", help="leaves out the tests that SECOND_OF_A_KIND names")
-    parser.addoption("--kills", type=int, default=25, help="how often the crash test kills the broker")
-    parser.addoption("--transactions", type=int, default=500, help="how many transactions each client makes")
-    parser.addoption("--topics", type=int, default=10_000, help="how many topics the console has to list")
-    parser.addoption("--fire-seconds", type=int, default=8, help="how long groups are under fire")
-    parser.addoption("--fire-seed", type=int, default=0, help="what happens to them and when; 0 draws one")
+    tiers.add_options(parser)
 
 
 def pytest_configure(config):
     servers.Ringlog.transport = config.getoption("--transport")
     clusters.Cluster.links = config.getoption("--links")
-    config.addinivalue_line("markers", "ours: needs the ringlog process itself (its files, its signals)")
+    tiers.apply_defaults(config)
 
 
 def pytest_terminal_summary(terminalreporter, exitstatus, config):
-    if exitstatus == pytest.ExitCode.TESTS_FAILED and config.getoption("--list-failed") and not hasattr(config, "workerinput"):
+    # The controlling process gets the reports of all workers.
+    if hasattr(config, "workerinput"):
+        return
+    if path := os.environ.get("RINGLOG_SKIPS"):
+        with open(path, "ab", buffering=0) as file:
+            for report in terminalreporter.stats.get("skipped", []):
+                file.write(f"{report.nodeid}\t{report.longrepr[2].removeprefix('Skipped: ')}\n".encode())
+    if exitstatus == pytest.ExitCode.TESTS_FAILED and config.getoption("--list-failed"):
         reports = terminalreporter.stats.get("failed", []) + terminalreporter.stats.get("error", [])
         with open(config.getoption("--list-failed"), "w") as file:
-            # Without the name of their group.
-            file.writelines(sorted({report.nodeid.split("@test_")[0] + "\n" for report in reports}))
+            file.writelines(sorted({report.nodeid + "\n" for report in reports}))
 
 
-#: Files whose tests take longest, which begin first: else everybody waits for them in the end.
-LONGEST = ["test_fire", "test_their_suites", "test_exactly_once", "test_cluster_kafka", "test_cluster", "test_regions",
-           "test_console", "test_security", "test_migrate", "test_mirror", "test_rights", "test_metrics", "test_offsets", "test_heartbeats",
-           "test_connect", "test_streams", "test_cli_golden", "test_consumer_protocol"]
-
-#: What CI has no time for, each with what it runs of that kind.
-SECOND_OF_A_KIND = {
-    r"test_(cli_golden|everyday)\.py::\w+\[kafka\]": "the same lines against Ringlog; these show that they are Kafka's",
-    r"test_the_smoke_test_of_streams|test_streams\.py::test_word_count$": "test_streams_counts_each_word_once",
-    r"test_connect\.py::test_distributed": "test_standalone and test_connect_reads_each_line_once",
-    r"test_under_fire\[(java-consumer|java-cooperative|kafkajs|kafka-python|aiokafka)\]": "Java, librdkafka in both protocols, and a mixed group",
-    r"test_kafkas_folder_is_served_and_given_back\[stopped\]": "the folder of a Kafka that was killed",
-    r"test_migrate\.py::(?!.*secured)|test_cluster_kafka\.py": "the way of three secured Kafkas to Ringlog and back",
-    r"test_the_chain_of_transactions_of_franz_go": "the copiers of test_exactly_once.py",
-    r"test_legacy\.py::test_java\[0\.1[01]\.": "Java's clients 0.9, 0.10.2 and 2.0",
-}
+#: The modules that take longest start first, so that the run does not end with one busy worker.
+LONGEST = ["test_console", "test_security", "test_their_suites", "test_migrate", "test_metrics", "test_consumer_protocol",
+           "test_exactly_once", "test_fire", "test_cluster_kafka", "test_cli_console", "test_groups", "test_transactions",
+           "test_heartbeats", "test_cluster_tools", "test_cli_golden", "test_rights", "test_offsets", "test_connect", "test_streams",
+           "test_regions", "test_mirror", "test_released", "test_cluster"]
 
 
+@pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config, items):
-    for pattern, stays in SECOND_OF_A_KIND.items() if config.getoption("--short") else ():
-        for item in (item for item in items if re.search(pattern, item.nodeid)):
-            item.add_marker(pytest.mark.skip(reason=f"--short runs only {stays}"))
-    items.sort(key=lambda item: LONGEST.index(item.module.__name__) if item.module.__name__ in LONGEST else len(LONGEST))
-    for item in items:
-        fixtures = [known[-1] for known in item._fixtureinfo.name2fixturedefs.values()]
-        if any(fixture.scope == "module" for fixture in fixtures):
-            item.add_marker(pytest.mark.xdist_group(item.module.__name__))
+    if config.getoption("--tier") == "quick":
+        tiers.deselect(config, items, "full")
     if config.getoption("--against") == "kafka":
-        for item in items:
-            if item.get_closest_marker("ours"):
-                item.add_marker(pytest.mark.skip(reason="about the ringlog process itself; Kafka is being tested"))
+        tiers.deselect(config, items, "ours")
+    items.sort(key=lambda item: LONGEST.index(item.module.__name__) if item.module.__name__ in LONGEST else len(LONGEST))
+
+    for item in items:
+        shared = {name for name, known in item._fixtureinfo.name2fixturedefs.items() if known[-1].scope == "module"}
+        # Long tests spread over the workers: a broker more costs little in comparison.
+        if shared - ({"broker"} if item.get_closest_marker("full") else set()):
+            item.add_marker(pytest.mark.xdist_group(item.module.__name__))
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="session", autouse=True)
+def isolation(tmp_path_factory):
+    """Keeps the caller's environment from the programs under test, and removes the files and processes that they leave."""
+    # Resolved first, so that the `tmp_path` of a failed test outlives the directory below.
+    tmp_path_factory.getbasetemp()
+    with pytest.MonkeyPatch.context() as patch, tempfile.TemporaryDirectory(prefix="ringlog-tests-", ignore_cleanup_errors=True) as scratch:
+        # KAFKA_LOG_DIRS or KAFKA_BOOTSTRAP_SERVERS would lead to a real broker's data.
+        for name in list(os.environ):
+            if name.startswith("KAFKA_") or name.lower().endswith("_proxy") or name in ("CLUSTER_ID", "LOG_DIR", "NOTIFY_SOCKET", "RUST_LOG"):
+                patch.delenv(name)
+        # One test runs a broker as another user.
+        os.chmod(scratch, 0o711)
+        patch.setenv("TMPDIR", scratch)
+        patch.setattr(tempfile, "tempdir", scratch)
+        yield
+        for child in pathlib.Path(f"/proc/self/task/{os.getpid()}").glob("children"):
+            for pid in child.read_text().split():
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(int(pid), signal.SIGKILL)
+
+
+def broker_scope(fixture_name, config):
+    """What a test finds on its broker must not depend on the modules that its worker ran before. Kafka starts too slowly for that."""
+    return "session" if config.getoption("--against") == "kafka" else "module"
+
+
+@pytest.fixture(scope=broker_scope)
 def broker(request):
-    server = servers.Kafka(["group.initial.rebalance.delay.ms=500"]) if request.config.getoption("--against") == "kafka" else servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=500"])
+    setting = "group.initial.rebalance.delay.ms=500"
+    server = servers.Kafka([setting]) if request.config.getoption("--against") == "kafka" else servers.Ringlog(["--override", setting])
     yield server
     server.stop()
 

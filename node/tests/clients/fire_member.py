@@ -61,7 +61,7 @@ def kafka_python(address, topic, group, settings):
     from kafka.errors import KafkaError
 
     consumer = KafkaConsumer(bootstrap_servers=address, group_id=group, auto_offset_reset="earliest", enable_auto_commit=False,
-                             max_poll_records=50, **{key.replace(".", "_"): int(value) for key, value in settings.items()})
+                             max_poll_records=50, metadata_max_age_ms=1000, **{key.replace(".", "_"): int(value) for key, value in settings.items()})
 
     class Listener(ConsumerRebalanceListener):
         def on_partitions_assigned(self, assigned):

@@ -55,7 +55,7 @@ async function produce(codec) {
 }
 
 async function consume(count, seconds) {
-  const consumer = kafka.consumer({ groupId: `js-${topic}-${Date.now()}`, maxBytesPerPartition: 4 << 20 })
+  const consumer = kafka.consumer({ groupId: `js-${topic}-${Date.now()}`, maxBytesPerPartition: 4 << 20, maxWaitTimeInMs: 200 })
   await consumer.connect()
   await consumer.subscribe({ topic, fromBeginning: true })
   const rows = []
@@ -73,9 +73,10 @@ async function consume(count, seconds) {
   await new Promise((done) => process.stdout.write(JSON.stringify(rows) + '\n', done))
 }
 
-// Joins a group and prints the partitions it owns after each rebalance, one JSON line each, until the time is up.
+// Joins a group and prints the partitions it owns after each rebalance, one JSON line each, until the time is up or SIGINT.
 async function group(id, seconds) {
-  const consumer = kafka.consumer({ groupId: id, sessionTimeout: 10000, heartbeatInterval: 500 })
+  const interrupted = new Promise((done) => process.on('SIGINT', done))
+  const consumer = kafka.consumer({ groupId: id, sessionTimeout: 60000, heartbeatInterval: 200, maxWaitTimeInMs: 200 })
   consumer.on(consumer.events.GROUP_JOIN, (e) => console.error('JOIN ' + JSON.stringify(e.payload.memberAssignment)))
   await consumer.connect()
   await consumer.subscribe({ topic, fromBeginning: true })
@@ -83,7 +84,7 @@ async function group(id, seconds) {
   const beats = []
   consumer.on(consumer.events.REQUEST, ({ payload }) => { if (payload.apiName === 'Heartbeat') beats.push(payload.duration) })
   await consumer.run({ eachMessage: async () => { seen += 1 } })
-  await new Promise((done) => setTimeout(done, seconds * 1000))
+  await new Promise((done) => { setTimeout(done, seconds * 1000); interrupted.then(done) })
   await consumer.disconnect()
   console.log(JSON.stringify({ seen, heartbeats: beats.length, slowest_heartbeat_ms: Math.max(0, ...beats) }))
 }

@@ -2,11 +2,11 @@
 import pathlib
 import subprocess
 
-from servers import CACHE, KAFKA_LIBS
+import needs
+from servers import CACHE, KAFKA_LIBS, jvm
 
 HERE = pathlib.Path(__file__).resolve().parent
 LEGACY = CACHE / "legacy"
-HINT = "run `cargo xtask install`"
 # 0.9 speaks message format 0, 0.10 format 1; 0.10.2 was the first to negotiate, 0.11 the first with record batches.
 JAVA = ["0.9.0.1", "0.10.0.1", "0.10.2.2", "0.11.0.3", "2.0.1"]
 CODECS = ["none", "gzip", "snappy", "lz4"]
@@ -22,17 +22,16 @@ class Java:
 
     def __init__(self, version, folder):
         self.name, self.classes = f"java-{version}", folder
-        jar = LEGACY / "java" / f"kafka-clients-{version}.jar"
-        assert jar.exists(), f"{jar} is missing: {HINT}"
+        jar = needs.installed("legacy/java") / f"kafka-clients-{version}.jar"
         # 0.9 calls what later releases of lz4 no longer have.
         lz4 = [LEGACY / "java" / "lz4-1.2.0.jar"] if version.startswith("0.9") else sorted(KAFKA_LIBS.glob("lz4-java-*.jar"))
         rest = [*KAFKA_LIBS.glob("slf4j-api-*.jar"), *KAFKA_LIBS.glob("snappy-java-*.jar")]
         self.classpath = ":".join(map(str, [folder, jar, *lz4, *rest]))
-        subprocess.run(["javac", "-nowarn", "-d", str(folder), "-cp", str(jar), str(HERE / "legacy" / "RoundTrip.java")],
+        subprocess.run([needs.program("javac"), "-nowarn", "-d", str(folder), "-cp", str(jar), str(HERE / "legacy" / "RoundTrip.java")],
                        check=True, capture_output=True)
 
     def command(self, what, *args):
-        return ["java", "-Xmx128m", "-XX:TieredStopAtLevel=1", "-cp", self.classpath, "RoundTrip", what, *map(str, args)]
+        return [*jvm(), "-cp", self.classpath, "RoundTrip", what, *map(str, args)]
 
 
 class KafkaPython:
@@ -40,8 +39,7 @@ class KafkaPython:
 
     def __init__(self, version):
         self.name, self.version = f"kafka-python-1.4.7-as-{version}", version
-        self.python = LEGACY / "venv" / "bin" / "python"
-        assert self.python.exists(), f"{self.python} is missing: {HINT}"
+        self.python = needs.installed("legacy/venv") / "bin" / "python"
 
     def command(self, what, address, *args):
         script = str(HERE / "legacy" / "round_trip.py")

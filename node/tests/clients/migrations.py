@@ -7,6 +7,7 @@ import shlex
 import signal
 import subprocess
 
+import needs
 import servers
 from clusters import KafkaNode
 from ours import Running, command, ours, wait_for
@@ -86,12 +87,19 @@ def status(node):
 
 def lower_features(node):
     """Does what the plan says."""
-    plan = wait_for(lambda: (it := ours("migrate", "plan", node.file, code=None)).out and it)
+    plan = ours("migrate", "plan", node.file, code=None)
+    assert plan.out, plan.err
     if plan.code:
         advice = plan.out.decode().split("kafka-features.sh ")[1].splitlines()[0].split()
         advice[1] = node.address
         assert servers.hosted("org.apache.kafka.tools.FeatureCommand", *advice).code == 0
-    return wait_for(lambda: (it := ours("migrate", "plan", node.file, code=None)).code == 0 and it.out.decode())
+
+    def has_applied():
+        """Brokers apply the downgrade after the controller has responded."""
+        plan = ours("migrate", "plan", node.file, code=None)
+        assert plan.code == 0 or b"which Ringlog lacks" in plan.out, plan
+        return plan.code == 0 and plan.out.decode()
+    return wait_for(has_applied)
 
 
 class Walker:
@@ -137,8 +145,8 @@ class WithZooKeeper:
     def __init__(self, folder, settings=None):
         self.port, keeper = servers.free_port(), servers.free_port()
         self.address, self.file, self.data = f"127.0.0.1:{self.port}", folder / "kafka.properties", folder / "kafka"
-        jars = os.environ.get("RINGLOG_OLD_KAFKA", servers.CACHE / "legacy" / "kafka-3")
-        self.java = [*servers.JAVA[:-1], "-Dzookeeper.admin.enableServer=false", "-cp", f"{jars}/*"]
+        jars = os.environ.get("RINGLOG_OLD_KAFKA") or needs.installed("legacy/kafka-3")
+        self.java = [*servers.jvm(), "-Dzookeeper.admin.enableServer=false", "-cp", f"{jars}/*"]
         servers.write_properties(folder / "zoo.cfg", {"dataDir": folder / "zookeeper", "clientPort": keeper, "clientPortAddress": "127.0.0.1"})
         servers.write_properties(self.file, {
             "broker.id": 1, "listeners": f"PLAINTEXT://{self.address}", "log.dirs": self.data, "zookeeper.connect": f"127.0.0.1:{keeper}",

@@ -2,6 +2,7 @@
 import collections
 import json
 import os
+import re
 import signal
 import subprocess
 import threading
@@ -17,10 +18,15 @@ def command(*args):
     return [binary, *map(str, args)]
 
 
+def without_progress(stderr):
+    """A command reports a response that takes over two seconds, which depends on the machine."""
+    return re.sub(r"(?m)^waiting for \S+ to answer \w+ … \d+ s\n", "", stderr)
+
+
 def ours(*args, stdin=b"", timeout=60, code=0):
     """Runs a command to its end; it must end with `code` (None: any), and never with a stack trace."""
     done = subprocess.run(command(*args), input=stdin, capture_output=True, timeout=timeout)
-    err = done.stderr.decode()
+    err = without_progress(done.stderr.decode())
     assert "Exception" not in err and "\tat " not in err and "panicked" not in err, err
     assert code is None or done.returncode == code, (args, done.returncode, done.stdout.decode(errors="replace"), err)
     return Ran(done.returncode, done.stdout, err)
@@ -42,12 +48,26 @@ class Running:
         for line in stream:
             into.append(line.decode(errors="replace").rstrip("\n"))
 
-    def interrupt(self, seconds=10):
+    def await_error(self, text):
+        """Waits for `text` on standard error."""
+        wait_for(lambda: text in "\n".join(self.errors) or not self.readers[1].is_alive())
+        assert text in "\n".join(self.errors)
+
+    def await_ready(self):
+        """Waits for the last line of a start."""
+        wait_for(lambda: any(line.startswith("ready: ") for line in self.lines) or self.process.poll() is not None, servers.START_S)
+        assert self.process.poll() is None, self.errors
+
+    def interrupt(self, seconds=90):
         """Ctrl-C; the exit code."""
         self.process.send_signal(signal.SIGINT)
+        return self.wait(seconds)
+
+    def wait(self, seconds=90):
+        """The exit code, once all output is read."""
         code = self.process.wait(timeout=seconds)
         for reader in self.readers:
-            reader.join(timeout=5)
+            reader.join(timeout=seconds)
         return code
 
     def stop(self):
@@ -56,7 +76,7 @@ class Running:
             self.process.wait()
 
 
-def wait_for(what, seconds=30, every=0.1):
+def wait_for(what, seconds=90, every=0.1):
     """Until `what()` is true, which it returns."""
     end = time.monotonic() + seconds
     while True:

@@ -57,10 +57,18 @@ def ask(address, key, version, body, flexible=False):
     """Sends one request and returns a reader at the answer's body."""
     host, port = address.rsplit(":", 1)
     with socket.create_connection((host, int(port)), 60) as sock:
-        header = struct.pack(">hhi", key, version, 7) + string("raw") + (b"\0" if flexible else b"")
-        sock.sendall(struct.pack(">i", len(header) + len(body)) + header + body)
-        size = struct.unpack(">i", receive(sock, 4))[0]
-        reader = Reader(receive(sock, size))
+        send(sock, key, version, body, flexible)
+        return response(sock, flexible)
+
+
+def send(sock, key, version, body, flexible=False):
+    header = struct.pack(">hhi", key, version, 7) + string("raw") + (b"\0" if flexible else b"")
+    sock.sendall(struct.pack(">i", len(header) + len(body)) + header + body)
+
+
+def response(sock, flexible=False):
+    """A reader at the body of the next response."""
+    reader = Reader(receive(sock, struct.unpack(">i", receive(sock, 4))[0]))
     assert reader.take("i") == 7
     if flexible:
         assert reader.take("B") == 0

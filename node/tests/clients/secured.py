@@ -2,12 +2,12 @@
 import base64
 import http.server
 import json
-import os
 import shlex
 import subprocess
 import threading
 import time
 
+import needs
 import servers
 from ours import ours
 
@@ -21,6 +21,7 @@ LISTENERS = {"OPEN": ("SSL", "1.3", False), "OLD": ("SSL", "1.2", True), "NEW": 
 
 
 def run(folder, line, stdin=None):
+    needs.program(line.split()[0])
     return subprocess.run(shlex.split(line), cwd=folder, input=stdin, check=True, capture_output=True).stdout
 
 
@@ -92,7 +93,7 @@ class Secured(servers.Ringlog):
         self.home, self.provider, self.ports = folder, Provider(folder), {name: servers.free_port() for name in LISTENERS}
         issue(folder, "broker", "/CN=broker"), issue(folder, "alice", "/O=Org/CN=Alice")
         run(folder, f"openssl pkcs12 -export -in broker.pem -out broker.p12 -passout pass:{STORE_PASSWORD}")
-        keytool = "keytool -J-XX:TieredStopAtLevel=1 -noprompt"
+        keytool = "keytool -J-XX:TieredStopAtLevel=1 -J-XX:-UsePerfData -noprompt"
         run(folder, f"{keytool} -importkeystore -srckeystore broker.p12 -srcstorepass {STORE_PASSWORD} -srcalias 1 -destkeystore broker.jks "
                     f"-deststoretype JKS -deststorepass {STORE_PASSWORD} -destkeypass other-{STORE_PASSWORD}")
         run(folder, f"{keytool} -importcert -file ca.pem -keystore trusted.jks -storepass {STORE_PASSWORD}")
@@ -121,20 +122,11 @@ class Secured(servers.Ringlog):
             settings |= {f"listener.name.{name.lower()}.ssl.client.auth": "required"} if has_certificates else {}
         (folder / "format").write_text(f"log.dirs={folder / 'data'}\n")
         ours("kafka-storage", "format", "-c", folder / "format", "--add-scram", f"SCRAM-SHA-256=[name=alice,password={PASSWORD}]")
+        self.environment = {"STORE_PASSWORD": STORE_PASSWORD, "KAFKA_OPTS": f"-Djava.security.auth.login.config={folder}/jaas", "RUST_LOG": "debug"}
         super().__init__(["--shards", "2"], data=folder / "data", port=self.ports["OPEN"], settings=settings)
-        # On a busy machine the start takes longer than a command waits.
-        self.admin("topics", "create", "secure", "--connect-timeout", 50_000)
+        self.admin("topics", "create", "secure")
         self.admin("acls", "allow", "alice", "producer,consumer", "--topic", "secure", "--group", "*")
         self.admin("kafka-configs", "--alter", "--user", "alice", "--add-config", f"SCRAM-SHA-512=[password={PASSWORD}]")
-
-    def start(self):
-        own = {"STORE_PASSWORD": STORE_PASSWORD, "KAFKA_OPTS": f"-Djava.security.auth.login.config={self.home}/jaas", "RUST_LOG": "debug"}
-        before = dict(os.environ)
-        os.environ.update(own)
-        try:
-            super().start()
-        finally:
-            os.environ.clear(), os.environ.update(before)
 
     def way(self, listener, mechanism=None, **other):
         protocol, version, has_certificates = LISTENERS[listener]
@@ -147,7 +139,7 @@ class Secured(servers.Ringlog):
 
     def file(self, way):
         """The properties of Java's clients, and of ours."""
-        settings = {"bootstrap.servers": way["address"], "security.protocol": way["protocol"]}
+        settings = {"bootstrap.servers": way["address"], "security.protocol": way["protocol"], "socket.connection.setup.timeout.ms": 30_000}
         settings |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": way["ca"]} if way["ca"] else {}
         settings |= {"ssl.keystore.type": "PEM", "ssl.keystore.location": way["certificate"]} if way["certificate"] else {}
         if way["mechanism"]:

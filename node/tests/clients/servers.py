@@ -5,7 +5,6 @@ import collections
 import hashlib
 import itertools
 import os
-import random
 import signal
 import socket
 import subprocess
@@ -15,44 +14,40 @@ import time
 import pathlib
 import shutil
 
+import needs
+import raw
+from needs import CACHE
+from ports import free_port
+
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
-CACHE = pathlib.Path(os.environ.get("RINGLOG_CACHE", ROOT / ".cache"))
 KAFKA_LIBS = CACHE / "kafka" / "libs"
 ECOSYSTEM_LIBS = CACHE / "ecosystem" / "libs"
 CLASS_ARCHIVE = CACHE / "kafka" / "classes.jsa"
 #: A JVM that starts cheaply. The archive counts only where Kafka's jars come first on the class path.
-JAVA = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xlog:disable", f"-XX:SharedArchiveFile={CLASS_ARCHIVE}"]
+JAVA = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Xlog:disable", f"-XX:SharedArchiveFile={CLASS_ARCHIVE}"]
+#: A start or a stop flushes many files, so it takes as long as the disk does. Only a hang reaches this.
+START_S = 180
+#: Without these, a node takes the fixed ports 9404 and 9644 of the machine.
+HTTP_PORTS = {"metrics.listener": "127.0.0.1:0", "admin.listener": "127.0.0.1:0"}
+HTTP_OVERRIDES = [word for pair in HTTP_PORTS.items() for word in ("--override", "=".join(pair))]
 
 
-# Below those that the kernel gives to clients: a client's own end of a connection could have such a port when the broker that was
-# killed comes back to it. In an order of its own for each process, so that two seldom try the same.
-_ports = itertools.cycle(random.SystemRandom().sample(range(10_000, 32_000), 22_000))
+def is_open(port):
+    with socket.socket() as probe:
+        probe.settimeout(5)
+        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-def free_port():
-    """A port that nobody listens on, and that stays free until somebody is told to."""
-    while True:
-        port = next(_ports)
-        with socket.socket() as s:
-            try:
-                s.bind(("127.0.0.1", port))
-                return port
-            except OSError:
-                pass
-
-
-def wait_for_port(port, process, seconds):
+def wait_for_port(port, process, seconds=START_S):
     """Until something accepts on the port; fails at once when the process has ended."""
     end = time.monotonic() + seconds
     while time.monotonic() < end:
         if process.poll() is not None:
             raise RuntimeError(f"the broker ended with {process.returncode} before it listened")
-        try:
-            socket.create_connection(("127.0.0.1", port), 0.2).close()
+        if is_open(port):
             return
-        except OSError:
-            time.sleep(0.02)
+        time.sleep(0.01)
     raise RuntimeError(f"nothing listens on {port} after {seconds} s")
 
 
@@ -81,47 +76,63 @@ class Ringlog:
     name = "ringlog"
     #: What `--transport` of the suite says.
     transport = "tcp"
+    environment = {}
 
-    def __init__(self, extra=(), data=None, port=None, io=None, settings=None):
+    def __init__(self, extra=(), data=None, port=None, io=None, settings=None, transport=None):
         """With `settings` they are what a file says: the whole of `kafka_properties` and these."""
         self.binary = os.environ.get("RINGLOG_BIN", str(ROOT / "target" / "release" / "ringlog"))
         self.folder = pathlib.Path(data or tempfile.mkdtemp(prefix="ringlog-clients-"))
         self.owns_folder = data is None
         self.port = port or free_port()
         self.extra = list(extra)
+        self.transport = transport or self.transport
         self.io = io or os.environ.get("RINGLOG_IO", "auto")
         self.process = None
         self.gateway = None
         self.config = None
         if settings is not None:
             self.config = self.folder.parent / (self.folder.name + ".properties")
-            write_properties(self.config, {**kafka_properties(self.port, free_port(), self.folder), **settings})
+            write_properties(self.config, {**kafka_properties(self.port, free_port(), self.folder), **HTTP_PORTS, **settings})
         self.start()
 
     def start(self):
-        self.log = open(self.folder.parent / (self.folder.name + ".log"), "ab")
-        where = [str(self.config)] if self.config else ["--listen", f"127.0.0.1:{self.port}", "--data-dir", str(self.folder)]
-        command = [self.binary, "start", *where, "--io", self.io, "--transport", self.transport, *self.extra]
-        said = self.log_path.stat().st_size
-        self.process = subprocess.Popen(command, stdout=self.log, stderr=self.log)
-        try:
-            if self.transport == "quic":
-                self.start_gateway(said)
-            wait_for_port(self.port, self.process, 20)
-        except RuntimeError as error:
-            raise RuntimeError(f"{error}; it said:\n{self.log_path.read_text()[-2000:]}") from None
+        self.launch()
+        self.await_ready()
 
-    def start_gateway(self, said):
-        """Once the broker is ready, which its log says behind byte `said`. A gateway outlives kills of its broker."""
-        end = time.monotonic() + 20
-        while b"ready: " not in self.log_path.read_bytes()[said:]:
-            if self.process.poll() is not None or time.monotonic() > end:
-                raise RuntimeError(f"the broker ended with {self.process.poll()} before it listened")
-            time.sleep(0.02)
-        if self.gateway is None:
+    def launch(self):
+        self.log = open(self.folder.parent / (self.folder.name + ".log"), "ab")
+        self.log_from = self.log.tell()
+        where = [str(self.config)] if self.config else ["--listen", self.address, "--data-dir", str(self.folder), *HTTP_OVERRIDES]
+        command = [self.binary, "start", *where, "--io", self.io, "--transport", self.transport, *self.extra]
+        self.process = subprocess.Popen(command, stdout=self.log, stderr=self.log, env=os.environ | self.environment)
+
+    def await_ready(self):
+        """An open port proves nothing: it is bound before recovery, and that of a killed predecessor lingers."""
+        end = time.monotonic() + START_S
+        while b"ready: " not in self.log_path.read_bytes()[self.log_from:]:
+            if (code := self.process.poll()) is not None or time.monotonic() > end:
+                self.kill()
+                raise RuntimeError(f"the broker did not start (exit code {code}); its log:\n{self.log_path.read_text()[-2000:]}")
+            time.sleep(0.01)
+        # A gateway outlives kills of its broker.
+        if self.transport == "quic" and self.gateway is None:
             command = [self.binary, "gateway", "--listen", self.address, "--upstream", f"quic://{self.address}"]
             self.gateway = subprocess.Popen(command, stdout=subprocess.DEVNULL)
             atexit.register(self.gateway.kill)
+            wait_for_port(self.port, self.gateway)
+
+    def launch_and_connect(self, port):
+        """A connection that is made as soon as the port is bound, before the broker is ready."""
+        end = time.monotonic() + START_S
+        while is_open(port):
+            assert time.monotonic() < end, f"the previous process still has port {port}"
+            time.sleep(0.01)
+        self.launch()
+        wait_for_port(port, self.process)
+        return socket.create_connection(("127.0.0.1", port), 60)
+
+    def await_metadata(self):
+        """Nothing to wait for: a single node applies a change before it responds."""
 
     @property
     def address(self):
@@ -137,14 +148,14 @@ class Ringlog:
 
     def terminate(self):
         self.process.send_signal(signal.SIGTERM)
-        code = self.process.wait(timeout=10)
+        code = self.process.wait(timeout=START_S)
         self.stop_gateway()
         return code
 
     def stop_gateway(self):
         if self.gateway:
             self.gateway.terminate()
-            self.gateway.wait(timeout=10)
+            self.gateway.wait(timeout=START_S)
             self.gateway = None
 
     def stop(self):
@@ -163,6 +174,7 @@ class Kafka:
     """Kafka 4.3.1 in KRaft combined mode on loopback."""
 
     name = "kafka"
+    markers = itertools.cycle(range(45_001, 60_000))
 
     def __init__(self, extra=()):
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="kafka-clients-"))
@@ -186,7 +198,7 @@ class Kafka:
         self.log = open(self.folder / "log", "ab")
         self.process = subprocess.Popen(java_command("kafka.Kafka", str(self.config)), stdout=self.log, stderr=self.log)
         try:
-            wait_for_port(self.port, self.process, 180)
+            wait_for_port(self.port, self.process)
         except RuntimeError as error:
             self.kill()
             said = (self.folder / "log").read_text(errors="replace")[-3000:]
@@ -202,34 +214,47 @@ class Kafka:
 
     def terminate(self):
         self.process.send_signal(signal.SIGTERM)
-        return self.process.wait(timeout=60)
+        return self.process.wait(timeout=START_S)
+
+    def await_metadata(self):
+        """Kafka responds when its controller has a change, and its broker applies it later, in order. So this changes a marker and
+        waits for it; twice, because the metadata cache is updated before the dynamic configuration of the same batch."""
+        group, key = "metadata-marker", "consumer.session.timeout.ms"
+        for value in map(str, itertools.islice(self.markers, 2)):
+            assert raw.incremental(self.address, [(raw.GROUP, group, [(key, raw.SET, value)])])[0][2] == 0
+            end = time.monotonic() + START_S
+            while raw.describe(self.address, [(raw.GROUP, group, [key])])[0][4][key]["value"] != value:
+                assert time.monotonic() < end, "the broker does not follow its controller"
+                time.sleep(0.01)
 
     def stop(self):
-        if self.process.poll() is None:
-            self.process.send_signal(signal.SIGTERM)
-            try:
-                self.process.wait(timeout=20)
-            except subprocess.TimeoutExpired:
-                self.process.kill()
+        self.kill()
         self.log.close()
         shutil.rmtree(self.folder, ignore_errors=True)
+
+
+def jvm():
+    """The start of a JVM's command line. Codecs unpack native libraries into the temporary directory, and leave them if killed."""
+    needs.program("java")
+    needs.installed("kafka/libs")
+    return [*JAVA, f"-Djava.io.tmpdir={tempfile.gettempdir()}"]
 
 
 def java_command(main, *args, classes=()):
     """The command that runs a class of Kafka's jars, or of `classes` (folders and jars)."""
     path = ":".join([f"{KAFKA_LIBS}/*", *map(str, classes)])
-    return [*JAVA, "-Dlog4j2.level=WARN", "-cp", path, main, *map(str, args)]
+    return [*jvm(), "-Dlog4j2.level=WARN", "-cp", path, main, *map(str, args)]
 
 
 def compiled(into, *names, jars=()):
     """Compiles programs of ours (java/NAME.java) against Kafka's jars; the folder with their classes is the answer."""
     sources = [HERE / "java" / f"{name}.java" for name in names]
-    path = ":".join([*map(str, jars), f"{KAFKA_LIBS}/*"])
+    path = ":".join([*map(str, jars), f"{needs.installed('kafka/libs')}/*"])
     # Once for all processes and runs: the compiler costs more than some of the tests.
     essence = hashlib.sha256(path.encode() + b"".join(source.read_bytes() for source in sources)).hexdigest()
     kept = CACHE / "classes" / essence[:20]
     if not kept.exists():
-        done = subprocess.run(["javac", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-d", str(into), "-cp", path, *map(str, sources)], capture_output=True, text=True, timeout=120)
+        done = subprocess.run([needs.program("javac"), "-J-XX:-UsePerfData", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-d", str(into), "-cp", path, *map(str, sources)], capture_output=True, text=True, timeout=120)
         if done.returncode != 0:
             raise AssertionError(f"javac {' '.join(names)} ended with {done.returncode}\n{done.stdout}\n{done.stderr}")
         kept.parent.mkdir(exist_ok=True)
@@ -267,7 +292,8 @@ class ToolHost:
     """One JVM that runs Kafka's tools one after the other: alone, each costs a second of processor to start."""
 
     def __init__(self):
-        command = [*JAVA, "-Dlog4j2.level=OFF", "-cp", f"{KAFKA_LIBS}/*", str(HERE / "ToolHost.java")]
+        with tempfile.TemporaryDirectory() as scratch:
+            command = [*jvm(), "-Dlog4j2.level=OFF", "-cp", f"{KAFKA_LIBS}/*:{compiled(scratch, 'ToolHost')}", "ToolHost"]
         self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
 
     def run(self, tool, *args, timeout=90):
@@ -287,11 +313,12 @@ class ToolHost:
 
     def stop(self):
         self.process.stdin.close()
-        self.process.wait(timeout=10)
+        self.process.wait(timeout=START_S)
 
 
 #: Tools that read no input, end by themselves and leave nothing behind in their classes: they may share a JVM.
-HOSTED = {"topics", "consumer-groups", "get-offsets", "delete-records", "log-dirs", "configs", "client-metrics", "broker-api-versions"}
+HOSTED = {"topics", "consumer-groups", "get-offsets", "delete-records", "log-dirs", "configs", "client-metrics", "broker-api-versions",
+          "dump-log", "kafka.tools.StorageTool", "org.apache.kafka.tools.TransactionsCommand"}
 _hosting = threading.Lock()
 _host = None
 

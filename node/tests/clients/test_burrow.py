@@ -1,7 +1,6 @@
 """Burrow 1.2.1 as Debian packages it: it speaks to us as to Kafka 0.10, reads our `__consumer_offsets`, and judges a consumer."""
 import contextlib
 import json
-import shutil
 import socket
 import subprocess
 import time
@@ -10,11 +9,12 @@ import urllib.request
 
 import pytest
 
+import needs
 import servers
 from conftest import make_topic
-from legacy_clients import HINT, LEGACY
+from ours import wait_for
 
-pytestmark = pytest.mark.ours
+pytestmark = [pytest.mark.ours, pytest.mark.full]
 
 # Burrow judges by the last five commits, and asks for log ends every second.
 CONFIG = """
@@ -53,24 +53,18 @@ expire-cache=1
 STEP_S = 1.1
 
 
-def burrow_binary():
-    unpacked = LEGACY / "burrow" / "usr" / "bin" / "Burrow"
-    binary = str(unpacked) if unpacked.exists() else shutil.which("Burrow")
-    assert binary, f"Burrow is missing: {HINT}"
-    return binary
-
-
 @pytest.fixture
 def zookeeper(tmp_path):
     """Burrow does not start without one, though it needs it only for notifiers."""
     port = servers.free_port()
-    jars = [LEGACY / "java" / "zookeeper-3.4.14.jar", *servers.KAFKA_LIBS.glob("slf4j-api-*.jar")]
+    servers.write_properties(tmp_path / "zoo.cfg", {"dataDir": tmp_path / "zookeeper", "clientPort": port, "clientPortAddress": "127.0.0.1"})
+    jars = [needs.installed("legacy/java") / "zookeeper-3.4.14.jar", *servers.KAFKA_LIBS.glob("slf4j-api-*.jar")]
     process = subprocess.Popen(
-        ["java", "-Xmx64m", "-Dzookeeper.jmx.log4j.disable=true", "-cp", ":".join(map(str, jars)),
-         "org.apache.zookeeper.server.ZooKeeperServerMain", str(port), str(tmp_path / "zookeeper")],
+        [*servers.jvm(), "-Dzookeeper.jmx.log4j.disable=true", "-cp", ":".join(map(str, jars)),
+         "org.apache.zookeeper.server.ZooKeeperServerMain", tmp_path / "zoo.cfg"],
         stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
-        servers.wait_for_port(port, process, 30)
+        servers.wait_for_port(port, process)
         wait_until_it_serves(port, 30)
         yield port
     finally:
@@ -96,13 +90,13 @@ class Burrow:
         (folder / "burrow.toml").write_text(
             CONFIG.format(folder=folder, broker=broker.address, zookeeper=zookeeper, http=self.http))
         self.log = open(folder / "burrow.log", "wb")
-        self.process = subprocess.Popen([burrow_binary(), "-config-dir", str(folder)], cwd=folder, stdout=self.log,
+        self.process = subprocess.Popen([needs.installed("legacy/burrow/usr/bin") / "Burrow", "-config-dir", str(folder)], cwd=folder, stdout=self.log,
                                         stderr=self.log)
-        servers.wait_for_port(self.http, self.process, 20)
+        servers.wait_for_port(self.http, self.process)
 
     def ask(self, path):
         try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{self.http}/v3/kafka/local/{path}", timeout=5) as answer:
+            with urllib.request.urlopen(f"http://127.0.0.1:{self.http}/v3/kafka/local/{path}", timeout=60) as answer:
                 return json.load(answer)
         except urllib.error.HTTPError as error:
             return json.load(error)
@@ -115,7 +109,7 @@ class Burrow:
 
     def stop(self):
         self.process.terminate()
-        self.process.wait(10)
+        self.process.wait(60)
         self.log.close()
 
 
@@ -139,7 +133,7 @@ class Consumer:
     def send(self, count):
         for _ in range(count):
             self.producer.produce(self.topic, b"v", partition=0)
-        assert self.producer.flush(10) == 0
+        assert self.producer.flush(60) == 0
         self.end += count
 
     def commit(self, offset):
@@ -187,6 +181,6 @@ def test_burrow_judges_a_consumer_by_our_offsets_topic(broker, burrow, topic_nam
         assert len(seen) >= 4, f"five commits with growing lag make a warning, not {len(seen)}"
         until(burrow, group, ("ERR", ["STOP"]), lambda: consumer.send(1), 60)
         assert topic_name in burrow.ask("topic")["topics"]
-        assert burrow.ask(f"topic/{topic_name}")["offsets"] == [consumer.end]
+        wait_for(lambda: burrow.ask(f"topic/{topic_name}")["offsets"] == [consumer.end])
     finally:
         consumer.close()

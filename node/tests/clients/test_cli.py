@@ -3,11 +3,11 @@ What each prints for programs is a document whose `schema` names its shape."""
 import json
 import os
 import subprocess
-import time
 
 import pytest
 
 import servers
+from ours import Running, without_progress
 from test_tools import fill
 
 BINARY = os.environ.get("RINGLOG_BIN", str(servers.ROOT / "target" / "release" / "ringlog"))
@@ -18,13 +18,7 @@ def run(*args, code=0):
     done = subprocess.run([BINARY, *map(str, args)], capture_output=True, text=True, timeout=60)
     assert done.returncode == code, (args, done)
     assert "panicked" not in done.stderr, done.stderr
-    return done.stdout, done.stderr
-
-
-def settle(broker):
-    """A Kafka answers before what was changed shows everywhere."""
-    if broker.name == "kafka":
-        time.sleep(0.5)
+    return done.stdout, without_progress(done.stderr)
 
 
 def document(*args):
@@ -36,12 +30,12 @@ def test_the_life_of_a_topic(broker, topic_name):
     assert run("topics", "create", topic_name, "-p", 2, "-c", "retention.ms=60000", "--dry-run", *at)[0] == f"Topic {topic_name} could be created.\n"
     assert run("topics", "describe", topic_name, *at, code=5)[1].startswith(f"error: topic `{topic_name}` does not exist (UNKNOWN_TOPIC_OR_PARTITION)")
     assert run("topics", "create", topic_name, "-p", 2, "-c", "retention.ms=60000", *at)[0] == f"Created topic {topic_name}.\n"
-    settle(broker)
+    broker.await_metadata()
     assert "TOPIC_ALREADY_EXISTS" in run("topics", "create", topic_name, *at, code=1)[1]
     assert run("topics", "create", topic_name, "--if-not-exists", *at) == ("", f"notice: topic `{topic_name}` exists already\n")
     out, _ = run("topics", "add-partitions", topic_name, "--total", 5, *at)
     assert out == f"Topic {topic_name} has 5 partitions; it had 2.\n"
-    settle(broker)
+    broker.await_metadata()
     run("topics", "add-partitions", topic_name, "--total", 3, *at, code=1)
 
     listed = document("topics", "list", "--match", f"{topic_name}.*", *at)
@@ -57,7 +51,7 @@ def test_the_life_of_a_topic(broker, topic_name):
 
     assert "hint: nothing was deleted" in run("topics", "delete", topic_name, f"{topic_name}-none", *at, code=5)[1]
     assert run("topics", "delete", topic_name, f"{topic_name}-none", "--if-exists", *at)[0] == f"Deleted topic {topic_name}.\n"
-    settle(broker)
+    broker.await_metadata()
     assert document("topics", "list", "--match", topic_name, *at)["topics"] == []
 
 
@@ -80,7 +74,7 @@ def test_settings(broker, topic):
     assert out == f"2 settings of topic `{topic}` could change.\n"
     assert document("configs", "describe", *entity, *at)["configs"] == []
     assert run("configs", "set", *entity, "retention.ms=1000", "cleanup.policy=compact,delete", *at)[0] == f"2 settings of topic `{topic}` changed.\n"
-    settle(broker)
+    broker.await_metadata()
     read = document("configs", "describe", *entity, *at)
     assert (read["schema"], read["type"], read["name"]) == ("ringlog.configs/v1", "topic", topic)
     assert {c["name"]: (c["value"], c["source"]) for c in read["configs"]} == {
@@ -88,7 +82,7 @@ def test_settings(broker, topic):
     assert len(document("configs", "describe", *entity, "--all", *at)["configs"]) > 25
     assert run("configs", "describe", *entity, *at)[0].splitlines()[0].split() == ["NAME", "VALUE", "SOURCE"]
     assert run("configs", "unset", *entity, "cleanup.policy", *at)[0] == f"1 setting of topic `{topic}` changed.\n"
-    settle(broker)
+    broker.await_metadata()
     assert [c["name"] for c in document("configs", "describe", *entity, *at)["configs"]] == ["retention.ms"]
     assert "INVALID_CONFIG" in run("configs", "set", *entity, "retention.ms=soon", *at, code=1)[1]
     run("configs", "describe", "broker", "x", *at, code=2)
@@ -118,10 +112,7 @@ def test_offsets_and_deleted_records(broker, topic, tmp_path):
 def test_folders(broker, topic):
     at = ("-b", broker.address)
     fill(broker, topic)
-    out, err = subprocess.run([BINARY, "log-dirs", "--topic", topic, "-o", "json", *at], capture_output=True, text=True, timeout=30), None
-    if "does not serve DescribeLogDirs" in out.stderr:
-        pytest.skip(f"{broker.name} does not serve DescribeLogDirs")
-    read = json.loads(out.stdout)
+    read = document("log-dirs", "--topic", topic, *at)
     assert read["schema"] == "ringlog.log-dirs/v1"
     replicas = [r for d in read["log_dirs"] for r in d["replicas"]]
     assert sorted(r["partition"] for r in replicas) == [0, 1, 2] and all(r["topic"] == topic and r["bytes"] > 0 for r in replicas)
@@ -146,12 +137,11 @@ def test_an_address_that_the_cluster_names_and_nobody_can_reach(tmp_path):
     port, dead = servers.free_port(), servers.free_port()
     file = tmp_path / "server.properties"
     file.write_text(f"listeners=PLAINTEXT://127.0.0.1:{port}\nadvertised.listeners=PLAINTEXT://127.0.0.1:{dead}\nlog.dirs={tmp_path / 'data'}\n")
-    server = subprocess.Popen([BINARY, "start", file], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    server = Running([BINARY, "start", file, *servers.HTTP_OVERRIDES])
     try:
-        servers.wait_for_port(port, server, 20)
+        server.await_ready()
         run("topics", "create", "a", "-b", f"127.0.0.1:{port}")
         err = run("offsets", "a", "-b", f"127.0.0.1:{port}", code=3)[1]
         assert f"127.0.0.1:{dead}: connection refused" in err and "advertised.listeners" in err, err
     finally:
-        server.terminate()
-        server.wait(timeout=20)
+        server.stop()

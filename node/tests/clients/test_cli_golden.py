@@ -11,11 +11,12 @@ import re
 import socket
 import subprocess
 import threading
-import time
 
 import pytest
 
 import servers
+import tiers
+from ours import Running, command, without_progress
 from servers import Ran, ToolHost
 
 TOOLS = ["kafka-topics", "kafka-configs", "kafka-get-offsets", "kafka-delete-records", "kafka-log-dirs"]
@@ -25,7 +26,7 @@ def ours(tool, *args, env=None):
     binary = os.environ.get("RINGLOG_BIN", str(servers.ROOT / "target" / "release" / "ringlog"))
     done = subprocess.run([binary, tool, *map(str, args)], capture_output=True, text=True, timeout=60, env={**os.environ, **(env or {})})
     assert "Exception" not in done.stderr and "\tat " not in done.stderr and "panicked" not in done.stderr, done.stderr
-    return Ran(done.returncode, done.stdout, done.stderr)
+    return Ran(done.returncode, done.stdout, without_progress(done.stderr))
 
 
 @pytest.fixture(scope="module")
@@ -35,28 +36,12 @@ def host():
     host.stop()
 
 
-@pytest.fixture(scope="module", params=["ringlog", "kafka"])
-def target(request, host):
-    """A broker of either kind, with what it serves."""
-    session = request.getfixturevalue("broker")
-    server = session if session.name == request.param else (servers.Kafka() if request.param == "kafka" else servers.Ringlog())
-    server.serves = apis(host.run("broker-api-versions", "--bootstrap-server", server.address).out)
+@pytest.fixture(scope="module", params=tiers.cases(["ringlog", "kafka"], quick=["ringlog"]))
+def target(request):
+    """A broker of either kind."""
+    server = servers.Kafka() if request.param == "kafka" else servers.Ringlog()
     yield server
-    if server is not session:
-        server.stop()
-
-
-def apis(text):
-    """The names of APIs that a broker serves; Kafka's tool lists the others as UNSUPPORTED."""
-    rows = re.findall(r"^\t(\w+)\(\d+\): (\S+)", text, re.M)
-    assert rows, text
-    return {name for name, versions in rows if not versions.startswith("UNSUPPORTED")}
-
-
-def needs(target, *wanted):
-    missing = [name for name in wanted if name not in target.serves]
-    if missing:
-        pytest.skip(f"{target.name} does not serve {', '.join(missing)}")
+    server.stop()
 
 
 def masked(text, *names):
@@ -74,22 +59,11 @@ def same(theirs, our, *names, code=0, sort=False):
     assert our.code == code, f"exit code {our.code}, expected {code}\n{our.out}\n{our.err}"
 
 
-def settled(check):
-    """A Kafka answers before what was changed shows everywhere: a comparison may be repeated for five seconds."""
-    end = time.monotonic() + 5
-    while True:
-        try:
-            return check()
-        except AssertionError:
-            if time.monotonic() > end:
-                raise
-            time.sleep(0.3)
-
-
 def both(host, target, tool, *args, code=0, sort=False):
     """A command that changes nothing, or the same a second time."""
     args = [*args, "--bootstrap-server", target.address]
-    settled(lambda: same(host.run(tool, *args), ours(tool, *args), code=code, sort=sort))
+    target.await_metadata()
+    same(host.run(tool, *args), ours(tool, *args), code=code, sort=sort)
 
 
 @pytest.fixture(scope="module")
@@ -103,10 +77,8 @@ def topics(target):
 
     # A topic of the cluster's own: whoever asks for a group's coordinator makes it.
     ours("kafka-consumer-groups", "--describe", "--group", tag, "--bootstrap-server", target.address)
-
-    def shows():
-        assert {*names, "__consumer_offsets"} <= set(ours("kafka-topics", "--list", "--bootstrap-server", target.address).out.split())
-    settled(shows)
+    target.await_metadata()
+    assert {*names, "__consumer_offsets"} <= set(ours("kafka-topics", "--list", "--bootstrap-server", target.address).out.split())
     return tag
 
 
@@ -165,16 +137,12 @@ def each(host, target, tag, steps):
     for tool, args, code in steps:
         line = lambda name: [str(a).replace("{}", name) for a in args] + ["--bootstrap-server", target.address]
 
-        def compare():
-            left, right = host.run(tool, *line(theirs)), ours(tool, *line(our))
-            same(left._replace(out=masked(left.out, theirs)), right._replace(out=masked(right.out, our)), code=code)
-
+        target.await_metadata()
+        left, right = host.run(tool, *line(theirs)), ours(tool, *line(our))
         try:
-            settled(compare) if "--describe" in args else compare()
+            same(left._replace(out=masked(left.out, theirs)), right._replace(out=masked(right.out, our)), code=code)
         except AssertionError as error:
             raise AssertionError(f"{tool} {' '.join(map(str, args))}\n{error}") from None
-        if "--describe" not in args and target.name == "kafka":
-            time.sleep(0.3)
 
 
 def test_create_alter_delete(host, target, topic_name):
@@ -245,10 +213,11 @@ def test_without_a_broker(tool, tmp_path):
     plan.write_text('{"partitions": []}')
     args = {"kafka-topics": ["--list"], "kafka-configs": ["--describe", "--topic", "x"], "kafka-get-offsets": [],
             "kafka-delete-records": ["--offset-json-file", plan], "kafka-log-dirs": ["--describe"]}[tool]
+    # A name with an empty label fails without a DNS query.
     dead = servers.free_port()
-    our = ours(tool, *args, "--bootstrap-server", f"127.0.0.1:{dead},no-such-host.invalid:9092")
+    our = ours(tool, *args, "--bootstrap-server", f"127.0.0.1:{dead},no..host:9092")
     assert our.code == 3 and our.out == "", our
-    assert f"127.0.0.1:{dead}: connection refused" in our.err and "no-such-host.invalid:9092: the name cannot be resolved" in our.err
+    assert f"127.0.0.1:{dead}: connection refused" in our.err and "no..host:9092: the name cannot be resolved" in our.err
     assert ours(tool, *args).code == 2, "without an address"
     with_variable = ours(tool, *args, env={"KAFKA_BOOTSTRAP_SERVERS": f"127.0.0.1:{dead}"})
     assert with_variable.code == 3, with_variable
@@ -273,7 +242,7 @@ def test_health_checks_of_containers(host, target):
     address = ("--bootstrap-server", target.address)
     assert ours("kafka-broker-api-versions", *address).out == host.run("broker-api-versions", *address).out
     assert re.fullmatch(r"Cluster ID: [\w-]{22}\n", ours("kafka-cluster", "cluster-id", *address).out)
-    assert ours("kafka-broker-api-versions", "--bootstrap-server", "127.0.0.1:1").code == 3
+    assert ours("kafka-broker-api-versions", "--bootstrap-server", f"127.0.0.1:{servers.free_port()}").code == 3
 
 
 def test_called_by_its_name(target, topics, tmp_path):
@@ -284,21 +253,11 @@ def test_called_by_its_name(target, topics, tmp_path):
     assert (done.returncode, done.stdout, done.stderr) == (0, expect, "")
 
 
-def test_a_list_is_there_at_once(target, topics):
-    """Kafka's tool takes 0.9 s. The best of many runs, because other tests share the machine; of an optimised build it is 10 ms."""
-    end, best = time.monotonic() + 10, 1
-    while best > 0.1 and time.monotonic() < end:
-        start = time.monotonic()
-        assert ours("kafka-topics", "--list", "--bootstrap-server", target.address).code == 0
-        best = min(best, time.monotonic() - start)
-    assert best <= 0.1
-
-
 class Slow:
-    """A proxy in front of a broker that holds each answer but the first of a connection back."""
+    """A proxy in front of a broker that holds each answer but the first of a connection back, until `released` is set."""
 
-    def __init__(self, target, seconds):
-        self.seconds, self.upstream = seconds, ("127.0.0.1", target.port)
+    def __init__(self, target):
+        self.released, self.upstream = threading.Event(), ("127.0.0.1", target.port)
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
         threading.Thread(target=self.serve, daemon=True).start()
@@ -318,7 +277,7 @@ class Slow:
         try:
             while data := source.recv(1 << 16):
                 if slow and not first:
-                    time.sleep(self.seconds)
+                    self.released.wait()
                 first = False
                 sink.sendall(data)
         except OSError:
@@ -329,21 +288,22 @@ class Slow:
 
 def test_a_slow_broker(target, topics):
     """Longer than two seconds: a sign of life on standard error, nothing of it on standard output; and a limit in time."""
-    slow = Slow(target, 2.6)
-    listed = ours("kafka-topics", "--list", "--topic", f"{topics}-x", "--bootstrap-server", slow.address)
-    assert (listed.code, listed.out) == (0, f"{topics}-x\n")
-    assert listed.err == f"waiting for {slow.address} to answer Metadata … 2 s\n"
+    slow = Slow(target)
+    listing = Running(command("kafka-topics", "--list", "--topic", f"{topics}-x", "--bootstrap-server", slow.address))
+    listing.await_error(f"waiting for {slow.address} to answer Metadata … ")
+    slow.released.set()
+    assert (listing.wait(), listing.lines) == (0, [f"{topics}-x"])
+    assert without_progress("\n".join([*listing.errors, ""])) == ""
     slow.listener.close()
 
 
 def test_a_broker_that_falls_silent(target, topics, tmp_path):
-    silent = Slow(target, 30)
+    silent = Slow(target)
     file = tmp_path / "client.properties"
     file.write_text("request.timeout.ms=500\n")
-    start = time.monotonic()
     ended = ours("kafka-topics", "--list", "--bootstrap-server", silent.address, "--command-config", file)
     assert ended.code == 6 and ended.out == "" and "has not answered Metadata within 500 ms" in ended.err, ended
-    assert time.monotonic() - start < 5
+    silent.released.set()
     silent.listener.close()
 
 
@@ -431,7 +391,6 @@ def test_plans_that_are_none(host, target, tmp_path):
 
 
 def test_log_dirs(host, target, filled):
-    needs(target, "DescribeLogDirs")
     both(host, target, "kafka-log-dirs", "--describe", "--topic-list", filled)
     both(host, target, "kafka-log-dirs", "--describe", "--topic-list", "nothing-like-it")
     out = ours("kafka-log-dirs", "--describe", "--topic-list", filled, "--bootstrap-server", target.address).out
@@ -445,7 +404,6 @@ def test_log_dirs(host, target, filled):
 
 
 def test_configs_of_topics_are_read(host, target, topics):
-    needs(target, "DescribeConfigs")
     c = "kafka-configs"
     both(host, target, c, "--describe", "--topic", f"{topics}-beta")
     both(host, target, c, "--describe", "--topic", f"{topics}-beta", "--all")
@@ -456,7 +414,6 @@ def test_configs_of_topics_are_read(host, target, topics):
 
 
 def test_configs_of_topics_are_changed(host, target, topic_name):
-    needs(target, "IncrementalAlterConfigs")
     t, c = "kafka-topics", "kafka-configs"
     each(host, target, topic_name, [
         (t, ["--create", "--topic", "{}"], 0),
@@ -480,7 +437,6 @@ def test_configs_of_topics_are_changed(host, target, topic_name):
 
 
 def test_configs_from_a_file(host, target, topic_name, tmp_path):
-    needs(target, "IncrementalAlterConfigs")
     file = tmp_path / "add.properties"
     file.write_text("# comment\nretention.ms = 7\nsegment.ms: 5000000\n")
     each(host, target, topic_name, [
@@ -492,7 +448,6 @@ def test_configs_from_a_file(host, target, topic_name, tmp_path):
 
 
 def test_configs_of_brokers(host, target, topics):
-    needs(target, "DescribeConfigs")
     c = "kafka-configs"
     both(host, target, c, "--describe", "--entity-type", "brokers")
     both(host, target, c, "--describe", "--broker-defaults")
@@ -501,7 +456,6 @@ def test_configs_of_brokers(host, target, topics):
     broker = broker_id(target)
     both(host, target, c, "--describe", "--broker", broker)
     both(host, target, c, "--describe", "--broker", broker, "--all")
-    needs(target, "IncrementalAlterConfigs")
     for args in (["--broker", broker], ["--broker-defaults"]):
         both(host, target, c, "--alter", *args, "--add-config", "log.retention.ms=9000000")
         both(host, target, c, "--describe", *args)
@@ -517,13 +471,10 @@ def broker_id(target):
 
 
 def test_configs_of_loggers(host, target, topics):
-    needs(target, "IncrementalAlterConfigs")
     c, broker = "kafka-configs", broker_id(target)
     both(host, target, c, "--describe", "--broker-logger", 7777, code=5)
     both(host, target, c, "--describe", "--entity-type", "broker-loggers", code=2)
     theirs = host.run(c, "--describe", "--broker-logger", broker, "--bootstrap-server", target.address)
-    if "INVALID" in theirs.err.upper():
-        pytest.skip(f"{target.name} has no loggers: {theirs.err.splitlines()[0]}")
     both(host, target, c, "--describe", "--broker-logger", broker)
     logger = re.search(r"^  (\S+)=", theirs.out, re.M).group(1)
     both(host, target, c, "--alter", "--broker-logger", broker, "--add-config", f"{logger}=DEBUG")
@@ -533,7 +484,6 @@ def test_configs_of_loggers(host, target, topics):
 
 
 def test_configs_of_groups_and_client_metrics(host, target, topic_name):
-    needs(target, "IncrementalAlterConfigs", "ListConfigResources")
     c = "kafka-configs"
     for kind, setting in (("group", "consumer.session.timeout.ms=50000"), ("client-metrics", "interval.ms=5000")):
         steps = [

@@ -1,13 +1,14 @@
 """kafka-consumer-groups of ours beside Kafka's own on the same broker: the same standard output. And the verdict over lag,
-reached by what a consumer really does."""
+from the commit history in `__consumer_offsets`."""
 import json
-import time
 
 import pytest
 
-from conftest import make_topic
+import commit_history
+import servers
 from ours import Running, command, described, ours, wait_for
 from servers import java
+from watched import commit
 
 
 def fill(broker, topic, count=30, partitions=3):
@@ -132,93 +133,62 @@ def test_lists_and_deletions(broker, committed):
 
 # --- the verdict ---
 
-class Reader:
-    """A consumer's commits for one partition, each where and when the test says."""
-
-    def __init__(self, broker, topic, group):
-        from kafka import KafkaConsumer, TopicPartition
-        self.consumer = KafkaConsumer(bootstrap_servers=broker.address, group_id=group, enable_auto_commit=False)
-        self.place = TopicPartition(topic, 0)
-        self.consumer.assign([self.place])
-
-    def commit(self, offset):
-        from kafka.structs import OffsetAndMetadata
-        self.consumer.commit({self.place: OffsetAndMetadata(offset, "", -1)})
+#: One consumer over time: how many records arrive, and what it commits then.
+STEPS = [(10, 10), (10, 20), (20, 25), (20, 30), (20, 35), (10, 35), (10, 35), (10, 35), (0, 5), (0, 10)]
 
 
-STEP = 0.5
+def history(count, silent_minutes=0):
+    """The first `count` steps, ten minutes apart."""
+    return [(silent_minutes + 10 * (count - 1 - at), *step) for at, step in enumerate(STEPS[:count])]
 
 
-def verdict(broker, group, window=3, interval=STEP):
+@pytest.fixture(scope="module")
+def with_history(tmp_path_factory):
+    histories = {"ok": history(2), "warn": history(5), "stall": history(8), "stop": history(8, silent_minutes=30), "rewind": history(10),
+                 "idle": [(31, 5, 4), (30, 0, 5), (5, 5, None)]}
+    server = servers.Ringlog(data=commit_history.write(tmp_path_factory.mktemp("history") / "data", histories))
+    yield server
+    server.stop()
+
+
+def verdict(broker, group, window=3, interval=600):
     ran = ours("groups", "--status", "--group", group, "-b", broker.address, "--window", window, "--interval", interval,
                "--min-distance", 0, "--output", "json")
     document = json.loads(ran.out)
     assert document["schema"] == "ringlog.groups.status/v1"
     found = document["groups"][0]
-    partition = found["partitions"][0]
-    print(found["status"], partition["status"], partition["reason"])
-    return found, partition
+    return found, found["partitions"][0]
 
 
-def test_each_verdict_is_reached(broker, topic_name):
-    make_topic(broker, topic_name, 1)
-    group = f"g-{topic_name}"
-    reader = Reader(broker, topic_name, group)
-
-    def step(produce, commit):
-        """So many records come, and a moment later the reader commits."""
-        fill(broker, topic_name, produce, 1)
-        time.sleep(0.05)
-        reader.commit(commit)
-        time.sleep(STEP - 0.05)
-
-    # It keeps up.
-    step(10, 10), step(10, 20)
-    found, partition = verdict(broker, group)
+@pytest.mark.ours
+def test_each_verdict_is_reached(with_history):
+    found, partition = verdict(with_history, "ok")
     assert (found["status"], partition["status"], partition["current_lag"]) == ("OK", "OK", 0)
     assert partition["reason"] == "everything is read"
     assert 0.6 < partition["complete"] < 0.7, "two commits of three"
-    # Twenty come for each five that it reads.
-    for n in range(1, 4):
-        step(20, 20 + 5 * n)
-    found, partition = verdict(broker, group)
+
+    found, partition = verdict(with_history, "warn")
     assert (found["status"], partition["status"]) == ("WARN", "WARN"), partition
     assert "the lag never fell (from 15 to 45)" in partition["reason"]
     assert (found["total_lag"], found["complete"]) == (45, 1)
-    # It commits the same offset, and more records come.
-    for _ in range(3):
-        step(10, 35)
-    found, partition = verdict(broker, group)
-    assert (found["status"], partition["status"]) == ("ERR", "STALL"), partition
-    assert "offset 35 was committed 3 times" in partition["reason"] and "20 records arrived" in partition["reason"]
-    # It commits nothing for longer than the three commits took.
-    time.sleep(3 * STEP)
-    found, partition = verdict(broker, group)
-    assert (found["status"], partition["status"]) == ("ERR", "STOP"), partition
-    assert "no commit for" in partition["reason"] and "75 records wait" in partition["reason"]
-    # It goes back.
-    step(0, 5), step(0, 10)
-    found, partition = verdict(broker, group)
-    assert (found["status"], partition["status"]) == ("ERR", "REWIND"), partition
-    assert "went back from 35 to 5" in partition["reason"]
-    # It reads everything, and is well at once.
-    reader.commit(110)
-    found, partition = verdict(broker, group)
-    assert (found["status"], partition["status"]) == ("OK", "OK")
+
+    for group, reasons in [("stall", ["offset 35 was committed 3 times", "20 records arrived"]), ("stop", ["no commit for", "75 records wait"]),
+                           ("rewind", ["went back from 35 to 5"])]:
+        found, partition = verdict(with_history, group)
+        assert (found["status"], partition["status"]) == ("ERR", group.upper()), partition
+        assert all(reason in partition["reason"] for reason in reasons), partition
+
+    # One commit at the end of the log is enough to recover.
+    commit(with_history.address, "rewind", "rewind", {0: 110})
+    found, partition = verdict(with_history, "rewind")
+    assert (found["status"], partition["status"], partition["end"]["offset"]) == ("OK", "OK", 110)
 
 
-def test_a_stopped_group_that_was_up_to_date_a_moment_ago_is_not_stopped(broker, topic_name):
-    make_topic(broker, topic_name, 1)
-    group = f"g-{topic_name}"
-    reader = Reader(broker, topic_name, group)
-    fill(broker, topic_name, 5, 1)
-    time.sleep(0.05)
-    reader.commit(4), reader.commit(5)
-    time.sleep(1)
-    fill(broker, topic_name, 5, 1)
-    _, partition = verdict(broker, group, window=10, interval=1)
+@pytest.mark.ours
+def test_a_stopped_group_that_was_up_to_date_a_moment_ago_is_not_stopped(with_history):
+    _, partition = verdict(with_history, "idle", window=10)
     assert partition["status"] == "OK" and "everything was read" in partition["reason"], partition
-    _, partition = verdict(broker, group, window=10, interval=0.001)
+    _, partition = verdict(with_history, "idle", window=10, interval=1)
     assert partition["status"] == "STOP", partition
 
 

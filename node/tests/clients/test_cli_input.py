@@ -133,7 +133,7 @@ def test_a_broker_that_makes_no_topics():
     try:
         make_topic(broker, "orders", 1)
         line = command("produce", "oders", "-b", broker.address)
-        done = subprocess.run(line, stdin=reading, stderr=subprocess.PIPE, text=True, timeout=4)
+        done = subprocess.run(line, stdin=reading, stderr=subprocess.PIPE, text=True, timeout=60)
         assert done.returncode == 5
         assert "topic `oders` does not exist, and the broker makes none by itself" in done.stderr
         assert "did you mean `orders`?" in done.stderr and "`ringlog topics create oders` makes it" in done.stderr

@@ -9,6 +9,7 @@ import tempfile
 
 import pytest
 
+import needs
 import servers
 from ours import command, ours
 
@@ -42,7 +43,7 @@ def alive(pid):
 
 def settings(folder, name="server", node=1):
     port, file = servers.free_port(), folder / f"{name}.properties"
-    file.write_text(f"node.id={node}\nlisteners=PLAINTEXT://127.0.0.1:{port}\nlog.dirs={folder / name}\n")
+    servers.write_properties(file, {"node.id": node, "listeners": f"PLAINTEXT://127.0.0.1:{port}", "log.dirs": folder / name, **servers.HTTP_PORTS})
     return file, port
 
 
@@ -79,22 +80,22 @@ def test_the_first_evening_of_a_kafka_user(bin_folder, tmp_path):
             os.kill(pid, signal.SIGKILL)
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only root has brokers of others stopped")
 def test_root_stops_the_brokers_of_other_users(bin_folder):
+    needs.root("run a broker as another user")
     # The fixture's folder is closed to others, and the program is to be this test's own.
     with tempfile.TemporaryDirectory(prefix="ringlog-nobody-") as folder:
         os.chmod(folder, 0o777)
         program = shutil.copy(bin_folder.parent / "ringlog", folder)
         port = servers.free_port()
-        line = [program, "--listen", f"127.0.0.1:{port}", "--data-dir", f"{folder}/data"]
+        line = [program, "--listen", f"127.0.0.1:{port}", "--data-dir", f"{folder}/data", *servers.HTTP_OVERRIDES]
         broker = subprocess.Popen(line, user=65534, group=65534, extra_groups=[], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=folder)
         try:
-            servers.wait_for_port(port, broker, 20)
+            servers.wait_for_port(port, broker)
             # The port is open before the start is over.
             run(program, "topics", "list", "-b", f"127.0.0.1:{port}", "--connect-timeout", "30000")
             said = run(program, "kafka-server-stop").stderr
             assert f"process {broker.pid} of nobody ({program} --listen" in said, said
-            assert broker.wait(timeout=10) == 0
+            assert broker.wait(timeout=60) == 0
         finally:
             broker.kill()
             broker.wait()

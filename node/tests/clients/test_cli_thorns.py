@@ -6,8 +6,10 @@ import subprocess
 
 import pytest
 
+import servers
 from conftest import make_topic
 from ours import Running, command, described, ours, wait_for
+from watched import commit
 
 
 def bash(script, broker, *args):
@@ -16,6 +18,17 @@ def bash(script, broker, *args):
     done = subprocess.run(["bash", "-c", script, "bash", *args], capture_output=True, text=True, timeout=60, env=env)
     assert done.returncode == 0 and done.stderr == "", done
     return done.stdout.split("\n")[:-1]
+
+
+def consume_until(notice, *words, condition=lambda: True):
+    """Runs a consumer until it has printed `notice`, and `condition` holds."""
+    consumer = Running(command(*words))
+    try:
+        consumer.await_error(notice)
+        wait_for(condition)
+        consumer.interrupt()
+    finally:
+        consumer.stop()
 
 
 def test_a_mistyped_topic(broker, topic_name):
@@ -30,15 +43,20 @@ def test_a_mistyped_topic(broker, topic_name):
     ran = ours("produce", typo, *at, stdin=b"x\n")
     assert f"notice: topic `{typo}` was made; did you mean `{orders}`?" in ran.err
     assert "did you mean" not in ours("produce", typo, *at, stdin=b"x\n").err, "it is there now"
-    ran = ours("kafka-console-consumer", "--topic", f"{topic_name}-ordrs", "--timeout-ms", "200", "--bootstrap-server", broker.address, code=None)
-    assert f"did you mean `{orders}`?" in ran.err
+    consume_until(f"did you mean `{orders}`?", "kafka-console-consumer", "--topic", f"{topic_name}-ordrs", "--bootstrap-server", broker.address)
 
 
 def test_tab_completes_names_of_the_cluster(broker, topic_name):
     make_topic(broker, f"{topic_name}-orders", 1, {"retention.ms": "1000"})
-    ours("consume", f"{topic_name}-orders", "-g", f"{topic_name}-group", "--timeout", "100", "-b", broker.address)
+    commit(broker.address, f"{topic_name}-group", f"{topic_name}-orders", {0: 0})
     script = 'source <("$1" completions bash "${@:5}"); COMP_LINE=$2 COMP_POINT=${#2}; "$3" "$4" "${2##*[ =]}"; printf "%s\\n" "${COMPREPLY[@]}"'
     ringlog = command()[0]
+
+    def completes(line, expect, *how):
+        # By design, completion offers nothing if the cluster takes over 300 ms to respond. The first offer has to be right.
+        offered = wait_for(lambda: ((found := bash(script, broker, ringlog, line, *how)) != [""] or expect == [""]) and found)
+        assert offered == expect, line
+
     for line, expect in [
         (f"ringlog topics describe {topic_name}", [f"{topic_name}-orders"]),
         (f"ringlog produce --key k {topic_name}", [f"{topic_name}-orders"]),
@@ -46,11 +64,11 @@ def test_tab_completes_names_of_the_cluster(broker, topic_name):
         (f"ringlog configs unset topic {topic_name}-orders ret", ["retention.ms"]),
         ("ringlog kafka-top", ["kafka-topics"]),
         ("ringlog topics describe nothing-like-it", [""]),
-        (f"ringlog topics describe -b 127.0.0.1:1 {topic_name}", [""]),
+        (f"ringlog topics describe -b 127.0.0.1:{servers.free_port()} {topic_name}", [""]),
     ]:
-        assert bash(script, broker, ringlog, line, "_ringlog", ringlog) == expect, line
+        completes(line, expect, "_ringlog", ringlog)
     for line in (f"kafka-topics.sh --describe --topic {topic_name}", f"kafka-topics.sh --topic={topic_name}"):
-        assert bash(script, broker, ringlog, line, "_kafka_topics", "kafka-topics.sh", "--tool", "kafka-topics.sh") == [f"{topic_name}-orders"], line
+        completes(line, [f"{topic_name}-orders"], "_kafka_topics", "kafka-topics.sh", "--tool", "kafka-topics.sh")
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
@@ -79,10 +97,12 @@ def test_a_new_group_says_where_it_begins(broker, topic_name):
     at = ("-b", broker.address)
     make_topic(broker, topic_name, 1)
     ours("produce", topic_name, *at, stdin=b"x\n")
-    ran = ours("consume", topic_name, "-g", f"{topic_name}-g", "--timeout", "1500", *at)
-    assert f"group `{topic_name}-g` is new here and begins at the end; --offset start reads what is there" in ran.err
-    ran = ours("consume", topic_name, "-g", f"{topic_name}-g", "-s", "start", "--timeout", "1500", *at)
-    assert ran.out == b"" and f"group `{topic_name}-g` goes on where it was; `ringlog groups reset {topic_name}-g" in ran.err
+    group = f"{topic_name}-g"
+    line = ("consume", topic_name, "-g", group, *at)
+    consume_until(f"group `{group}` is new here and begins at the end; --offset start reads what is there", *line,
+                  condition=lambda: [it["offset"] for it in described(broker, group)["offsets"]] == [1])
+    ran = ours(*line, "-s", "start", "--exit")
+    assert ran.out == b"" and f"group `{group}` goes on where it was; `ringlog groups reset {group}" in ran.err
     ran = ours("groups", "status", f"{topic_name}-g", *at)
     assert f"group {topic_name}-g: OK (" in ran.out.decode() and ", 1 partition, " in ran.out.decode()
 
@@ -152,7 +172,7 @@ def test_a_consumer_that_is_told_twice_leaves_its_group(broker, topic_name):
             wait_for(lambda: (group := described(broker, topic_name)) and group["members"])
             consumer.process.send_signal(signal.SIGTERM)
             consumer.process.send_signal(signal.SIGTERM)
-            consumer.process.wait(timeout=20)
+            consumer.process.wait(timeout=60)
             assert not described(broker, topic_name)["members"]
         finally:
             consumer.stop()

@@ -3,7 +3,6 @@ cannot free consumers that wait behind a hanging transaction, or aborts one that
 import json
 import shlex
 import struct
-import threading
 import time
 
 import pytest
@@ -12,7 +11,7 @@ from kafka.record.util import calc_crc32c
 
 import raw
 import servers
-from ours import ours, wait_for
+from ours import Running, command, described, ours, wait_for
 from test_odd_batches import records
 
 TOOL = "org.apache.kafka.tools.TransactionsCommand"
@@ -198,8 +197,10 @@ def test_a_consumer_of_a_group_waits_for_offsets_in_a_transaction(lax, name):
     producer = begin(lax, name, name, [])
     producer.send_offsets_to_transaction([TopicPartition(name, 0, 2)], member.consumer_group_metadata(), 30)
     member.close()
-    later = threading.Timer(1.5, producer.commit_transaction, [30])
-    later.start()
-    said = ours("consume", name, "-g", name, "--committed", "--exit", "-b", lax.address)
-    later.join()
-    assert said.out.split() == [b"c"]
+    consumer = Running(command("consume", name, "-g", name, "--committed", "--exit", "-b", lax.address))
+    try:
+        wait_for(lambda: (group := described(lax, name)) and group["state"] == "Stable")
+        producer.commit_transaction(30)
+        assert (consumer.wait(), consumer.lines) == (0, ["c"])
+    finally:
+        consumer.stop()

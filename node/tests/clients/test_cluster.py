@@ -5,23 +5,28 @@ import signal
 from pathlib import Path
 
 import pytest
-from clusters import CLUSTER_ID, Cluster, Load, Node
+from clusters import CLUSTER_ID, Cluster, Load, Node, over_quic
 from confluent_kafka import OFFSET_INVALID, Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from conftest import commit_offsets
 from ours import ours, wait_for
 
 pytestmark = pytest.mark.ours
 VALUES = [b"%04d" % n * 50 for n in range(500)]
+ALSO_OVER_QUIC = pytest.mark.parametrize("cluster", ["default", "quic"], indirect=True)
 
 
 @pytest.fixture
-def cluster(tmp_path):
+def cluster(tmp_path, request):
     settings = {"metadata.log.max.record.bytes.between.snapshots": 2000, "replica.high.watermark.checkpoint.interval.ms": 200,
                 "replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector"}
+    if getattr(request, "param", None) == "quic":
+        settings |= over_quic(tmp_path)
     with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], settings) as nodes:
         yield nodes.start()
 
 
+@ALSO_OVER_QUIC
 def test_each_node_is_killed_and_each_is_stopped_under_load(cluster):
     cluster.create("t", 6)
     assert sorted(partition.replicas[0] for partition in cluster.partitions("t")) == [1, 1, 2, 2, 3, 3]
@@ -37,7 +42,7 @@ def test_each_node_is_killed_and_each_is_stopped_under_load(cluster):
 def test_a_frozen_controller_is_replaced_and_all_nodes_are_killed_together(cluster):
     cluster.create("t", 3)
     with Load(cluster, "t") as load:
-        frozen = cluster[AdminClient(cluster.client).list_topics(timeout=20).controller_id]
+        frozen = cluster[AdminClient(cluster.client).list_topics(timeout=60).controller_id]
         frozen.process.send_signal(signal.SIGSTOP)
         load.goes_on()
         frozen.process.send_signal(signal.SIGCONT)
@@ -103,6 +108,7 @@ def test_one_disk_of_three_is_enough_by_the_steps_of_the_manual(cluster):
     assert cluster.read("t") == {0: VALUES}
 
 
+@ALSO_OVER_QUIC
 def test_a_damaged_replica_is_copied_from_another(cluster):
     cluster.create("t", 1)
     assert cluster.write("t", VALUES) == []
@@ -116,6 +122,7 @@ def test_a_damaged_replica_is_copied_from_another(cluster):
     assert cluster.read("t") == {0: VALUES}
 
 
+@ALSO_OVER_QUIC
 def test_without_a_majority_reads_go_on_and_writes_say_why_not(cluster):
     cluster.create("t", 1)
     assert cluster.write("t", VALUES) == []
@@ -134,6 +141,7 @@ def test_without_a_majority_reads_go_on_and_writes_say_why_not(cluster):
 def test_a_consumer_is_sent_to_the_replica_in_its_rack(cluster):
     cluster.create("t", 1, -1, replica_assignment=[[1, 2, 3]])
     assert cluster.write("t", VALUES) == []
+    cluster.settled("t")
     assert [cluster[1].fetch("t", 0, 0, rack=rack).preferred_replica for rack in ("rack3", "rack1", "other")] == [3, -1, -1]
     assert cluster.read("t", **{"client.rack": "rack3"}) == {0: VALUES}
 
@@ -145,11 +153,12 @@ def test_offsets_go_with_a_topic_that_is_deleted_while_their_group_has_no_coordi
     for place in places:
         cluster.create(place.topic, 1)
         cluster.settled(place.topic)
-    consumer.commit(offsets=places, asynchronous=False)
+    commit_offsets(consumer, places)
     consumer.close()
     cluster[3].stop()
     admin = AdminClient(cluster.client)
     admin.delete_topics(["again"])["again"].result(30)
+    wait_for(lambda: not any(node.knows("again") for node in cluster.nodes[:2]))
     cluster.create("again", 1)
     cluster[3].start().ready()
     consumer = Consumer({**cluster.client, "group.id": "g", "enable.auto.commit": False})

@@ -5,9 +5,10 @@ import threading
 
 import pytest
 import servers
-from clusters import Cluster, Load, Node
+from clusters import Cluster, ENDLESS_FETCHES, Load, Node
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
+from ours import wait_for
 
 pytestmark = pytest.mark.ours
 DELAY_S = 0.1
@@ -72,17 +73,18 @@ def test_several_fetches_are_in_flight_and_the_copies_are_equal(tmp_path):
             cluster.create("u", 2, -1, replica_assignment=[[2, 1]] * 2)
             assert cluster.write("u", [b"x"]) == []
             line.most = 0
+            wait_for(lambda: line.most >= 4)
             load.goes_on()
         assert line.most == 4
 
 
 def test_a_new_partition_and_a_new_start_are_copied_at_once_while_fetches_wait(tmp_path):
     with Cluster([Node(tmp_path, n, roles) for n, roles in ((1, "broker,controller"), (2, "broker"))],
-                 {"replica.fetch.wait.max.ms": 25_000}) as cluster:
+                 ENDLESS_FETCHES) as cluster:
         cluster.start()
         for topic in "abc":
             cluster.create(topic, 1, -1, replica_assignment=[[1, 2]])
-            assert cluster.write(topic, [b"x"], **{"message.timeout.ms": 15_000}) == []
+            assert cluster.write(topic, [b"x"]) == []
         admin = AdminClient(cluster.client)
-        [deleted] = admin.delete_records([TopicPartition("c", 0, 1)], operation_timeout=15).values()
-        assert deleted.result(30).low_watermark == 1
+        [deleted] = admin.delete_records([TopicPartition("c", 0, 1)], operation_timeout=50).values()
+        assert deleted.result(60).low_watermark == 1

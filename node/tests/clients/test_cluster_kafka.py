@@ -2,11 +2,11 @@
 import pytest
 import servers
 import transactors
-from clusters import Cluster, KafkaNode, Load, Node
+from clusters import Cluster, ENDLESS_FETCHES, KafkaNode, Load, Node
 from confluent_kafka import Producer
 from ours import wait_for
 
-pytestmark = pytest.mark.ours
+pytestmark = [pytest.mark.ours, pytest.mark.full, pytest.mark.with_kafka]
 QUICK = {"broker.heartbeat.interval.ms": 1000, "broker.session.timeout.ms": 4000, "num.network.threads": 1, "num.io.threads": 2,
          "log.cleaner.dedupe.buffer.size": 4 << 20, "log.cleaner.backoff.ms": 100, "transaction.state.log.num.partitions": 3}
 #: Each has its coordinator on another node.
@@ -88,15 +88,15 @@ def test_kafkas_broker_under_our_controllers(tmp_path):
 
 def test_a_new_partition_does_not_wait_for_a_long_poll_at_kafka(tmp_path):
     kafka = KafkaNode(tmp_path, 1)
-    with Cluster([kafka], {"replica.lag.time.max.ms": 120_000}) as cluster:
+    with Cluster([kafka], ENDLESS_FETCHES) as cluster:
         cluster.start()
         for feature in ("share", "streams"):
             servers.hosted("org.apache.kafka.tools.FeatureCommand", "--bootstrap-server", kafka.address, "disable", "--feature", f"{feature}.version")
-        cluster.add(Node(tmp_path, 2, "broker"), {"replica.fetch.wait.max.ms": 60_000, "replica.socket.timeout.ms": 90_000})
+        cluster.add(Node(tmp_path, 2, "broker"))
         cluster.start()
         for topic in ("quiet", "new", "newer"):
             cluster.create(topic, 1, -1, replica_assignment=[[1, 2]])
             producer, told = Producer({**cluster.client, "acks": "all"}), []
             producer.produce(topic, b"x", on_delivery=lambda error, _, told=told: told.append(error))
-            producer.flush(25)
+            producer.flush(90)
             assert told == [None], topic

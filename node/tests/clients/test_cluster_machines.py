@@ -1,12 +1,12 @@
 """The files of tutorials: three machines of ZooKeeper's time in network namespaces, and Kafka's own controller and broker."""
-import os
 import re
 import subprocess
 
+import needs
 import pytest
 import servers
 from clusters import CLUSTER_ID, Cluster, Node
-from ours import command, ours, wait_for
+from ours import command, wait_for
 
 pytestmark = pytest.mark.ours
 TUTORIAL = """broker.id={id}
@@ -35,8 +35,8 @@ class Machine:
 
 
 class RemoteNode(Node):
-    def __init__(self, folder, node_id, machine):
-        super().__init__(folder, node_id)
+    def __init__(self, folder, node_id, machine, roles="broker,controller"):
+        super().__init__(folder, node_id, roles)
         self.machine = machine
 
     def line(self):
@@ -46,8 +46,8 @@ class RemoteNode(Node):
 @pytest.fixture
 def machines(tmp_path):
     """The first is the clients' and the router between the other three, whose cables are `to1` to `to3`."""
-    if os.geteuid() != 0:
-        pytest.skip("only root makes network namespaces")
+    needs.root("connect network namespaces")
+    needs.network_namespace(), needs.program("ip"), needs.program("nsenter")
     hosts = tmp_path / "hosts"
     hosts.write_text("127.0.0.1 localhost\n" + "".join(f"10.0.{n}.2 kafka{n}\n" for n in (1, 2, 3)))
     router, *others = everyone = [Machine(hosts) for _ in range(4)]
@@ -88,14 +88,17 @@ def test_three_machines_make_one_cluster_of_what_their_old_files_are_told(machin
         assert client.run(*command("consume", "t", "--exit", "-b", "kafka1:9092")) == "before\nafter\n"
 
 
-def test_a_controller_and_a_broker_as_kafkas_example_files_have_them(tmp_path):
-    controller, broker = Node(tmp_path, 1, "controller"), Node(tmp_path, 2, "broker")
+def test_a_controller_and_a_broker_as_kafkas_example_files_have_them(machines, tmp_path):
+    """They listen on all interfaces, so they run in a network namespace."""
+    machine = machines[0]
+    controller, broker = RemoteNode(tmp_path, 1, machine, "controller"), RemoteNode(tmp_path, 2, machine, "broker")
     with Cluster([controller, broker]) as cluster:
         both = {"controller.quorum.bootstrap.servers": f"localhost:{controller.controller_port}", "controller.listener.names": "CONTROLLER"}
         for node, name, port, options in [(controller, "CONTROLLER", controller.controller_port, ["--standalone"]),
                                           (broker, "PLAINTEXT", broker.port, [])]:
             servers.write_properties(node.file, {**both, "process.roles": node.roles, "node.id": node.id, "log.dirs": node.data,
                                                  "listeners": f"{name}://:{port}", "advertised.listeners": f"{name}://localhost:{port}"})
-            ours("kafka-storage", "format", "-t", CLUSTER_ID, "-c", node.file, *options)
-        assert cluster.start().write("made-on-demand", [b"x"]) == []
-        assert cluster.read("made-on-demand") == {0: [b"x"]}
+            machine.run(*command("kafka-storage", "format", "-t", CLUSTER_ID, "-c", node.file, *options))
+        cluster.start()
+        machine.run(*command("produce", "made-on-demand", "-b", broker.address), stdin="x\n")
+        assert machine.run(*command("consume", "made-on-demand", "--exit", "-b", broker.address)) == "x\n"

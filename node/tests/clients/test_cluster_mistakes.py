@@ -3,7 +3,6 @@ import random
 import shutil
 import socket
 import struct
-import time
 
 import pytest
 import servers
@@ -62,7 +61,7 @@ def test_a_folder_that_is_newer_damaged_or_without_its_file(cluster, tmp_path):
     node.stop()
     ours("verify", node.data)
     assert b"as node 6 of its cluster" in ours("hand-back", "--dry-run", node.data).out
-    assert "has no controller.quorum.voters" in ours("start", "--data-dir", node.data, "--listen", node.address, code=1).err
+    assert "has no controller.quorum.voters" in ours("start", "--data-dir", node.data, "--listen", node.address, *servers.HTTP_OVERRIDES, code=1).err
     segment = node.data / "__cluster_metadata-0" / f"{0:020}.log"
     segment.write_bytes(segment.read_bytes().replace(b"group.version", b"group-version", 1))
     refused(node, "the metadata log is damaged or missing from offset 1 to")
@@ -119,7 +118,6 @@ def test_nodes_that_start_together_wait_for_the_line_that_they_print(tmp_path):
     with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], quorum="bootstrap.servers") as cluster:
         for node in [node.start() for node in cluster.nodes]:
             node.says(f"ringlog format --standalone {node.file}")
-        time.sleep(0.5)
         assert not any(node.data.exists() for node in cluster.nodes)
         ours("format", "--standalone", cluster[2].file)
         for node in cluster.nodes:

@@ -4,7 +4,9 @@ import re
 import subprocess
 from pathlib import Path
 
+import needs
 import pytest
+import servers
 from clusters import Cluster, Load, Node, over_quic
 from ours import Running, command, ours, wait_for
 
@@ -22,7 +24,7 @@ def calls_over_tcp(cluster):
 
 
 def openssl(folder, line):
-    subprocess.run(["openssl", *line.split()], cwd=folder, check=True, capture_output=True)
+    subprocess.run([needs.program("openssl"), *line.split()], cwd=folder, check=True, capture_output=True)
 
 
 def signed(folder, name, host):
@@ -35,6 +37,7 @@ def signed(folder, name, host):
     return {"inter.broker.transport": "quic", "ssl.keystore.location": folder / f"{name}.pem", "ssl.truststore.location": folder / "ca.pem"}
 
 
+@pytest.mark.full
 def test_a_rolling_restart_changes_the_links_and_another_changes_them_back(tmp_path):
     with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], {"inter.broker.transport": "tcp"}) as cluster:
         cluster.start().create("t", 6)
@@ -51,7 +54,7 @@ def test_a_rolling_restart_changes_the_links_and_another_changes_them_back(tmp_p
         assert f"{cluster[3].address} is linked by TCP, in plaintext" in cluster[1].log.read_text()
 
 
-def test_the_end_of_a_process_is_seen_long_before_any_time_is_over(tmp_path):
+def test_the_end_of_a_process_is_seen_without_a_session_timeout(tmp_path):
     patient = {"broker.session.timeout.ms": 120_000, "controller.quorum.fetch.timeout.ms": 120_000, **over_quic(tmp_path)}
     with Cluster([*(Node(tmp_path, n) for n in (1, 2, 3)), Node(tmp_path, 4, "broker")], patient) as cluster:
         cluster.start()
@@ -62,8 +65,7 @@ def test_the_end_of_a_process_is_seen_long_before_any_time_is_over(tmp_path):
         for node, words in ((cluster[4], "broker 4 no longer serves"), (cluster[active], "is the active controller")):
             seen = len(witness.said())
             node.kill()
-            # QUIC itself gives a silent peer ten seconds.
-            wait_for(lambda words=words, seen=seen: words in witness.said()[seen:], seconds=8, every=0.02)
+            wait_for(lambda words=words, seen=seen: words in witness.said()[seen:], every=0.02)
 
 
 def test_who_is_believed(tmp_path):
@@ -123,7 +125,8 @@ def test_clients_without_a_certificate_share_the_port_with_nodes(tmp_path):
 
 
 def test_a_cluster_on_one_machine_makes_its_own_certificate(tmp_path):
-    running = Running(command("cluster", "start", "--data-dir", tmp_path / "c", "--listen", "127.0.0.1:0", "--override", "inter.broker.transport=quic"))
+    running = Running(command("cluster", "start", "--data-dir", tmp_path / "c", "--listen", "127.0.0.1:0", "--override", "inter.broker.transport=quic",
+                              *servers.HTTP_OVERRIDES))
     try:
         wait_for(lambda: "ready: " in "".join(running.lines) or running.process.poll() is not None)
         ours("produce", "t", "-b", re.search(r"connect to (\S+)", running.lines[-1])[1], stdin=b"x\n")

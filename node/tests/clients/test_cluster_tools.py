@@ -28,8 +28,7 @@ class Cluster:
 
     def start(self, *options):
         self.running = Running(command("cluster", "start", "--data-dir", self.folder, *options))
-        wait_for(lambda: "ready: " in "".join(self.running.lines) or self.running.process.poll() is not None)
-        assert self.running.process.poll() is None, self.running.errors
+        self.running.await_ready()
         self.all = re.search(r"connect to (\S+)", self.running.lines[-1])[1]
         self.address = dict(enumerate(self.all.split(","), 1))
         self.server = ("--bootstrap-server", self.address[1])
@@ -72,7 +71,7 @@ def cluster(tmp_path_factory):
     try:
         # Small fetches, so that a throttle holds a move of little data.
         settings = ["offsets.topic.num.partitions=3", "auto.leader.rebalance.enable=false", "replica.fetch.max.bytes=65536"]
-        cluster.start("--nodes", 3, "--listen", "127.0.0.1:0", *(f"--override={setting}" for setting in settings))
+        cluster.start("--nodes", 3, "--listen", f"127.0.0.1:{servers.free_port(6)}", *servers.HTTP_OVERRIDES, *(f"--override={setting}" for setting in settings))
         yield cluster
     finally:
         # The second signal kills the nodes, which is quicker.
@@ -186,6 +185,7 @@ def test_a_node_dies_and_comes_back(cluster, tmp_path):
             assert [one.process.wait(30) for one in early] == [0] * 3, [one.errors for one in early]
             assert [reader.interrupt(30) for reader in readers] == [0] * 3, [reader.errors for reader in readers]
 
+            wait_for(lambda: all("Leader: none" in said("topics", "--bootstrap-server", cluster.address[node], "--describe", "--topic", "one") for node in (1, 2)))
             status = cluster.status(code=1)
             assert [node["state"] for node in status["nodes"]] == ["up", "up", "down"]
             found = {row["topic"]: row["state"] for row in status["unhealthy_partitions"] if "node 3 is down" in row["why"]}
@@ -216,11 +216,11 @@ def test_no_majority_then_a_second_run(cluster):
     before = cluster.status()
     leader = before["quorum"]["leader"]
     with cluster.without(leader, leader % 3 + 1):
-        assert b"1 of 3 voters can be reached" in ours("cluster", "status", "-b", cluster.all, code=1, timeout=15).out
+        assert b"1 of 3 voters can be reached" in ours("cluster", "status", "-b", cluster.all, code=1, timeout=60).out
     again = ("cluster", "start", "--data-dir", cluster.folder)
     assert "another `ringlog cluster start`" in ours(*again, code=1).err
     assert cluster.running.interrupt(40) == 0, cluster.running.errors
-    assert [node.process.wait(10) for node in cluster.alone[-2:]] == [0, 0]
+    assert [node.process.wait(60) for node in cluster.alone[-2:]] == [0, 0]
     ours("cluster", "status", "-b", cluster.all, code=3)
     assert "--nodes 3" in ours(*again, "--nodes", 5, code=1).err
     cluster.start()
@@ -229,7 +229,7 @@ def test_no_majority_then_a_second_run(cluster):
 
 
 def test_a_refused_start_leaves_nothing(tmp_path):
-    with socket.create_server(("127.0.0.1", servers.free_port())) as taken:
+    with socket.create_server(("127.0.0.1", servers.free_port(6))) as taken:
         for options, code, words in [
             ([f"127.0.0.1:{taken.getsockname()[1]}"], 1, "cannot listen on"),
             (["127.0.0.1:65534"], 2, "too few ports"),

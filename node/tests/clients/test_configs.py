@@ -25,23 +25,12 @@ def value(broker, kind, name, key):
     return entry["value"], entry["source"]
 
 
-def eventually(look, expected, seconds=10):
+def eventually(look, expected, seconds=60):
     """Kafka's broker follows its controller a moment later; ours has followed when it answers."""
     end = time.monotonic() + seconds
     while (got := look()) != expected and time.monotonic() < end:
         time.sleep(0.05)
     assert got == expected
-
-
-def until_it_answers(broker, seconds=20):
-    """A killed broker's socket may take one more connection before the kernel closes it."""
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        try:
-            return raw.describe(broker.address, [(BROKER, "1", [])])
-        except (OSError, AssertionError):
-            time.sleep(0.05)
-    raise AssertionError(f"no answer within {seconds} s")
 
 
 def configs(broker, *args, check=True):
@@ -137,7 +126,7 @@ def test_confluent(broker, topic):
     def alter(*entries):
         resource = ConfigResource("topic", topic, incremental_configs=list(entries))
         for future in admin.incremental_alter_configs([resource]).values():
-            future.result(20)
+            future.result(60)
 
     alter(ConfigEntry("cleanup.policy", "compact", incremental_operation=AlterConfigOpType.APPEND))
     eventually(lambda: overrides(broker, topic), {"cleanup.policy": "delete,compact"})
@@ -145,7 +134,7 @@ def test_confluent(broker, topic):
           ConfigEntry("segment.ms", "60000", incremental_operation=AlterConfigOpType.SET))
     eventually(lambda: overrides(broker, topic), {"cleanup.policy": "compact", "segment.ms": "60000"})
     described = admin.describe_configs([ConfigResource("topic", topic)])
-    entries = next(iter(described.values())).result(20)
+    entries = next(iter(described.values())).result(60)
     assert entries["segment.ms"].value == "60000" and not entries["segment.ms"].is_default
     assert entries["retention.ms"].is_default and not entries["retention.ms"].is_read_only
     with pytest.raises(Exception, match="Value must be at least 1048576"):
@@ -235,7 +224,7 @@ def earliest(broker, topic):
     from confluent_kafka import Consumer, TopicPartition
     consumer = Consumer({"bootstrap.servers": broker.address, "group.id": "looks"})
     try:
-        return consumer.get_watermark_offsets(TopicPartition(topic, 0), timeout=20)[0]
+        return consumer.get_watermark_offsets(TopicPartition(topic, 0), timeout=60)[0]
     finally:
         consumer.close()
 
@@ -289,7 +278,6 @@ def test_what_is_acknowledged_outlives_a_kill():
             if number % 5 == 4:
                 broker.kill()
                 broker.start()
-                until_it_answers(broker)
             assert overrides(broker, "t") == {"retention.ms": str(number), "segment.ms": str(number + 1)}
             assert value(broker, GROUP, "g", "consumer.session.timeout.ms") == (str(45000 + number), 8)
             assert value(broker, BROKER, "1", "log.roll.ms") == (str(number + 1), 3)
@@ -299,24 +287,21 @@ def test_what_is_acknowledged_outlives_a_kill():
 
 @pytest.mark.ours
 def test_connections_and_log_levels_follow_at_once():
-    if servers.Ringlog.transport == "quic":
-        pytest.skip("a broker hears of a gateway's client with its first request, and these send none")
+    import contextlib
     import socket
-    broker = servers.Ringlog()
+    broker = servers.Ringlog(transport="tcp")
     try:
+        def is_refused(sock):
+            try:
+                raw.send(sock, 18, 0, b"")
+                return sock.recv(1 << 16) == b""
+            except ConnectionError:
+                return True
+
         def opened(count):
-            sockets = [socket.create_connection(("127.0.0.1", broker.port)) for _ in range(count)]
-            time.sleep(0.3)
-            for sock in sockets:
-                sock.setblocking(False)
-            closed = 0
-            for sock in sockets:
-                try:
-                    closed += sock.recv(1) == b""
-                except BlockingIOError:
-                    pass
-                sock.close()
-            return closed
+            """How many of so many simultaneous connections are refused."""
+            with contextlib.ExitStack() as stack:
+                return sum(is_refused(stack.enter_context(socket.create_connection(("127.0.0.1", broker.port), 60))) for _ in range(count))
 
         assert opened(12) == 0
         assert raw.incremental(broker.address, [(BROKER, "1", [("max.connections", SET, "5")])])[0][2] == 0
@@ -333,9 +318,11 @@ def test_connections_and_log_levels_follow_at_once():
         raw.incremental(broker.address, [(LOGGER, "1", [("engine", SET, "TRACE"), ("broker", SET, "DEBUG"), ("node", SET, "DEBUG")])])
         eventually(lambda: broker.log_path.read_text()[size:].count("what is logged was changed by a client"), 1)
         raw.incremental(broker.address, [(LOGGER, "1", [("root", SET, "FATAL"), ("engine", DELETE, None), ("broker", DELETE, None), ("node", DELETE, None)])])
-        time.sleep(0.3)
-        size = broker.log_path.stat().st_size
-        opened(3)
-        assert broker.log_path.read_text()[size:] == "", "nothing is said any more"
+
+        def logged():
+            size = broker.log_path.stat().st_size
+            opened(3)
+            return broker.log_path.read_bytes()[size:]
+        eventually(logged, b"")
     finally:
         broker.stop()

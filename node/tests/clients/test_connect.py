@@ -8,6 +8,7 @@ import time
 import urllib.error
 import urllib.request
 
+import pytest
 import servers
 from test_groups import until
 
@@ -52,7 +53,7 @@ class Worker:
         return all(code == 200 and s["connector"]["state"] == "RUNNING" and [t["state"] for t in s["tasks"]] == ["RUNNING"]
                    for code, s in states)
 
-    def until(self, condition, what, seconds=60):
+    def until(self, condition, what, seconds=180):
         try:
             until(condition, seconds, what)
         except AssertionError as error:
@@ -127,6 +128,7 @@ def cleanup_policies(broker, topics):
     return [future.result()["cleanup.policy"].value for future in asked.values()]
 
 
+@pytest.mark.full
 def test_distributed(broker, topic, tmp_path):
     lines = Lines(tmp_path)
     lines.write(300)

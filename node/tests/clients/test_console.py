@@ -3,13 +3,14 @@ import contextlib
 import json
 import os
 import re
-import shutil
 import ssl
 import time
 from http.client import HTTPSConnection
 
+import needs
 import pytest
 import servers
+import tiers
 from confluent_kafka import Consumer, Producer
 from ours import ours, wait_for
 from playwright.sync_api import expect, sync_playwright
@@ -17,7 +18,7 @@ from secured import issue, jaas
 from watched import Watched, commit, create, http, produce, series
 
 pytestmark = pytest.mark.ours
-expect.set_options(timeout=30_000)
+expect.set_options(timeout=60_000)
 
 HOSTILE = '<img src=x onerror="window.hacked=1"></td><script>window.hacked=1</script>&#/?%'
 BEGIN_MS = int(time.time()) * 1000 - 600_000
@@ -26,10 +27,13 @@ PAGES = {"": "Overview", "topics": "Topics", "groups": "Groups", "map": "Partiti
 
 
 @pytest.fixture(scope="module")
-def browser():
+def browser(tmp_path_factory):
+    chromium = needs.program("chromium")
+    # Chromium writes its certificate database and font cache below HOME.
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("XDG_")} | {"HOME": str(tmp_path_factory.mktemp("home"))}
     with sync_playwright() as playwright:
         options = ["--no-sandbox", "--disable-gpu", "--disable-background-networking", "--host-resolver-rules=MAP * 127.0.0.1"]
-        yield playwright.chromium.launch(executable_path=shutil.which("chromium"), args=options)
+        yield playwright.chromium.launch(executable_path=chromium, args=options, env=environment)
 
 
 @pytest.fixture(scope="module")
@@ -98,13 +102,13 @@ def console(tab, shop):
     assert not faults
 
 
-@pytest.mark.parametrize("place", PAGES)
+@pytest.mark.parametrize("place", tiers.cases(PAGES, quick=["topic?name=orders"]))
 def test_a_page_is_accessible_in_light_and_dark_and_fits_a_phone(console, place):
     page = console.open(place).page
     expect(page.locator("h1")).to_have_text(PAGES[place])
     expect(console.main.locator("table, .card, textarea").first).to_be_visible()
     if not page.evaluate("'axe' in window"):
-        page.evaluate((servers.CACHE / "npm/node_modules/axe-core/axe.min.js").read_text())
+        page.evaluate((needs.installed("npm/node_modules") / "axe-core/axe.min.js").read_text())
     for scheme, width in [("dark", 360), ("light", 1280)]:
         page.emulate_media(color_scheme=scheme), page.set_viewport_size({"width": width, "height": 800})
         if folder := os.environ.get("RINGLOG_SCREENSHOTS"):

@@ -6,11 +6,12 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 
 import pytest
 
+import ours
 import servers
+import tiers
 from adapters import ALL, STAMP, Record
 from conftest import make_topic
 from servers import java, java_command, TOOLS
@@ -23,8 +24,8 @@ BRISK = {"group.consumer.heartbeat.interval.ms": "500", "group.consumer.min.hear
          "group.initial.rebalance.delay.ms": "500"}
 
 
-def brisk_ringlog():
-    return servers.Ringlog([word for pair in BRISK.items() for word in ("--override", "=".join(pair))])
+def brisk_ringlog(settings=None):
+    return servers.Ringlog([word for pair in (BRISK | (settings or {})).items() for word in ("--override", "=".join(pair))])
 
 
 @pytest.fixture(scope="module")
@@ -85,7 +86,7 @@ class Member:
 
     def leave(self):
         self.running = False
-        self.thread.join(20)
+        self.thread.join(60)
         assert not self.thread.is_alive() and self.error is None, self.error
 
 
@@ -205,7 +206,7 @@ def test_a_static_member_comes_back_to_its_share(brisk, shared_topic):
     members[1].leave()
 
 
-@pytest.mark.parametrize("library", ["confluent", "cooperative", "kafka_python"])
+@pytest.mark.parametrize("library", tiers.cases(["confluent", "cooperative", "kafka_python"], quick=["confluent"]))
 def test_a_group_changes_its_protocol_and_back(brisk, shared_topic, library):
     """The classic members are replaced one by one, and then the other way round; nobody stops."""
     fill(brisk, shared_topic)
@@ -251,7 +252,7 @@ class JavaMember:
 
     def stop(self, how=signal.SIGTERM):
         self.process.send_signal(how)
-        self.process.wait(20)
+        self.process.wait(60)
 
 
 def test_the_java_consumer(brisk, shared_topic):
@@ -292,7 +293,8 @@ def test_offsets_of_topics_that_are_read_cannot_be_deleted(brisk, shared_topic):
 
 @pytest.mark.ours
 def test_a_killed_broker_keeps_the_group(topic_name):
-    broker = brisk_ringlog()
+    # No session ends while the members reconnect.
+    broker = brisk_ringlog({"group.consumer.session.timeout.ms": "60000"})
     try:
         make_topic(broker, topic_name, 4)
         fill(broker, topic_name)
@@ -303,7 +305,7 @@ def test_a_killed_broker_keeps_the_group(topic_name):
         ids = sorted(re.findall(r"rdkafka.*?/", described(broker, group, "--members")))
         before = [m.assigned for m in members]
         owned = [m.owned for m in members]
-        time.sleep(1)
+        until(lambda: [it["lag"] for it in ours.described(broker, group)["offsets"]] == [0] * 4, what="everything committed")
         broker.kill()
         broker.start()
         fill(broker, topic_name)

@@ -11,6 +11,7 @@ import pytest
 
 import servers
 from conftest import make_topic
+from ours import wait_for
 
 PARTITIONS = 4
 
@@ -59,7 +60,7 @@ def read_all(address, topic):
     from confluent_kafka import Consumer, TopicPartition
     consumer = Consumer({"bootstrap.servers": address, "group.id": "check", "enable.auto.commit": False, "auto.offset.reset": "error",
                          "fetch.message.max.bytes": 8 << 20})
-    ends = [consumer.get_watermark_offsets(TopicPartition(topic, p), timeout=20) for p in range(PARTITIONS)]
+    ends = [consumer.get_watermark_offsets(TopicPartition(topic, p), timeout=60) for p in range(PARTITIONS)]
     consumer.assign([TopicPartition(topic, p, ends[p][0]) for p in range(PARTITIONS)])
     got = [[] for _ in range(PARTITIONS)]
     deadline = time.monotonic() + 120
@@ -75,19 +76,20 @@ def read_all(address, topic):
 
 
 @pytest.mark.ours
-@pytest.mark.parametrize("io", ["auto", "posix"])
-def test_acknowledged_records_survive_sigkill(request, topic_name, io):
-    kills = request.config.getoption("--kills") // (1 if io == "auto" else 5)
-    seed = int(os.environ.get("RINGLOG_SEED", time.time_ns() % 1_000_000))
+@pytest.mark.parametrize("io, transport", [("auto", None), ("posix", None), ("auto", "quic")], ids=["auto", "posix", "quic"])
+def test_acknowledged_records_survive_sigkill(request, topic_name, io, transport):
+    kills = request.config.getoption("--kills") // (1 if (io, transport) == ("auto", None) else 5)
+    seed = int(os.environ.get("RINGLOG_SEED", request.config.getoption("--fire-seed") or time.time_ns() % 1_000_000))
     print(f"RINGLOG_SEED={seed}")
     rng = random.Random(seed)
     # Small segments, so that kills meet rolls as well.
-    broker = servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"], io=io)
+    broker = servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"], io=io, transport=transport)
     committed = 0
     try:
         make_topic(broker, topic_name, PARTITIONS, {"segment.bytes": "1048576"})
         writer = Writer(broker.address, topic_name)
         writer.start()
+        wait_for(lambda: sum(map(len, writer.acked)) > kills)
         for kill in range(kills):
             time.sleep(rng.uniform(0.05, 0.6))
             if kill % 10 == 5:
@@ -97,7 +99,6 @@ def test_acknowledged_records_survive_sigkill(request, topic_name, io):
         writer.finish()
         check(writer, read_all(broker.address, topic_name))
         assert last_commit(broker.address, topic_name) >= committed
-        assert sum(map(len, writer.acked)) > kills, "hardly anything was acknowledged: the test proved nothing"
     finally:
         broker.stop()
 

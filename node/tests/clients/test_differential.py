@@ -7,6 +7,7 @@ import concurrent.futures
 import re
 import subprocess
 
+import pytest
 import servers
 
 # (lines that it is about, reason). A line is known by what stands before its colon.
@@ -74,6 +75,7 @@ def essence(outcome):
     return None if outcome is None else outcome.split(" # ")[0]
 
 
+@pytest.mark.full
 def test_admin_calls_are_answered_as_kafka_answers_them(request, tmp_path):
     classes = servers.compiled(tmp_path, "AdminCalls", "GroupWire", "Transcript")
     against_kafka = request.config.getoption("--against") == "kafka"

@@ -1,6 +1,5 @@
 """`kafka-dump-log` prints what Kafka 4.3.1's own tool prints, byte by byte: for every file of a folder that Kafka wrote, indexes and
 metadata included, and for the internal topics of ours. If it differs, scripts that read its lines read something else here."""
-import io
 import itertools
 
 import pytest
@@ -19,8 +18,7 @@ def same(files, *options, code=0):
     listed = ",".join(map(str, sorted(files)))
     theirs, complaints = servers.java("dump-log", "--files", listed, *options)
     ran = ours("kafka-dump-log", "--files", listed, *options, code=code)
-    # What Kafka's tool prints was read as text, in which each kind of line end is the same.
-    printed = io.TextIOWrapper(io.BytesIO(ran.out), encoding="utf-8").read()
+    printed = ran.out.decode()
     for number, (mine, kafkas) in enumerate(itertools.zip_longest(printed.split("\n"), theirs.split("\n"))):
         assert mine == kafkas, f"line {number + 1}, {options}"
     said = [line for line in ran.err.splitlines() if not line.startswith("ringlog: ")]
@@ -81,6 +79,7 @@ def kafka():
 
 
 @pytest.mark.parametrize("options", [[], ["--deep-iteration"], ["--print-data-log", "--skip-record-metadata"], ["--max-bytes", "300"]])
+@pytest.mark.full
 def test_every_file_of_a_folder_that_kafka_wrote(kafka, options):
     kinds = [".log", ".checkpoint", ".index", ".timeindex", ".txnindex", ".snapshot"]
     files = {kind: list(kafka.rglob(f"*{kind}")) for kind in kinds}
@@ -89,6 +88,7 @@ def test_every_file_of_a_folder_that_kafka_wrote(kafka, options):
 
 
 @pytest.mark.parametrize("options", [["--index-sanity-check"], ["--verify-index-only"]])
+@pytest.mark.full
 def test_indexes(kafka, options):
     said = same(kafka.glob("t-*/*index"), *options)
     assert ("passed sanity check" in said) == (options == ["--index-sanity-check"])
@@ -100,6 +100,7 @@ def test_indexes(kafka, options):
     ("--share-group-state-decoder", "__share_group_state", ["0"]),
     ("--cluster-metadata-decoder", "__cluster_metadata", ["TOPIC_RECORD", "PARTITION_RECORD", "CLIENT_QUOTA_RECORD", "REGISTER_BROKER_RECORD"]),
 ])
+@pytest.mark.full
 def test_records_of_internal_topics(kafka, decoder, topic, kinds):
     files = [*kafka.glob(f"{topic}-*/*.log"), *kafka.glob(f"{topic}-*/*.checkpoint")]
     said = same(files, decoder)

@@ -9,6 +9,7 @@ import time
 import pytest
 
 import servers
+import tiers
 
 #: Our program under the names of Kafka's tools, and those tools themselves.
 FACES = ["kafka", "ringlog"]
@@ -22,10 +23,8 @@ def command(face, tool, *args):
     return [BINARY, f"kafka-{tool}", *map(str, args)]
 
 
-@pytest.fixture(params=FACES)
+@pytest.fixture(params=tiers.cases(FACES, quick=["ringlog"]))
 def at(request, broker):
-    if request.param == "ringlog" and broker.name == "kafka" and not os.path.exists(BINARY):
-        pytest.skip("our tools are not built")
     return Terminal(request.param, broker.address)
 
 
@@ -74,7 +73,7 @@ def stop(consumer):
     """Ctrl-C, and what it printed."""
     consumer.send_signal(subprocess.signal.SIGINT)
     try:
-        return consumer.communicate(timeout=20)[0].split()
+        return consumer.communicate(timeout=60)[0].split()
     except subprocess.TimeoutExpired:
         consumer.kill()
         raise
@@ -87,11 +86,11 @@ def test_a_day(at, topic_name):
     assert re.match(rf"Topic: {topic}\tTopicId: \S{{22}}\tPartitionCount: 3\tReplicationFactor: 1\tConfigs: ", described)
     assert len(re.findall(rf"\tTopic: {topic}\tPartition: \d\tLeader: \d+\tReplicas: \d+\tIsr: \d+", described)) == 3
 
-    one = at.open("console-consumer", "--topic", topic, "--group", first)
+    one = at.open("console-consumer", "--topic", topic, "--group", first, "--from-beginning")
     two = None
     try:
         until(lambda: owners(at, first, 1))
-        two = at.open("console-consumer", "--topic", topic, "--group", first)
+        two = at.open("console-consumer", "--topic", topic, "--group", first, "--from-beginning")
         until(lambda: owners(at, first, 2))
         records = "".join(f"k{i}:v{i}\n" for i in range(30))
         at.run("console-producer", "--topic", topic, "--reader-property", "parse.key=true", "--reader-property", "key.separator=:", stdin=records)

@@ -26,6 +26,7 @@ def end_of(address, topic):
     return wait_for(ask, seconds=60)[1]
 
 
+@pytest.mark.full
 def test_the_copier_in_a_cluster_whose_nodes_are_killed_in_turn(tmp_path):
     with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], {"transaction.state.log.num.partitions": 3}) as cluster, contextlib.ExitStack() as stack:
         cluster.start().create("in", 1)
@@ -79,10 +80,10 @@ def test_streams_counts_each_word_once(broker, topic_name, tmp_path):
 
         def has_counted():
             # On a busy machine the application would never catch up otherwise.
-            told.write(100 if told.wanted.total() < before + 5000 else 1)
+            told.write(100 if told.wanted.total() < before + 1500 else 1)
             told.is_right()
             return sum(told.counts.values()) > before
-        wait_for(has_counted, seconds=90)
+        wait_for(has_counted, seconds=300)
         told.write(100)
 
     with test_streams.running(*arguments) as first:
@@ -92,10 +93,11 @@ def test_streams_counts_each_word_once(broker, topic_name, tmp_path):
         write_until_it_counts()
         first.end(signal.SIGKILL)
     with test_streams.running(*arguments):
-        wait_for(told.is_right, seconds=120)
+        wait_for(told.is_right, seconds=300)
     told.close()
 
 
+@pytest.mark.full
 def test_connect_reads_each_line_once(broker, topic_name, tmp_path):
     make_topic(broker, topic_name, 1)
     lines = test_connect.Lines(tmp_path)

@@ -8,7 +8,6 @@ go, and new ones join; the broker is killed and comes back. Whatever the client 
 
 `--fire-seconds` says how long; the seed of what happens when is printed and taken from `--fire-seed`."""
 import collections
-import os
 import pathlib
 import random
 import signal
@@ -19,7 +18,9 @@ import time
 
 import pytest
 
+import needs
 import servers
+import tiers
 from conftest import make_topic
 from test_groups import until
 
@@ -33,7 +34,7 @@ COOPERATIVE = "org.apache.kafka.clients.consumer.CooperativeStickyAssignor"
 
 def java(**settings):
     return lambda fire: servers.java_command("FireMember", fire.broker.address, fire.topic, fire.group,
-                                             *(f"{key.replace('_', '.')}={value}" for key, value in settings.items()), classes=[fire.classes])
+                                             *(f"{key.replace('_', '.')}={value}" for key, value in settings.items()), classes=[servers.compiled(fire.folder / "classes", "FireMember")])
 
 
 def python(library, settings):
@@ -42,7 +43,7 @@ def python(library, settings):
 
 
 def kafkajs(fire):
-    return ["node", str(HERE / "kafkajs_client.js"), "fire", fire.broker.address, fire.topic, fire.group, str(SESSION_MS)]
+    return [*needs.node(), str(HERE / "kafkajs_client.js"), "fire", fire.broker.address, fire.topic, fire.group, str(SESSION_MS)]
 
 
 JAVA_CLASSIC = {key.replace(".", "_"): value for key, value in CLASSIC.items()}
@@ -69,8 +70,7 @@ class Member:
         self.number, self.path = number, folder / f"member-{number}.log"
         self.stderr = open(folder / f"member-{number}.err", "wb")
         self.log = open(self.path, "wb")
-        env = dict(os.environ, NODE_PATH=str(servers.CACHE / "npm" / "node_modules"))
-        self.process = subprocess.Popen(command, stdout=self.log, stderr=self.stderr, env=env)
+        self.process = subprocess.Popen(command, stdout=self.log, stderr=self.stderr)
         # Whether it was killed or stalled: what it says of ownership then is what it believed.
         self.cut_off, self.stalled = False, False
 
@@ -95,7 +95,7 @@ class Member:
         if self.process.poll() is None:
             self.signal(signal.SIGCONT)
             self.process.kill()
-        self.process.wait(20)
+        self.process.wait(60)
         self.log.close()
         self.stderr.close()
 
@@ -132,8 +132,8 @@ class Writer:
 class Fire:
     """A group, its members so far, and what is done to them."""
 
-    def __init__(self, broker, topic, kinds, classes, folder, seed):
-        self.broker, self.topic, self.kinds, self.classes, self.folder = broker, topic, kinds, classes, folder
+    def __init__(self, broker, topic, kinds, folder, seed):
+        self.broker, self.topic, self.kinds, self.folder = broker, topic, kinds, folder
         self.group, self.members, self.random = f"fire-{topic}", [], random.Random(seed)
 
     def join(self):
@@ -228,36 +228,38 @@ def committed(broker, group, topic):
     from confluent_kafka import Consumer, TopicPartition
     consumer = Consumer({"bootstrap.servers": broker.address, "group.id": group})
     partitions = [TopicPartition(topic, p) for p in range(PARTITIONS)]
-    offsets = [p.offset for p in consumer.committed(partitions, timeout=20)]
-    ends = [consumer.get_watermark_offsets(p, timeout=20)[1] for p in partitions]
+    offsets = [p.offset for p in consumer.committed(partitions, timeout=60)]
+    ends = [consumer.get_watermark_offsets(p, timeout=60)[1] for p in partitions]
     consumer.close()
     return offsets, ends
 
 
-@pytest.mark.parametrize("kind", GROUPS)
+@pytest.mark.parametrize("kind", tiers.cases(GROUPS, quick=["confluent"]))
 def test_under_fire(broker, topic_name, kind, tmp_path, request):
     seed = request.config.getoption("--fire-seed") or random.randrange(1 << 30)
     print(f"--fire-seed {seed}")
     make_topic(broker, topic_name, PARTITIONS)
-    classes = servers.compiled(tmp_path, "FireMember")
-    fire = Fire(broker, topic_name, GROUPS[kind], classes, tmp_path, seed)
+    fire = Fire(broker, topic_name, GROUPS[kind], tmp_path, seed)
     writer = Writer(broker, topic_name)
     try:
         for _ in range(3):
             fire.join()
         until(fire.shared, 60, "three members sharing all partitions")
-        begin, seconds, broker_dies = time.monotonic(), request.config.getoption("--fire-seconds"), True
-        while time.monotonic() < begin + seconds:
+        # Only the pauses count as time, so that a seed gives the same number of faults on every machine.
+        paused, seconds, broker_dies = 0, request.config.getoption("--fire-seconds"), True
+        while paused < seconds:
             fire.something_happens()
-            if broker_dies and time.monotonic() > begin + seconds / 2:
+            pause = fire.random.uniform(0.5, 4)
+            paused += pause
+            if broker_dies and paused > seconds / 2:
                 broker.kill()
                 time.sleep(0.5)
                 broker.start()
                 broker_dies = False
-            time.sleep(fire.random.uniform(0.5, 4))
+            time.sleep(pause)
         fire.wake()
+        until(lambda: len(writer.acked) > 300, 90, "300 acknowledgements")
         writer.stop()
-        assert len(writer.acked) > 300, len(writer.acked)
         until(lambda: writer.acked <= fire.seen(), 90, "the group processing every record")
         until(fire.shared, 90, "every partition having an owner")
         until(lambda: len(set(map(tuple, committed(broker, fire.group, topic_name)))) == 1, 60, "the group committing everything")

@@ -1,11 +1,15 @@
 """Groups that rebalance: a member joins, a member leaves, a member dies; commits survive."""
+import json
 import subprocess
 import threading
 import time
 
 import pytest
 
-from adapters import ALL, STAMP, Record
+import needs
+import servers
+from adapters import ALL, Record, STAMP, kafka_python_consumer
+from ours import Running, described
 
 BY_NAME = {a.name: a for a in ALL}
 
@@ -34,9 +38,8 @@ class Member:
             self.error = error
 
     def kafka_python(self, address, topic, group):
-        from kafka import KafkaConsumer
-        consumer = KafkaConsumer(topic, bootstrap_servers=address, group_id=group, auto_offset_reset="earliest",
-                                 session_timeout_ms=6000, heartbeat_interval_ms=500)
+        consumer = kafka_python_consumer(topic, bootstrap_servers=address, group_id=group, auto_offset_reset="earliest",
+                                         session_timeout_ms=6000, heartbeat_interval_ms=500)
         while self.running:
             for batch in consumer.poll(timeout_ms=100).values():
                 self.seen += [(m.partition, m.offset) for m in batch]
@@ -79,7 +82,7 @@ class Member:
 
     def leave(self):
         self.running = False
-        self.thread.join(20)
+        self.thread.join(60)
         assert not self.thread.is_alive() and self.error is None, self.error
 
 
@@ -104,25 +107,27 @@ def test_a_group_shares_and_rebalances(broker, topic, library):
 
 
 def test_kafkajs_group(broker, topic):
-    import os, json, pathlib
-    import servers
     BY_NAME["confluent-kafka"].produce(broker.address, topic, [Record(None, b"%d" % i, [], STAMP, i % 3) for i in range(30)], "none")
-    env = dict(os.environ, NODE_PATH=str(servers.CACHE / "npm" / "node_modules"))
-    script = str(pathlib.Path(__file__).with_name("kafkajs_client.js"))
+    group = f"js-{topic}"
+    line = [*needs.node(), servers.HERE / "kafkajs_client.js", "group", broker.address, topic, group, "600"]
 
-    def start(seconds):
-        return subprocess.Popen(["node", script, "group", broker.address, topic, f"js-{topic}", str(seconds)], env=env,
-                                stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-    one = start(32)
-    time.sleep(5)
-    two = start(8)
-    out_two, err_two = two.communicate(timeout=60)
-    out_one, err_one = one.communicate(timeout=60)
-    assert one.returncode == 0 and two.returncode == 0, err_one + err_two
-    joins = [json.loads(line[5:]) for line in err_one.splitlines() if line.startswith("JOIN ")]
-    sizes = [len(j.get(topic, [])) for j in joins]
-    assert sizes[0] == 3 and min(sizes) < 3 and sizes[-1] == 3, sizes
-    assert json.loads(out_one)["seen"] + json.loads(out_two)["seen"] >= 30
+    def owned(member):
+        joins = [json.loads(line[5:]) for line in member.errors if line.startswith("JOIN ")]
+        return len(joins[-1].get(topic, [])) if joins else 0
+
+    members = [Running(line)]
+    try:
+        until(lambda: owned(members[0]) == 3, what="the first member owning all partitions")
+        members.append(Running(line))
+        until(lambda: sorted(map(owned, members)) == [1, 2], what="two members sharing")
+        assert members[1].interrupt() == 0, members[1].errors
+        until(lambda: owned(members[0]) == 3, what="the first member taking over")
+        until(lambda: [it["lag"] for it in described(broker, group)["offsets"]] == [0] * 3, what="everything committed")
+        assert members[0].interrupt() == 0, members[0].errors
+        assert sum(json.loads(member.lines[-1])["seen"] for member in members) >= 30
+    finally:
+        for member in members:
+            member.stop()
 
 
 def test_a_dead_member_is_replaced(broker, topic):
@@ -157,7 +162,6 @@ def test_commits_survive_and_static_members_keep_their_place(broker, topic):
     consumer.commit(offsets=[TopicPartition(topic, 0, 5)], asynchronous=False)
     consumer.close()
     again = Consumer(settings)
-    started = time.monotonic()
     again.subscribe([topic])
     rest = []
     until(lambda: len(rest) >= 5 or rest.extend(again.consume(5, 0.5)), what="the other five")

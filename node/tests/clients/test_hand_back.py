@@ -19,7 +19,7 @@ from servers import java
 from test_kafka_folder import produce, read, watermarks
 from test_odd_batches import records
 
-pytestmark = pytest.mark.ours
+pytestmark = [pytest.mark.ours, pytest.mark.full, pytest.mark.migration]
 
 GROUP = "there-and-back"
 Topic = namedtuple("Topic", "id settings partitions")

@@ -15,7 +15,7 @@ from adapters import CODECS, STAMP
 from conftest import commit_offsets, make_topic
 from servers import java
 
-pytestmark = pytest.mark.ours
+pytestmark = [pytest.mark.ours, pytest.mark.full, pytest.mark.migration]
 
 GROUP = "movers"
 PLAIN, ROLLED, TRIMMED = "plain", "rolled.segments", "trimmed-start"

@@ -12,6 +12,7 @@ import pytest
 import raw
 import servers
 import transactors
+from adapters import kafka_python_consumer
 from conftest import make_topic
 from servers import java
 
@@ -91,8 +92,8 @@ def by_librdkafka(address, topic, isolation):
 
 
 def by_kafka_python(address, topic, isolation):
-    from kafka import KafkaConsumer, TopicPartition
-    consumer = KafkaConsumer(bootstrap_servers=address, isolation_level=isolation, enable_auto_commit=False)
+    from kafka import TopicPartition
+    consumer = kafka_python_consumer(bootstrap_servers=address, isolation_level=isolation, enable_auto_commit=False)
     place = TopicPartition(topic, 0)
     consumer.assign([place])
     end = consumer.end_offsets([place])[place]
@@ -107,7 +108,7 @@ def by_kafka_python(address, topic, isolation):
 
 def by_java(address, topic, isolation):
     out, _ = java("console-consumer", "--bootstrap-server", address, "--topic", topic, "--partition", "0", "--offset", "earliest",
-                  "--isolation-level", isolation, "--timeout-ms", "12000")
+                  "--isolation-level", isolation, "--max-messages", len(by_librdkafka(address, topic, isolation)))
     return [line.encode() for line in out.splitlines()]
 
 
@@ -199,6 +200,8 @@ def producers_of(address, topic):
     return sorted(map(str.split, said.out.splitlines()))
 
 
+@pytest.mark.full
+@pytest.mark.migration
 def test_only_what_was_committed_counts():
     kafka = servers.Kafka(["offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3"])
     broker = None

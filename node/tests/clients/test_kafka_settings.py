@@ -11,7 +11,7 @@ import servers
 from conftest import commit_offsets, make_topic
 from servers import java
 
-pytestmark = pytest.mark.ours
+pytestmark = [pytest.mark.ours, pytest.mark.full, pytest.mark.migration]
 
 GROUP = "billing"
 
@@ -123,7 +123,7 @@ def test_settings_topics_and_offsets_are_those_of_kafka(kafka):
         assert kafka.said["brokers"]["1"]["log.cleaner.threads"] == "2"
         assert kafka.said["brokers"][""]["log.retention.ms"] == "172800000"
         assert kafka.said["groups"] == {GROUP: {"consumer.session.timeout.ms": "50000"}}
-        topics = admin(ringlog.address).list_topics(timeout=10).topics
+        topics = admin(ringlog.address).list_topics(timeout=60).topics
         assert {name: len(topic.partitions) for name, topic in topics.items()} == {
             "orders": 3, "state": 2, "plain": 1, "never-written": 2, "__consumer_offsets": 3}
         assert committed(ringlog.address) == 3
@@ -155,7 +155,7 @@ def test_an_older_kafkas_folders_are_taken_over_whole(kafka):
     log_dirs = ",".join(map(str, kafka.older))
     ringlog = servers.Ringlog(data=kafka.older[0], settings={"log.dirs": log_dirs})
     try:
-        topics = admin(ringlog.address).list_topics(timeout=10).topics
+        topics = admin(ringlog.address).list_topics(timeout=60).topics
         assert {name: len(topic.partitions) for name, topic in topics.items()} == {
             "orders": 3, "state": 2, "plain": 1, "__consumer_offsets": 3}
         said = settings(ringlog.address, "topics")

@@ -9,6 +9,7 @@ import zlib
 import pytest
 
 import servers
+import tiers
 from adapters import ALL, STAMP, Record
 from conftest import make_topic
 from legacy_clients import CODECS, JAVA, Java, KafkaPython, consume, produce, value
@@ -54,21 +55,23 @@ def there_and_back(broker, topic, client):
 
 
 @pytest.mark.parametrize("version", [v for v in JAVA if v not in NEGOTIATES_IN_VAIN])
+@pytest.mark.full
 def test_java(broker, topic_name, java, version):
     there_and_back(broker, topic_name, java(version))
 
 
 @pytest.mark.parametrize("version", NEGOTIATES_IN_VAIN)
+@pytest.mark.full
 def test_java_that_negotiates(advertising, topic_name, java, version):
     there_and_back(advertising, topic_name, java(version))
 
 
-@pytest.mark.parametrize("version", PYTHON)
+@pytest.mark.parametrize("version", tiers.cases(PYTHON, quick=["0.9", "0.10.1"]))
 def test_kafka_python(broker, topic_name, version):
     there_and_back(broker, topic_name, KafkaPython(version))
 
 
-@pytest.mark.parametrize("version", ["java-0.9.0.1", "java-0.10.0.1", "python-0.9", "python-0.10.1"])
+@pytest.mark.parametrize("version", tiers.cases(["java-0.9.0.1", "java-0.10.0.1", "python-0.9", "python-0.10.1"], quick=["python-0.9"]))
 def test_what_clients_of_today_write_is_read(broker, topic_name, java, version):
     kind, _, number = version.partition("-")
     client = java(number) if kind == "java" else KafkaPython(number)

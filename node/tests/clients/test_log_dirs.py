@@ -2,33 +2,17 @@
 import json
 import pathlib
 import shutil
-import subprocess
 import tempfile
 import time
 
 import pytest
-from kafka import KafkaConsumer, KafkaProducer, TopicPartition, TopicPartitionReplica
+from kafka import KafkaProducer, TopicPartition, TopicPartitionReplica
 from kafka.admin import KafkaAdminClient
 
 import servers
+from adapters import kafka_python_consumer
 from conftest import make_topic
 from servers import java
-
-
-class RinglogDirs(servers.Ringlog):
-    """Ringlog with the folders of `dirs` instead of one."""
-
-    def __init__(self, dirs, extra=()):
-        self.dirs = dirs
-        super().__init__(extra)
-
-    def start(self):
-        self.log = open(self.folder.parent / (self.folder.name + ".log"), "ab")
-        listed = ",".join(map(str, self.dirs))
-        command = [self.binary, "start", "--listen", f"127.0.0.1:{self.port}", "--io", self.io,
-                   "--override", f"log.dirs={listed}", *self.extra]
-        self.process = subprocess.Popen(command, stdout=self.log, stderr=self.log)
-        servers.wait_for_port(self.port, self.process, 20)
 
 
 @pytest.fixture(scope="module")
@@ -39,7 +23,7 @@ def two(request):
     if request.config.getoption("--against") == "kafka":
         server = servers.Kafka([f"log.dirs={dirs[0]},{dirs[1]}"])
     else:
-        server = RinglogDirs(dirs)
+        server = servers.Ringlog(settings={"log.dirs": f"{dirs[0]},{dirs[1]}"})
     yield server, [str(path) for path in dirs]
     server.stop()
     shutil.rmtree(home, ignore_errors=True)
@@ -77,7 +61,7 @@ def fill(server, topic, partitions, records, size=2000):
 
 
 def everything(server, topic, partition):
-    consumer = KafkaConsumer(bootstrap_servers=server.address, consumer_timeout_ms=5000)
+    consumer = kafka_python_consumer(bootstrap_servers=server.address, consumer_timeout_ms=5000)
     at = TopicPartition(topic, partition)
     consumer.assign([at])
     consumer.seek_to_beginning(at)

@@ -1,7 +1,9 @@
 """Every client produces with every codec, every client reads it back: keys, values, nulls, headers, timestamps, big records."""
 import pytest
 
+import servers
 from adapters import ALL, CODECS, STAMP, Record
+from conftest import make_topic
 
 BY_NAME = {a.name: a for a in ALL}
 
@@ -26,8 +28,38 @@ def comparable(adapter, records):
     return sorted(((r.key, r.value, tuple(r.headers), r.timestamp if with_time else 0) for r in records), key=repr)
 
 
+@pytest.fixture(scope="module")
+def behind_gateway():
+    server = servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"], transport="quic")
+    yield server
+    server.stop()
+
+
+def round_trip(broker, topic, client, codec):
+    """The client reads its own records, and librdkafka's in every codec."""
+    make_topic(broker, topic, 3)
+    sent = corpus(client, big=client.name not in ("kcat", "java-console"))
+    client.produce(broker.address, topic, sent, codec)
+    for other in CODECS:
+        sent.append(Record(b"codec", other.encode() * 100))
+        BY_NAME["confluent-kafka"].produce(broker.address, topic, sent[-1:], other)
+    assert comparable(client, client.consume(broker.address, topic, len(sent))) == comparable(client, sent)
+
+
+@pytest.mark.parametrize("client, codec", list(zip(BY_NAME, [*CODECS, "zstd"], strict=True)))
+def test_a_round_trip(broker, topic_name, client, codec):
+    round_trip(broker, topic_name, BY_NAME[client], codec)
+
+
+@pytest.mark.ours
+@pytest.mark.parametrize("client", BY_NAME)
+def test_a_round_trip_through_the_quic_gateway(behind_gateway, topic_name, client):
+    round_trip(behind_gateway, topic_name, BY_NAME[client], "lz4")
+
+
 @pytest.mark.parametrize("codec", CODECS)
 @pytest.mark.parametrize("producer", ALL, ids=lambda a: a.name)
+@pytest.mark.full
 def test_what_one_client_writes_every_client_reads(broker, topic, producer, codec):
     sent = corpus(producer, big=producer.name not in ("kcat", "java-console"))
     producer.produce(broker.address, topic, sent, codec)
@@ -40,6 +72,7 @@ def test_what_one_client_writes_every_client_reads(broker, topic, producer, code
 
 
 @pytest.mark.parametrize("codec", ["gzip", "snappy", "lz4"])
+@pytest.mark.full
 def test_java_reads_every_codec(broker, topic, codec):
     sent = corpus(BY_NAME["confluent-kafka"], big=True)
     BY_NAME["confluent-kafka"].produce(broker.address, topic, sent, codec)
@@ -47,8 +80,8 @@ def test_java_reads_every_codec(broker, topic, codec):
     assert comparable(BY_NAME["confluent-kafka"], got) == comparable(BY_NAME["confluent-kafka"], sent)
 
 
+@pytest.mark.full
 def test_a_key_goes_where_kafkas_client_sends_it(broker, topic_name):
-    from conftest import make_topic
     make_topic(broker, topic_name, 8)
     keys = [f"key-{i}".encode() for i in range(40)]
     places = {}
@@ -63,4 +96,4 @@ def test_a_key_goes_where_kafkas_client_sends_it(broker, topic_name):
 
 @pytest.mark.parametrize("reader", [a for a in ALL if a.name not in ("java-console", "kafkajs", "kcat")], ids=lambda a: a.name)
 def test_a_fetch_that_returns_nothing(broker, topic, reader):
-    assert reader.consume(broker.address, topic, 1, seconds=3) == []
+    assert reader.consume(broker.address, topic, 1, seconds=1) == []

@@ -1,5 +1,4 @@
 """Our metadata log and its snapshots are Kafka's: its own tools read them, also where ours goes on behind what a Kafka wrote."""
-import contextlib
 import json
 import re
 import shutil
@@ -9,11 +8,10 @@ import tarfile
 import pytest
 
 import servers
+import tiers
 from ours import ours
 
 pytestmark = pytest.mark.ours
-
-SHELL = [*servers.ECOSYSTEM_LIBS.glob("kafka-shell-*.jar"), *servers.ECOSYSTEM_LIBS.glob("jline-*.jar")]
 
 
 def dumped(files):
@@ -26,22 +24,7 @@ def dumped(files):
     return records, [int(epoch) for epoch in re.findall(r"partitionLeaderEpoch: (\d+)", out)]
 
 
-def shell_shows(file, command, is_right):
-    """kafka-metadata-shell loads the file with the code of Kafka's brokers. It races with its own loader: on a busy machine it may
-    answer from a part of the file, or wait for ever. So it has three tries."""
-    line = servers.java_command("org.apache.kafka.shell.MetadataShell", "--snapshot", file, *command, classes=SHELL)
-    said = []
-    for seconds in (45, 90, 90):
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            done = subprocess.run(line, capture_output=True, text=True, timeout=seconds, stdin=subprocess.DEVNULL)
-            assert done.returncode == 0 and "Exception" not in done.stderr, done.stdout + done.stderr
-            if is_right(done.stdout):
-                return
-            said.append(done.stdout)
-    pytest.fail(f"{command} of {file}: {said}")
-
-
-@pytest.mark.parametrize("before", ["nothing", "f56da71-configured", "f56da71-from-kafka"])
+@pytest.mark.parametrize("before", tiers.cases(["nothing", "f56da71-configured", "f56da71-from-kafka"], quick=["nothing"]))
 def test_kafkas_tools_read_it(before, tmp_path):
     if before != "nothing":
         with tarfile.open(servers.HERE / "released" / f"{before}.tar.xz") as packed:
@@ -66,9 +49,12 @@ def test_kafkas_tools_read_it(before, tmp_path):
     whole.parent.mkdir(parents=True)
     whole.write_bytes(b"".join(segment.read_bytes() for segment in segments))
     for file in [whole, snapshot]:
-        shell_shows(file, ["ls", "/image/topics/byName"], lambda said: said.split() == sorted(topics))
-        kept = ["/image/topics/byName/kept/1", "/image/configs/TOPIC:kept/retention.ms"]
-        shell_shows(file, ["cat", *kept], lambda said: "replicas=[1]" in said and "1234567" in said)
+        paths = ["topics/byName", "topics/byName/kept/1", "configs/TOPIC:kept/retention.ms"]
+        line = servers.java_command("ShowMetadata", file, *paths, classes=[servers.compiled(tmp_path / "classes", "ShowMetadata")])
+        done = subprocess.run(line, capture_output=True, text=True, timeout=120)
+        assert done.returncode == 0 and "Exception" not in done.stderr, done.stderr
+        names, partition, retention = done.stdout.splitlines()
+        assert names.split() == sorted(topics) and "replicas=[1]" in partition and "1234567" in retention
 
 
 def kafkas_file(tmp_path, *dirs):
@@ -88,6 +74,8 @@ def serve(dirs, topic, records):
         broker.stop()
 
 
+@pytest.mark.full
+@pytest.mark.migration
 def test_half_a_hand_back_and_a_kafka_that_is_started_by_mistake_lose_nothing(tmp_path):
     dirs = [tmp_path / "a", tmp_path / "b"]
     config = kafkas_file(tmp_path, *dirs)

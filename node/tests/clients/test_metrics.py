@@ -10,6 +10,8 @@ import threading
 import time
 import urllib.parse
 
+import commit_history
+import needs
 import pytest
 import raw
 import servers
@@ -20,7 +22,7 @@ from watched import Watched, address_in, commit, create, http, produce, series
 
 pytestmark = pytest.mark.ours
 
-PROMETHEUS, MONITORING = servers.CACHE / "prometheus" / "usr" / "bin", servers.ROOT / "monitoring"
+MONITORING = servers.ROOT / "monitoring"
 HOSTILE = 'a"} 1\n\\<&>/ü'
 #: What the dashboards of kafka_exporter (7589), of Burrow's own metrics and of Strimzi ask, each in the shape that they ask it.
 BORROWED = [
@@ -80,13 +82,14 @@ def test_counts_are_those_of_what_was_done(watched):
 
 
 def test_prometheus_takes_the_metrics_and_every_panel_has_data(watched, tmp_path):
+    programs = needs.installed("prometheus/usr/bin")
     ours("consume", "orders", "--exit", "-b", watched.address)
-    checked = subprocess.run([PROMETHEUS / "promtool", "check", "metrics"], input=watched.scrape(), text=True, capture_output=True, check=False)
+    checked = subprocess.run([programs / "promtool", "check", "metrics"], input=watched.scrape(), text=True, capture_output=True, check=False)
     assert (checked.returncode, checked.stdout + checked.stderr) == (0, "")
     port, file = servers.free_port(), tmp_path / "prometheus.yml"
     file.write_text(json.dumps({"global": {"scrape_interval": "1s", "evaluation_interval": "1s"}, "rule_files": [str(MONITORING / "alerts.yml")],
                                 "scrape_configs": [{"job_name": "ringlog", "static_configs": [{"targets": [watched.metrics[7:]]}]}]}))
-    prometheus = Running([PROMETHEUS / "prometheus", f"--config.file={file}", f"--storage.tsdb.path={tmp_path / 'data'}", f"--web.listen-address=127.0.0.1:{port}"])
+    prometheus = Running([programs / "prometheus", f"--config.file={file}", f"--storage.tsdb.path={tmp_path / 'data'}", f"--web.listen-address=127.0.0.1:{port}"])
 
     def api(path):
         answer = http(f"http://127.0.0.1:{port}/api/v1/{path}")
@@ -96,7 +99,7 @@ def test_prometheus_takes_the_metrics_and_every_panel_has_data(watched, tmp_path
         return (api(f"query?query={urllib.parse.quote(query)}") or {}).get("result")
 
     try:
-        servers.wait_for_port(port, prometheus.process, 30)
+        servers.wait_for_port(port, prometheus.process)
         panels = [it["expr"] for board in MONITORING.glob("*.json") for panel in json.loads(board.read_text())["panels"] for it in panel["targets"]]
         assert len(panels) > 20
         for query in [*panels, *BORROWED]:
@@ -166,7 +169,7 @@ def test_owners_and_members_of_both_protocols(watched, protocol):
     consumer.subscribe(["orders"])
     try:
         wait_for(lambda: consumer.poll(0.1) or watched.burrow(f"local/consumer/{protocol}").get("topics", {}).get("orders", [{}])[0].get("client_id") == "reader")
-        assert series(watched.scrape(), "kafka_consumergroup_members", consumergroup=protocol) == [1]
+        wait_for(lambda: series(watched.scrape(), "kafka_consumergroup_members", consumergroup=protocol) == [1])
         assert series(watched.scrape(), "kafka_consumergroup_current_offset", consumergroup=protocol) == [10]
     finally:
         consumer.close()
@@ -199,8 +202,10 @@ def test_a_transactions_commits_count_from_its_end_and_hold_up_nobody():
         wait_for(lambda: (committed("copier"), committed("other")) == ([7], []))
 
 
-def test_who_falls_behind_is_seen_by_old_commits_and_by_many_between_two_looks():
-    with Watched({"burrow.min.distance.ms": 0}) as broker:
+def test_who_falls_behind_is_seen_by_old_commits_and_by_many_between_two_looks(tmp_path):
+    data = commit_history.write(tmp_path / "data", {"old": [(10 * (10 - n), 30, n) for n in range(1, 11)]})
+    with Watched({"burrow.min.distance.ms": 0, "offsets.topic.num.partitions": 1}, data=data) as broker:
+        wait_for(lambda: broker.burrow("local/consumer/old/status").get("status", {}).get("status") == "WARN")
         create(broker.address, ["t"])
         producer, offsets = Producer({"bootstrap.servers": broker.address, "linger.ms": 0}), iter(range(1, 10**6))
 
@@ -210,13 +215,13 @@ def test_who_falls_behind_is_seen_by_old_commits_and_by_many_between_two_looks()
                 commit(broker.address, "slow", "t", {0: next(offsets)}), time.sleep(0.1)
             return broker.burrow("local/consumer/slow/status")["status"]
 
-        assert fall_behind()["status"] == "WARN"
         wait_for(lambda: (it := fall_behind())["status"] == "WARN" and it["maxlag"]["start"]["offset"] > 10)
 
 
 def test_neither_a_crowd_nor_a_large_document_keeps_a_probe_out(watched):
     crowd = [socket.create_connection(("127.0.0.1", int(watched.metrics.rsplit(":", 1)[1])), 30) for _ in range(70)]
     assert http(f"{watched.metrics}/livez").status == 200
+    # The oldest connection was closed to make room, not by the idle timeout.
     crowd[0].settimeout(5)
     assert crowd[0].recv(1) == b""
     [it.close() for it in crowd]
@@ -254,6 +259,7 @@ def test_another_cluster_is_judged_and_each_change_is_posted_once_it_is_taken(wa
 
 
 def test_clients_push_their_own_metrics(watched, tmp_path):
+    programs = needs.installed("prometheus/usr/bin")
     ours("configs", "set", "client-metrics", "lag", "metrics=org.apache.kafka.", "interval.ms=500", "match=client_id=push.*", "-b", watched.address)
     java = Running(servers.java_command("org.apache.kafka.tools.consumer.ConsoleConsumer", "--bootstrap-server", watched.address, "--topic", "orders",
                                         "--partition", "0", "--offset", "earliest", "--command-property", "client.id=pushing-java"))
@@ -263,7 +269,7 @@ def test_clients_push_their_own_metrics(watched, tmp_path):
         wait_for(lambda: series(watched.scrape("clients"), "ringlog_client_metric", **lag), seconds=90)
         wait_for(lambda: consumers[0].poll(0.1) or series(watched.scrape("clients"), "ringlog_client_metric", client_id="pushing-c"))
         text = watched.scrape("clients")
-        assert "silent" not in text and subprocess.run([PROMETHEUS / "promtool", "check", "metrics"], input=text, text=True, check=False).returncode == 0
+        assert "silent" not in text and subprocess.run([programs / "promtool", "check", "metrics"], input=text, text=True, check=False).returncode == 0
     finally:
         java.stop(), [it.close() for it in consumers]
 
@@ -311,7 +317,7 @@ def test_a_taken_port_stops_nothing_and_a_careless_one_stops_the_start(tmp_path)
         assert http(f"http://127.0.0.1:{port}/readyz").status == 200
     for setting, told in [("admin.listener=0.0.0.0:0", "could read every record"), ("metrics.listener=9404", "HOST:PORT"), ("burrow.clusters=a", "NAME=FILE"),
                           ("metrics.listener=https://127.0.0.1:0", "ssl.keystore.location"), ("burrow.webhook.url=s3cret", "(secret)")]:
-        assert told in ours("--data-dir", tmp_path / "data", "--listen", "127.0.0.1:0", "--override", setting, code=1).err
+        assert told in ours("--data-dir", tmp_path / "data", "--listen", "127.0.0.1:0", *servers.HTTP_OVERRIDES, "--override", setting, code=1).err
 
 
 def test_every_node_of_a_cluster_knows_all_lag_and_sees_a_death(tmp_path):
@@ -347,7 +353,7 @@ def test_a_node_that_waits_for_its_cluster_lives_and_is_not_ready(tmp_path):
     Cluster(nodes, {"metrics.listener": f"127.0.0.1:{port}"})
     waiting = Running(command(nodes[0].file))
     try:
-        servers.wait_for_port(port, waiting.process, 30)
+        servers.wait_for_port(port, waiting.process)
         assert [http(f"http://127.0.0.1:{port}/{it}")[:2] for it in ("livez", "readyz", "burrow/admin/ready")] == [(200, "starting\n"), (503, "starting\n"), (503, "STARTING")]
         assert series(http(f"http://127.0.0.1:{port}/metrics").text, "ringlog_serving") == [0]
     finally:

@@ -1,5 +1,6 @@
 """`ringlog migrate` on running Kafkas: to Ringlog and back under load, with every step killed on its way."""
 import json
+import signal
 
 import pytest
 import servers
@@ -7,11 +8,11 @@ from clusters import CLUSTER_ID, Cluster, Load, Node
 from confluent_kafka import Producer
 from kafka.record import MemoryRecords
 from migrations import SMALL, Site, Walker, kill_at, lower_features, status
-from ours import ours, wait_for
+from ours import Running, command, ours, wait_for
 from secured import issue, jaas
 from test_kafka_records import old_messages
 
-pytestmark = pytest.mark.ours
+pytestmark = [pytest.mark.ours, pytest.mark.migration]
 EAGER = {"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0"}
 
 
@@ -46,7 +47,38 @@ def overwrite(cluster, value):
     wait_for(is_compacted, seconds=90, every=0.3)
 
 
+def test_commands_wait_for_brokers_that_are_slow_to_respond(tmp_path):
+    """As Kafkas are right after their start. Brokers that are down are still reported without retries."""
+    with Cluster([Node(tmp_path, 1), Node(tmp_path, 2, "broker")], {"broker.session.timeout.ms": 120_000}) as cluster:
+        file = cluster.start()[1].file
+        for node in cluster.nodes:
+            node.process.send_signal(signal.SIGSTOP)
+        assert "retrying" not in ours("migrate", "plan", file, "--connect-timeout", 100, code=3).err
+        commands = [Running(command("migrate", verb, file)) for verb in ("plan", "status", "check")]
+        for running in commands:
+            running.await_error("no broker has responded yet; retrying")
+        for node in cluster.nodes:
+            node.process.send_signal(signal.SIGCONT)
+        assert [running.wait() for running in commands] == [0, 0, 0], [running.errors for running in commands]
+    assert "retrying" not in ours("migrate", "plan", file, code=3).err
+
+
+def test_a_ringlog_joins_a_kafka_and_another_replaces_it(tmp_path):
+    kafka = Site(tmp_path, 1)
+    with Cluster([kafka], {**SMALL, "min.insync.replicas": 1}) as cluster:
+        cluster.start()
+        assert "Nothing blocks" in lower_features(kafka)
+        cluster.add(Node(tmp_path, 2, "broker"))
+        cluster.start().create("counted", 2, -1, replica_assignment=[[1, 2], [2, 1]])
+        with Load(cluster, "counted") as load:
+            assert status(kafka)["partitions"]["both"] == 2
+            assert "Node 1 runs Ringlog and is in sync" in kafka.migrate("step", "--accept-pause")
+            load.goes_on()
+        assert [it["runs"] for it in status(kafka)["nodes"]] == ["ringlog"] * 2
+
+
 @pytest.mark.parametrize("kind", ["secured", "plain"])
+@pytest.mark.full
 def test_three_kafkas_become_three_ringlogs_and_go_back(tmp_path, kind):
     nodes = [Site(tmp_path, node_id) for node_id in (1, 2, 3)]
     settings = {**SMALL, "log.cleaner.backoff.ms": 200, "metadata.log.max.record.bytes.between.snapshots": 5000}
@@ -93,6 +125,7 @@ def test_three_kafkas_become_three_ringlogs_and_go_back(tmp_path, kind):
         assert not list(tmp_path.glob("*/*-stray")), "no replica was copied anew"
 
 
+@pytest.mark.full
 def test_the_quorum_goes_to_other_controllers_and_back(tmp_path):
     kafkas, broker = [Site(tmp_path, node_id, "controller") for node_id in (1, 2, 3)], Site(tmp_path, 7, "broker")
     new = [Node(tmp_path, node_id, "controller") for node_id in (4, 5, 6)]
@@ -124,6 +157,7 @@ def test_the_quorum_goes_to_other_controllers_and_back(tmp_path):
         assert [line for node in (*kafkas, broker) for line in node.complaints()] == []
 
 
+@pytest.mark.full
 def test_old_messages_are_taken_over_and_copied(tmp_path):
     first, second = Site(tmp_path, 1), Site(tmp_path, 2, "broker")
     with Cluster([first, second], {**SMALL, "min.insync.replicas": 1}) as cluster:

@@ -11,7 +11,7 @@ from conftest import commit_offsets, wait_until_served
 from migrations import WithZooKeeper
 from ours import Running, command, ours, wait_for
 
-pytestmark = pytest.mark.ours
+pytestmark = [pytest.mark.ours, pytest.mark.migration]
 
 
 def records(address, topic, partitions=1, isolation="read_uncommitted"):
@@ -53,6 +53,7 @@ def lag(*sides):
     return told["lag"] if told and not told["not_mirrored"] and all(it["lag"] is not None for it in told["partitions"]) else None
 
 
+@pytest.mark.full
 def test_kafka_with_zookeeper_is_copied_and_cut_over(tmp_path):
     # Only with the protocol of 2.8 it still writes old formats.
     with WithZooKeeper(tmp_path, {"inter.broker.protocol.version": "2.8", "log.cleaner.backoff.ms": 100, "log.retention.hours": 1000}) as kafka, \

@@ -146,7 +146,7 @@ def test_java_reads_all_that_is_taken(broker, topic_name):
     for codec, _, pack, _ in ENCODINGS:
         taken += produce(broker.address, topic_name, batch(codec, pack(plain), 50, now, now))[0] == 0
     out, _ = java("console-consumer", "--bootstrap-server", broker.address, "--topic", topic_name, "--from-beginning",
-                  "--timeout-ms", 30000)
+                  "--max-messages", 50 * taken)
     assert len(out.split()) == 50 * taken
 
 

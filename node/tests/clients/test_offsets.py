@@ -7,7 +7,6 @@ import pytest
 import servers
 from adapters import ALL, STAMP, Record
 from conftest import make_topic
-from test_cli_golden import ToolHost
 from test_groups import Member, until
 
 BY_NAME = {a.name: a for a in ALL}
@@ -16,14 +15,11 @@ BY_NAME = {a.name: a for a in ALL}
 @pytest.fixture(scope="module")
 def groups(broker):
     """Runs Kafka's tool for groups: what it wrote to either output."""
-    host = ToolHost()
-
     def run(*words, check=True):
-        ran = host.run("consumer-groups", "--bootstrap-server", broker.address, *words)
+        ran = servers.hosted("consumer-groups", "--bootstrap-server", broker.address, *words)
         assert not check or ran.code == 0, (words, ran)
         return ran.out + ran.err
-    yield run
-    host.stop()
+    return run
 
 
 def planned(out):
@@ -76,11 +72,12 @@ def test_resets_by_kafkas_tool(broker, groups, topic, tmp_path):
 def committed(address, group, topic):
     from confluent_kafka import Consumer, TopicPartition
     consumer = Consumer({"bootstrap.servers": address, "group.id": group})
-    offset = consumer.committed([TopicPartition(topic, 0)], timeout=20)[0].offset
+    offset = consumer.committed([TopicPartition(topic, 0)], timeout=60)[0].offset
     consumer.close()
     return offset
 
 
+@pytest.mark.full
 def test_offsets_end_a_minute_after_their_group(request, topic_name):
     """offsets.retention.minutes, end to end at its smallest: a group without members loses its offsets and goes; one that is in use
     keeps them, and its time begins when its last member leaves."""
@@ -96,15 +93,16 @@ def test_offsets_end_a_minute_after_their_group(request, topic_name):
         live.subscribe([topic_name])
         until(lambda: live.poll(0.1) is None and live.assignment(), what="the live group")
         live.commit(offsets=[TopicPartition(topic_name, 0, 5)], asynchronous=False)
-        for group in "left", "kept":
+        begin = time.monotonic()
+        for group in "kept", "left", "kept":
             simple = Consumer({"bootstrap.servers": broker.address, "group.id": group, "enable.auto.commit": False})
             simple.commit(offsets=[TopicPartition(topic_name, 0, 7)], asynchronous=False)
-        begin = time.monotonic()
-        while time.monotonic() < begin + 40:
-            live.poll(0.5)
-        assert committed(broker.address, "left", topic_name) == 7, "its minute is not over"
-        simple.commit(offsets=[TopicPartition(topic_name, 0, 8)], asynchronous=False)
-        until(lambda: live.poll(0.5) is None and committed(broker.address, "left", topic_name) == -1001, 60, "an offset ending")
+
+        def has_expired():
+            live.poll(1)
+            simple.commit(offsets=[TopicPartition(topic_name, 0, 8)], asynchronous=False)
+            return committed(broker.address, "left", topic_name) == -1001
+        until(has_expired, 180, "an offset expiring")
         assert time.monotonic() - begin >= 59
         assert committed(broker.address, "kept", topic_name) == 8, "the last commit counts"
         assert committed(broker.address, "live", topic_name) == 5, "a group in use keeps its own"

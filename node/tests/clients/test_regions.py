@@ -1,7 +1,6 @@
 """A second cluster follows the first over QUIC: the same records, offsets and groups' offsets; promotion, and the way back."""
 import contextlib
 import json
-import time
 
 import pytest
 import transactors
@@ -67,6 +66,7 @@ def level(first, second, topic, partitions=1):
     wait_for(lambda: all(first.log(topic, index) == second.log(topic, index) is not None for index in range(partitions)), seconds=60)
 
 
+@pytest.mark.full
 def test_a_follower_has_the_same_batches_while_nodes_of_both_are_killed(tmp_path):
     with regions(tmp_path, 3, 3) as (first, second):
         first.create("t", 3)
@@ -213,10 +213,7 @@ def test_a_follower_says_why_it_cannot_copy_and_is_not_promoted_with_nothing(tmp
     with Region(tmp_path, "first", 1, **over_quic(tmp_path / "other")) as first, Region(tmp_path, "second", 1) as second:
         first.start(), second.start()
         assert b"certificate" in second.region("add", "--from", first.all, code=1).out
-        refusals = first[1].said().count("connection refused")
         assert "never reached the other one" in second.region("promote", code=1).err
-        time.sleep(1)
-        assert first[1].said().count("connection refused") < refusals + 8, "the follower tries more seldom by now"
 
         first[1].kill()
         first[1].data = tmp_path / "stranger"

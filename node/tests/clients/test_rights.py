@@ -10,7 +10,7 @@ import servers
 from kafka.record.default_records import DefaultRecordBatchBuilder
 from ours import Running, command, ours, wait_for
 
-pytestmark = pytest.mark.ours
+pytestmark = [pytest.mark.ours, pytest.mark.full]
 
 TOPIC, GROUP, CLUSTER, TRANSACTION = 2, 3, 4, 5
 ALL, CLUSTER_ACTION = 2, 9
@@ -216,7 +216,7 @@ def test_a_controller_does_nothing_for_a_user_without_rights_and_forgets_its_fir
         "listener.name.c.plain.sasl.jaas.config": f'{module} username="node" password="node" user_node="node" user_bob="bob";',
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"})
     ours("kafka-storage", "format", "-c", file, "-t", "Ringlog_client_suite_A", "--add-scram", "SCRAM-SHA-256=[name=first,password=p]")
-    controller = Running(command(file))
+    controller = Running(command(file, *servers.HTTP_OVERRIDES))
     try:
         wait_for(lambda: not (tmp_path / "data" / ".ringlog" / "first-users").exists())
         wait_for(lambda: any("ready" in it for it in controller.lines + controller.errors))
@@ -256,5 +256,5 @@ def test_the_tools_print_what_kafkas_print(both):
         # Kafka's broker hears of a change after it has answered.
         if "--list" in line or "--describe" in line:
             with contextlib.suppress(AssertionError):
-                wait_for(lambda said=said, kafkas=kafkas: kafkas() == said, seconds=10)
+                wait_for(lambda said=said, kafkas=kafkas: kafkas() == said, seconds=60)
         assert kafkas() == said, line

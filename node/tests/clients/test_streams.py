@@ -8,6 +8,7 @@ import signal
 import struct
 import subprocess
 
+import pytest
 import servers
 from conftest import make_topic
 from test_connect import cleanup_policies
@@ -89,6 +90,7 @@ def log_starts(broker, topic):
     return [int(line.rsplit(":", 1)[1]) for line in out.split()]
 
 
+@pytest.mark.full
 def test_word_count(broker, topic_name, tmp_path):
     into, out_of, name = f"{topic_name}-lines", f"{topic_name}-counts", f"app-{topic_name}"
     make_topic(broker, into, 3)

@@ -1,9 +1,9 @@
 """Tests of transactions that others have published with their clients, run from the packages as they are."""
 import contextlib
-import json
 import os
 import subprocess
 
+import needs
 import pytest
 import servers
 import test_streams
@@ -13,7 +13,8 @@ from test_exactly_once import end_of
 
 SMOKE_JARS = [*test_streams.JARS, *servers.ECOSYSTEM_LIBS.glob("*-test.jar")]
 SMOKE_TOPICS = "data echo max min min-suppressed min-raw dif sum sws-raw sws-suppressed cnt avg tagg fk".split()
-FRANZ_GO = "github.com/twmb/franz-go@v1.22.0"
+
+pytestmark = [pytest.mark.full, pytest.mark.upstream]
 
 
 @pytest.mark.ours
@@ -32,7 +33,7 @@ def test_the_smoke_test_of_streams_while_processes_and_the_broker_are_killed(tmp
             file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
             log = stack.enter_context(open(tmp_path / f"{name}.log", "wb"))
             java, *words = servers.java_command("org.apache.kafka.streams.tests.StreamsSmokeTest", file, command, classes=SMOKE_JARS)
-            options = [f"-Djava.io.tmpdir={tmp_path}", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
+            options = ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
             process = subprocess.Popen([java, *options, *words], stdout=log, stderr=log)
             stack.callback(lambda: (process.kill(), process.wait()))
             return process
@@ -53,11 +54,8 @@ def test_the_smoke_test_of_streams_while_processes_and_the_broker_are_killed(tmp
         assert "EOS is disabled" not in said
 
 
-def test_the_chain_of_transactions_of_franz_go(broker, request):
-    fetched = subprocess.run(["go", "mod", "download", "-json", FRANZ_GO], capture_output=True, text=True, timeout=300, check=False)
-    if fetched.returncode:
-        pytest.skip(f"it needs Go 1.26 and a module proxy: {(fetched.stdout + fetched.stderr)[-300:]}")
+def test_the_chain_of_transactions_of_franz_go(broker, request, tmp_path):
     env = dict(os.environ, KGO_SEEDS=broker.address, KGO_TEST_RF="1", KGO_TEST_RECORDS=str(40 * request.config.getoption("--transactions")))
-    done = subprocess.run(["go", "test", "-v", "-vet=off", "-count=1", "-run", "^TestTxnEtl$", "./pkg/kgo"], cwd=json.loads(fetched.stdout)["Dir"],
+    done = subprocess.run([needs.installed("franz-go/bin") / "kgo.test", "-test.v", "-test.run", "^TestTxnEtl$"], cwd=tmp_path,
                           env=env, capture_output=True, text=True, timeout=900, check=False)
     assert done.returncode == 0 and "--- PASS: TestTxnEtl" in done.stdout, (done.stdout + done.stderr)[-3000:]

@@ -38,6 +38,7 @@ def test_topics(broker, topic_name):
     assert topic_name not in out.split()
 
 
+@pytest.mark.full
 def test_perf_tools(broker, topic):
     out, _ = java("producer-perf-test", "--topic", topic, "--num-records", 20000, "--record-size", 200, "--throughput", -1,
                   "--producer-props", f"bootstrap.servers={broker.address}", "acks=all")

@@ -91,7 +91,7 @@ class Writer:
         self.producer.close(10)
 
     def send(self, value, timestamp=STAMP):
-        return self.producer.send(self.topic, value, partition=0, timestamp_ms=timestamp).get(20).offset
+        return self.producer.send(self.topic, value, partition=0, timestamp_ms=timestamp).get(60).offset
 
 
 def folder(own, topic):
@@ -109,7 +109,7 @@ def bases(own, topic):
     return [base for base, _ in segments(own, topic)]
 
 
-def eventually(look, seconds=20):
+def eventually(look, seconds=60):
     end = time.monotonic() + seconds
     while not (got := look()) and time.monotonic() < end:
         time.sleep(0.05)

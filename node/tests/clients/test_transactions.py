@@ -4,12 +4,14 @@ import socket
 import struct
 import subprocess
 
+import needs
 import pytest
 import raw
 import servers
 import transactors
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from conftest import make_topic
+from kafka import KafkaProducer
 from ours import ours, wait_for
 
 
@@ -48,7 +50,8 @@ def test_a_twin_fences_the_first_for_good(broker, topic):
 def test_a_producer_that_never_ends_holds_readers_until_its_timeout(broker, topic):
     plain = Producer({"bootstrap.servers": broker.address})
     write(plain, topic, "before")
-    slow = begun(broker, topic, **{"transaction.timeout.ms": 4000})
+    slow = begun(broker, topic, **{"transaction.timeout.ms": 10_000})
+    slow.list_topics(topic, 60)
     write(slow, topic, "slow")
     write(plain, topic, "behind")
     for isolation, end in [("read_committed", 1), ("read_uncommitted", 3)]:
@@ -83,8 +86,12 @@ def test_the_log_names_a_transaction_that_nobody_ends():
         broker = servers.Ringlog(settings=settings)
         stack.callback(broker.stop)
         make_topic(broker, "held", 1)
-        producer = begun(broker, "slow", **{"transaction.timeout.ms": 1000})
-        write(producer, "held", "open")
+        # Not librdkafka, which would give the record no longer than the transaction.
+        producer = KafkaProducer(bootstrap_servers=broker.address, transactional_id="slow", transaction_timeout_ms=1000)
+        stack.callback(producer.close, 0)
+        producer.init_transactions()
+        producer.begin_transaction()
+        producer.send("held", b"open").get(60)
         wait_for(lambda: "outlived transaction.max.timeout.ms, and holds readers at offset 0" in broker.log_path.read_text())
 
 
@@ -92,8 +99,10 @@ def test_the_log_names_a_transaction_that_nobody_ends():
 def test_a_full_disk_in_the_middle_holds_readers_until_there_is_room(tmp_path):
     image, disk = tmp_path / "image", tmp_path / "disk"
     disk.mkdir()
-    if subprocess.run(f"truncate -s 96M {image} && mkfs.ext4 -q -m 0 {image} && mount -o loop {image} {disk}", shell=True, check=False).returncode:
-        pytest.skip("a file system of its own on a loop device needs root")
+    needs.root("mount a loop device")
+    subprocess.run([needs.program("mkfs.ext4"), "-q", "-m", "0", image, "96M"], check=True)
+    if subprocess.run(["mount", "-o", "loop", image, disk], check=False).returncode:
+        pytest.skip("needs root with CAP_SYS_ADMIN to mount a loop device")
     with contextlib.ExitStack() as stack:
         stack.callback(subprocess.run, ["umount", "-l", disk], check=False)
         (tmp_path / "data").symlink_to(disk)
@@ -121,6 +130,7 @@ def test_a_full_disk_in_the_middle_holds_readers_until_there_is_room(tmp_path):
 
 
 @pytest.mark.ours
+@pytest.mark.full
 def test_100_000_ids_outlive_a_kill():
     def init_all(names):
         """Producer id and epoch of each. A thousand requests are under way at a time."""

@@ -11,6 +11,7 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError, NoNodeError
 
+import needs
 import servers
 from clusters import Cluster, Node
 from conftest import make_topic
@@ -20,7 +21,7 @@ pytestmark = pytest.mark.ours
 
 def until(look):
     """What `look` returns, once that is something: the listener learns of a change a moment after the client that made it."""
-    end = time.monotonic() + 20
+    end = time.monotonic() + 90
     while not (seen := look()):
         assert time.monotonic() < end, "it did not happen"
         time.sleep(0.02)
@@ -42,7 +43,6 @@ def started(chroot=""):
     server = servers.Ringlog(["--override", f"zookeeper.listener={address}"])
     server.zk_port, server.zk_address = port, address
     try:
-        until(lambda: "ready: " in server.log_path.read_text())
         yield server
     finally:
         server.stop()
@@ -83,7 +83,7 @@ def read(zk, path):
 
 def test_znodes_say_what_kafkas_protocol_says(node, zk, admin):
     make_topic(node, "orders", 2, {"retention.ms": "5000"})
-    metadata = admin.list_topics(timeout=10)
+    metadata = admin.list_topics(timeout=60)
     (me,) = metadata.brokers
     assert zk.get_children("/brokers/ids") == [str(me)]
     assert read(zk, f"/brokers/ids/{me}")["endpoints"] == [f"PLAINTEXT://{node.address}"]
@@ -107,13 +107,13 @@ def test_watches_follow_the_life_of_a_topic(node, zk, admin):
     zk.exists(path, watch=events.put)
     zk.get_children("/brokers/topics", watch=events.put)
     make_topic(node, "watched", 1)
-    assert [events.get(timeout=10).type for _ in range(2)] == ["CREATED", "CHILD"]
+    assert [events.get(timeout=60).type for _ in range(2)] == ["CREATED", "CHILD"]
     zk.get(path, watch=events.put)
     admin.create_partitions([NewPartitions("watched", 2)])["watched"].result()
-    assert events.get(timeout=10).type == "CHANGED"
+    assert events.get(timeout=60).type == "CHANGED"
     zk.get(path, watch=events.put)
     admin.delete_topics(["watched"])["watched"].result()
-    assert events.get(timeout=10).type == "DELETED"
+    assert events.get(timeout=60).type == "DELETED"
 
 
 def test_secrets_are_not_shown(zk, admin):
@@ -146,7 +146,7 @@ def test_four_letter_words(node, zk):
 
 
 def test_zkcli_under_a_chroot_keeps_its_watch_over_a_restart(tmp_path):
-    jars = [servers.CACHE / "legacy" / "java" / f"{name}.jar" for name in ("zookeeper-3.6.4", "zookeeper-jute-3.6.4", "commons-cli-1.4")]
+    jars = [needs.installed("legacy/java") / f"{name}.jar" for name in ("zookeeper-3.6.4", "zookeeper-jute-3.6.4", "commons-cli-1.4")]
     said = tmp_path / "said"
     with started("/kafka") as server, said.open("w") as out:
         assert server.zk_address in server.log_path.read_text()
@@ -187,6 +187,6 @@ def test_a_cluster_shows_that_its_controller_has_died(tmp_path):
 def test_a_wrong_address_ends_the_start_before_a_folder_is_made(node, tmp_path):
     for value, words in (("2181", "HOST:PORT"), ("127.0.0.1:0/a/", "like /kafka"), (node.zk_address, "If a ZooKeeper still runs")):
         where = ["--listen", "127.0.0.1:0", "--data-dir", tmp_path / "data", "--override", f"zookeeper.listener={value}"]
-        done = subprocess.run([node.binary, "start", *where], capture_output=True, text=True, timeout=20, check=False)
+        done = subprocess.run([node.binary, "start", *where, *servers.HTTP_OVERRIDES], capture_output=True, text=True, timeout=60, check=False)
         assert done.returncode != 0 and "zookeeper.listener" in done.stderr and words in done.stderr
         assert not (tmp_path / "data").exists()

@@ -2,10 +2,10 @@
 third is aborted. Java speaks the second protocol where the broker has it, the others the first."""
 import asyncio
 import collections
-import os
 import subprocess
 import tempfile
 
+import needs
 import servers
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 
@@ -62,8 +62,7 @@ def run(command, **options):
 
 
 def by_kafkajs(address, topic, count, ids):
-    env = dict(os.environ, NODE_PATH=str(servers.CACHE / "npm" / "node_modules"))
-    run(["node", servers.HERE / "kafkajs_client.js", "transact", address, topic, str(count), *ids], env=env)
+    run([*needs.node(), servers.HERE / "kafkajs_client.js", "transact", address, topic, str(count), *ids])
 
 
 def by_java(address, topic, count, ids):

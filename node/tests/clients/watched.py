@@ -70,14 +70,12 @@ class Watched(servers.Ringlog):
 
     transport, shards = "tcp", 2
 
-    def __init__(self, settings=None, port=None):
+    def __init__(self, settings=None, port=None, data=None):
         ports = {f"{name}.listener": f"127.0.0.1:{servers.free_port()}" for name in ("metrics", "admin")}
-        super().__init__(["--shards", str(self.shards)], port=port, settings=ports | {"offsets.topic.num.partitions": 3, "group.initial.rebalance.delay.ms": 0} | (settings or {}))
+        super().__init__(["--shards", str(self.shards)], data=data, port=port, settings=ports | {"offsets.topic.num.partitions": 3, "group.initial.rebalance.delay.ms": 0} | (settings or {}))
 
     def start(self):
-        before = self.said().count("ready: ") if self.process else 0
         super().start()
-        wait_for(lambda: self.said().count("ready: ") > before, every=0.02)
         with contextlib.suppress(IndexError):
             self.metrics, self.console = address_in(self.said(), "metrics"), address_in(self.said(), "console")
 

@@ -355,10 +355,26 @@ public final class AdminCalls {
         });
     }
 
+    /**
+     * Kafka responds when its controller has a change, and its broker applies it later, in order. So this sets a marker and removes it,
+     * and waits for both.
+     */
+    private void awaitMetadata() throws Exception {
+        ConfigResource marker = new ConfigResource(ConfigResource.Type.GROUP, "metadata-marker");
+        ConfigEntry entry = new ConfigEntry("consumer.session.timeout.ms", "45001");
+        for (AlterConfigOp.OpType op : List.of(AlterConfigOp.OpType.SET, AlterConfigOp.OpType.DELETE)) {
+            admin.incrementalAlterConfigs(Map.of(marker, List.of(new AlterConfigOp(entry, op)))).all().get();
+            while (true) {
+                String value = admin.describeConfigs(List.of(marker)).all().get().get(marker).get(entry.name()).value();
+                if (entry.value().equals(value) == (op == AlterConfigOp.OpType.SET)) break;
+                Thread.sleep(10);
+            }
+        }
+    }
+
     private void value(ConfigResource resource, String key) {
         Transcript.step("value of " + key + " of " + resource.type() + " '" + resource.name() + "'", () -> {
-            // Kafka's broker learns from its controller what that has promised, a moment later.
-            Thread.sleep(500);
+            awaitMetadata();
             return shown(Transcript.get(admin.describeConfigs(List.of(resource)).values().get(resource)).get(key));
         });
     }
@@ -634,8 +650,7 @@ public final class AdminCalls {
         });
         Transcript.each("delete an unknown id", () -> admin.deleteTopics(TopicCollection.ofTopicIds(List.of(new Uuid(7, 7)))).topicIdValues(), done -> "ok");
         Transcript.step("list topics after it", () -> {
-            // Kafka's broker learns from its controller what that has promised, a moment later.
-            Thread.sleep(1_000);
+            awaitMetadata();
             return Transcript.sorted(Transcript.get(admin.listTopics(new ListTopicsOptions().listInternal(true)).names())).replaceAll("x{249}", "x…");
         });
     }

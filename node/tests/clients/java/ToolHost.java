@@ -42,8 +42,8 @@ public class ToolHost {
         for (String line; (line = lines.readLine()) != null; ) {
             String[] fields = Arrays.stream(line.split("\t", -1)).map(ToolHost::decode).toArray(String[]::new);
             ByteArrayOutputStream out = new ByteArrayOutputStream(), err = new ByteArrayOutputStream();
-            System.setOut(new PrintStream(out, true));
-            System.setErr(new PrintStream(err, true));
+            System.setOut(new PrintStream(out, true, "UTF-8"));
+            System.setErr(new PrintStream(err, true, "UTF-8"));
             int code = run(fields[0], Arrays.copyOfRange(fields, 1, fields.length));
             System.setOut(answers);
             System.setErr(console);

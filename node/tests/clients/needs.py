@@ -1,0 +1,61 @@
+"""The only reasons to skip a test: a missing tool, or a missing privilege. Each reason says what to install.
+
+Helpers call these where they build a command line, so a test needs no declaration of its own. What Ringlog serves is never a reason.
+"""
+import os
+import pathlib
+import shutil
+import subprocess
+
+import pytest
+
+CACHE = pathlib.Path(os.environ.get("RINGLOG_CACHE", pathlib.Path(__file__).resolve().parents[3] / ".cache"))
+
+#: The Debian package of each program.
+PACKAGES = {
+    "chromium": "chromium", "ip": "iproute2", "java": "default-jdk-headless", "javac": "default-jdk-headless", "kcat": "kcat",
+    "keytool": "default-jdk-headless", "mkfs.ext4": "e2fsprogs", "node": "nodejs", "nsenter": "util-linux", "openssl": "openssl",
+    "unshare": "util-linux",
+}
+
+#: What install.sh puts into the cache, by path.
+INSTALLED = {
+    "kafka/libs": "Kafka's jars (Debian package maven, then install.sh)",
+    "npm/node_modules": "kafkajs and axe-core (Debian package npm, then install.sh)",
+    "legacy/venv": "kafka-python 1.4.7 (install.sh)",
+    "prometheus/usr/bin": "Prometheus (Debian package prometheus, then install.sh)",
+    "legacy/java": "the jars of old clients (Debian package maven, then install.sh)",
+    "legacy/kafka-3": "the jars of Kafka 3.9 (Debian package maven, then install.sh --full)",
+    "legacy/burrow/usr/bin": "Burrow (Debian package burrow, then install.sh --full)",
+    "franz-go/bin": "franz-go (Go 1.21 or later, then install.sh --full)",
+}
+
+
+def program(name: str) -> str:
+    """The path of a program."""
+    return shutil.which(name) or pytest.skip(f"needs {name} (Debian package {PACKAGES[name]})")
+
+
+def installed(name: str) -> pathlib.Path:
+    """The path of something in the cache."""
+    if not (CACHE / name).exists():
+        pytest.skip(f"needs {INSTALLED[name]}")
+    return CACHE / name
+
+
+def node() -> list[str]:
+    """The start of a command line that runs a script with kafkajs."""
+    return ["env", f"NODE_PATH={installed('npm/node_modules')}", program("node")]
+
+
+def root(purpose: str) -> None:
+    if os.geteuid() != 0:
+        pytest.skip(f"needs root to {purpose}")
+
+
+def network_namespace() -> list[str]:
+    """The start of a command line that runs in a new network namespace."""
+    line = [program("unshare"), "--net", *(["--map-root-user"] if os.geteuid() else [])]
+    if subprocess.run([*line, "true"], capture_output=True, check=False).returncode:
+        pytest.skip("needs root (CAP_SYS_ADMIN) or unprivileged user namespaces to create a network namespace")
+    return line

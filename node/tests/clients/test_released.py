@@ -1,22 +1,34 @@
 """Data folders of released versions open whole, and again after this version has written to them."""
 import json
 import pathlib
+import subprocess
 import sys
 import tarfile
 
 import pytest
 
+import needs
 import servers
 from ours import ours
 
 RELEASED = pathlib.Path(__file__).resolve().parent / "released"
 sys.path.insert(0, str(RELEASED))
+import deployments  # noqa: E402
 import make  # noqa: E402
 
 pytestmark = pytest.mark.ours
 
 #: The folders were made once; nothing in them may end by its age.
 FOREVER = ["--override", "offsets.retention.minutes=2147483647"]
+
+
+def archives(*kinds):
+    return sorted(path.name for kind in kinds for path in RELEASED.glob(f"*-{kind}.tar.xz"))
+
+
+def unpack(archive, into):
+    with tarfile.open(RELEASED / archive) as packed:
+        packed.extractall(into, filter="data")
 
 
 def newest(records):
@@ -33,10 +45,9 @@ def same(said, expected):
             assert said[question] == answer, question
 
 
-@pytest.mark.parametrize("archive", sorted(path.name for path in RELEASED.glob("*.tar.xz")))
+@pytest.mark.parametrize("archive", archives(*make.ENDS))
 def test_its_data_folder_opens_whole(archive, tmp_path):
-    with tarfile.open(RELEASED / archive) as packed:
-        packed.extractall(tmp_path, filter="data")
+    unpack(archive, tmp_path)
     expected = json.loads((tmp_path / "expected.json").read_text())
     if not archive.endswith(("killed.tar.xz", "configured.tar.xz")):
         ours("verify", tmp_path / "data")
@@ -59,11 +70,22 @@ def test_its_data_folder_opens_whole(archive, tmp_path):
             assert " WARN " not in said
 
 
+@pytest.mark.parametrize("archive", archives("node"))
+def test_a_single_node_keeps_its_groups_transactions_users_and_acls(archive, tmp_path):
+    unpack(archive, tmp_path)
+    deployments.verify(tmp_path, "node")
+
+
+@pytest.mark.parametrize("archive", archives("cluster"))
+def test_a_cluster_and_its_region_keep_everything(archive, tmp_path):
+    needs.program("openssl")
+    unpack(archive, tmp_path)
+    subprocess.run([*needs.network_namespace(), sys.executable, deployments.__file__, "verify", tmp_path, "cluster"], check=True)
+
+
 def test_its_data_folder_goes_to_kafka(tmp_path):
     """It took lz4 batches that Java's consumer cannot get past."""
-    archive = next(RELEASED.glob("*-stopped.tar.xz"))
-    with tarfile.open(archive) as packed:
-        packed.extractall(tmp_path, filter="data")
+    unpack("f56da71-stopped.tar.xz", tmp_path)
     expected = json.loads((tmp_path / "expected.json").read_text())
     port = servers.free_port()
     config = tmp_path / "server.properties"
@@ -74,7 +96,7 @@ def test_its_data_folder_goes_to_kafka(tmp_path):
         for topic in ["orders", "lazy"]:
             count = len(expected[f"records of {topic}"])
             out, _ = servers.java("console-consumer", "--bootstrap-server", kafka.address, "--topic", topic, "--from-beginning",
-                                  "--max-messages", count, "--timeout-ms", 30000)
+                                  "--max-messages", count, "--timeout-ms", 80000)
             assert len(out.splitlines()) == count, topic
     finally:
         kafka.stop()

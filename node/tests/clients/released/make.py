@@ -72,16 +72,18 @@ def ask(broker):
     return said
 
 
+def anonymous(entry):
+    entry.uid = entry.gid = entry.mtime = 0
+    entry.uname = entry.gname = ""
+    return entry
+
+
 def keep(name, folder, said):
-    def plain(entry):
-        entry.uid = entry.gid = entry.mtime = 0
-        entry.uname = entry.gname = ""
-        return entry
     expected = folder.parent / "expected.json"
     expected.write_text(json.dumps(said, indent=0))
     with tarfile.open(HERE / f"{name}.tar.xz", "w:xz", preset=9) as archive:
-        archive.add(folder, "data", filter=plain)
-        archive.add(expected, "expected.json", filter=plain)
+        archive.add(folder, "data", filter=anonymous)
+        archive.add(expected, "expected.json", filter=anonymous)
 
 
 def take_over(folder):

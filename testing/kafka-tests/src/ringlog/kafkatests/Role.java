@@ -1,0 +1,7 @@
+package ringlog.kafkatests;
+
+/** A value of {@code process.roles}. Each role has one listener. */
+public enum Role {
+    BROKER,
+    CONTROLLER
+}

@@ -7,12 +7,9 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
-import java.util.TreeMap;
 import java.util.TreeSet;
 import java.util.concurrent.Callable;
 import org.apache.kafka.clients.admin.Admin;
-import org.apache.kafka.clients.admin.FeatureUpdate;
-import org.apache.kafka.clients.admin.UpdateFeaturesOptions;
 import org.apache.kafka.common.utils.Utils;
 
 /** The Ringlog processes of one test. Calling order: format, start, any number of role changes, close. */
@@ -48,7 +45,6 @@ public final class Cluster implements AutoCloseable {
             awaitController(id);
         }
         awaitBrokers();
-        lowerFeatures();
     }
 
     /** Waits until every running broker lists every running broker. */
@@ -71,12 +67,17 @@ public final class Cluster implements AutoCloseable {
         return Admin.create(configs);
     }
 
-    @Override
-    public void close() throws IOException {
+    /** Ends all nodes and keeps their files. */
+    public void kill() throws IOException {
         for (NodeProcess process : processes.values()) {
             process.kill();
         }
         Observations.closed(this);
+    }
+
+    @Override
+    public void close() throws IOException {
+        kill();
         Utils.delete(new File(topology.nodes().baseDirectory()));
     }
 
@@ -117,36 +118,6 @@ public final class Cluster implements AutoCloseable {
 
     private void awaitController(int id) throws Exception {
         await("controller " + id, () -> client(id, Role.CONTROLLER).apiVersions().finalizedFeaturesEpoch() >= 0);
-    }
-
-    /** {@code ringlog format} takes no feature levels, so those that the test wants lower are downgraded at once. */
-    private void lowerFeatures() throws Exception {
-        if (runningBrokers().isEmpty()) {
-            return;
-        }
-        Map<String, FeatureUpdate> updates = pendingDowngrades(runningBrokers().get(0));
-        if (updates.isEmpty()) {
-            return;
-        }
-
-        try (Admin admin = admin(Role.BROKER, Map.of())) {
-            admin.updateFeatures(updates, new UpdateFeaturesOptions()).all().get();
-        }
-        for (int id : runningBrokers()) {
-            await("broker " + id + " to apply " + updates, () -> pendingDowngrades(id).isEmpty());
-        }
-    }
-
-    private Map<String, FeatureUpdate> pendingDowngrades(int broker) throws IOException {
-        Map<String, FeatureUpdate> updates = new TreeMap<>();
-        for (var feature : client(broker, Role.BROKER).apiVersions().finalizedFeatures()) {
-            short wanted = topology.nodes().bootstrapMetadata().featureLevel(feature.name());
-            boolean canDowngrade = !Set.of("metadata.version", "kraft.version").contains(feature.name());
-            if (canDowngrade && wanted < feature.maxVersionLevel()) {
-                updates.put(feature.name(), new FeatureUpdate(wanted, FeatureUpdate.UpgradeType.SAFE_DOWNGRADE));
-            }
-        }
-        return updates;
     }
 
     /** Polls through connection errors, but gives up as soon as a node has exited. */

@@ -7,6 +7,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Optional;
 import java.util.stream.Stream;
 import org.apache.kafka.common.protocol.ByteBufferAccessor;
 import org.apache.kafka.common.record.internal.MemoryRecords;
@@ -16,12 +17,24 @@ import org.apache.kafka.image.MetadataDelta;
 import org.apache.kafka.image.MetadataImage;
 import org.apache.kafka.image.MetadataProvenance;
 import org.apache.kafka.metadata.MetadataRecordSerde;
+import org.apache.kafka.server.common.OffsetAndEpoch;
+import org.apache.kafka.snapshot.SnapshotPath;
+import org.apache.kafka.snapshot.Snapshots;
 
 /** Reads a partition directory of a running node with Kafka's own decoders. */
 record LogFiles(Path directory) {
     long endOffset() throws IOException {
         List<RecordBatch> batches = batches();
         return batches.isEmpty() ? 0 : batches.get(batches.size() - 1).nextOffset();
+    }
+
+    Optional<OffsetAndEpoch> latestSnapshotId() throws IOException {
+        try (Stream<Path> files = Files.list(directory)) {
+            return files.filter(file -> file.toString().endsWith(".checkpoint"))
+                .max(Path::compareTo)
+                .flatMap(Snapshots::parse)
+                .map(SnapshotPath::snapshotId);
+        }
     }
 
     /** Replays a metadata log, including records that the node has stored but not yet applied. */

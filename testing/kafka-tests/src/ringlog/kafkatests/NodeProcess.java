@@ -9,6 +9,7 @@ import java.util.List;
 import java.util.Set;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
+import org.apache.kafka.common.test.TestKitNode;
 import org.apache.kafka.metadata.bootstrap.BootstrapDirectory;
 
 /** One Ringlog node across its restarts: its properties file, its log and its process. */
@@ -44,8 +45,14 @@ final class NodeProcess {
             throw new IllegalStateException("node " + id + " was not formatted: " + log());
         }
 
+        // Tests know the directory id in advance, and `ringlog format` has no option for it.
+        TestKitNode node = topology.node(id);
+        Path identity = Path.of(node.metadataDirectory(), "meta.properties");
+        String directoryId = "directory.id=" + node.metadataDirectoryId();
+        Files.writeString(identity, Files.readString(identity).replaceFirst("directory\\.id=.*", directoryId));
+
         // The first controller takes the feature levels from this file, as after Kafka's own format.
-        new BootstrapDirectory(topology.node(id).metadataDirectory()).writeBinaryFile(topology.nodes().bootstrapMetadata());
+        new BootstrapDirectory(node.metadataDirectory()).writeBinaryFile(topology.nodes().bootstrapMetadata());
     }
 
     /** Shuts the process down cleanly, then starts it with the new roles, if there are any. */

@@ -1,5 +1,6 @@
 package ringlog.kafkatests;
 
+import java.lang.reflect.Method;
 import java.util.Map;
 import java.util.regex.Pattern;
 import org.apache.kafka.common.message.ApiVersionsResponseData;
@@ -9,15 +10,21 @@ import org.junit.jupiter.api.extension.BeforeEachCallback;
 import org.junit.jupiter.api.extension.ConditionEvaluationResult;
 import org.junit.jupiter.api.extension.ExecutionCondition;
 import org.junit.jupiter.api.extension.ExtensionContext;
+import org.junit.jupiter.api.extension.InvocationInterceptor;
+import org.junit.jupiter.api.extension.ReflectiveInvocationContext;
 
 /** A JUnit extension for tests that need not start: Kafka's quarantined ones, and those of an API that is not served. */
-public final class Preconditions implements ExecutionCondition, BeforeEachCallback {
+public final class Preconditions implements ExecutionCondition, BeforeEachCallback, InvocationInterceptor {
+    /** Some of these classes start a Streams application in {@code @BeforeAll}, which never returns without the API. */
+    private static final Pattern STREAMS_GROUP_TOOL = Pattern.compile("^\\w+StreamsGroup(Offset)?Test");
+
     /** Matched against {@code Class#method display-name}. Without the API these tests wait minutes for a timeout. */
     private static final Map<ApiKeys, Pattern> TESTS_BY_API = Map.of(
-        ApiKeys.SHARE_GROUP_HEARTBEAT, Pattern.compile("^Share(Consumer|FetchAcknowledge|GroupHeartbeat)"),
+        ApiKeys.SHARE_GROUP_HEARTBEAT, Pattern.compile("^Share(?!.*WhenConfigsDisabled)"),
         ApiKeys.STREAMS_GROUP_HEARTBEAT, Pattern.compile(String.join("|",
-            "^StreamsGroupHeartbeat",
-            "^\\w+StreamsGroup(Offset)?Test#",
+            "^StreamsGroup(?!.*(NotEnabled|WhenDisabled|InvalidAPIVersion))",
+            "^GroupCoordinatorIntegrationTest#.*StreamsGroup",
+            STREAMS_GROUP_TOOL.pattern(),
             "^RebalanceProtocolMigration",
             "(?i:groupProtocol=streams)",
             "STREAMS protocol",
@@ -35,16 +42,34 @@ public final class Preconditions implements ExecutionCondition, BeforeEachCallba
 
     @Override
     public void beforeEach(ExtensionContext context) throws Exception {
-        if (NodeProcess.BINARY == null) {
-            return;
-        }
         String test = "%s#%s %s".formatted(Report.shortName(context.getRequiredTestClass().getName()),
             context.getRequiredTestMethod().getName(), context.getDisplayName());
         for (var entry : TESTS_BY_API.entrySet()) {
-            if (entry.getValue().matcher(test).find() && served().apiKeys().find(entry.getKey().id) == null) {
+            if (entry.getValue().matcher(test).find() && isMissing(entry.getKey())) {
                 throw new UnsupportedOperationException("the broker does not advertise " + entry.getKey().name);
             }
         }
+    }
+
+    @Override
+    public void interceptBeforeAllMethod(Invocation<Void> invocation, ReflectiveInvocationContext<Method> method,
+        ExtensionContext context) throws Throwable {
+        if (STREAMS_GROUP_TOOL.matcher(context.getRequiredTestClass().getSimpleName()).find()
+            && isMissing(ApiKeys.STREAMS_GROUP_HEARTBEAT)) {
+            invocation.skip();
+        } else {
+            invocation.proceed();
+        }
+    }
+
+    @Override
+    public void interceptAfterAllMethod(Invocation<Void> invocation, ReflectiveInvocationContext<Method> method,
+        ExtensionContext context) throws Throwable {
+        interceptBeforeAllMethod(invocation, method, context);
+    }
+
+    private static boolean isMissing(ApiKeys api) throws Exception {
+        return NodeProcess.BINARY != null && served().apiKeys().find(api.id) == null;
     }
 
     /** Asks the binary under test, so that the tests start to run as soon as it serves their API. */

@@ -34,7 +34,10 @@ import org.apache.kafka.metadata.LeaderRecoveryState;
 import org.apache.kafka.raft.KafkaRaftClient;
 import org.apache.kafka.raft.LeaderAndEpoch;
 import org.apache.kafka.raft.LogOffsetMetadata;
+import org.apache.kafka.raft.RaftLog;
+import org.apache.kafka.server.BrokerLifecycleManager;
 import org.apache.kafka.server.authorizer.Authorizer;
+import org.apache.kafka.snapshot.FileRawSnapshotReader;
 import scala.Option;
 
 /**
@@ -47,6 +50,7 @@ public final class ServerFacade {
     private final int id;
     private final NodeClient broker;
     private final LogFiles metadataLog;
+    private final ReplicaFacade replicas;
     private KafkaConfig config;
 
     public ServerFacade(Cluster cluster, int id) {
@@ -55,10 +59,10 @@ public final class ServerFacade {
         topology = cluster.topology();
         broker = cluster.client(id, Role.BROKER);
         metadataLog = new LogFiles(Path.of(topology.node(id).metadataDirectory(), "__cluster_metadata-0"));
+        replicas = new ReplicaFacade(cluster, id, metadataLog);
     }
 
     public BrokerServer broker() {
-        ReplicaFacade replicas = new ReplicaFacade(cluster, id);
         return server(BrokerServer.class, Role.BROKER)
             .on("boundPort", call -> topology.port(id, Role.BROKER))
             .on("isShutdown", call -> !cluster.runs(id, Role.BROKER))
@@ -68,6 +72,9 @@ public final class ServerFacade {
             .on("logManager", call -> replicas.logManager())
             .on("dataPlaneRequestProcessor", call -> requestProcessor())
             .on("groupCoordinator", call -> groupCoordinator())
+            .on("lifecycleManager", call -> Facade.of(BrokerLifecycleManager.class)
+                .on("brokerEpoch", inner -> metadataLog.metadataImage().cluster().broker(id).epoch())
+                .build())
             .build();
     }
 
@@ -82,8 +89,12 @@ public final class ServerFacade {
 
     public KafkaRaftManager<?> raftManager() {
         return Facade.of(KafkaRaftManager.class)
-            .on("raftLog", call -> Facade.of(call.getMethod().getReturnType())
+            .onVoid("shutdown", () -> cluster.stopRole(id, Role.CONTROLLER))
+            .on("raftLog", call -> Facade.of(RaftLog.class)
                 .on("endOffset", inner -> new LogOffsetMetadata(metadataLog.endOffset()))
+                .on("latestSnapshotId", inner -> metadataLog.latestSnapshotId())
+                .on("latestSnapshot", inner -> metadataLog.latestSnapshotId()
+                    .map(snapshot -> FileRawSnapshotReader.open(metadataLog.directory(), snapshot)))
                 .build())
             .on("client", call -> Facade.of(KafkaRaftClient.class).on("leaderAndEpoch", inner -> quorumLeader()).build())
             .build();
@@ -116,6 +127,7 @@ public final class ServerFacade {
 
     private SharedServer sharedServer() {
         return Facade.of(SharedServer.class)
+            .on("controllerConfig", call -> config())
             .on("raftManager", call -> raftManager())
             .on("loader", call -> Facade.of(MetadataLoader.class).on("lastAppliedOffset", inner -> appliedOffset()).build())
             .build();

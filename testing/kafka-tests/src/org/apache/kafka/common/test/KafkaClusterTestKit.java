@@ -3,6 +3,7 @@ package org.apache.kafka.common.test;
 import java.io.IOException;
 import java.util.HashMap;
 import java.util.Map;
+import java.util.Set;
 import java.util.TreeMap;
 import kafka.raft.KafkaRaftManager;
 import kafka.server.BrokerServer;
@@ -24,6 +25,7 @@ public class KafkaClusterTestKit implements AutoCloseable {
         private final TestKitNodes nodes;
         private final Map<String, Object> configs = new HashMap<>();
         private Map<Integer, Uuid> initialVoters = Map.of();
+        private boolean deleteOnClose = true;
 
         public Builder(TestKitNodes nodes) {
             this.nodes = nodes;
@@ -47,12 +49,21 @@ public class KafkaClusterTestKit implements AutoCloseable {
             return this;
         }
 
+        public Builder setDeleteOnClose(boolean delete) {
+            deleteOnClose = delete;
+            return this;
+        }
+
         public KafkaClusterTestKit build() {
-            return new KafkaClusterTestKit(new Cluster(new Topology(nodes, configs, initialVoters)));
+            return new KafkaClusterTestKit(this);
         }
     }
 
+    private static final long THREAD_EXIT_MS_MAX = 1000;
+
     private final Cluster cluster;
+    private final boolean deleteOnClose;
+    private final Set<Thread> earlierThreads = Thread.getAllStackTraces().keySet();
     private final Map<Integer, BrokerServer> brokers = new TreeMap<>();
     private final Map<Integer, ControllerServer> controllers = new TreeMap<>();
     private final Map<Integer, ServerFacade> facades = new TreeMap<>();
@@ -60,8 +71,9 @@ public class KafkaClusterTestKit implements AutoCloseable {
     /** Never receives a fault: the worker reports crashed nodes, whether or not a test looks here. */
     private final MockFaultHandler faults = new MockFaultHandler("ringlog");
 
-    private KafkaClusterTestKit(Cluster cluster) {
-        this.cluster = cluster;
+    private KafkaClusterTestKit(Builder builder) {
+        cluster = new Cluster(new Topology(builder.nodes, builder.configs, builder.initialVoters));
+        deleteOnClose = builder.deleteOnClose;
         cluster.topology().ids().forEach(id -> facades.put(id, new ServerFacade(cluster, id)));
         nodes().brokerNodes().keySet().forEach(id -> brokers.put(id, facades.get(id).broker()));
         nodes().controllerNodes().keySet().forEach(id -> controllers.put(id, facades.get(id).controller()));
@@ -130,7 +142,19 @@ public class KafkaClusterTestKit implements AutoCloseable {
     }
 
     @Override
-    public void close() throws IOException {
-        cluster.close();
+    public void close() throws IOException, InterruptedException {
+        if (deleteOnClose) {
+            cluster.close();
+        } else {
+            cluster.kill();
+        }
+
+        // An executor reports termination just before its threads exit. Kafka's thread leak check comes next, and relies
+        // on a slow broker shutdown to cover that gap.
+        for (Thread thread : Thread.getAllStackTraces().keySet()) {
+            if (thread.getName().startsWith("pool-") && !earlierThreads.contains(thread)) {
+                thread.join(THREAD_EXIT_MS_MAX);
+            }
+        }
     }
 }

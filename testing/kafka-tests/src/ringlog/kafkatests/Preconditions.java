@@ -1,0 +1,87 @@
+package ringlog.kafkatests;
+
+import java.lang.reflect.Method;
+import java.util.Map;
+import java.util.regex.Pattern;
+import org.apache.kafka.common.message.ApiVersionsResponseData;
+import org.apache.kafka.common.protocol.ApiKeys;
+import org.apache.kafka.common.test.TestKitNodes;
+import org.junit.jupiter.api.extension.BeforeEachCallback;
+import org.junit.jupiter.api.extension.ConditionEvaluationResult;
+import org.junit.jupiter.api.extension.ExecutionCondition;
+import org.junit.jupiter.api.extension.ExtensionContext;
+import org.junit.jupiter.api.extension.InvocationInterceptor;
+import org.junit.jupiter.api.extension.ReflectiveInvocationContext;
+
+/** A JUnit extension for tests that need not start: Kafka's quarantined ones, and those of an API that is not served. */
+public final class Preconditions implements ExecutionCondition, BeforeEachCallback, InvocationInterceptor {
+    /** Some of these classes start a Streams application in {@code @BeforeAll}, which never returns without the API. */
+    private static final Pattern STREAMS_GROUP_TOOL = Pattern.compile("^\\w+StreamsGroup(Offset)?Test");
+
+    /** Matched against {@code Class#method display-name}. Without the API these tests wait minutes for a timeout. */
+    private static final Map<ApiKeys, Pattern> TESTS_BY_API = Map.of(
+        ApiKeys.SHARE_GROUP_HEARTBEAT, Pattern.compile("^Share(?!.*WhenConfigsDisabled)"),
+        ApiKeys.STREAMS_GROUP_HEARTBEAT, Pattern.compile(String.join("|",
+            "^StreamsGroup(?!.*(NotEnabled|WhenDisabled|InvalidAPIVersion))",
+            "^GroupCoordinatorIntegrationTest#.*StreamsGroup",
+            STREAMS_GROUP_TOOL.pattern(),
+            "^RebalanceProtocolMigration",
+            "(?i:groupProtocol=streams)",
+            "STREAMS protocol",
+            "(useNewProtocol|streams(Rebalance)?ProtocolEnabled)=true")));
+
+    private static ApiVersionsResponseData served;
+
+    /** Kafka's build leaves {@code @Flaky} tests out of its main suite by a filter. Disabled, they are counted. */
+    @Override
+    public ConditionEvaluationResult evaluateExecutionCondition(ExtensionContext context) {
+        return context.getTags().contains("flaky")
+            ? ConditionEvaluationResult.disabled("@Flaky")
+            : ConditionEvaluationResult.enabled("not @Flaky");
+    }
+
+    @Override
+    public void beforeEach(ExtensionContext context) throws Exception {
+        String test = "%s#%s %s".formatted(Report.shortName(context.getRequiredTestClass().getName()),
+            context.getRequiredTestMethod().getName(), context.getDisplayName());
+        for (var entry : TESTS_BY_API.entrySet()) {
+            if (entry.getValue().matcher(test).find() && isMissing(entry.getKey())) {
+                throw new UnsupportedOperationException("the broker does not advertise " + entry.getKey().name);
+            }
+        }
+    }
+
+    @Override
+    public void interceptBeforeAllMethod(Invocation<Void> invocation, ReflectiveInvocationContext<Method> method,
+        ExtensionContext context) throws Throwable {
+        if (STREAMS_GROUP_TOOL.matcher(context.getRequiredTestClass().getSimpleName()).find()
+            && isMissing(ApiKeys.STREAMS_GROUP_HEARTBEAT)) {
+            invocation.skip();
+        } else {
+            invocation.proceed();
+        }
+    }
+
+    @Override
+    public void interceptAfterAllMethod(Invocation<Void> invocation, ReflectiveInvocationContext<Method> method,
+        ExtensionContext context) throws Throwable {
+        interceptBeforeAllMethod(invocation, method, context);
+    }
+
+    private static boolean isMissing(ApiKeys api) throws Exception {
+        return NodeProcess.BINARY != null && served().apiKeys().find(api.id) == null;
+    }
+
+    /** Asks the binary under test, so that the tests start to run as soon as it serves their API. */
+    private static synchronized ApiVersionsResponseData served() throws Exception {
+        if (served == null) {
+            var nodes = new TestKitNodes.Builder().setCombined(true).setNumBrokerNodes(1).setNumControllerNodes(1).build();
+            try (Cluster cluster = new Cluster(new Topology(nodes, Map.of(), Map.of()))) {
+                cluster.format();
+                cluster.start();
+                served = cluster.client(nodes.brokerNodes().firstKey(), Role.BROKER).apiVersions();
+            }
+        }
+        return served;
+    }
+}

@@ -103,7 +103,8 @@ fn a_fill_lands_in_a_tail(rig: &mut Rig) {
 fn a_large_send_waits_for_the_reader(rig: &mut Rig) {
     let (conn, peer) = rig.connect();
     // A prime period, so that no two pieces are equal.
-    let sent = pattern(65_537).repeat(384);
+    let mut sent = pattern(65_537).repeat(384);
+    sent.truncate(24 << 20);
     // More pieces than one call takes, and more bytes than socket buffers hold.
     let whole = Slice::from(sent.clone());
     let bufs: Vec<_> = (0..sent.len()).step_by(16 << 10).map(|at| whole.slice(at..at + (16 << 10))).collect();

@@ -101,7 +101,9 @@ pub fn unprivileged(data: &Path, args: &[&str]) -> Command {
 
 /// The binary with a free port and `data` as its folder.
 pub fn ringlog(data: &Path, args: &[&str]) -> Command {
-    let mut command = Command::new(binary());
+    // The installed binary lacks the two drivers that exist for comparison, so these always run on this build.
+    let compares = args.iter().any(|arg| ["tokio-uring", "glommio"].contains(arg));
+    let mut command = Command::new(if compares { env!("CARGO_BIN_EXE_ringlog").into() } else { binary() });
     command.args(["--listen", "127.0.0.1:0", "--data-dir"]).arg(data).args(args);
     command.env_remove("RUST_LOG").stdin(Stdio::null());
     command

@@ -22,6 +22,18 @@ pub(super) struct Fetcher {
     pipes: BTreeMap<i32, Pipe<FetchRequest<'static>>>,
     /// What each was asked for.
     asked: BTreeMap<i32, Wanted>,
+    /// Requests sent to each so far.
+    sent: BTreeMap<i32, usize>,
+}
+
+impl Fetcher {
+    /// A broker fills a response in the order of the request, so partitions take turns at the front (KIP-74).
+    fn rotate(&mut self, leader: i32, wanted: &mut Wanted) {
+        let sent = self.sent.entry(leader).or_default();
+        let first = *sent % wanted.len().max(1);
+        wanted.rotate_left(first);
+        *sent += 1;
+    }
 }
 
 impl Consumer<'_> {
@@ -62,7 +74,8 @@ impl Consumer<'_> {
         by_leader.into_iter().try_for_each(|(leader, wanted)| self.ask_one(leader, wanted))
     }
 
-    fn ask_one(&mut self, leader: i32, wanted: Wanted) -> Result<(), Failure> {
+    fn ask_one(&mut self, leader: i32, mut wanted: Wanted) -> Result<(), Failure> {
+        self.fetcher.rotate(leader, &mut wanted);
         let max_wait = self.plan.limits.max_wait.min(STEP);
         let limits = FetchLimits { max_wait, ..self.plan.limits };
         let within = max_wait + self.client.settings().request_timeout;
@@ -164,5 +177,21 @@ impl Consumer<'_> {
             (position.fetch, position.next) = (offset, offset);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_leaders_partitions_take_turns_at_the_front() {
+        let mut fetcher = Fetcher::default();
+        let firsts = [1, 2, 1, 2, 1].map(|leader| {
+            let mut wanted = vec![(("t".to_owned(), 0), 0), (("t".to_owned(), 1), 0)];
+            fetcher.rotate(leader, &mut wanted);
+            wanted[0].0.1
+        });
+        assert_eq!(firsts, [0, 0, 1, 1, 0]);
     }
 }

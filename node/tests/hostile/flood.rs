@@ -128,6 +128,7 @@ fn bursts_beyond_the_limit_are_turned_away() {
             let burst: Vec<TcpStream> =
                 (0..10 * MAX).map(|_| TcpStream::connect(broker.address).expect("it listens")).collect();
             witness.is_served();
+            peak = peak.max(broker.descriptors());
             let is_open = |mut peer: &TcpStream| {
                 peer.set_nonblocking(true).expect("a socket option");
                 peer.read(&mut [0]).is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)

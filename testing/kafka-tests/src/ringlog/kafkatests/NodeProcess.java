@@ -16,6 +16,7 @@ import org.apache.kafka.metadata.bootstrap.BootstrapDirectory;
 final class NodeProcess {
     /** Null when the tests run against Kafka. */
     static final String BINARY = System.getProperty("ringlog.binary");
+    static final Object SPAWN_LOCK = new Object();
 
     private static final int SHUTDOWN_SECONDS_MAX = 60;
     /** Java reports death by a signal as this plus the signal's number. */
@@ -111,9 +112,11 @@ final class NodeProcess {
 
         List<String> command = new ArrayList<>(List.of(BINARY, subcommand, propertiesFile.toString()));
         command.addAll(options);
-        return new ProcessBuilder(command)
-            .redirectErrorStream(true)
-            .redirectOutput(ProcessBuilder.Redirect.appendTo(logFile.toFile()))
-            .start();
+        synchronized (SPAWN_LOCK) {
+            return new ProcessBuilder(command)
+                .redirectErrorStream(true)
+                .redirectOutput(ProcessBuilder.Redirect.appendTo(logFile.toFile()))
+                .start();
+        }
     }
 }

@@ -9,7 +9,6 @@ import java.nio.charset.StandardCharsets;
 import java.util.List;
 import java.util.concurrent.Executors;
 import java.util.regex.Pattern;
-import org.apache.kafka.common.utils.Utils;
 import org.junit.platform.engine.FilterResult;
 import org.junit.platform.engine.discovery.DiscoverySelectors;
 import org.junit.platform.engine.support.descriptor.MethodSource;
@@ -30,7 +29,7 @@ public final class Worker {
 
     private Worker() {}
 
-    public static void main(String[] args) throws IOException {
+    public static void main(String[] args) throws IOException, InterruptedException {
         var input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         System.setIn(InputStream.nullInputStream());
 
@@ -40,10 +39,7 @@ public final class Worker {
             executor.execute(() -> run(words.get(0), words.subList(1, words.size()))));
 
         try {
-            List<ProcessHandle> nodes = ProcessHandle.current().children().toList();
-            nodes.forEach(ProcessHandle::destroyForcibly);
-            nodes.forEach(node -> node.onExit().join());
-            Utils.delete(new File(System.getProperty("java.io.tmpdir")));
+            cleanUp();
         } finally {
             Runtime.getRuntime().halt(1);
         }
@@ -62,6 +58,22 @@ public final class Worker {
             .filters(filter)
             .configurationParameter("junit.jupiter.params.displayname.default", "{argumentsWithNames}")
             .build();
+    }
+
+    /** A test may still be running: the lock keeps it from starting nodes, and the JVM dies before its files go. */
+    private static void cleanUp() throws IOException, InterruptedException {
+        synchronized (NodeProcess.SPAWN_LOCK) {
+            List<ProcessHandle> nodes = ProcessHandle.current().children().toList();
+            nodes.forEach(ProcessHandle::destroyForcibly);
+            nodes.forEach(node -> node.onExit().join());
+
+            // Started by hand, the JVM has the machine's temporary directory, which must stay.
+            File directory = new File(System.getProperty("java.io.tmpdir"));
+            if (directory.getName().startsWith("ringlog-kafka-tests-")) {
+                String pid = String.valueOf(ProcessHandle.current().pid());
+                new ProcessBuilder("sh", "-c", "kill -s KILL $1; rm -rf \"$2\"", "sh", pid, directory.getPath()).start().waitFor();
+            }
+        }
     }
 
     private static void run(String className, List<String> methods) {

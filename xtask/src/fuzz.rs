@@ -15,7 +15,9 @@ pub(crate) fn brief(root: &Path, seconds: &str) -> Result<(), String> {
 
 /// The quick tier: the same inputs every time, on the debug build. Coverage counters would need another build of all code.
 pub(crate) fn short(root: &Path) -> Result<(), String> {
-    finish(Command::new(crate::cargo::debug_binary(root, "fuzz")).args(["all", "--mutations", "1000"]).current_dir(root))
+    finish(
+        Command::new(crate::cargo::debug_binary(root, "fuzz")).args(["all", "--mutations", "1000"]).current_dir(root),
+    )
 }
 
 /// The full tier: guided by coverage, from a new seed.

@@ -66,7 +66,8 @@ public final class ServerFacade {
         return server(BrokerServer.class, Role.BROKER)
             .on("boundPort", call -> topology.port(id, Role.BROKER))
             .on("isShutdown", call -> !cluster.runs(id, Role.BROKER))
-            .on("brokerState", call -> cluster.runs(id, Role.BROKER) ? BrokerState.RUNNING : BrokerState.NOT_RUNNING)
+            // A Kafka broker stays in SHUTTING_DOWN after it has stopped.
+            .on("brokerState", call -> cluster.runs(id, Role.BROKER) ? BrokerState.RUNNING : BrokerState.SHUTTING_DOWN)
             .on("metadataCache", call -> metadataCache())
             .on("replicaManager", call -> replicas.replicaManager())
             .on("logManager", call -> replicas.logManager())

@@ -24,6 +24,7 @@ use crate::shards::{ShardSettings, Shards, ShardsError};
 use crate::sys::{self, Signals};
 use crate::zookeeper::{ZooKeeper, ZooKeeperError};
 use broker::BrokerSettings;
+use broker::metadata::features::BOOTSTRAP_PREFIX;
 use broker::settings::ListenerSettings;
 use engine::log::LogLimits;
 use protocol::ApiKey;
@@ -247,10 +248,12 @@ fn settings(
     broker.legacy_bytes_max = budget.legacy_bytes;
     broker.log_dirs = places.log_dirs();
     broker.cluster.clone_from(&config.cluster);
-    if let Some(cluster) = &mut broker.cluster
+    if broker.cluster.is_some()
         && let Some(bootstrap) = crate::kafka_bootstrap::read(&config.data_dirs)
     {
-        cluster.bootstrap_features.clone_from(bootstrap.features());
+        for (feature, level) in bootstrap.features() {
+            broker.statics.insert(format!("{BOOTSTRAP_PREFIX}{feature}"), level.to_string());
+        }
     }
     config.security.fill(&mut broker.security);
     broker.security.first_users =

@@ -9,6 +9,7 @@ use crate::config::layers::{Source, Values};
 use crate::config::topic::{self, TopicKey};
 use crate::config::value::{Kind, shown};
 use crate::loggers::Loggers;
+use crate::metadata::features::BOOTSTRAP_PREFIX;
 use crate::metadata::{MetadataImage, TopicImage};
 use protocol::messages::describe_configs::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
 use std::collections::BTreeSet;
@@ -113,7 +114,8 @@ impl Describe<'_> {
     /// and so perhaps secret. Those of one listener are like the key that they are based on.
     fn others(&self, layers: &[(&Values, Source)]) -> Vec<Entry> {
         let names: BTreeSet<&String> = layers.iter().flat_map(|(values, _)| values.keys()).collect();
-        let others = names.into_iter().filter(|name| broker::find(name).is_none());
+        let others =
+            names.into_iter().filter(|name| broker::find(name).is_none() && !name.starts_with(BOOTSTRAP_PREFIX));
         others.filter_map(|name| self.other(name, layers)).collect()
     }
 

@@ -4,7 +4,7 @@ use super::plan::{Direction, How, Plan, Target};
 use crate::BrokerSettings;
 use crate::config::Values;
 use crate::metadata::MetadataImage;
-use crate::metadata::features::GROUP_VERSION;
+use crate::metadata::features::{BOOTSTRAP_PREFIX, GROUP_VERSION};
 use crate::metadata::record::METADATA_VERSION;
 use crate::settings::ClusterSettings;
 use protocol::ErrorCode;
@@ -12,9 +12,10 @@ use std::sync::Arc;
 
 /// A new cluster whose controller was formatted with these levels.
 fn founded(levels: &[(&str, i16)]) -> Plan {
-    let bootstrap_features = levels.iter().map(|(name, level)| ((*name).to_owned(), *level)).collect();
-    let cluster = Some(ClusterSettings { bootstrap_features, ..ClusterSettings::new(&Values::new()) });
-    let mut plan = Plan::new(MetadataImage::new(Arc::new(BrokerSettings { cluster, ..BrokerSettings::default() })));
+    let statics = levels.iter().map(|(name, level)| ([BOOTSTRAP_PREFIX, name].concat(), level.to_string())).collect();
+    let cluster = Some(ClusterSettings::new(&Values::new()));
+    let mut plan =
+        Plan::new(MetadataImage::new(Arc::new(BrokerSettings { cluster, statics, ..BrokerSettings::default() })));
     plan.activate();
     plan
 }

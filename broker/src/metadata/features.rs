@@ -8,6 +8,8 @@ pub const ELR_VERSION: &str = "eligible.leader.replicas.version";
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// Level 1 has the consumer rebalance protocol (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
+/// The node adds the levels of Kafka's `bootstrap.checkpoint` to its static settings, under this prefix and the feature's name.
+pub const BOOTSTRAP_PREFIX: &str = "internal.bootstrap.feature.";
 /// Voters in the log (KIP-853).
 pub const KRAFT_VERSION: &str = "kraft.version";
 /// Ours, and never in force: a node that registers with it sends quick heartbeats and understands our tagged fields in Fetch.

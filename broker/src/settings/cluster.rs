@@ -38,8 +38,6 @@ pub struct ControllerListener {
 pub struct ClusterSettings {
     /// `process.roles` has `broker`.
     pub is_broker: bool,
-    /// The feature levels in Kafka's `bootstrap.checkpoint`, with which a new cluster begins; empty without that file.
-    pub bootstrap_features: BTreeMap<String, i16>,
     /// Where `process.roles` has `controller`.
     pub controller: Option<ControllerListener>,
     /// The first of `controller.listener.names`.
@@ -100,7 +98,6 @@ impl ClusterSettings {
 
         Self {
             is_broker: true,
-            bootstrap_features: BTreeMap::new(),
             controller: None,
             controller_listener_name: "CONTROLLER".to_owned(),
             inter_broker_listener_name: "PLAINTEXT".to_owned(),

@@ -43,8 +43,9 @@ impl Plan {
 
     /// The level that Kafka's `kafka-storage format` chose, if it has formatted this node for a version that is supported.
     fn bootstrap_level(&self, feature: &str) -> Option<i16> {
-        let levels = &self.image.settings().cluster.as_ref()?.bootstrap_features;
-        (levels.get(METADATA_VERSION)? >= METADATA_VERSIONS.start()).then(|| levels.get(feature).copied().unwrap_or(0))
+        let statics = &self.image.settings().statics;
+        let level = |name: &str| statics.get(&[features::BOOTSTRAP_PREFIX, name].concat())?.parse::<i16>().ok();
+        (level(METADATA_VERSION)? >= *METADATA_VERSIONS.start()).then(|| level(feature).unwrap_or(0))
     }
 
     /// Sets a level that every registered node supports. A lower level is a safe downgrade.

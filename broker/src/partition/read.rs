@@ -97,7 +97,12 @@ impl<S: Store> Partitions<S> {
         result: Result<Vec<S::Chunk>, ReadFault>,
     ) {
         let failed = matches!(result, Err(ReadFault::Io(_) | ReadFault::Corrupt(_)));
-        self.by_key.get_mut(&key).into_iter().for_each(|partition| partition.refused_by_disk = failed);
+        // A read that was given up for lack of memory says nothing about the disk.
+        if !result.as_ref().is_ok_and(Vec::is_empty)
+            && let Some(partition) = self.by_key.get_mut(&key)
+        {
+            partition.refused_by_disk = failed;
+        }
         if let Err(ReadFault::Corrupt(_)) = result {
             self.worsen(key, Health::Damaged);
         }

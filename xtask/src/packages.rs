@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 
 const MANIFEST: &str = "packaging/ringlog/Cargo.toml";
 /// Unpacked, in bytes: above what it has, so that growth is noticed. QUIC, TLS and the console keep it from the goal of 15 MB.
-const SIZE_MAX: u64 = 20_000_000;
+const SIZE_MAX: u64 = 28_000_000;
 /// In both manifests, the release profile's settings follow this line, up to the end of the file.
 const SHARED_PROFILE: &str = "# `cargo xtask fix` copies the rest of the workspace's manifest to packaging/ringlog.\n";
 

@@ -83,6 +83,7 @@ impl ResponseHeader {
 impl ApiKey {
     /// Whether `version` of the API has compact lengths and tagged fields.
     #[must_use]
+    #[inline]
     pub const fn is_flexible(self, version: i16) -> bool {
         matches!(self.flexible_from(), Some(from) if version >= from)
     }

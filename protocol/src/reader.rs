@@ -26,6 +26,7 @@ pub struct Reader<'a> {
 impl<'a> Reader<'a> {
     /// A reader at the first byte of `frame` (the bytes behind the four of its length).
     #[must_use]
+    #[inline]
     pub fn new(frame: &'a [u8]) -> Self {
         Self { frame, position: 0, budget: limits::budget(frame.len()) }
     }
@@ -275,6 +276,11 @@ impl<'a> Reader<'a> {
         &mut self,
         mut read: impl FnMut(&mut Self, u32) -> Result<bool, DecodeError>,
     ) -> Result<(), DecodeError> {
+        // Nearly every struct has none.
+        if self.frame.get(self.position) == Some(&0) {
+            self.position += 1;
+            return Ok(());
+        }
         self.tags_with(&mut read)
     }
 

@@ -68,6 +68,7 @@ impl Writer {
 
     /// A writer that reuses the memory of `bytes`, behind what they already hold.
     #[must_use]
+    #[inline]
     pub fn from_vec(bytes: Vec<u8>) -> Self {
         Self { bytes, ..Self::default() }
     }
@@ -114,6 +115,7 @@ impl Writer {
     }
 
     /// Leaves room for a frame's length, which [`Writer::end_frame`] fills in.
+    #[inline]
     pub fn begin_frame(&mut self) -> FrameStart {
         let start = FrameStart { own: self.bytes.len(), total: self.len() };
         self.bytes.extend_from_slice(&[0; FRAME_LENGTH_BYTES]);
@@ -121,6 +123,7 @@ impl Writer {
     }
 
     /// Fills in the length of the frame that began at `start`, external bytes included.
+    #[inline]
     pub fn end_frame(&mut self, start: FrameStart) -> Result<(), EncodeError> {
         let len = self.len() - start.total - FRAME_LENGTH_BYTES;
         let wire = i32::try_from(len).map_err(|_| EncodeError::TooLong { len, max: LENGTH_MAX })?;

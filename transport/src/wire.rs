@@ -77,6 +77,7 @@ impl Wire {
     }
 
     /// What it takes of the shard's budget, in bytes.
+    #[inline]
     pub fn cost_bytes(&self) -> usize {
         self.inbound.held_bytes() + self.replies.waiting_bytes() + self.held_back_bytes + self.unsent_bytes
     }
@@ -118,12 +119,14 @@ impl Wire {
     }
 
     /// Takes a frame in, which [`Wire::next_frame`] hands out.
+    #[inline]
     pub fn hold(&mut self, frame: Whole) {
         let seq = self.replies.expect(frame.len());
         self.held.push_back((seq, frame));
     }
 
     /// The next frame to be worked on, if there is one and its answer may be made now.
+    #[inline]
     pub fn next_frame(&mut self, limits: &Limits) -> Option<(u64, Whole)> {
         let (seq, frame) = self.held.front().filter(|_| !self.is_muted)?;
         if matches!(frame, Whole::Frame(frame) if (limits.is_large_ask)(frame)) {

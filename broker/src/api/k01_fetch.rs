@@ -42,6 +42,7 @@ use protocol::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
 };
 use protocol::{ApiKey, ErrorCode, Records, Uuid};
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// From this version on topics are named by id.
@@ -59,7 +60,7 @@ pub(crate) struct FetchWait {
     /// Slots that no shard was asked about, since there is no such partition; ascending.
     absent: Vec<usize>,
     /// Shards that may be watching partitions for this fetch.
-    pub(crate) watchers: Vec<ShardId>,
+    pub(crate) watchers: SmallVec<[ShardId; 8]>,
     /// The wait is over; only parts that are under way are waited for.
     pub(crate) expired: bool,
     /// How often it may still be read on, where there was nothing for an old client.
@@ -114,7 +115,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         session,
         places,
         absent: Vec::new(),
-        watchers: Vec::new(),
+        watchers: SmallVec::new(),
         expired: !waits,
         skips_left: SKIPS_MAX,
         is_replica,
@@ -169,7 +170,7 @@ fn topic_ref(name: &str, id: Uuid, by_id: bool) -> TopicRef {
 }
 
 fn wants(body: &FetchRequest<'_>, by_id: bool) -> Vec<(Place, Want)> {
-    let mut wants = Vec::new();
+    let mut wants = Vec::with_capacity(body.topics.iter().map(|topic| topic.partitions.len()).sum());
     for topic in &body.topics {
         let name = topic_ref(&topic.topic, topic.topic_id, by_id);
         wants.extend(topic.partitions.iter().map(|partition| {
@@ -293,10 +294,10 @@ fn refuse<S: Store>(broker: &mut Broker<S>, origin: Origin, header: &Header, cod
 /// Answers with what the parts found.
 pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>, wait: &FetchWait) {
     let lost = Fetched::failed(ErrorCode::UnknownServerError);
-    let mut fetched: Vec<&Fetched<S::Chunk>> =
+    let converted: Vec<Fetched<S::Chunk>>;
+    let mut fetched: SmallVec<[&Fetched<S::Chunk>; 8]> =
         gather.slots.iter().map(|slot| fetched_of(slot).unwrap_or(&lost)).collect();
     let mut records = within(gather, wait.bytes_max);
-    let converted: Vec<Fetched<S::Chunk>>;
     if gather.header.version < FETCH_BATCHES_SINCE {
         converted = match down_convert_all(broker, gather.header.version, wait, &fetched, &records) {
             Ok(converted) => converted,
@@ -316,7 +317,7 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
         conn.follower_wait.was_in_vain =
             gather.deadline_ms.is_none_or(|ms| ms <= broker.now.mono_ms) && records.iter().all(Vec::is_empty);
     }
-    let mut responses: Vec<FetchableTopicResponse<'_>> = Vec::new();
+    let mut responses: Vec<FetchableTopicResponse<'_>> = Vec::with_capacity(1);
     let mut slot = 0;
     for topic in &gather.topics {
         let (mut partitions, own) = (Vec::new(), slot..slot + topic.partitions.len());
@@ -393,7 +394,7 @@ fn down_convert_all<S: Store>(
         session,
         places,
         absent: Vec::new(),
-        watchers: Vec::new(),
+        watchers: SmallVec::new(),
         expired,
         skips_left: wait.skips_left - 1,
         is_replica: false,

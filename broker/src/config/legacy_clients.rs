@@ -29,6 +29,7 @@ impl LegacyClients {
     }
 
     /// Whether requests of this key and version are served.
+    #[inline]
     pub(crate) fn serves(self, key: ApiKey, version: i16) -> bool {
         let old = || self != LegacyClients::Off && legacy(key).is_some_and(|range| range.contains(version));
         supported(key).is_some_and(|range| range.contains(version)) || old()

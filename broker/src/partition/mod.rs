@@ -49,6 +49,7 @@ use disk::Disk;
 use lifecycle::Adopted;
 use protocol::{ErrorCode, Uuid};
 use replay::{Replay, ReplayOf};
+use smallvec::SmallVec;
 use state::{Parked, Partition};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -229,7 +230,7 @@ impl<S: Store> Partitions<S> {
         gather: u64,
         parts: impl IntoIterator<Item = AskPart<S::Chunk>>,
     ) {
-        let mut fetches = Vec::new();
+        let mut fetches = SmallVec::<[_; 1]>::new();
         for (slot, key, ask) in parts {
             let ticket = PartTicket { shard, gather, slot };
             match ask {

@@ -1,6 +1,7 @@
 //! The parts of one request while they are out at the shards that own their partitions: split, gathered, answered.
 
 use super::cluster::NO_CONTROLLER;
+use super::deadlines::Deadlines;
 use crate::Broker;
 use crate::Message;
 use crate::api;
@@ -12,6 +13,7 @@ use crate::request::Header;
 use crate::serve::effects::Effect;
 use crate::store::Store;
 use protocol::{ErrorCode, Uuid};
+use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -69,10 +71,9 @@ pub(crate) struct Gather<C> {
 #[derive(Debug)]
 pub(crate) struct Gathers<C> {
     /// By a number that is never reused.
-    /// Boxed, because the oldest goes first, and all behind it in its node move up.
-    by_id: BTreeMap<u64, Box<Gather<C>>>,
-    /// When each gives up waiting: (monotonic ms, gather).
-    deadlines: BTreeSet<(u64, u64)>,
+    by_id: FxHashMap<u64, Box<Gather<C>>>,
+    /// When each gives up waiting.
+    deadlines: Deadlines,
     next: u64,
     /// Followers' fetches that have enough. They are answered when the input is done with, so that more partitions come along.
     ready: BTreeSet<u64>,
@@ -80,7 +81,7 @@ pub(crate) struct Gathers<C> {
 
 impl<C> Gathers<C> {
     pub(crate) fn new() -> Self {
-        Gathers { by_id: BTreeMap::new(), deadlines: BTreeSet::new(), next: 0, ready: BTreeSet::new() }
+        Gathers { by_id: FxHashMap::default(), deadlines: Deadlines::default(), next: 0, ready: BTreeSet::new() }
     }
 
     /// A number for tickets that no others have.
@@ -92,30 +93,34 @@ impl<C> Gathers<C> {
     /// Keeps a gather until its last part or its deadline.
     fn open(&mut self, gather: Gather<C>) -> u64 {
         let id = self.next_id();
-        if let Some(deadline_ms) = gather.deadline_ms {
-            self.deadlines.insert((deadline_ms, id));
-        }
         self.by_id.insert(id, Box::new(gather));
         id
+    }
+
+    /// Schedules the deadline of a gather, unless it is complete already, as most fetches from memory are.
+    fn schedule(&mut self, id: u64) {
+        if let Some(deadline_ms) = self.by_id.get(&id).and_then(|gather| gather.deadline_ms) {
+            self.deadlines.insert(deadline_ms, id);
+        }
     }
 
     /// Takes a gather out: it is complete, late or no longer wanted.
     fn close(&mut self, id: u64) -> Option<Box<Gather<C>>> {
         let gather = self.by_id.remove(&id)?;
         if let Some(deadline_ms) = gather.deadline_ms {
-            self.deadlines.remove(&(deadline_ms, id));
+            self.deadlines.remove(deadline_ms, id);
         }
         Some(gather)
     }
 
     /// When the first of them gives up, in monotonic milliseconds.
     pub(super) fn next_deadline(&self) -> Option<u64> {
-        self.deadlines.first().map(|(deadline_ms, _)| *deadline_ms)
+        self.deadlines.first().map(|(deadline_ms, _)| deadline_ms)
     }
 
     /// The first gather whose deadline has come.
     pub(super) fn late(&self, mono_ms: u64) -> Option<u64> {
-        self.deadlines.first().filter(|(deadline_ms, _)| *deadline_ms <= mono_ms).map(|(_, id)| *id)
+        self.deadlines.first().filter(|(deadline_ms, _)| *deadline_ms <= mono_ms).map(|(_, id)| id)
     }
 }
 
@@ -192,6 +197,7 @@ impl<S: Store> Broker<S> {
         if open == 0 {
             self.gathered(id);
         }
+        self.gathers.schedule(id);
         id
     }
 
@@ -289,7 +295,7 @@ impl<S: Store> Broker<S> {
             GatherKind::Fetch(wait) if gather.open > 0 => {
                 wait.expired = true;
                 if let Some(deadline_ms) = gather.deadline_ms.take() {
-                    self.gathers.deadlines.remove(&(deadline_ms, id));
+                    self.gathers.deadlines.remove(deadline_ms, id);
                 }
             }
             GatherKind::Fetch(_) => self.finish(id),
@@ -339,13 +345,14 @@ impl<S: Store> Broker<S> {
 
     /// A connection is gone: its long polls wait for nothing any more.
     pub(crate) fn drop_polls(&mut self, conn: crate::ConnId) {
-        let polls: Vec<u64> = self
+        let mut polls: Vec<u64> = self
             .gathers
             .by_id
             .iter()
             .filter(|(_, gather)| gather.origin.conn == conn && matches!(gather.kind, GatherKind::Fetch(_)))
             .map(|(id, _)| *id)
             .collect();
+        polls.sort_unstable();
         for id in polls {
             if let Some(gather) = self.gathers.close(id)
                 && let GatherKind::Fetch(wait) = &gather.kind

@@ -10,6 +10,7 @@ pub(crate) mod broker;
 pub(crate) mod cluster;
 pub(crate) mod controller_host;
 mod coordinators;
+mod deadlines;
 pub mod effects;
 mod follow_image;
 pub(crate) mod gather;

@@ -30,7 +30,18 @@ impl<S: Store> Broker<S> {
         records: &[Vec<S::Chunk>],
         encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
     ) {
-        match frame(header, encode) {
+        self.send_response(origin, header, records, frame(header, encode));
+    }
+
+    /// Not generic over the encoder, so that it is compiled once for all APIs.
+    fn send_response(
+        &mut self,
+        origin: Origin,
+        header: &Header,
+        records: &[Vec<S::Chunk>],
+        frame: Result<Writer, EncodeError>,
+    ) {
+        match frame {
             Ok(writer) => {
                 let parts = into_parts(writer.finish(), records);
                 self.answer(origin, parts);

@@ -111,6 +111,7 @@ impl Slice {
     }
 
     /// Part of this slice, sharing its memory. `range` must lie inside it.
+    #[inline]
     pub fn slice(&self, range: Range<usize>) -> Slice {
         assert!(range.start <= range.end && range.end <= self.len, "{range:?} is not inside {} bytes", self.len);
         // SAFETY: start <= len, so the address stays inside the same memory.
@@ -161,6 +162,7 @@ impl Default for Slice {
 
 /// Takes the vector over without a copy. Such a slice is not aligned: not for direct writes.
 impl From<Vec<u8>> for Slice {
+    #[inline]
     fn from(vec: Vec<u8>) -> Slice {
         let mut vec = ManuallyDrop::new(vec);
         #[expect(clippy::expect_used, reason = "a vector's pointer is never null")]

@@ -6,7 +6,7 @@
 use super::fields::Fields;
 
 /// A record that ends exactly where its length says, and how many bytes it takes; `None` for any other.
-#[inline]
+#[inline(always)]
 pub(super) fn record(bytes: &[u8]) -> Option<(Fields<()>, usize)> {
     let mut at = 0;
     let length = usize::try_from(varint(bytes, &mut at)?).ok()?;
@@ -23,7 +23,7 @@ pub(super) fn record(bytes: &[u8]) -> Option<(Fields<()>, usize)> {
 }
 
 /// Passes over a length and its bytes; the inner `None` is a null.
-#[inline]
+#[inline(always)]
 fn skip(bytes: &[u8], at: &mut usize) -> Option<Option<()>> {
     let len = varint(bytes, at)?;
     if len == -1 {
@@ -35,7 +35,7 @@ fn skip(bytes: &[u8], at: &mut usize) -> Option<Option<()>> {
 }
 
 /// A zigzag varint of at most four bytes.
-#[inline]
+#[inline(always)]
 fn varint(bytes: &[u8], at: &mut usize) -> Option<i32> {
     let rest = bytes.get(*at..)?;
     let (raw, len) = match *rest {

@@ -197,6 +197,24 @@ fn delete_records_moves_the_start_and_frees_whole_segments() {
 }
 
 #[test]
+fn delete_records_frees_segments_that_were_not_sealed_yet() {
+    on_every_driver(|driver, data| {
+        let mut rig = Rig::boot(driver(), data, &small(), limits());
+        let id = rig.create("t-0", small());
+        (0..20).for_each(|_| _ = rig.append(id, 1, 2000).unwrap());
+        rig.until_durable(id);
+
+        // This batch rolls the segment, and no turn passes before the start moves.
+        rig.append(id, 1, 40_000).unwrap();
+        rig.set().advance_start(id, 20);
+        assert_eq!(rig.set().segments(id).len(), 2);
+        rig.until("the first segment to go", |rig| rig.set().segments(id).len() == 1);
+        rig.until_durable(id);
+        rig.check_whole(id);
+    });
+}
+
+#[test]
 fn retention_by_bytes_and_by_time() {
     on_every_driver(|driver, data| {
         let mut rig = Rig::boot(driver(), data, &small(), limits());

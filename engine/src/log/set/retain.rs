@@ -96,7 +96,8 @@ impl LogSet {
         let choice = choose(&candidates, wall, &log.config);
         if choice.remove == 0 {
             log.tell_of_future(wall);
-            return false;
+            // DeleteRecords leaves behind a segment that is being sealed.
+            return log.segments.len() > 1 && log.segments[0].is_sealed && log.segments[0].end <= log.start;
         }
         if choice.roll {
             log.close_active();

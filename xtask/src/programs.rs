@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Instant;
 
 /// Programs at a time; each has a thread for every core.
-const AT_ONCE: usize = 2;
+const AT_ONCE: usize = 3;
 
 /// A test binary that runs this long is hung. Its log then names the tests that did not finish.
 const HANG_TIMEOUT: &str = "30m";
@@ -60,7 +60,8 @@ struct Program {
 fn programs(messages: &str) -> Vec<Program> {
     let messages = messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     let mut found: Vec<_> = messages.filter_map(|message| program(&message)).collect();
-    found.sort_by(|one, other| one.name.cmp(&other.name));
+    // Those that start brokers take longest, so they go first.
+    found.sort_by_key(|program| (!program.name.starts_with("node,"), program.name.clone()));
     found
 }
 

@@ -3,7 +3,7 @@
 use crate::commands::cluster::ClusterCommand;
 use crate::commands::gateway::GatewayArgs;
 use crate::scripts::{self, Script};
-use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use transport_quic::congestion::Congestion;
@@ -24,15 +24,15 @@ pub struct Cli {
 
 const EXAMPLES: &str = "Examples:
   ringlog                                       serve 127.0.0.1:9092 from ./ringlog-data
-  ringlog server.properties                     take a Kafka broker's settings
+  ringlog server.properties                     use a Kafka broker's settings
   ringlog --listen 0.0.0.0:9092 --data-dir /var/lib/ringlog
   ringlog --override num.partitions=8 --override log.retention.hours=24
   ringlog --transport tcp,quic                  serve QUIC too, for `ringlog gateway` and quic:// addresses
   ringlog cluster start --nodes 3               three nodes on this machine
   ringlog dump-log ringlog-data/orders-0/00000000000000000000.log
   ringlog verify /var/lib/ringlog
-  ringlog migrate plan server.properties        how a running Kafka would be replaced, node by node
-  ringlog hand-back server.properties           go (back) to Kafka with the same data folder
+  ringlog migrate plan server.properties        plan a rolling migration from Kafka
+  ringlog hand-back server.properties           go (back) to Kafka with the same log directory
   ringlog topics create orders --partitions 3
   ringlog kafka-topics --bootstrap-server 127.0.0.1:9092 --describe
 
@@ -45,56 +45,55 @@ RUST_LOG sets what is logged to stderr, e.g. RUST_LOG=debug or RUST_LOG=node=deb
 pub enum Command {
     /// Start a broker (the default).
     Start(StartArgs),
-    /// Begin a cluster in the data folder of one of its controllers. A node that is alone needs no formatting.
+    /// Format a controller's log directory for a new cluster. A single-node cluster needs no formatting.
     Format(crate::cluster::format::FormatArgs),
     /// Print the batches, records and indexes of log files, and the first bad byte if there is one.
     ///
-    /// Ends with 0 when every byte is right, with 1 when a file has a bad one, with 2 when a file cannot be read.
+    /// Exits with 0 if all files are valid, 1 if a file is corrupt, 2 if a file cannot be read.
     DumpLog {
-        /// Files of a data folder: .log, .ridx, .rsnap, .rckp.
+        /// Files of a log directory: .log, .ridx, .rsnap, .rckp.
         #[arg(required = true, value_name = "FILE")]
         files: Vec<PathBuf>,
     },
-    /// Prove every byte that the data folders of a stopped broker depend on, and say what is wrong where.
+    /// Verify the log directories of a stopped broker, and report any corruption.
     ///
-    /// Changes nothing. Ends with 0 when all is right, with 1 when something is not, with 2 when something cannot be
-    /// read or a broker is running on the folder.
+    /// Changes nothing. Exits with 0 if all data is valid, 1 if it is not, 2 if a file cannot be read or a broker is using the directory.
     Verify {
-        /// Data folders.
+        /// Log directories.
         #[arg(default_value = "ringlog-data", value_name = "DIR")]
         dirs: Vec<PathBuf>,
     },
-    /// Give up what is missing of partitions that `verify` or a start has found to lack segments, so that they take records again.
+    /// Accept the loss of missing segments, so that their partitions become writable again.
     ///
-    /// For a stopped broker. The offsets of the missing records are not given out again, and consumers pass over them; what is there
-    /// stays. Ends with 0 when that is done, with 2 when it cannot be.
+    /// Run it on a stopped broker, for partitions reported by `verify` or at startup. The missing offsets are not reused, and consumers
+    /// skip them; the remaining records are kept. Exits with 0 on success, 2 on failure.
     AcceptLoss {
-        /// Folders of partitions, as in DATA-FOLDER/TOPIC-PARTITION.
+        /// Partition directories, as in LOG-DIR/TOPIC-PARTITION.
         #[arg(required = true, value_name = "FOLDER")]
         folders: Vec<PathBuf>,
     },
-    /// Give the data folders of a stopped broker back to Kafka: it starts on them with everything as it is here.
+    /// Convert the log directories of a stopped broker so that Kafka can start on them.
     ///
-    /// Topics, settings, records and committed offsets are Kafka's afterwards, also those that Kafka never had. Nothing is copied. Ringlog can
-    /// take the folders over again later. Ends with 0 when that is done, with 1 when something has to be done first, with 2 when a
-    /// folder cannot be used or a broker is running on it.
+    /// Kafka gets all topics, settings, records and committed offsets, including those created under Ringlog. Nothing is copied, and
+    /// Ringlog can take the directories over again later. Exits with 0 on success, 1 if a precondition is not met, 2 if a directory is
+    /// unusable or a broker is using it.
     HandBack {
-        /// The file that Kafka will be started with; or all data folders of one broker.
+        /// The file that Kafka will be started with; or all log directories of one broker.
         #[arg(default_value = "ringlog-data", value_name = "server.properties|DIR")]
         paths: Vec<PathBuf>,
-        /// Only say what would be done.
+        /// Print what would be done; change nothing.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Say which user a client's certificate is at each listener, by ssl.principal.mapping.rules.
+    /// Print the mTLS principal that ssl.principal.mapping.rules gives a certificate on each listener.
     Principal(crate::commands::principal::PrincipalArgs),
-    /// Serve Kafka clients here over TCP, and speak to the brokers over QUIC.
+    /// Proxy Kafka clients from TCP to brokers over QUIC.
     #[cfg_attr(not(feature = "gateway"), command(hide = true))]
     Gateway(GatewayArgs),
-    /// Start a cluster on this machine, or show how any cluster is.
+    /// Start a local cluster, or show the health of any cluster.
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Replace a running Kafka node by node, each on its own data folders, or go back.
+    /// Migrate a running Kafka cluster in place, node by node, or roll back.
     #[command(subcommand)]
     Migrate(crate::commands::migrate::MigrateCommand),
     /// What talks to a running cluster.
@@ -110,31 +109,31 @@ pub enum Command {
 /// How to start a broker.
 #[derive(Clone, Debug, Default, Args)]
 pub struct StartArgs {
-    /// The node is one of a cluster, even if its file names no other. The data folder remembers it.
+    /// Join a cluster even if the configuration names no other node. This is persisted in the log directory.
     #[arg(long = "join")]
     pub is_member: bool,
     /// A file with Kafka's property names (server.properties).
     #[arg(value_name = "server.properties")]
     pub properties: Option<PathBuf>,
-    /// One property, stronger than the file's; may be repeated.
+    /// Override one property of the file; may be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE")]
     pub overrides: Vec<String>,
     /// What clients connect over: tcp, quic, or tcp,quic for both at the same port.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "tcp")]
     pub transport: Vec<Transport>,
-    /// How fast answers are sent over QUIC.
+    /// Congestion control for QUIC responses.
     #[arg(long, value_enum, default_value_t)]
     pub congestion: CongestionChoice,
-    /// Address to serve; port 0 takes a free one.
+    /// Address to listen on; port 0 picks a free port.
     #[arg(long, value_name = "HOST:PORT")]
     pub listen: Option<String>,
-    /// Folder of the logs; made if missing. A folder of Kafka's can be opened.
+    /// Log directory; created if missing. An existing Kafka log directory can be used.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// How to talk to the kernel; auto takes io_uring where it works.
+    /// I/O driver; auto uses io_uring where available.
     #[arg(long, value_enum, default_value_t = IoChoice::Auto)]
     pub io: IoChoice,
-    /// Cores to use; by default as many as this process may fill, with the time and the memory that its container has.
+    /// Number of shards, one per core; by default as many as the process's CPU and memory limits allow.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub shards: Option<u16>,
 }
@@ -151,10 +150,10 @@ pub enum Transport {
 /// Which congestion controller is asked for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum CongestionChoice {
-    /// As fast as the path delivers; random loss does not slow it.
+    /// Follows the measured delivery rate; tolerates random packet loss.
     #[default]
     Rate,
-    /// As TCP does by default: each loss slows it.
+    /// CUBIC, TCP's default: backs off on packet loss.
     Cubic,
 }
 
@@ -173,14 +172,14 @@ pub enum IoChoice {
     /// io_uring where the kernel allows it, else posix.
     #[default]
     Auto,
-    /// io_uring, or no start.
+    /// io_uring; fails if unavailable.
     Uring,
     /// epoll and a thread for files.
     Posix,
-    /// io_uring as tokio-uring drives it, or no start.
+    /// io_uring as tokio-uring drives it; fails if unavailable.
     #[cfg_attr(not(feature = "tokio-uring"), value(hide = true))]
     TokioUring,
-    /// io_uring as glommio drives it, or no start.
+    /// io_uring as glommio drives it; fails if unavailable.
     #[cfg_attr(not(feature = "glommio"), value(hide = true))]
     Glommio,
 }
@@ -203,7 +202,10 @@ impl Cli {
         if let Some(script) = scripts::called(&line) {
             return script.map(Command::Script);
         }
-        Cli::try_parse_from(cli::applet::normal(&Cli::command(), line)).map(Cli::into_command)
+        let program = crate::help::grouped(Cli::command());
+        let line = cli::applet::normal(&program, line);
+        let matches = program.try_get_matches_from(line)?;
+        Cli::from_arg_matches(&matches).map(Cli::into_command).map_err(|error| error.format(&mut Cli::command()))
     }
 
     /// What a process with this command line serves, if it is a broker.

@@ -17,6 +17,7 @@ pub mod dump;
 pub mod endpoints;
 pub mod first_users;
 pub mod hand_back;
+mod help;
 pub mod identity;
 mod kafka_bootstrap;
 pub mod kafka_folder;

@@ -91,7 +91,7 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     if shards > shards_max {
         let mib = machine.memory_bytes >> 20;
         tracing::warn!(
-            "--shards {shards}: {mib} MiB of memory are enough for {shards_max}; under load the system may end it"
+            "--shards {shards}: {mib} MiB of memory are enough for {shards_max}; under load the process may be OOM-killed"
         );
     }
     let cores = if config.core_endpoints { Some(endpoints::check(&config.listeners, shards)?) } else { None };
@@ -110,13 +110,14 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     let paths: Vec<PathBuf> = dirs.iter().map(|dir| dir.path.clone()).collect();
     if config.is_set_up && config.cluster.is_none() && dirs.iter().all(|dir| dir.is_new) {
         let shown = paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
-        tracing::info!(
-            "nothing is in {shown}: a new cluster begins there. If there should be data, is the disk mounted?"
-        );
+        tracing::info!("{shown} is empty: creating a new cluster. If there should be data, is the disk mounted?");
     }
     let identity = identity::establish_as(&paths, config.node_id, config.cluster_id.as_deref())?;
     if let Some(id) = config.cluster_id.as_ref().filter(|id| **id != identity.cluster_id) {
-        tracing::warn!("CLUSTER_ID: the data is that of cluster {}, not {id}; the data counts", identity.cluster_id);
+        tracing::warn!(
+            "CLUSTER_ID: the data belongs to cluster {}, not {id}; using the stored id",
+            identity.cluster_id
+        );
     }
     if let Some(cluster) = &mut config.cluster {
         if !paths[0].join(join::MEMBER).exists() {
@@ -132,8 +133,9 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     }
     if config.is_retention_unknown && paths.iter().any(|path| is_from_kafka(path)) {
         tracing::warn!(
-            "this was a Kafka's folder, and its server.properties was not given: how long records are kept (log.retention.*) is unknown, so \
-             none gets too old. Start with that file, or with --override log.retention.hours=168 for a week"
+            "this log directory comes from Kafka, and its server.properties was not given: retention \
+             (log.retention.*) is unknown, so no record expires. Start with that file, or with --override \
+             log.retention.hours=168 for a week"
         );
         config.statics.insert("log.retention.ms".to_owned(), "-1".to_owned());
     }
@@ -319,7 +321,7 @@ pub fn is_brief(frame: &[u8]) -> bool {
 
 /// How many connections there may be.
 fn live(config: &Config) -> Result<Live, StartError> {
-    let descriptors = sys::raise_descriptors().map_err(system("ask how many descriptors there may be"))?;
+    let descriptors = sys::raise_descriptors().map_err(system("read the file descriptor limit"))?;
     let share = ConnectionBudget::share(descriptors, config.connections_max, config.connections_per_ip_max);
     tracing::debug!(descriptors, connections = share.max, per_address = share.per_ip_max, "connections are limited");
     let admission = Admission::new(share.max, share.per_ip_max, config.connections_per_ip_overrides.clone());

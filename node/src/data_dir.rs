@@ -79,7 +79,7 @@ impl Drop for Attempt {
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
     /// The system says no.
-    #[error("data folder {path}: cannot {what}: {error}. {hint}")]
+    #[error("log directory {path}: cannot {what}: {error}. {hint}")]
     Unusable {
         /// The folder.
         path: PathBuf,
@@ -92,7 +92,7 @@ pub enum DataDirError {
     },
     /// Another process has it.
     #[error(
-        "data folder {path} is in use by {holder} (it holds {path}/.lock). Stop it, or choose another folder with --data-dir"
+        "log directory {path} is in use by {holder} (it holds {path}/.lock). Stop it, or choose another directory with --data-dir"
     )]
     InUse {
         /// The folder.
@@ -102,10 +102,10 @@ pub enum DataDirError {
     },
     /// Our logs are there, and what we know of them is not.
     #[error(
-        "data folder {path}: {log} was written by ringlog, as the mark in it says, but {path}/{PRIVATE} is missing, which says \
-         what was acknowledged. Copying with `cp -r OLD/* NEW/` leaves it out: copy the folder whole, with \
-         `cp -a OLD/. NEW/`. If Kafka has served this folder since, start it there and stop it cleanly first; its logs are then taken \
-         over"
+        "log directory {path}: {log} was written by ringlog, according to its marker, but {path}/{PRIVATE} is \
+         missing, which records what was acknowledged. Copying with `cp -r OLD/* NEW/` leaves it out: copy the \
+         directory whole, with `cp -a OLD/. NEW/`. If Kafka has served this directory since, start it there and stop \
+         it cleanly first; its logs are then taken over"
     )]
     Incomplete {
         /// The folder.
@@ -115,8 +115,8 @@ pub enum DataDirError {
     },
     /// A process that was killed has writes under way.
     #[error(
-        "data folder {path}: the kernel is still finishing writes of a process that has ended ({PREDECESSOR_MS} ms waited). \
-         Start again in a moment; if it stays so, the disk is stuck"
+        "log directory {path}: the kernel is still finishing writes of a process that has exited ({PREDECESSOR_MS} \
+         ms waited). Start again in a moment; if this persists, the disk is stuck"
     )]
     Unfinished {
         /// The folder.
@@ -138,13 +138,13 @@ impl DataDir {
                 path: path.to_owned(),
                 what: "follow its link".to_owned(),
                 error,
-                hint: "It leads nowhere: is the disk mounted?",
+                hint: "The link target does not exist: is the disk mounted?",
             },
             _ => unusable("make it", error),
         })?;
         let made: Vec<PathBuf> = missing.into_iter().filter_map(|dir| fs::canonicalize(dir).ok()).collect();
         let path = fs::canonicalize(path).map_err(|error| unusable("resolve it", error))?;
-        let whose = |error| unusable("tell whose logs it has", error);
+        let whose = |error| unusable("identify its logs", error);
         if let Some(log) = orphans(&path).map_err(whose)?.into_iter().next() {
             return Err(DataDirError::Incomplete { path, log });
         }
@@ -166,12 +166,12 @@ impl DataDir {
                 return Err(DataDirError::InUse { path, holder });
             }
         }
-        if !is_at(&lock, &path.join(LOCK)).map_err(|error| unusable("look at its .lock file", error))? {
+        if !is_at(&lock, &path.join(LOCK)).map_err(|error| unusable("inspect its .lock file", error))? {
             return Err(DataDirError::InUse { path, holder: "another start".to_owned() });
         }
         let attempt = is_new.then(|| Attempt { path: path.clone(), made, is_kept: AtomicBool::new(false) });
         let is_ours = path.join(PRIVATE).exists();
-        fs::create_dir_all(path.join(PRIVATE)).map_err(|error| unusable("make its .ringlog folder", error))?;
+        fs::create_dir_all(path.join(PRIVATE)).map_err(|error| unusable("create its .ringlog directory", error))?;
         if !is_ours {
             File::create(path.join(NOT_BY_FIRST))
                 .map_err(|error| unusable("write .ringlog/not-by-first-release", error))?;
@@ -183,14 +183,14 @@ impl DataDir {
             Predecessor::Unfinished => return Err(DataDirError::Unfinished { path }),
             Predecessor::Unknown(error) => tracing::warn!(
                 folder = %path.display(), %error,
-                "its file system locks no files, so nobody can tell whether the kernel still writes for a process that was killed a \
-                 moment ago"
+                "its file system does not support file locks, so pending writes of a recently killed process cannot \
+                 be detected"
             ),
         }
         // Without it a start works as long as there is room.
         let private = path.join(PRIVATE);
         if let Err(error) = sys::free_bytes(&private).and_then(|free| settle_reserve(&private, free)) {
-            tracing::debug!(folder = %path.display(), %error, "no room is kept for a start on a full disk");
+            tracing::debug!(folder = %path.display(), %error, "no space is reserved for starting on a full disk");
         }
         Ok(DataDir { path, is_new, running: Arc::new(running), attempt, _lock: lock })
     }
@@ -319,7 +319,7 @@ pub fn keep_reserves(data: Vec<PathBuf>) -> io::Result<()> {
 fn reserve_again(data: &Path) {
     let private = data.join(PRIVATE);
     if let Err(error) = sys::free_bytes(&private).and_then(|free| keep_reserve(&private, free)) {
-        tracing::debug!(folder = %data.display(), %error, "no room is kept for a start on a full disk");
+        tracing::debug!(folder = %data.display(), %error, "no space is reserved for starting on a full disk");
     }
 }
 
@@ -341,16 +341,18 @@ fn predecessor(mut try_lock: impl FnMut() -> Result<(), TryLockError>) -> Predec
 fn hint(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => {
-            "Give the user that runs ringlog the right to write there, or choose another folder with --data-dir"
+            "Give the user that runs ringlog write permission, or choose another directory with --data-dir"
         }
         io::ErrorKind::ReadOnlyFilesystem => {
-            "The file system is mounted read-only; choose another folder with --data-dir"
+            "The file system is mounted read-only; choose another directory with --data-dir"
         }
         io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists => {
-            "A file is in the way; remove it, or choose another folder with --data-dir"
+            "A file is in the way; remove it, or choose another directory with --data-dir"
         }
-        io::ErrorKind::StorageFull => "The file system is full; make room, or choose another folder with --data-dir",
-        _ => "Choose another folder with --data-dir",
+        io::ErrorKind::StorageFull => {
+            "The file system is full; free some space, or choose another directory with --data-dir"
+        }
+        _ => "Choose another directory with --data-dir",
     }
 }
 

@@ -187,7 +187,7 @@ pub fn tell_limits(sockets: &[Bound]) {
     let Some(udp) = sockets.iter().find_map(|bound| bound.ports[0].udp.as_ref()) else { return };
     if let Some(error) = &udp.unsteered {
         tracing::warn!(
-            "the kernel does not steer datagrams to their shards ({error}); shards hand them over, which costs speed"
+            "the kernel does not steer datagrams to their shards ({error}); shards forward them, which reduces throughput"
         );
     }
     if let Some(advice) = transport_quic::buffers::shortage(&udp.sockets[0]) {
@@ -201,7 +201,7 @@ impl Port {
         let tcp = config.transports.tcp.then(|| listen::bind(address)).transpose()?;
         if let Some(socket) = &tcp {
             sys::set_backlog(socket, config.listen_backlog.unwrap_or(i32::MAX)).map_err(system("set a backlog"))?;
-            address = socket.local_addr().map_err(system("ask for a socket's address"))?;
+            address = socket.local_addr().map_err(system("get a socket's address"))?;
         }
         let udp = udp_shards.map(|shards| listen::bind_datagrams(address, shards)).transpose()?;
         Ok(Port { address: udp.as_ref().map_or(address, |udp| udp.address), tcp, udp })

@@ -54,8 +54,8 @@ pub enum IdentityError {
     },
     /// The file is not the one that was accepted last.
     #[error(
-        "{path}: byte {position} is not what it was at the last start (a copy is in {copy}). If nobody changed the file, the \
-         disk did: {repair}. If you did, remove the copy and start again"
+        "{path}: byte {position} has changed since the last start (a copy is in {copy}). If you did not edit the \
+         file, it is corrupt: {repair}. If you did, remove the copy and start again"
     )]
     Changed {
         /// The file.
@@ -68,7 +68,7 @@ pub enum IdentityError {
         repair: String,
     },
     /// Two sources name different ids.
-    #[error("{key} is {stored} in {path}, but {other} in {source_of_other}: this folder belongs to another broker")]
+    #[error("{key} is {stored} in {path}, but {other} in {source_of_other}: this directory belongs to another broker")]
     Conflict {
         /// The key.
         key: &'static str,
@@ -178,13 +178,13 @@ fn check_copy(dir: &Path, bytes: &[u8]) -> Result<(), IdentityError> {
     let kept = match log::open_copy(&file) {
         Ok(kept) => kept,
         Err(error) => {
-            tracing::warn!(file = %copy.display(), %error, "the copy of meta.properties is unusable: made again");
+            tracing::warn!(file = %copy.display(), %error, "the copy of meta.properties is unusable: recreated");
             return Ok(());
         }
     };
     let Some(position) = log::first_difference(kept, bytes) else { return Ok(()) };
     let text = String::from_utf8_lossy(kept).trim_end().replace('\n', "\\n");
-    let repair = format!("put it back with  printf '{text}\\n' > {}", path.display());
+    let repair = format!("restore it with  printf '{text}\\n' > {}", path.display());
     Err(IdentityError::Changed { path, position, copy, repair })
 }
 
@@ -345,7 +345,7 @@ mod tests {
             bad[bit / 8] ^= 1 << (bit % 8);
             fs::write(&path, &bad).expect("writable");
             let error = establish(&dirs, None).expect_err("a bit is wrong").to_string();
-            assert!(error.contains(&format!("byte {} is not what it was", bit / 8)), "{error}");
+            assert!(error.contains(&format!("byte {} has changed since", bit / 8)), "{error}");
         }
         fs::write(&path, &sound).expect("writable");
         fs::write(&copy, [&kept[..10], &[kept[10] ^ 1], &kept[11..]].concat()).expect("writable");

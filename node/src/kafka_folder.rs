@@ -141,7 +141,7 @@ pub async fn read_log(io: &Io, folder: &Path, ours: Option<&MetadataLog>) -> Res
 async fn read(io: &Io, folder: &Path, files: &[DirEntry]) -> Result<(MetadataImage, bool), String> {
     let (kafka, left_bytes) = replay(io, folder, files).await?;
     if kafka.next_offset() == 0 {
-        return Err("there is no whole batch in it".to_owned());
+        return Err("it contains no complete batch".to_owned());
     }
     Ok((kafka.image().clone(), left_bytes == 0 && kafka.is_understood()))
 }
@@ -157,7 +157,7 @@ async fn replay(io: &Io, folder: &Path, files: &[DirEntry]) -> Result<(Replay, u
         let bytes = log::read_whole(io, &path, FILE_BYTES_MAX).await.map_err(|error| error.to_string());
         match bytes.and_then(|bytes| kafka.restore(end, &bytes).map_err(|error| error.to_string())) {
             Ok(()) => break,
-            Err(reason) => tracing::warn!("{} is passed over: {reason}", path.display()),
+            Err(reason) => tracing::warn!("{} is skipped: {reason}", path.display()),
         }
     }
     let segments = segments(folder, files);
@@ -172,7 +172,7 @@ async fn replay(io: &Io, folder: &Path, files: &[DirEntry]) -> Result<(Replay, u
         let left = replayed.await.map_err(|error| format!("{}: {error}", path.display()))?;
         // Kafka cuts off what a crash left at the end of the last segment.
         if left > 0 && at + 1 < segments.len() {
-            return Err(format!("{}: the last {left} bytes are no whole batch", path.display()));
+            return Err(format!("{}: the last {left} bytes are not a complete batch", path.display()));
         }
         left_bytes = left;
     }
@@ -200,7 +200,7 @@ async fn give_ids(io: &Io, dirs: &mut [DataDir], kafka: Option<&MetadataImage>) 
         }
         let entries = list(io, &log.name.dir).await;
         if segments(&log.name.dir, &entries).is_empty() {
-            tracing::info!("{} has a partition's name and no segment: it is left alone", log.name.dir.display());
+            tracing::info!("{} has a partition's name and no segment: it is ignored", log.name.dir.display());
             continue;
         }
         let id = kafka.and_then(|kafka| kafka.topic(&log.topic)).map(|topic| topic.id);
@@ -264,8 +264,8 @@ async fn put_aside(io: &Io, dirs: &mut [DataDir], kafka: &MetadataImage) -> Resu
     }
     if !names.is_empty() {
         tracing::warn!(
-            "{} folders are of topics that Kafka had deleted or did not know: they are not served and got names that end in -stray. \
-             Remove them to free their space: {}",
+            "{} directories are of topics that Kafka had deleted or did not know: they are not served and got names \
+             that end in -stray. Remove them to free their space: {}",
             names.len(),
             listed(&names)
         );

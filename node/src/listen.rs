@@ -21,7 +21,7 @@ const BACKLOG: i32 = 128;
 pub enum ListenError {
     /// Nothing is known of the name.
     #[error(
-        "{host} is not known to this machine ({why}); name a host or an address of this machine, or none to serve all of its \
+        "{host} cannot be resolved ({why}); name a host or an address of this machine, or none to serve all of its \
          addresses"
     )]
     Host {
@@ -71,7 +71,7 @@ pub fn addresses_of_all(hosts: Vec<(String, usize)>) -> (HashMap<IpAddr, usize>,
     for (host, value) in hosts {
         match addresses_of(&host) {
             Ok(addresses) => found.extend(addresses.into_iter().map(|ip| (ip.to_canonical(), value))),
-            Err(_) => unknown.push(format!("{host} is not known to this machine, and its number counts for nobody")),
+            Err(_) => unknown.push(format!("{host} cannot be resolved, so its connection limit is ignored")),
         }
     }
     (found, unknown)
@@ -97,14 +97,14 @@ pub fn bind_datagrams(address: SocketAddr, shards: usize) -> Result<SharedDatagr
 fn refusal(address: SocketAddr, error: io::Error) -> ListenError {
     let hint = match error.kind() {
         io::ErrorKind::AddrInUse => {
-            "Another process serves this port; stop it, or choose another with --listen or in listeners"
+            "Another process is using this port; stop it, or choose another with --listen or in listeners"
         }
         io::ErrorKind::PermissionDenied => {
             "Ports below 1024 need privileges; choose another with --listen or in listeners"
         }
         io::ErrorKind::AddrNotAvailable => {
-            "This machine has no such address; choose one that it has with --listen or in listeners. What clients are to \
-                 use instead stands in advertised.listeners"
+            "This machine has no such address; choose one that it has with --listen or in listeners. Set the \
+                 address that clients use in advertised.listeners"
         }
         _ => "Choose another address with --listen or in listeners",
     };
@@ -162,7 +162,7 @@ mod tests {
             assert_eq!(resolve(host, 9).expect(host), address.parse::<SocketAddr>().expect("a literal"), "{host}");
         }
         let error = resolve("no..host", 9).expect_err("a part of it is empty").to_string();
-        assert!(error.starts_with("no..host is not known to this machine"), "{error}");
+        assert!(error.starts_with("no..host cannot be resolved"), "{error}");
     }
 
     #[test]
@@ -180,6 +180,9 @@ mod tests {
         let first = bind(([127, 0, 0, 1], 0).into()).expect("a free port");
         let address = first.local_addr().expect("bound");
         let error = bind(address).expect_err("taken").to_string();
-        assert!(error.contains(&address.to_string()) && error.contains("Another process serves this port"), "{error}");
+        assert!(
+            error.contains(&address.to_string()) && error.contains("Another process is using this port"),
+            "{error}"
+        );
     }
 }

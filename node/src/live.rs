@@ -84,7 +84,7 @@ impl Live {
         let (overrides, unknown) = listen::addresses_of_all(overrides.unwrap_or_default());
         if self.admission.limit(share.max, share.per_ip_max, overrides) {
             unknown.iter().for_each(|error| tracing::warn!("{PER_IP_OVERRIDES}: {error}"));
-            tracing::info!(connections = share.max, per_address = share.per_ip_max, "connections are limited anew");
+            tracing::info!(connections = share.max, per_address = share.per_ip_max, "connection limits updated");
         }
     }
 }

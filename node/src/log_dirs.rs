@@ -54,9 +54,9 @@ pub enum LogDirsError {
     },
     /// It is not listed any more.
     #[error(
-        "log.dirs does not list {path} (directory.id {id}) any more, which {why}. List it again, and move its partitions to other \
-         folders first (kafka-reassign-partitions.sh); to give up what is in it, remove the file {record}, and the same one in every other \
-         folder of log.dirs"
+        "log.dirs does not list {path} (directory.id {id}) any more, which {why}. List it again, and move its \
+         partitions to other directories first (kafka-reassign-partitions.sh); to abandon its data, remove the file \
+         {record}, and the same one in every other directory of log.dirs"
     )]
     Missing {
         /// Where it was.
@@ -70,8 +70,9 @@ pub enum LogDirsError {
     },
     /// It holds something else than before.
     #[error(
-        "{path} had directory.id {expected} at the last start and {found} now. Is its disk mounted? To begin anew with an empty \
-         folder there, and give up what the old one held, remove the file {record}, and the same one in every other folder of log.dirs"
+        "{path} had directory.id {expected} at the last start and {found} now. Is its disk mounted? To start over \
+         with an empty directory there, and abandon the old data, remove the file {record}, and the same one in \
+         every other directory of log.dirs"
     )]
     Replaced {
         /// Where.
@@ -97,8 +98,8 @@ pub enum LogDirsError {
     },
     /// Two metadata logs.
     #[error(
-        "{first} and {second} both hold the metadata of a cluster ({METADATA}): these folders were served apart. Serve them \
-         apart again, or take one out of log.dirs"
+        "{first} and {second} both hold the metadata of a cluster ({METADATA}): these directories were used by \
+         separate brokers. Use them separately again, or take one out of log.dirs"
     )]
     TwoClusters {
         /// One.
@@ -153,7 +154,9 @@ impl Places {
         }
         for place in &places {
             if let Err(error) = &place.state {
-                tracing::error!("{error}. Its partitions are out of service until a start that can use it");
+                tracing::error!(
+                    "{error}. Its partitions are offline until the directory is fixed and the broker restarted"
+                );
             }
         }
         // Those that cannot be looked at are remembered as they were.
@@ -248,7 +251,7 @@ fn read_records(places: &[Place]) -> Result<Known, LogDirsError> {
             Err(error) => {
                 // Every other folder has the same, and this start writes it anew.
                 tracing::error!(
-                    "{}: what is remembered of log.dirs is damaged and passed over: {error}",
+                    "{}: the stored list of log directories is corrupt and ignored: {error}",
                     record.display()
                 );
                 continue;
@@ -303,13 +306,13 @@ impl Known {
             _ if self.metadata.as_ref() == Some(id) => "holds the cluster's metadata",
             Ok(Some(there)) if there == *id => match holds_partitions(Path::new(path)) {
                 Ok(false) => {
-                    tracing::info!("{path} is no folder of log.dirs any more; no partition lies in it");
+                    tracing::info!("{path} was removed from log.dirs; it holds no partitions");
                     return Ok(());
                 }
                 Ok(true) => "holds partitions",
                 Err(_) => "may hold partitions: it cannot be listed",
             },
-            _ => "may hold partitions: it cannot be looked at",
+            _ => "may hold partitions: it cannot be accessed",
         };
         Err(LogDirsError::Missing { path: path.to_owned(), id: id.clone(), why, record: record.to_owned() })
     }
@@ -443,7 +446,7 @@ mod tests {
         start(&[&a]).expect("one cluster");
         start(&[&b]).expect("another");
         let error = start(&[&a, &b]).expect_err("two clusters");
-        assert!(error.contains("served apart"), "{error}");
+        assert!(error.contains("used by separate brokers"), "{error}");
         fs::remove_dir_all(b.join(METADATA)).expect("it is there");
         let error = start(&[&a, &b]).expect_err("another cluster.id");
         assert!(error.contains("cluster.id"), "{error}");

@@ -68,10 +68,10 @@ pub fn set(loggers: &Loggers) {
     let text = directives(&started.others, loggers);
     match EnvFilter::try_new(&text) {
         Ok(filter) => match handle.reload(filter) {
-            Ok(()) => tracing::warn!("what is logged was changed by a client: {text}"),
-            Err(error) => tracing::warn!("what is logged could not be changed: {error}"),
+            Ok(()) => tracing::warn!("log levels were changed by a client: {text}"),
+            Err(error) => tracing::warn!("log levels could not be changed: {error}"),
         },
-        Err(error) => tracing::warn!("what is logged was not changed: {text}: {error}"),
+        Err(error) => tracing::warn!("log levels were not changed: {text}: {error}"),
     }
 }
 

@@ -41,7 +41,7 @@ impl fmt::Display for Hidden {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             0 => Ok(()),
-            count => write!(f, " (and {count} more before, of which nothing was logged)"),
+            count => write!(f, " (and {count} more suppressed)"),
         }
     }
 }

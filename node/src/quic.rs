@@ -24,7 +24,7 @@ const MADE: &str = ".ringlog/quic.pem";
 #[derive(Debug, thiserror::Error)]
 pub enum QuicError {
     /// The certificate that an earlier start made.
-    #[error("{}: {why}. Restore the file, or remove it: the next start makes another, with a new fingerprint", .path.display())]
+    #[error("{}: {why}. Restore the file, or remove it: the next start generates another, with a new fingerprint", .path.display())]
     Kept {
         /// Its file.
         path: PathBuf,
@@ -32,7 +32,7 @@ pub enum QuicError {
         why: TlsError,
     },
     /// A new one cannot be kept.
-    #[error("cannot write {}: {error}. Make room there, or name a certificate in ssl.keystore.location", .path.display())]
+    #[error("cannot write {}: {error}. Free some space there, or name a certificate in ssl.keystore.location", .path.display())]
     Write {
         /// Its file.
         path: PathBuf,

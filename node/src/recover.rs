@@ -34,7 +34,7 @@ const PARTITIONS_MAX: usize = 100_000;
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
     /// A data folder as a whole.
-    #[error("cannot open the data folder: {0}")]
+    #[error("cannot open the log directory: {0}")]
     DataDir(#[from] log::DataDirError),
     /// One log.
     #[error("cannot open a partition: {0}")]
@@ -52,8 +52,9 @@ pub enum RecoverError {
     },
     /// One of the folders that Kafka had.
     #[error(
-        "Kafka had partitions in a data folder that log.dirs does not have (directory.id {id}), and they would begin empty: {partitions}. \
-         Is its disk mounted, and its path right? If it is lost for good, make an empty folder for each of them, such as {example}"
+        "Kafka had partitions in a log directory that log.dirs does not have (directory.id {id}), and they would \
+         begin empty: {partitions}. Is its disk mounted, and its path right? If it is permanently lost, create an \
+         empty directory for each of them, such as {example}"
     )]
     MissingDir {
         /// Its `directory.id`.
@@ -65,8 +66,8 @@ pub enum RecoverError {
     },
     /// A folder of another broker that would be taken over in part.
     #[error(
-        "{path} cannot be used, and the topics of another broker are taken over whole or not at all: what lies there would begin \
-         empty. Make it readable, or take it out of log.dirs to do without it"
+        "{path} cannot be used, and the topics of another broker are taken over all or nothing: its partitions would \
+         start empty. Make it readable, or take it out of log.dirs to do without it"
     )]
     Partial {
         /// The folder that cannot be used.
@@ -274,7 +275,7 @@ async fn never_served(io: &Io, logs: &[FoundLog], pending: &str) -> Vec<FoundTop
     for (log, next_epoch) in foreign.into_iter().zip(next_epochs) {
         let (Some(uid), Ok(index)) = (log.uid, usize::try_from(log.partition)) else { continue };
         if index >= PARTITIONS_MAX {
-            tracing::warn!("{} is left alone: its partition number is not believable", log.name.dir.display());
+            tracing::warn!("{} is ignored: its partition number is implausible", log.name.dir.display());
             continue;
         }
         let epochs = topics.entry((&log.topic, uid)).or_default();
@@ -303,10 +304,10 @@ fn note_foreign(log: &FoundLog) {
     let folder = log.name.dir.display();
     if let Some(reason) = &log.unreadable {
         tracing::error!(
-            "{reason}: whose log {folder} is cannot be said, so the partition is out of service until a start that can"
+            "{reason}: cannot identify the topic of {folder}, so the partition is offline until this is fixed and the broker restarted"
         );
     } else {
-        tracing::warn!("{folder} has no usable partition.metadata, so its topic id is unknown: it is left alone");
+        tracing::warn!("{folder} has no usable partition.metadata, so its topic id is unknown: it is ignored");
     }
 }
 
@@ -402,7 +403,7 @@ async fn open_logs(io: &Io, logs: Vec<FoundLog>) -> Vec<Opened> {
 }
 
 fn adopt_unreadable(broker: &mut Broker<EngineStore>, found: &FoundLog, error: &dyn std::fmt::Display) {
-    tracing::error!("a partition is out of service until a start that can read it, its files are left alone: {error}");
+    tracing::error!("a partition is offline until a restart can read it; its files are unchanged: {error}");
     let store = broker.store_mut();
     store.count(found.name.data_dir());
     let log = store.logs.adopt(log::RecoveredLog::unreadable(found), log::LogConfig::unknown());

@@ -50,7 +50,7 @@ impl Renewal {
         if !validators.is_empty() {
             let refresh = move || {
                 let results = validators.iter().map(|it| it.refresh()).chain(logins.iter().map(|it| it.refresh()));
-                results.filter_map(Result::err).for_each(|why| tracing::error!("{why}; it is tried again"));
+                results.filter_map(Result::err).for_each(|why| tracing::error!("{why}; retrying"));
             };
             refresh();
             sys::spawn_undisturbed("oauth", move || every_pause(refresh))?;
@@ -144,7 +144,7 @@ impl Watched {
             if has_changed {
                 *seen = Some(now);
                 if let Err(why) = Stores::of(keys).and_then(|stores| renew(listener, keys, stores)) {
-                    tracing::error!("{name} goes on with its old certificate: {why}");
+                    tracing::error!("{name} keeps its old certificate: {why}");
                     // An authority that is taken out must not wait for that.
                     let of_trust = Values::from_iter(
                         self.values.clone().into_iter().filter(|(key, _)| key.contains("ssl.truststore.")),
@@ -163,7 +163,7 @@ impl Watched {
                 .filter(|own| (is_new_day || has_changed) && own.days_left() < WARN_DAYS)
             {
                 let when = own.untimely().unwrap_or_else(|| format!("expires in {} days", own.days_left()));
-                tracing::warn!("the certificate of {name} {when}; a new one in its file is taken without a restart");
+                tracing::warn!("the certificate of {name} {when}; a new one in its file is loaded without a restart");
             }
         }
     }

@@ -30,7 +30,7 @@ pub fn begin(image: &MetadataImage, data_dirs: &[PathBuf]) {
     }
     // A properties file eats single backslashes, which changes a pattern without a word.
     for (name, listener) in settings.listeners.iter().filter(|(_, it)| it.rules.to_string() != "DEFAULT") {
-        tracing::info!("{name} makes users of certificates by {}", listener.rules);
+        tracing::info!("{name} maps certificates to principals with {}", listener.rules);
     }
     let mut offers = settings.listeners.values().flat_map(|it| &it.offers);
     if !has_users && settings.first_users.is_empty() && offers.any(|it| matches!(it.mechanism(), Mechanism::Scram(_))) {
@@ -45,6 +45,6 @@ pub fn begin(image: &MetadataImage, data_dirs: &[PathBuf]) {
     });
     if settings.authorizer.as_ref().is_some_and(|it| it.super_users.is_empty() && !it.allows_without_rule) && !may_alter
     {
-        tracing::warn!("nobody may change the access rules: name a user in super.users, as User:NAME");
+        tracing::warn!("no user is authorized to change ACLs: name a user in super.users, as User:NAME");
     }
 }

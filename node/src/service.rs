@@ -22,7 +22,7 @@ pub fn tell(state: State) {
         State::Stopping => "STOPPING=1",
     };
     if let Err(error) = send(&socket, message) {
-        tracing::warn!("NOTIFY_SOCKET={socket}: the service manager is not told {message}: {error}");
+        tracing::warn!("NOTIFY_SOCKET={socket}: cannot notify the service manager of {message}: {error}");
     }
 }
 

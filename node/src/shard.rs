@@ -458,7 +458,7 @@ fn note(event: &LogEvent) {
     match event {
         LogEvent::Fenced { error, .. } => {
             marks::reached!("node: a log was fenced");
-            tracing::error!("a partition is out of service until a restart has verified it: {error}");
+            tracing::error!("a partition is offline until a restart has verified it: {error}");
         }
         // The log set has said so once, for all logs that meet the same.
         LogEvent::Rejected { id, from, shortage } => {
@@ -469,7 +469,7 @@ fn note(event: &LogEvent) {
         }
         LogEvent::Healed { id } => {
             marks::reached!("node: a full log healed");
-            tracing::debug!(log = id.0, "appends are taken again");
+            tracing::debug!(log = id.0, "appends are accepted again");
         }
         LogEvent::Relocated { id, from, to } => {
             marks::reached!("node: a log was moved to another directory");

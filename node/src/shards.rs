@@ -91,13 +91,13 @@ pub enum ShardsError {
     #[error("the metadata cannot be used, nothing was changed: {0}")]
     Metadata(String),
     /// The node cannot be one of its cluster.
-    #[error("this node cannot go on in its cluster: {0}")]
+    #[error("this node cannot continue in its cluster: {0}")]
     Cluster(String),
     /// The logs did not close cleanly.
     #[error("not stopped cleanly, the next start verifies the logs: {0}")]
     Close(#[from] ShutdownError),
     /// Nothing got flushed any more.
-    #[error("not stopped cleanly, the next start verifies the logs: for {} s the disk got nothing done", STUCK_MS / 1000)]
+    #[error("not stopped cleanly, the next start verifies the logs: disk I/O made no progress for {} s", STUCK_MS / 1000)]
     StuckStop,
     /// A shard's thread is gone without a word.
     #[error("a shard ended unexpectedly")]
@@ -360,7 +360,7 @@ impl Ending {
         if now >= self.tell_at {
             self.tell_at = now + Self::EXPLAIN_AGAIN;
             tracing::info!(
-                "still stopping: {unclosed} logs are to be flushed and closed; a second signal ends at once"
+                "still stopping: {unclosed} logs remain to be flushed and closed; a second signal exits immediately"
             );
         }
         Ok(())
@@ -381,7 +381,7 @@ fn watch_signals(signals: Signals, stages: Arc<Stages>, to_main: Sender<Report>)
     let watch = move || {
         let name = stop(&stages);
         let begin = Instant::now();
-        tracing::info!("{name}: finishing requests, flushing, then ending");
+        tracing::info!("{name}: finishing requests, flushing, then exiting");
         service::tell(State::Stopping);
         let _ = to_main.send(Report::StopSignal(Arc::clone(&stages)));
         stages.request_stop();
@@ -392,7 +392,7 @@ fn watch_signals(signals: Signals, stages: Arc<Stages>, to_main: Sender<Report>)
                 break name;
             }
         };
-        tracing::warn!("{name} again: ending at once; the next start verifies the logs");
+        tracing::warn!("{name} again: exiting immediately; the next start verifies the logs");
         output::flush();
         std::process::exit(1);
     };
@@ -434,7 +434,7 @@ impl Member {
             tracing::info!("shard {shard} is not pinned to core {}: {error}", cores[shard]);
         }
         let mut driver = driver::open(settings.driver, &settings.rings)?;
-        driver.hold(&settings.running).map_err(system("register the data folders' locks"))?;
+        driver.hold(&settings.running).map_err(system("register the log directories' locks"))?;
         let report = |report| to_main.send(report).map_err(|_| ShardsError::Gone);
         report(Report::Up { shard, waker: driver.waker(), caps: driver.caps().clone() })?;
         let Ok(Order::Begin { wakers, stages, scan }) = inbox.recv() else { return Err(ShardsError::Gone) };

@@ -224,13 +224,14 @@ impl EngineStore {
         if self.nameless.contains_key(&name.dir) {
             let id = log::base64_url(&uid);
             tracing::error!(
-                "{dir} does not say whose it is, and the partition takes no records. By the metadata its partition.metadata has the lines \
-                 `version: 0` and `topic_id: {id}`: write them again and start again"
+                "{dir} has no valid topic id, and the partition rejects writes. By the metadata its \
+                 partition.metadata has the lines `version: 0` and `topic_id: {id}`: write them again and start \
+                 again"
             );
         } else {
             tracing::error!(
-                "{dir} is missing, and its records from offset {first} to {last} were acknowledged: the partition takes no records. Put \
-                 the folder back and start again; `ringlog verify` says what else can be done"
+                "{dir} is missing, and its records from offset {first} to {last} were acknowledged: the partition \
+                 rejects writes. Restore the directory and restart; `ringlog verify` says what else can be done"
             );
         }
         let missing = log::RecoveredLog::missing(name, uid, partition, offsets);

@@ -36,7 +36,7 @@ pub fn verify_all(dirs: &[PathBuf]) -> Outcome {
 
 fn verify_one(dir: &Path) -> Result<Outcome, String> {
     if dir.is_dir() && !data_dir::is_data_folder(dir) {
-        return Err("no data folder: neither meta.properties nor a partition is in it".to_owned());
+        return Err("not a log directory: neither meta.properties nor a partition is in it".to_owned());
     }
     let _held = hold(dir)?;
     let begin = Instant::now();
@@ -95,13 +95,13 @@ fn accept_one(folder: &Path) -> Result<(), String> {
     let folder = std::path::absolute(folder).map_err(|error| error.to_string())?;
     let name = folder.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let Some((topic, partition)) = log_of_folder(&name) else {
-        return Err("not the folder of a partition; expected DATA-FOLDER/TOPIC-PARTITION".to_owned());
+        return Err("not the directory of a partition; expected LOG-DIR/TOPIC-PARTITION".to_owned());
     };
     if topic == metadata_log::TOPIC {
-        return Err("the metadata log cannot do without any of its records: put its files back".to_owned());
+        return Err("the metadata log needs all of its records: restore its files".to_owned());
     }
     let data = folder.parent().unwrap_or(Path::new("/"));
-    let _held = hold(data)?.ok_or_else(|| format!("{} is no data folder: it has no {LOCK}", data.display()))?;
+    let _held = hold(data)?.ok_or_else(|| format!("{} is not a log directory: it has no {LOCK}", data.display()))?;
     let sealed = ["ringlog.origin", "ringlog.adopted"].iter().find_map(|name| std::fs::read(folder.join(name)).ok());
     let sealed = sealed.and_then(|file| TopicSeal::from_file(&file).ok().flatten()).map(|seal| seal.topic_id());
     let listed = || metadata(data)?.topic(topic).map(|topic| topic.id.0);
@@ -140,7 +140,7 @@ fn hold(dir: &Path) -> Result<Option<File>, String> {
         Err(held) => {
             let holder = held.pid.map_or("another process".to_owned(), |pid| format!("process {pid}"));
             Err(format!(
-                "in use by {holder}, which holds {}. Its bytes are on the move: stop it first; a running node verifies \
+                "in use by {holder}, which holds {}. Its files are changing: stop it first; a running node verifies \
                  itself (log.scrub.interval.ms)",
                 path.display()
             ))

@@ -111,7 +111,7 @@ impl ClusterFiles {
             while let Some(bytes) = self.unwritten.take() {
                 if let Err(error) = log::replace(&self.io, &self.high_watermarks, log::seal_copy(&bytes)).await {
                     tracing::warn!(
-                        "{}: {error}; the next start has older high watermarks",
+                        "{}: {error}; the next start uses older high watermarks",
                         self.high_watermarks.display()
                     );
                 }

@@ -20,7 +20,7 @@ use std::path::PathBuf;
 /// The options of `ringlog format`.
 #[derive(Clone, Debug, Args)]
 pub struct FormatArgs {
-    /// The node's settings.
+    /// The node's server.properties.
     #[arg(value_name = "server.properties")]
     file: PathBuf,
     #[command(flatten)]
@@ -30,19 +30,19 @@ pub struct FormatArgs {
 /// Which cluster, and who votes first.
 #[derive(Clone, Debug, Args)]
 pub struct Founding {
-    /// The id that the cluster shall have; a random one if it is left out.
+    /// Cluster id; random if omitted.
     #[arg(short = 't', long, value_name = "ID", allow_hyphen_values = true)]
     pub cluster_id: Option<String>,
     /// This node is the only voter, until others join. For one node of a cluster without controller.quorum.voters.
     #[arg(short, long)]
     standalone: bool,
-    /// This node joins voters that are there.
+    /// This node joins an existing quorum.
     #[arg(short = 'N', long)]
     no_initial_controllers: bool,
-    /// The first voters, the same for all of them.
+    /// The initial voters; must be identical on all of them.
     #[arg(short = 'I', long, value_name = "ID@HOST:PORT:DIRECTORY,…")]
     initial_controllers: Option<String>,
-    /// A first user, as SCRAM-SHA-512=[name=admin,password=…]; may be repeated. Without effect once the cluster has a user.
+    /// A first user, as SCRAM-SHA-512=[name=admin,password=…]; may be repeated. No effect once the cluster has a user.
     #[arg(short = 'S', long, value_name = "CREDENTIAL")]
     add_scram: Vec<String>,
 }
@@ -67,7 +67,7 @@ impl Founding {
         let (data, shown) = (&config.data_dirs[0], config.data_dirs[0].display());
         let (Some(cluster), Some(node_id)) = (&config.cluster, config.node_id) else {
             return Err(
-                failed(format!("{shown} has been served by a node alone")).hint("name an empty folder in log.dirs")
+                failed(format!("{shown} belongs to a single-node cluster")).hint("set log.dirs to an empty directory")
             );
         };
         let users = self.users()?;
@@ -78,7 +78,7 @@ impl Founding {
         }
         let (running, past) = join::ask_controllers(cluster, &config.security.to_controllers).unzip();
         if let Some(id) = running.as_ref().filter(|id| self.cluster_id.as_ref().is_some_and(|own| own != *id)) {
-            return Err(failed(format!("the controllers of this file run already, as cluster {id}"))
+            return Err(failed(format!("the configured controllers are already running, as cluster {id}"))
                 .hint("start the node, and it joins them"));
         }
         let cluster_id = self.cluster_id.clone().or(running).map_or_else(identity::random_id, Ok).map_err(failed)?;
@@ -88,7 +88,7 @@ impl Founding {
         // The script that began the cluster runs again when this node has lost its disk.
         let rejoins = past.is_some() && self.standalone;
         if rejoins {
-            io.notice("the controllers of this file run already: this node joins them");
+            io.notice("the configured controllers are already running: this node joins them");
         }
         let voters = voters.filter(|_| !rejoins);
         let write = || {
@@ -115,7 +115,7 @@ impl Founding {
     fn voters(&self, cluster: &ClusterSettings, own: ReplicaKey) -> Result<Option<VoterSet>, Failure> {
         let chosen = usize::from(self.standalone) + usize::from(self.initial_controllers.is_some());
         let Some(listener) = cluster.controller.as_ref().filter(|_| cluster.voters.is_empty()) else {
-            let why = "this node is no controller, or controller.quorum.voters names the voters";
+            let why = "this node is not a controller, or controller.quorum.voters names the voters";
             return if chosen == 0 {
                 Ok(None)
             } else {
@@ -125,8 +125,10 @@ impl Founding {
         if chosen + usize::from(self.no_initial_controllers) != 1 {
             let hint =
                 "give one of --standalone (for the first node), --initial-controllers and --no-initial-controllers";
-            return Err(Failure::usage("the file has no controller.quorum.voters, so who votes first has to be said")
-                .hint(hint));
+            return Err(Failure::usage(
+                "the file has no controller.quorum.voters, so the initial voters must be specified",
+            )
+            .hint(hint));
         }
         let entries = match &self.initial_controllers {
             Some(list) => list.split(',').map(entry).collect::<Option<Vec<_>>>(),

@@ -101,14 +101,15 @@ pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past
         }
         if has_lost_metadata && !std::mem::replace(&mut is_told, true) {
             tracing::warn!(
-                "{} has no metadata log, and no controller answers: this node waits to copy theirs. Is its disk mounted?",
+                "{} has no metadata log, and no controller responds: this node waits to copy theirs. Is its disk mounted?",
                 config.data_dirs[0].display()
             );
         } else if !std::mem::replace(&mut is_told, true) {
             let own = file.filter(|_| cluster.controller.is_some());
             tracing::warn!(
-                "{} belongs to no cluster yet, and no controller answers: this node waits, and joins when one does. To begin a new \
-                 cluster, which has no topics, run this for ONE of its controllers: ringlog format {}{}",
+                "{} belongs to no cluster yet, and no controller responds: this node waits, and joins when one does. \
+                 To create a new cluster, which has no topics, run this for ONE of its controllers: ringlog format \
+                 {}{}",
                 config.data_dirs[0].display(),
                 if cluster.voters.is_empty() { "--standalone " } else { "" },
                 own.unwrap_or(Path::new("FILE")).display()
@@ -141,9 +142,8 @@ fn ask(address: SocketAddr, host: &str, protection: &Protection) -> Option<(Stri
     static TOLD: Once = Once::new();
     let socket = TcpStream::connect_timeout(&address, PATIENCE).ok()?;
     socket.set_read_timeout(Some(PATIENCE)).ok()?;
-    let tell = |why: &dyn fmt::Display| {
-        TOLD.call_once(|| tracing::warn!("the controller at {address} cannot be asked: {why}"))
-    };
+    let tell =
+        |why: &dyn fmt::Display| TOLD.call_once(|| tracing::warn!("cannot query the controller at {address}: {why}"));
     let mut stream = protection.open(socket, host).inspect_err(|error| tell(error)).ok()?;
     let hello = ApiVersionsRequest {
         client_software_name: "ringlog".into(),

@@ -297,7 +297,7 @@ fn name_of(id: OffsetAndEpoch) -> SnapshotId {
 
 fn lacks(from: i64, upto: i64) -> io::Error {
     io::Error::other(format!(
-        "the metadata log is damaged or missing from offset {from} to {upto}, and this node must not vote without it. If the \
-         other replicas are in sync, start it with an empty data folder"
+        "the metadata log is damaged or missing from offset {from} to {upto}, and this node must not vote without \
+         it. If the other replicas are in sync, start it with an empty log directory"
     ))
 }

@@ -12,28 +12,28 @@ use std::process::ExitCode;
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct GatewayArgs {
-    /// Address for Kafka clients. Each broker gets a port of its own behind this one: port + 1 + its id.
+    /// Address for Kafka clients. Each broker gets a port of its own above this one: port + 1 + its id.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9092")]
     listen: String,
-    /// Brokers to begin with; they name the others. A certificate's fingerprint behind an address says how its broker is known.
+    /// Bootstrap brokers. Append a fingerprint to an address to pin that broker's certificate.
     #[arg(long, value_name = "quic://HOST:PORT[#sha256:HEX],…")]
     upstream: String,
-    /// Authorities that sign brokers' certificates, in PEM.
+    /// Trusted CA certificates for brokers, in PEM.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// A Kafka client's properties: ssl.keystore.* for brokers that ask for a certificate, ssl.truststore.* in place of --ca.
+    /// A Kafka client's properties: ssl.keystore.* for brokers that require mTLS, ssl.truststore.* instead of --ca.
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
-    /// Milliseconds that a broker has for the handshake.
+    /// Handshake timeout in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 5_000, value_parser = clap::value_parser!(u64).range(1..))]
     connect_timeout: u64,
-    /// How fast requests are sent.
+    /// Congestion control for requests.
     #[arg(long, value_enum, default_value_t)]
     congestion: CongestionChoice,
 }
 
 const EXAMPLES: &str = "Examples:
-  ringlog gateway --upstream quic://broker-1.example:9092,quic://broker-2.example:9092 --ca authority.pem
+  ringlog gateway --upstream quic://broker-1.example:9092,quic://broker-2.example:9092 --ca ca.pem
   ringlog gateway --listen 127.0.0.1:19092 --upstream quic://10.0.0.7:9092#sha256:2d7116…
 
 A broker that is started with --transport quic prints its address with the fingerprint.";
@@ -97,7 +97,7 @@ mod with_quic {
         // Blocked before any thread starts, so that only this one gets them.
         let signals = Signals::block().map_err(system("block signals"))?;
         // Each client takes one.
-        sys::raise_descriptors().map_err(system("ask how many descriptors there may be"))?;
+        sys::raise_descriptors().map_err(system("read the file descriptor limit"))?;
         let gateway = Gateway::start(Settings {
             listen,
             upstream,
@@ -108,7 +108,7 @@ mod with_quic {
         .map_err(failure)?;
         if !gateway.address().ip().is_loopback() {
             tracing::warn!(
-                "--listen {}: other machines can connect, without login or encryption, and brokers take them for this gateway",
+                "--listen {}: other machines can connect, without authentication or encryption, and brokers see them with this gateway's identity",
                 args.listen
             );
         }
@@ -158,9 +158,9 @@ mod with_quic {
                 .any(|key| entry.key.starts_with(key))
         };
         if let Some(Entry { key, .. }) = entries.iter().find(is_of_librdkafka) {
-            let hint = "name the authority in ssl.truststore.location, and one file with key and certificate in ssl.keystore.location";
+            let hint = "name the CA in ssl.truststore.location, and one file with key and certificate in ssl.keystore.location";
             return Err(Failure::usage(format!(
-                "{key} is librdkafka's, and the keys of Kafka's Java client count here"
+                "{key} is a librdkafka setting; use the settings of Kafka's Java client"
             ))
             .hint(hint));
         }

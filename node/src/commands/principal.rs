@@ -12,10 +12,10 @@ use std::path::PathBuf;
 /// Which broker, and which client.
 #[derive(Debug, Args)]
 pub struct PrincipalArgs {
-    /// The broker's settings.
+    /// The broker's server.properties.
     #[arg(value_name = "server.properties")]
     file: PathBuf,
-    /// The client's certificate as PEM; of a chain, the first counts.
+    /// The client's certificate as PEM; the first of a chain is used.
     certificate: PathBuf,
 }
 
@@ -32,8 +32,8 @@ impl PrincipalArgs {
         let asking = listeners.filter(|(_, it)| it.certificates != Certificates::None && !it.protocol.has_sasl());
         let users = Vec::from_iter(asking.map(|(name, it)| (name, it.rules.apply(&subject), &it.rules)));
         if users.is_empty() {
-            return Err(Failure::failed("no listener makes users of certificates")
-                .hint("one of the protocol SSL does, with ssl.client.auth=required"));
+            return Err(Failure::failed("no listener derives principals from client certificates")
+                .hint("mTLS needs an SSL listener with ssl.client.auth=required"));
         }
         for (name, user, rules) in &users {
             match user {

@@ -33,13 +33,13 @@ pub(super) fn plan(
     match (past, key_with_others(from)) {
         (Past::Newer, _) => {
             return Err(
-                from.unfit("log.dirs", "the first folder was written by a newer version of Ringlog; start that one")
+                from.unfit("log.dirs", "the first directory was written by a newer version of Ringlog; start that one")
             );
         }
         (Past::Member | Past::Joined, _) | (Past::Unused, Some(_)) => return settings(from, past).map(Some),
         (Past::Alone, Some(key)) => {
-            let text = "it names other controllers, but the data folder has been served by a node alone: this node stays a cluster of \
-                        its own. To join them, start it with an empty folder in log.dirs";
+            let text = "it names other controllers, but the log directory belongs to a single-node cluster, and this \
+                        node remains one. To join them, start it with an empty directory in log.dirs";
             notices.push(from.warning(key, text.to_owned()));
         }
         (Past::Alone | Past::Unused, None) => {}
@@ -154,7 +154,7 @@ pub(super) fn place_metadata(
     let listed = dirs.iter().position(|dir| real(dir) == real(&wanted));
     match (dirs.iter().position(|dir| dir.join(MEMBER).exists()), listed) {
         (Some(home), _) if Some(home) != listed => {
-            let text = format!("the metadata log stays in {}, where it began", dirs[home].display());
+            let text = format!("the metadata log stays in {}, where it was created", dirs[home].display());
             notices.push(from.warning("metadata.log.dir", text));
         }
         (_, Some(at)) => dirs[..=at].rotate_right(1),
@@ -221,25 +221,28 @@ fn warn_alone(from: &Gathered, notices: &mut Vec<Notice>) {
         .any(|key| number(key) > 1);
     if zookeepers.len() > 1 || (zookeepers.len() == 1 && has_siblings) {
         let text = format!(
-            "there is no ZooKeeper here, so this node is a cluster of its own. To make one cluster of several, empty their data \
-             folders and write these lines in its place, with the broker.id and host of each of three brokers:\n\
-             {VOTERS}=1@HOST1:9093,2@HOST2:9093,3@HOST3:9093\n{NAMES}=CONTROLLER\nlisteners={},CONTROLLER://:9093",
+            "there is no ZooKeeper here, so this node is a single-node cluster. To form a multi-node cluster, empty \
+             their log directories and write these lines in its place, with the broker.id and host of each of three \
+             brokers:\n{VOTERS}=1@HOST1:9093,2@HOST2:9093,3@HOST3:9093\n{NAMES}=CONTROLLER\nlisteners={},CONTROLLER://:9093",
             from.value("listeners")
                 .map_or_else(|| format!("PLAINTEXT://:{}", from.value("port").unwrap_or("9092")), str::to_owned)
         );
         notices.push(from.warning(ZOOKEEPER, text));
     } else if words(from, ROLES) == ["broker"] && !from.is_set(VOTERS) && !from.is_set(BOOTSTRAP) {
         notices.push(
-            from.warning(ROLES, format!("no controller is named in {BOOTSTRAP}, so this node is a cluster of its own")),
+            from.warning(
+                ROLES,
+                format!("no controller is named in {BOOTSTRAP}, so this node is a single-node cluster"),
+            ),
         );
     }
     if number("default.replication.factor") > 1 {
         let text =
-            "there is one broker, so that topics whose maker asks for no other number cannot be made; set it to 1";
+            "there is one broker, so topics that use the default replication factor cannot be created; set it to 1";
         notices.push(from.warning("default.replication.factor", text.to_owned()));
     }
     if number("min.insync.replicas") > 1 {
-        let text = "there is one broker, and what it acknowledges is on its disk alone";
+        let text = "there is one broker, and acknowledged records are not replicated";
         notices.push(from.warning("min.insync.replicas", text.to_owned()));
     }
 }

@@ -53,8 +53,8 @@ pub(super) fn plan(from: &Gathered, security: &mut Security) -> Result<Plan, Con
         (port(from, "metrics.listener", NAMES[0], security)?, port(from, ADMIN, NAMES[1], security)?);
     if let Some(open) = admin.as_ref().filter(|it| !it.bind.ip().is_loopback()) {
         if !security.listeners.values().flat_map(|it| &it.offers).any(|it| it.mechanism() != Mechanism::Bearer) {
-            let why = "whoever reaches it could read every record. Leave it on 127.0.0.1 and use `ssh -L`, or give a listener SCRAM or PLAIN, \
-                       whose users then log in";
+            let why = "any client that can connect could read every record. Leave it on 127.0.0.1 and use `ssh -L`, \
+                       or give a listener SCRAM or PLAIN, whose users then log in";
             return Err(from.refused(ADMIN, why));
         } else if open.tls.is_none() {
             return Err(from.refused(

@@ -153,7 +153,8 @@ impl Environment {
         let (name, text) = self.cluster_id.as_ref()?;
         let id = as_kafka_writes_it(text);
         if id.is_none() {
-            let text = format!("{text} is no id as kafka-storage random-uuid prints them; a new cluster gets another");
+            let text =
+                format!("{text} is not a valid cluster id (see kafka-storage random-uuid); a new cluster gets another");
             notices.push(Notice { level: Level::Warning, place: Place::Default, key: (*name).to_owned(), text });
         }
         id
@@ -181,7 +182,7 @@ impl Gathered {
             if let Some((other, Place::Variable(weaker))) = former
                 && other != *value
             {
-                notices.push(self.warning(key, format!("{weaker} says {}; this one counts", shown(key, &other))));
+                notices.push(self.warning(key, format!("{weaker} is {}; this value overrides it", shown(key, &other))));
             }
         }
         listeners::derive(self);

@@ -20,7 +20,7 @@ pub(super) fn data_dirs(from: &Gathered, notices: &mut Vec<Notice>) -> Result<Ve
     let dirs: Vec<PathBuf> = words.map(|word| as_kafka_named_it(from, key, word, notices)).collect();
     let twice = dirs.iter().enumerate().any(|(index, dir)| dirs[..index].contains(dir));
     if dirs.is_empty() || twice {
-        return Err(from.unexpected(key, "a list of folders, each once"));
+        return Err(from.unexpected(key, "a list of directories, each once"));
     }
     Ok(dirs)
 }

@@ -172,7 +172,7 @@ fn messages_name_the_variable() {
             "KAFKA_CFG_AUTHORIZER_CLASS_NAME: authorizer.class.name=a.B is refused: ",
         ),
         ("KAFKA_ADVERTISED_LISTENERS=kafka", "a list of NAME://HOST:PORT"),
-        ("KAFKA_LISTENERS=C://:1\nKAFKA_CONTROLLER_LISTENER_NAMES=C", "a controller alone"),
+        ("KAFKA_LISTENERS=C://:1\nKAFKA_CONTROLLER_LISTENER_NAMES=C", "a dedicated controller"),
     ] {
         let error = start(text).expect_err(text).to_string();
         assert!(error.contains(said), "{error}");
@@ -184,15 +184,15 @@ fn messages_name_the_variable() {
         ),
         (
             "KAFKA_CFG_NUM_PARTITIONS=3\nKAFKA_NUM_PARTITIONS=4",
-            "KAFKA_NUM_PARTITIONS: num.partitions: KAFKA_CFG_NUM_PARTITIONS says 3; this one counts",
+            "KAFKA_NUM_PARTITIONS: num.partitions: KAFKA_CFG_NUM_PARTITIONS is 3; this value overrides it",
         ),
         (
             "KAFKA_CFG_COMPRESSION_TYPE=lz4\nKAFKA_COMPRESSION_TYPE=zstd",
-            "KAFKA_CFG_COMPRESSION_TYPE: compression.type: KAFKA_COMPRESSION_TYPE says zstd; this one counts",
+            "KAFKA_CFG_COMPRESSION_TYPE: compression.type: KAFKA_COMPRESSION_TYPE is zstd; this value overrides it",
         ),
         (
             "CLUSTER_ID=blue",
-            "CLUSTER_ID: blue is no id as kafka-storage random-uuid prints them; a new cluster gets another",
+            "CLUSTER_ID: blue is not a valid cluster id (see kafka-storage random-uuid); a new cluster gets another",
         ),
     ] {
         let config = start(text).expect(text);

@@ -127,7 +127,7 @@ pub(super) fn plan(from: &Gathered) -> Result<Vec<Listener>, ConfigError> {
         listeners.push(listener);
     }
     if listeners.is_empty() {
-        let why = "none is for clients: add one or, for a controller alone, set process.roles=controller and name the controllers";
+        let why = "none is for clients: add one or, for a dedicated controller, set process.roles=controller and name the controllers";
         return Err(from.unfit(key, why));
     }
     for other in &advertised {
@@ -190,7 +190,8 @@ fn advertised(from: &Gathered, served: &[Endpoint]) -> Result<Vec<Endpoint>, Con
     };
     match told.iter().find(|endpoint| endpoint.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())) {
         Some(endpoint) => {
-            let why = format!("{} would send clients to no address at all; name a host that they reach", endpoint.name);
+            let why =
+                format!("{} would advertise an unroutable address; use a host that clients can reach", endpoint.name);
             Err(from.unfit(key, why))
         }
         None => Ok(told),
@@ -235,7 +236,7 @@ fn warn_beyond_loopback(from: &Gathered, open: &Listener, notices: &mut Vec<Noti
         place => format!("{}={}://127.0.0.1:{port}", place.spell(LISTENERS), open.name),
     };
     let is_clear = from.transports.tcp && protocol(from, &open.name).is_ok_and(|it| !it.has_tls());
-    let lacking = if is_clear { "login or encryption" } else { "login" };
+    let lacking = if is_clear { "authentication or encryption" } else { "login" };
     let text = format!("{everyone}, without {lacking}; {closed} closes it to other machines");
     notices.push(from.warning(LISTENERS, text));
 }

@@ -61,7 +61,9 @@ pub enum ConfigError {
         hint: String,
     },
     /// It sets things, and none of them is a broker's.
-    #[error("{path} is not a broker's: it sets {keys}, which no broker has. Name the broker's server.properties")]
+    #[error(
+        "{path} is not a broker configuration: it sets {keys}, which no broker has. Name the broker's server.properties"
+    )]
     NotABrokers {
         /// The file.
         path: PathBuf,
@@ -83,7 +85,7 @@ pub enum ConfigError {
     Listen(String),
     /// A node of a cluster cannot do without this key.
     #[error(
-        "this is a node of a cluster, by its settings or its data folder, and has no {key}: start it with a file that has a line like {key}={example}"
+        "this is a node of a cluster, by its settings or its log directory, and has no {key}: start it with a file that has a line like {key}={example}"
     )]
     Missing {
         /// The key.
@@ -263,8 +265,7 @@ impl Config {
         from.judge(&mut notices)?;
 
         if from.value("log.cleaner.enable").is_some_and(|word| word.eq_ignore_ascii_case("false")) {
-            let text =
-                "compacted topics keep every record and grow for ever; only those of the broker itself are compacted";
+            let text = "compacted topics keep every record and grow without limit; only internal topics are compacted";
             notices.push(from.warning("log.cleaner.enable", text.to_owned()));
         }
         from.add_flags(args, &mut notices)?;
@@ -360,7 +361,7 @@ impl Gathered {
             let place = Place::File { path: path.to_owned(), line: entry.line };
             let former = self.settings.insert(entry.key.clone(), (entry.value, place.clone()));
             if let Some((_, Place::File { line, .. })) = former {
-                let text = format!("set on line {line} already; this one counts");
+                let text = format!("already set on line {line}; this value overrides it");
                 notices.push(Notice { level: Level::Warning, place, key: entry.key, text });
             }
         }
@@ -395,8 +396,7 @@ impl Gathered {
     fn add_flags(&mut self, args: &StartArgs, notices: &mut Vec<Notice>) -> Result<(), ConfigError> {
         if let Some(listen) = &args.listen {
             if self.place("advertised.listeners") == Place::Override {
-                let text =
-                    "--listen replaces it; say --override listeners=PLAINTEXT://HOST:PORT in its place to keep both";
+                let text = "--listen replaces it; use --override listeners=PLAINTEXT://HOST:PORT instead to keep both";
                 notices.push(self.warning("advertised.listeners", text.to_owned()));
             }
             listeners::forget(self);
@@ -448,9 +448,10 @@ impl Gathered {
                 Ok(Standing::Historic(_)) if listeners::is_followed(self, key) => {}
                 Ok(Standing::Historic(why)) => tell(Level::WithoutEffect, format!("ignored: {why}")),
                 Ok(Standing::Unknown) if !plaintext && nearest() == Some(protection::AUTHORIZER) => {
-                    return Err(
-                        self.refused(key, format!("it is unknown, and everybody could do everything{}", hint()))
-                    );
+                    return Err(self.refused(
+                        key,
+                        format!("it is unknown, and ignoring it would leave access unrestricted{}", hint()),
+                    ));
                 }
                 Ok(Standing::Unknown) => tell(Level::Warning, format!("unknown and ignored{}", hint())),
             }
@@ -511,7 +512,7 @@ impl Gathered {
 fn hint(path: &Path, error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::IsADirectory => {
-            format!("It is a folder; name the file in it, e.g. {}", path.join("server.properties").display())
+            format!("It is a directory; name the file in it, e.g. {}", path.join("server.properties").display())
         }
         // No file of settings: who types this wants something done.
         io::ErrorKind::NotFound if path.extension().is_none() && path.components().count() == 1 => {
@@ -528,7 +529,7 @@ fn node_id(from: &Gathered) -> Result<Option<i32>, ConfigError> {
     let named = |key: &str| from.value(key).and_then(|text| text.parse::<i32>().ok()).filter(|id| *id != -1);
     match (named("node.id"), named("broker.id")) {
         (Some(node), Some(broker)) if node != broker => {
-            Err(from.unfit("broker.id", format!("node.id says {node}, and both name the same node")))
+            Err(from.unfit("broker.id", format!("node.id is {node}, and both name the same node")))
         }
         (_, Some(id)) if id < -1 => Err(from.unexpected("broker.id", format!("a whole number from 0 to {}", i32::MAX))),
         (node, broker) => Ok(node.or(broker)),
@@ -540,7 +541,7 @@ fn core_endpoints(from: &Gathered) -> Result<bool, ConfigError> {
     let is_on = |key: &str| from.value(key).is_some_and(|text| text.eq_ignore_ascii_case("true"));
     if is_on("core.endpoints") && is_on("core.connection.moves") {
         let why =
-            "only false goes with core.endpoints=true: a client that chose a core by its port would end on another";
+            "must be false with core.endpoints=true: a client that chose a core by its port would be moved to another";
         return Err(from.unfit("core.connection.moves", why));
     }
     Ok(is_on("core.endpoints"))

@@ -123,7 +123,7 @@ pub(super) fn plan(
             if !has_tls && listener.offers.iter().any(|it| !matches!(it.mechanism(), Mechanism::Scram(_))) {
                 warnings.push(keys.error(
                     "sasl.enabled.mechanisms",
-                    format!("{name} has no TLS, so whoever listens in learns passwords and tokens"),
+                    format!("{name} has no TLS, so passwords and tokens are exposed to eavesdropping"),
                 ));
             }
             if let Some(key) = mechanism {
@@ -174,19 +174,16 @@ fn warn_of_access(from: &Gathered, settings: &SecuritySettings, security: &Secur
     let open = security.listeners.iter().filter(|(_, listener)| !listener.has_login()).map(|(name, _)| name.as_str());
     let open = open.collect::<Vec<_>>().join(", ");
     if authorizer.super_users.contains(ANONYMOUS) && !open.is_empty() {
-        warn(
-            SUPER_USERS,
-            format!("whoever reaches {open} is {ANONYMOUS} and may do everything, whatever the rules say"),
-        );
+        warn(SUPER_USERS, format!("any client of {open} is {ANONYMOUS} and has full access, regardless of ACLs"));
     }
     for user in &authorizer.super_users {
         if !user.starts_with("User:") || user.matches("User:").count() > 1 {
-            warn(SUPER_USERS, format!("no client is `{user}`; expected User:NAME;User:NAME"));
+            warn(SUPER_USERS, format!("no principal matches `{user}`; expected User:NAME;User:NAME"));
         } else if user.contains("=") && user.contains(", ") && !user.contains("\\, ") {
-            warn(SUPER_USERS, format!("no client is `{user}`: a subject has no blank behind its commas"));
+            warn(SUPER_USERS, format!("no principal matches `{user}`: a subject has no space after its commas"));
         }
     }
     if from.value(AUTHORIZER).is_some_and(|class| class.starts_with("kafka.")) {
-        warn(AUTHORIZER, "rules that were kept in ZooKeeper are not here; add them with kafka-acls".to_owned());
+        warn(AUTHORIZER, "ACLs stored in ZooKeeper are not imported; add them with kafka-acls".to_owned());
     }
 }

@@ -58,7 +58,7 @@ fn look_up(from: &Gathered, provider: &str, what: &str) -> Result<String, String
     match class.strip_prefix(PACKAGE) {
         Some("FileConfigProvider") => {
             let entries = properties::parse(&read(Path::new(path))?)
-                .map_err(|error| format!("{path}:{}: it is no file of properties", error.line))?;
+                .map_err(|error| format!("{path}:{}: not a properties file", error.line))?;
             entries
                 .into_iter()
                 .rfind(|entry| entry.key == key)
@@ -71,7 +71,10 @@ fn look_up(from: &Gathered, provider: &str, what: &str) -> Result<String, String
         }
         Some("EnvVarConfigProvider") => {
             let allowed = regex::Regex::new(&format!("^(?:{})$", own("param.allowlist.pattern").unwrap_or(".*")));
-            match allowed.map_err(|_| "the provider's allowlist.pattern is no regular expression")?.is_match(key) {
+            match allowed
+                .map_err(|_| "the provider's allowlist.pattern is not a valid regular expression")?
+                .is_match(key)
+            {
                 true => std::env::var(key).map_err(|_| format!("the variable {key} is not set")),
                 false => Err(format!("{key} does not match the provider's allowlist.pattern")),
             }

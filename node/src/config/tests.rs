@@ -135,23 +135,23 @@ fn a_bad_value_names_file_line_key_value_and_what_is_expected() {
             "listeners=PLAINTEXT://:1,B://127.0.0.1:1\nlistener.security.protocol.map=PLAINTEXT:PLAINTEXT,B:PLAINTEXT",
             &["different ports"],
         ),
-        ("listeners=PLAINTEXT://no..host:1", &["server.properties:1", "no..host is not known to this machine"]),
-        ("host.name=no..host", &["server.properties:1: host.name", "is not known to this machine"]),
+        ("listeners=PLAINTEXT://no..host:1", &["server.properties:1", "no..host cannot be resolved"]),
+        ("host.name=no..host", &["server.properties:1: host.name", "cannot be resolved"]),
         ("port=x", &["server.properties:1: port: expected a port from 0 to 65535, got `x`"]),
         ("listeners=A://127.0.0.1:1", &["A has no protocol"]),
-        ("listeners=C://127.0.0.1:1\ncontroller.listener.names=C", &["a controller alone"]),
+        ("listeners=C://127.0.0.1:1\ncontroller.listener.names=C", &["a dedicated controller"]),
         ("listener.security.protocol.map=A:B", &["NAME:PROTOCOL"]),
-        ("advertised.listeners=PLAINTEXT://0.0.0.0:9092", &["no address at all"]),
-        ("advertised.host.name=0.0.0.0", &["no address at all"]),
-        ("advertised.listeners=PLAINTEXT://[::]:9092", &["no address at all"]),
+        ("advertised.listeners=PLAINTEXT://0.0.0.0:9092", &["an unroutable address"]),
+        ("advertised.host.name=0.0.0.0", &["an unroutable address"]),
+        ("advertised.listeners=PLAINTEXT://[::]:9092", &["an unroutable address"]),
         ("advertised.listeners=B://b:9092", &["B is not among the listeners"]),
         ("log.dirs=/a,/a", &["each once"]),
         ("log.dirs=,", &["each once"]),
-        ("node.id=1\nbroker.id=2", &["server.properties:2", "node.id says 1"]),
+        ("node.id=1\nbroker.id=2", &["server.properties:2", "node.id is 1"]),
         ("max.connections.per.ip.overrides=here:many", &["ADDRESS:NUMBER"]),
         ("a=\\u1", &["server.properties:1", "hexadecimal"]),
         ("{\"broker.id\": 1}", &["server.properties:1", "this is JSON"]),
-        ("dataDir=/tmp/zookeeper\nclientPort=2181", &["is not a broker's", "dataDir, clientPort"]),
+        ("dataDir=/tmp/zookeeper\nclientPort=2181", &["is not a broker configuration", "dataDir, clientPort"]),
     ] {
         let message = error(text);
         for part in parts {
@@ -244,7 +244,7 @@ fn notices() {
         ("zookeeper.connect", Level::WithoutEffect, "there is no ZooKeeper"),
         ("num.partition", Level::Warning, "did you mean num.partitions?"),
         ("num.io.threads", Level::WithoutEffect, "without effect"),
-        ("num.partitions", Level::Warning, "set on line 4 already"),
+        ("num.partitions", Level::Warning, "already set on line 4"),
     ] {
         let [(got, text)] = &told(&config, key)[..] else { panic!("one notice for {key}: {:#?}", config.notices) };
         assert_eq!(*got, level, "{text}");
@@ -333,7 +333,7 @@ fn one_warning_says_who_can_connect_and_what_closes_it() {
 
 #[test]
 fn a_node_that_is_alone_says_what_its_file_takes_for_granted() {
-    const ALONE: &str = "a cluster of its own";
+    const ALONE: &str = "a single-node cluster";
     for (text, key, part) in [
         (
             "broker.id=2\nzookeeper.connect=a:1",
@@ -343,7 +343,7 @@ fn a_node_that_is_alone_says_what_its_file_takes_for_granted() {
         ("zookeeper.connect=a:1,b:1,c:1/kafka", "zookeeper.connect", ALONE),
         ("process.roles=broker", "process.roles", ALONE),
         ("default.replication.factor=3", "default.replication.factor", "set it to 1"),
-        ("min.insync.replicas=2", "min.insync.replicas", "on its disk alone"),
+        ("min.insync.replicas=2", "min.insync.replicas", "are not replicated"),
     ] {
         let text = format!("listeners=PLAINTEXT://127.0.0.1:1\n{text}");
         let [(got, said)] = &warned(&text)[..] else { panic!("{text}: {:?}", warned(&text)) };
@@ -359,7 +359,7 @@ fn a_limit_for_a_host_counts_for_its_addresses() {
     let of = |ip: [u8; 4]| config.connections_per_ip_overrides.get(&IpAddr::from(ip)).copied();
     assert_eq!((of([127, 0, 0, 1]), of([10, 0, 0, 1])), (Some(100), Some(200)));
     let warned = warned("listeners=PLAINTEXT://127.0.0.1:1\nmax.connections.per.ip.overrides=no..host:1");
-    assert!(warned.len() == 1 && warned[0].1.contains("is not known to this machine"), "{warned:?}");
+    assert!(warned.len() == 1 && warned[0].1.contains("cannot be resolved"), "{warned:?}");
 }
 
 /// A combined node 1, but for its quorum.
@@ -404,5 +404,5 @@ fn a_folder_that_was_served_alone_stays_alone() {
     std::fs::create_dir_all(data.path().join(crate::metadata_log::released::HOME)).expect("it is ours");
     let text = format!("{NODE}controller.quorum.voters=1@a:2,2@b:2\nlog.dirs={}", data.path().display());
     assert_eq!(file(&text).expect("as released").cluster, None);
-    assert!(warned(&text).iter().any(|(_, said)| said.contains("stays a cluster of its own")));
+    assert!(warned(&text).iter().any(|(_, said)| said.contains("single-node cluster, and this node remains one")));
 }

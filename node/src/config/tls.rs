@@ -34,30 +34,30 @@ pub(super) fn of_links(
     notices: &mut Vec<Notice>,
 ) -> Result<Option<LinkTls>, ConfigError> {
     let Some(cluster) = cluster.filter(|cluster| cluster.has_quic_links) else {
-        let text = "this node is alone, and has no links; clients get QUIC by --transport";
+        let text = "a single-node cluster has no inter-broker links; use --transport to serve clients over QUIC";
         notices.extend(from.has_quic_links().then(|| from.warning(LINKS, text.to_owned())));
         return Ok(None);
     };
     let of = |name: &str, host: Option<&str>| {
         let Stores { identity: Some(identity), trusted: Some(trusted) } = stores(from, name)? else {
-            let why = "each node shows a certificate to the others, and needs ssl.keystore.location and ssl.truststore.location. The \
-                       simplest is one file for both keys on all nodes: openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=nodes \
-                       -days 3650 -keyout nodes.pem -out nodes.pem";
+            let why = "nodes authenticate each other with mTLS, which needs ssl.keystore.location and \
+                       ssl.truststore.location. The simplest is one file for both keys on all nodes: openssl req \
+                       -x509 -newkey rsa:2048 -nodes -subj /CN=nodes -days 3650 -keyout nodes.pem -out nodes.pem";
             return Err(from.unfit(LINKS, why));
         };
         identity
             .check_version()
             .map_err(|why| from.unfit(&key_of(from, name, "ssl.keystore.location"), why.to_string()))?;
         if let Some(when) = identity.untimely() {
-            return Err(from.unfit(LINKS, format!("the certificate of {name} {when}, so no node would take it")));
+            return Err(from.unfit(LINKS, format!("the certificate of {name} {when}, so no node would accept it")));
         }
         let checks_names =
             from.value(&key_of(from, name, "ssl.endpoint.identification.algorithm")).is_none_or(|it| !it.is_empty());
         let tls = NodeTls { identity, trusted, checks_names };
         if let Some(host) = host.filter(|host| tls.is_misnamed(host)) {
             let why = format!(
-                "the certificate of {name} does not name {host}, where this node is called, so no node would take it; name that host \
-                 in it, or set ssl.endpoint.identification.algorithm to nothing"
+                "the certificate of {name} does not name {host}, this node's advertised host, so no node would \
+                 accept it; name that host in it, or set ssl.endpoint.identification.algorithm to an empty value"
             );
             return Err(from.unfit(LINKS, why));
         }
@@ -98,7 +98,7 @@ fn of_listener(from: &Gathered, listener: &Listener, notices: &mut Vec<Notice>) 
     }
     if let Some(when) = identity.as_ref().and_then(Identity::untimely) {
         let keys = ["ssl.keystore.location", "ssl.keystore.certificate.chain"].map(key_of);
-        let text = format!("the certificate {when}; only clients that know it by its fingerprint can connect");
+        let text = format!("the certificate {when}; only clients that pin its fingerprint can connect");
         notices.extend(keys.iter().find(|key| from.is_set(key)).map(|key| from.warning(key, text)));
     }
     let (auth, protocol) = (key_of("ssl.client.auth"), super::listeners::protocol(from, &listener.name)?);
@@ -115,7 +115,7 @@ fn of_listener(from: &Gathered, listener: &Listener, notices: &mut Vec<Notice>) 
         ("required", Some(trusted)) => ClientAuth::Required(trusted),
         ("requested", Some(trusted)) => ClientAuth::Requested(trusted),
         ("required" | "requested", None) => {
-            let why = "nothing says who signs the certificates of clients; name a file in ssl.truststore.location";
+            let why = "no CA is configured to verify client certificates; name a file in ssl.truststore.location";
             return Err(from.unfit(&auth, why));
         }
         _ => return Err(from.unexpected(&auth, "required, requested or none")),

@@ -16,8 +16,8 @@ pub(super) fn plan(from: &Gathered, notices: &mut Vec<Notice>) -> Result<Option<
     let bind = listen::resolve(host, port).map_err(|error| from.unfit(KEY, error.to_string()))?;
     if !bind.ip().is_loopback() {
         let text = format!(
-            "other machines can list brokers, topics and settings, without login or encryption; 127.0.0.1:{port} closes \
-             it to them"
+            "other machines can list brokers, topics and settings, without authentication or encryption; \
+             127.0.0.1:{port} closes it to them"
         );
         notices.push(from.warning(KEY, text));
     }

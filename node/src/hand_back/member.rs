@@ -56,7 +56,7 @@ pub(super) async fn go_through(
         .map_err(|why| Trouble::InTheWay(format!("{}: {why}", home.join(FOLDER).display())))?;
     if let Some(copy) = image.iter().flat_map(MetadataImage::topics).find(|topic| topic.settings.is_mirrored) {
         return Err(Trouble::InTheWay(format!(
-            "{} is a mirror's copy, which Kafka would let producers write to. Start Ringlog, and run `ringlog mirror cutover` first",
+            "{} is a mirror topic, which Kafka would let producers write to. Start Ringlog, and run `ringlog mirror cutover` first",
             copy.name
         )));
     }

@@ -75,7 +75,7 @@ fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), Trouble> {
     let shown = target.dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(", ");
     if let Some(other) = target.dirs.iter().find(|dir| !data_dir::is_data_folder(dir)) {
         return Err(Trouble::InTheWay(format!(
-            "{} is no data folder: neither meta.properties nor a partition is in it. Name the folders of log.dirs",
+            "{} is not a log directory: neither meta.properties nor a partition is in it. Name the directories of log.dirs",
             other.display()
         )));
     }
@@ -92,7 +92,7 @@ fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), Trouble> {
     })?;
     let dirs: Vec<PathBuf> = places.usable().iter().map(|dir| dir.path.clone()).collect();
     if dirs.len() < target.dirs.len() {
-        return Err(Trouble::Unusable("not all folders can be used, and Kafka needs all of them".to_owned()));
+        return Err(Trouble::Unusable("not all directories can be used, and Kafka needs all of them".to_owned()));
     }
     let is_member = dirs.iter().any(|dir| dir.join(MEMBER).exists());
     let job = if is_member || dirs.iter().any(|dir| dir.join(released::HOME).is_dir()) {
@@ -186,8 +186,8 @@ fn check_owner(dir: &Path) -> Result<(), Trouble> {
     }
     let dir = dir.display();
     Err(Trouble::InTheWay(format!(
-        "{dir} belongs to user {folder}, and Kafka could not write what user {me} makes in it. Run this as its owner: sudo -u '#{folder}' \
-         ringlog hand-back …"
+        "{dir} belongs to user {folder}, and Kafka could not write what user {me} creates in it. Run this as its \
+         owner: sudo -u '#{folder}' ringlog hand-back …"
     )))
 }
 
@@ -225,13 +225,13 @@ fn home_of_kafka(target: &Target, folders: &[Folder]) -> Result<Folder, Trouble>
     let first = folders.iter().find(|folder| Some(&folder.path) == first.as_ref());
     match (there, first) {
         (Some(there), Some(first)) if target.voters.is_some() && there != first => Err(Trouble::InTheWay(format!(
-            "Kafka's metadata log is in {}, and Kafka looks for it in the first folder of log.dirs, {}. Add this line to the file, and \
-             hand back again:\nmetadata.log.dir={}",
+            "Kafka's metadata log is in {}, and Kafka looks for it in the first directory of log.dirs, {}. Add this \
+             line to the file, and hand back again:\nmetadata.log.dir={}",
             there.path.display(),
             first.path.display(),
             there.path.display()
         ))),
         (Some(folder), _) | (None, Some(folder)) => Ok(folder.clone()),
-        (None, None) => Err(Trouble::Unusable("no folder was named".to_owned())),
+        (None, None) => Err(Trouble::Unusable("no directory was named".to_owned())),
     }
 }

@@ -157,8 +157,8 @@ pub async fn look(io: &Io, job: &Job) -> Result<Known, Trouble> {
         Ok(kafka) => kafka,
         Err(error) => {
             return Err(Trouble::InTheWay(format!(
-                "{}: {error}. Kafka's own metadata cannot be read, and what they say of others than topics would be lost. Move the \
-                 folder away to go back without it",
+                "{}: {error}. Kafka's own metadata cannot be read, and everything in it other than topics would be \
+                 lost. Move the directory away to go back without it",
                 folder.display()
             )));
         }
@@ -190,7 +190,7 @@ pub(super) async fn check_folders(io: &Io, job: &Job) -> Result<(), Trouble> {
             if !log::is_log_folder(&entry.name) && !KAFKA_PASSES.iter().any(|end| entry.name.ends_with(end)) {
                 let path = folder.path.join(&entry.name);
                 return Err(Trouble::InTheWay(format!(
-                    "Kafka does not start while there is a folder in log.dirs that is no partition. Move {} away, and hand back again",
+                    "Kafka does not start while there is a directory in log.dirs that is not a partition. Move {} away, and hand back again",
                     path.display()
                 )));
             }
@@ -206,8 +206,8 @@ fn check_metadata(job: &Job, known: &Known) -> Result<(), Trouble> {
         return match job.voters {
             Some(_) => Ok(()),
             None => Err(Trouble::InTheWay(
-                "there is no metadata log of Kafka's yet, and where its controller will be stands in the file that Kafka is started with. \
-                 Name that instead of the folder: ringlog hand-back server.properties"
+                "Kafka has no metadata log yet, and its controller address must come from its server.properties. \
+                 Name that instead of the directory: ringlog hand-back server.properties"
                     .to_owned(),
             )),
         };
@@ -225,25 +225,26 @@ fn check_metadata(job: &Job, known: &Known) -> Result<(), Trouble> {
             || kafka.image().quorum().electorate().iter().any(is_other));
     if !decides_alone || voters.iter().any(|voter| *voter != (node, job.metadata.id)) {
         return Err(Trouble::InTheWay(format!(
-            "Kafka's metadata log in {} has other voters than this node, so it does not decide alone which topics there are: what was made \
-             here since would be put aside. Move that folder away, and hand back with a file that names this node alone",
+            "Kafka's metadata log in {} has other voters than this node, so it does not decide alone which topics \
+             there are: topics created here since would be put aside. Move that directory away, and hand back with a \
+             file that names this node alone",
             job.metadata.path.display()
         )));
     }
     let elsewhere = elsewhere(image, kafka, node);
     if !elsewhere.is_empty() {
         return Err(Trouble::InTheWay(format!(
-            "Kafka's metadata in {} have partitions that lie on other brokers only, and Kafka would lose them: {}. To go back \
-             without them, move that folder away, and hand back with a file that names this node alone; or copy what was made here into \
-             the cluster, with MirrorMaker for example",
+            "Kafka's metadata in {} have partitions that exist on other brokers only, and Kafka would lose them: {}. \
+             To go back without them, move that directory away, and hand back with a file that names this node \
+             alone; or copy what was created here into the cluster, with MirrorMaker for example",
             job.metadata.path.join(FOLDER).display(),
             listed(&elsewhere)
         )));
     }
     if !kafka.is_understood() {
         return Err(Trouble::InTheWay(format!(
-            "the metadata of Kafka in {} were written by a newer Kafka than this Ringlog knows: parts of them would be lost. A newer \
-             Ringlog can hand the folder back",
+            "the metadata of Kafka in {} were written by a newer Kafka than this Ringlog knows: parts of them would \
+             be lost. A newer Ringlog can hand the directory back",
             job.metadata.path.display()
         )));
     }
@@ -320,7 +321,7 @@ fn refuse_missing(known: &Known, dirs: &[DataDir]) -> Result<(), Trouble> {
         let topic = image.topic_by_id(Uuid(lost.uid)).filter(|topic| topic.partition(lost.partition).is_some());
         if let Some(topic) = topic.filter(|_| !is_found(lost.uid, lost.partition)) {
             return Err(Trouble::InTheWay(format!(
-                "the folder of {}-{} is missing in {}, and it had records. Start Ringlog: it says what can be done",
+                "the directory of {}-{} is missing in {}, and it had records. Start Ringlog: it reports how to recover",
                 topic.name,
                 lost.partition,
                 lost.data.display()
@@ -359,8 +360,8 @@ async fn prepare(io: &Io, found: FoundLog, is_fit: bool) -> Result<Handed, Troub
             .map(|(file, damage)| format!("{}: byte {}: {}", file.display(), damage.position, damage.reason));
         let other = || log.report.last().map(|repair| format!("{}: {}", repair.file.display(), repair.reason));
         return Err(Trouble::InTheWay(format!(
-            "{}. Kafka would not see this, and serve what is there or cut the log. `ringlog verify` says what can be done; or delete the \
-             topic here first",
+            "{}. Kafka would not see this, and serve what is there or truncate the log. `ringlog verify` reports how \
+             to recover; or delete the topic here first",
             damage.or_else(other).unwrap_or_else(|| found.name.dir.display().to_string())
         )));
     }

@@ -54,7 +54,7 @@ impl Target {
             }
             dirs => match dirs.iter().find(|dir| !dir.is_dir()) {
                 Some(file) if file.exists() => {
-                    Err(format!("{} is a file: name it alone, or data folders without a file", file.display()))
+                    Err(format!("{} is a file: name it alone, or log directories without a file", file.display()))
                 }
                 Some(missing) => Err(format!("{} does not exist", missing.display())),
                 None => Ok(Target {
@@ -85,14 +85,14 @@ impl Target {
             .collect();
         if dirs.is_empty() {
             return Err(format!(
-                "{} names no log.dirs: Kafka would look in /tmp/kafka-logs. Add log.dirs with the folder that Ringlog served, and hand \
-                 back again",
+                "{} names no log.dirs: Kafka would look in /tmp/kafka-logs. Add log.dirs with the directory that \
+                 Ringlog served, and hand back again",
                 path.display()
             ));
         }
         if let Some(missing) = dirs.iter().find(|dir| !dir.is_dir()) {
             let (path, missing) = (path.display(), missing.display());
-            return Err(format!("{path}: log.dirs leads Kafka to {missing}, which is no folder"));
+            return Err(format!("{path}: log.dirs leads Kafka to {missing}, which is not a directory"));
         }
         let node_id = file.node_id();
         let voters = file.voters(node_id.unwrap_or(1)).map_err(|why| format!("{}: {why}", path.display()))?;
@@ -128,9 +128,10 @@ impl<'a> File<'a> {
             ));
         } else if roles == ["broker"] {
             return Ok(Voters::Others(
-                "process.roles=broker has its controllers elsewhere, and they decide which topics there are: what was made here since \
-                 would be put aside. Start the folder as a node of its own (process.roles=broker,controller), and copy its topics \
-                 into the cluster, with MirrorMaker for example"
+                "process.roles=broker has its controllers elsewhere, and they decide which topics there are: topics \
+                 created here since would be put aside. Start the directory as a single-node cluster \
+                 (process.roles=broker,controller), and copy its topics into the cluster, with MirrorMaker for \
+                 example"
                     .to_owned(),
             ));
         }
@@ -142,8 +143,9 @@ impl<'a> File<'a> {
             let key =
                 if voters.is_empty() { "controller.quorum.bootstrap.servers" } else { "controller.quorum.voters" };
             return Ok(Voters::Others(format!(
-                "{key} names other controllers, and they decide which topics there are: what was made here since would be put aside. Name \
-                 this node alone, hand back again, and copy its topics into the cluster, with MirrorMaker for example"
+                "{key} names other controllers, and they decide which topics there are: topics created here since \
+                 would be put aside. Name this node alone, hand back again, and copy its topics into the cluster, \
+                 with MirrorMaker for example"
             )));
         }
         let missing = self.missing(node, &roles);

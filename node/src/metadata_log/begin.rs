@@ -35,7 +35,7 @@ pub async fn begin(io: &Io, data_dirs: &[PathBuf], image: &MetadataImage) -> Res
         Ok(before) => (data.clone(), before),
         Err(why) => {
             let home = data.join(APART);
-            tracing::info!("the metadata log lies apart, in {}: {why}", home.display());
+            tracing::info!("the metadata log is stored separately, in {}: {why}", home.display());
             for path in [home.clone(), home.join(PRIVATE)] {
                 io.call(Op::MakeDir { path: path.clone() }).await.result.map_err(at(&path))?;
             }

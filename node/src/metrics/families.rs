@@ -23,11 +23,11 @@ fn of_proc(file: &str, key: &str) -> Option<u64> {
 
 pub(super) fn of_process(observed: &Observed, is_serving: bool, out: &mut Exposition<'_>) {
     out.family("ringlog_build_info", Gauge, "The version.").series(&[("version", &env!("CARGO_PKG_VERSION"))], 1);
-    out.family("ringlog_serving", Gauge, "1 if all shards have started and answer.").series(&[], u8::from(is_serving));
+    out.family("ringlog_serving", Gauge, "1 if all shards have started and respond.").series(&[], u8::from(is_serving));
     let cpu = nix::time::clock_gettime(nix::time::ClockId::CLOCK_PROCESS_CPUTIME_ID)
         .map(|it| std::time::Duration::from(it).as_secs_f64());
     let each: [Family<Option<f64>>; 5] = [
-        ("process_cpu_seconds_total", Counter, "Processor time.", cpu.ok()),
+        ("process_cpu_seconds_total", Counter, "CPU time of the process.", cpu.ok()),
         (
             "process_resident_memory_bytes",
             Gauge,
@@ -35,11 +35,16 @@ pub(super) fn of_process(observed: &Observed, is_serving: bool, out: &mut Exposi
             of_proc("status", "VmRSS:").map(|kib| kib as f64 * 1024.0),
         ),
         ("process_open_fds", Gauge, "Open descriptors.", open_descriptors().map(|it| it as f64)),
-        ("process_max_fds", Gauge, "How many there may be.", of_proc("limits", "Max open files").map(|it| it as f64)),
+        (
+            "process_max_fds",
+            Gauge,
+            "Maximum number of open file descriptors.",
+            of_proc("limits", "Max open files").map(|it| it as f64),
+        ),
         (
             "process_start_time_seconds",
             Gauge,
-            "Since 1970.",
+            "Process start time in seconds since the Unix epoch.",
             observed.started.duration_since(UNIX_EPOCH).ok().map(|it| it.as_secs() as f64),
         ),
     ];
@@ -58,7 +63,7 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
     out.family(
         "ringlog_request_duration_seconds",
         Histogram,
-        "From taking a request to its answer; a fetch includes its wait.",
+        "Request latency from receipt to response, including a fetch's wait time.",
     );
     let keys = readings.shards.iter().map(|it| it.counters.latencies.len()).max().unwrap_or(0);
     for key in (0..keys as i16).filter_map(|number| ApiKey::try_from(number).ok()) {
@@ -75,38 +80,42 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
     }
     type OfShard = fn(&ShardReading) -> f64;
     let each: [Family<OfShard>; 18] = [
-        ("shard_cpu_seconds_total", Counter, "Processor time of the shard's thread.", |it| it.cpu_seconds),
+        ("shard_cpu_seconds_total", Counter, "CPU time of the shard's thread.", |it| it.cpu_seconds),
         ("connections", Gauge, "Open connections of clients and of other brokers.", |it| it.connections as f64),
-        ("received_bytes_total", Counter, "From those.", |it| it.net.received_bytes as f64),
-        ("sent_bytes_total", Counter, "To those.", |it| it.net.sent_bytes as f64),
+        ("received_bytes_total", Counter, "Bytes received from clients and brokers.", |it| {
+            it.net.received_bytes as f64
+        }),
+        ("sent_bytes_total", Counter, "Bytes sent to clients and brokers.", |it| it.net.sent_bytes as f64),
         ("produced_records_total", Counter, "Records that producers have appended.", |it| {
             it.counters.appended.records as f64
         }),
-        ("produced_bytes_total", Counter, "Their size as stored.", |it| it.counters.appended.bytes as f64),
+        ("produced_bytes_total", Counter, "Stored bytes of produced records.", |it| it.counters.appended.bytes as f64),
         ("disk_writes_total", Counter, "Writes to segments.", |it| it.disk.writes as f64),
-        ("disk_written_bytes_total", Counter, "Their size.", |it| it.disk.written_bytes as f64),
-        ("disk_flushes_total", Counter, "Flushes of segments apart from writes.", |it| it.disk.flushes as f64),
+        ("disk_written_bytes_total", Counter, "Bytes written to segments.", |it| it.disk.written_bytes as f64),
+        ("disk_flushes_total", Counter, "Segment flushes issued separately from writes.", |it| it.disk.flushes as f64),
         ("disk_failures_total", Counter, "Writes and flushes that failed.", |it| it.disk.failures as f64),
-        ("disk_unwritten_bytes", Gauge, "Appended, and waiting for the disk.", |it| it.disk.unwritten_bytes as f64),
+        ("disk_unwritten_bytes", Gauge, "Bytes appended but not yet written to disk.", |it| {
+            it.disk.unwritten_bytes as f64
+        }),
         ("journal_writes_total", Counter, "Blocks of small batches that went through the journal.", |it| {
             it.disk.journal_blocks as f64
         }),
-        ("journal_written_bytes_total", Counter, "Their size.", |it| it.disk.journal_bytes as f64),
-        ("logins_total", Counter, "Logins by SASL that were proven.", |it| it.counters.logins as f64),
-        ("failed_logins_total", Counter, "Those that were refused.", |it| it.counters.failed_logins as f64),
-        ("denials_total", Counter, "What access rules have refused.", |it| it.counters.denials as f64),
-        ("throttled_seconds_total", Counter, "Delays that quotas have given clients.", |it| {
+        ("journal_written_bytes_total", Counter, "Bytes written to the journal.", |it| it.disk.journal_bytes as f64),
+        ("logins_total", Counter, "Successful SASL authentications.", |it| it.counters.logins as f64),
+        ("failed_logins_total", Counter, "Failed SASL authentications.", |it| it.counters.failed_logins as f64),
+        ("denials_total", Counter, "Operations denied by ACLs.", |it| it.counters.denials as f64),
+        ("throttled_seconds_total", Counter, "Time that clients were throttled by quotas.", |it| {
             it.counters.throttled_ms as f64 / 1e3
         }),
-        ("memory_wanted_bytes", Gauge, "What reads from disk wait for.", |it| it.memory_bytes[2] as f64),
+        ("memory_wanted_bytes", Gauge, "Memory that disk reads are waiting for.", |it| it.memory_bytes[2] as f64),
     ];
     for (name, kind, help, value) in each {
         out.family(&format!("ringlog_{name}"), kind, help);
         readings.shards.iter().enumerate().for_each(|(shard, it)| _ = out.series(&[("shard", &shard)], value(it)));
     }
     for (name, help, is_budget) in [
-        ("ringlog_memory_bytes", "Held in buffers.", false),
-        ("ringlog_memory_budget_bytes", "What these may hold.", true),
+        ("ringlog_memory_bytes", "Buffer memory in use.", false),
+        ("ringlog_memory_budget_bytes", "Buffer memory limit.", true),
     ] {
         out.family(name, Gauge, help);
         for (shard, it) in readings.shards.iter().enumerate() {
@@ -117,37 +126,39 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
     }
     let (image, census, folders) = (readings.image(), readings.census(), readings.folders());
     let (alive, fenced): (Vec<i32>, Vec<i32>) = image.brokers().into_iter().partition(|id| image.is_alive(*id));
+    let unhealthy = readings.replicas.iter().filter(|it| it.is_ailing).count();
     for (name, help, value) in [
-        ("connections_max", "How many connections the node takes.", running.connections_max),
-        ("brokers", "Brokers of the cluster that serve.", alive.len()),
-        ("fenced_brokers", "Those that are registered and do not.", fenced.len()),
+        ("connections_max", "Connection limit of this node.", running.connections_max),
+        ("brokers", "Active brokers in the cluster.", alive.len()),
+        ("fenced_brokers", "Registered brokers that are not active.", fenced.len()),
         ("controller_known", "1 if this node knows of an active controller.", readings.controller().0.into()),
-        ("topics", "Of the cluster.", image.topic_count()),
-        ("partitions", "Of the cluster.", image.partition_count()),
-        ("offline_partitions", "Those without a leader.", census.all[0]),
-        ("under_replicated_partitions", "Those with a replica out of sync.", census.all[1]),
-        ("under_min_isr_partitions", "Those that refuse acks=all.", census.all[2]),
-        ("replicas", "On this node.", readings.replicas.len()),
-        (
-            "ailing_replicas",
-            "Those that are damaged or take no records.",
-            readings.replicas.iter().filter(|it| it.is_ailing).count(),
-        ),
+        ("topics", "Topics in the cluster.", image.topic_count()),
+        ("partitions", "Partitions in the cluster.", image.partition_count()),
+        ("offline_partitions", "Partitions without a leader.", census.all[0]),
+        ("under_replicated_partitions", "Partitions with an out-of-sync replica.", census.all[1]),
+        ("under_min_isr_partitions", "Partitions under min ISR, which reject acks=all.", census.all[2]),
+        ("replicas", "Replicas on this node.", readings.replicas.len()),
+        ("unhealthy_replicas", "Replicas on this node that are corrupt or not writable.", unhealthy),
+        ("ailing_replicas", "Alias of ringlog_unhealthy_replicas.", unhealthy),
         ("leaders", "Partitions that this node leads.", census.leaders),
     ] {
         out.family(&format!("ringlog_{name}"), Gauge, help).series(&[], value);
     }
     type OfFolder = fn(&console::Folder) -> u64;
     let each: [Family<OfFolder>; 3] = [
-        ("ringlog_disk_size_bytes", Gauge, "Of the folder's file system.", |it| it.total_bytes),
-        ("ringlog_disk_free_bytes", Gauge, "What is left there.", |it| it.free_bytes),
-        ("ringlog_disk_online", Gauge, "1 while the folder is in service.", |it| it.is_online.into()),
+        ("ringlog_disk_size_bytes", Gauge, "Size of the log directory's file system.", |it| it.total_bytes),
+        ("ringlog_disk_free_bytes", Gauge, "Free space on the log directory's file system.", |it| it.free_bytes),
+        ("ringlog_disk_online", Gauge, "1 if the log directory is online.", |it| it.is_online.into()),
     ];
     for (name, kind, help, value) in each {
         out.family(name, kind, help);
         folders.iter().for_each(|it| _ = out.series(&[("folder", &it.path)], value(it)));
     }
-    out.family("ringlog_certificate_left_seconds", Gauge, "Until the listener's certificate expires, in whole days.");
+    out.family(
+        "ringlog_certificate_left_seconds",
+        Gauge,
+        "Seconds until the listener's certificate expires, rounded to whole days.",
+    );
     certificates.iter().for_each(|(listener, days)| _ = out.series(&[("listener", listener)], days * 86_400));
 }
 
@@ -170,12 +181,12 @@ pub(super) fn of_jmx(readings: &Readings, out: &mut Exposition<'_>) {
     type OfTopic = fn(&(Appended, TopicCounts)) -> u64;
     let each: [(&str, &str, OfTopic); 7] = [
         ("messagesin", "Records that producers have appended.", |it| it.0.records),
-        ("bytesin", "Their size.", |it| it.0.bytes),
-        ("bytesout", "Size of the records that consumers got.", |it| it.1.fetched_bytes),
+        ("bytesin", "Stored bytes of produced records.", |it| it.0.bytes),
+        ("bytesout", "Record bytes fetched by consumers.", |it| it.1.fetched_bytes),
         ("totalproducerequests", "Produce requests.", |it| it.1.produces),
-        ("failedproducerequests", "Those of which a partition failed.", |it| it.1.failed_produces),
-        ("totalfetchrequests", "Fetches of consumers.", |it| it.1.fetches),
-        ("failedfetchrequests", "Those of which a partition failed.", |it| it.1.failed_fetches),
+        ("failedproducerequests", "Produce requests with a partition error.", |it| it.1.failed_produces),
+        ("totalfetchrequests", "Consumer fetch requests.", |it| it.1.fetches),
+        ("failedfetchrequests", "Consumer fetch requests with a partition error.", |it| it.1.failed_fetches),
     ];
     for (name, help, value) in each {
         out.family(&format!("kafka_server_brokertopicmetrics_{name}_total"), Counter, help);
@@ -188,27 +199,31 @@ pub(super) fn of_jmx(readings: &Readings, out: &mut Exposition<'_>) {
     let once = |value: usize| if is_controller { value } else { 0 };
     for (name, help, value) in [
         ("server_replicamanager_partitioncount", "Replicas on this node.", readings.replicas.len()),
-        ("server_replicamanager_leadercount", "Partitions that it leads.", census.leaders),
-        ("server_replicamanager_underreplicatedpartitions", "Those with a replica out of sync.", census.led[1]),
-        ("server_replicamanager_underminisrpartitioncount", "Those that refuse acks=all.", census.led[2]),
+        ("server_replicamanager_leadercount", "Partitions that this node leads.", census.leaders),
+        (
+            "server_replicamanager_underreplicatedpartitions",
+            "Under-replicated partitions that this node leads.",
+            census.led[1],
+        ),
+        (
+            "server_replicamanager_underminisrpartitioncount",
+            "Partitions under min ISR that this node leads.",
+            census.led[2],
+        ),
         ("controller_kafkacontroller_activecontrollercount", "1 on the active controller.", once(1)),
         ("controller_kafkacontroller_offlinepartitionscount", "Partitions without a leader.", once(census.all[0])),
-        ("controller_kafkacontroller_activebrokercount", "Brokers that serve.", once(alive)),
+        ("controller_kafkacontroller_activebrokercount", "Active brokers.", once(alive)),
         ("controller_kafkacontroller_globaltopiccount", "Topics.", once(image.topic_count())),
         ("controller_kafkacontroller_globalpartitioncount", "Partitions.", once(image.partition_count())),
         (
             "log_logmanager_offlinelogdirectorycount",
-            "Folders out of service.",
+            "Offline log directories.",
             readings.folders().iter().filter(|it| !it.is_online).count(),
         ),
     ] {
         out.family(&format!("kafka_{name}"), Gauge, help).series(&[], value);
     }
-    out.family(
-        "kafka_controller_controllerstats_uncleanleaderelections_total",
-        Counter,
-        "Leaders that were not in sync.",
-    );
+    out.family("kafka_controller_controllerstats_uncleanleaderelections_total", Counter, "Unclean leader elections.");
     out.series(&[], readings.sum(|it| it.counters.unclean_elections));
     out.family("kafka_server_socket_server_metrics_connection_count", Untyped, "Open connections of a shard.");
     for (shard, it) in readings.shards.iter().enumerate() {
@@ -218,19 +233,20 @@ pub(super) fn of_jmx(readings: &Readings, out: &mut Exposition<'_>) {
     }
     for (name, key) in [("read", "read_bytes:"), ("write", "write_bytes:")] {
         let family = format!("kafka_server_kafkaserver_linux_disk_{name}_bytes");
-        of_proc("io", key)
-            .map(|bytes| out.family(&family, Untyped, "As the kernel counts them for the process.").series(&[], bytes));
+        of_proc("io", key).map(|bytes| {
+            out.family(&family, Untyped, "Disk I/O bytes of the process, as counted by the kernel.").series(&[], bytes)
+        });
     }
     // Of a replica, with how many more are in sync than are needed, if this node leads.
     type OfReplica = fn(&ReplicaReading, Option<i64>) -> i64;
     let each: [(&str, &str, OfReplica); 5] = [
         ("kafka_log_log_size", "Bytes of the replica.", |it, _| it.size_bytes as i64),
-        ("kafka_log_log_logstartoffset", "Its first offset.", |it, _| it.start),
-        ("kafka_log_log_logendoffset", "The offset behind its last.", |it, _| it.end),
-        ("kafka_cluster_partition_underminisr", "1 on a leader that refuses acks=all.", |_, spare| {
+        ("kafka_log_log_logstartoffset", "Log start offset.", |it, _| it.start),
+        ("kafka_log_log_logendoffset", "Log end offset.", |it, _| it.end),
+        ("kafka_cluster_partition_underminisr", "1 on the leader of a partition under min ISR.", |_, spare| {
             spare.is_some_and(|it| it < 0).into()
         }),
-        ("kafka_cluster_partition_atminisr", "1 on a leader that has no replica to spare.", |_, spare| {
+        ("kafka_cluster_partition_atminisr", "1 on the leader of a partition at min ISR.", |_, spare| {
             (spare == Some(0)).into()
         }),
     ];
@@ -247,14 +263,14 @@ pub(super) fn of_jmx(readings: &Readings, out: &mut Exposition<'_>) {
     }
     let Some(quorum) = readings.shards[0].quorum else { return };
     let state = format!("{:?}", quorum.state).to_ascii_lowercase();
-    out.family("kafka_server_raftmetrics_current_state", Gauge, "This node's part in the quorum.")
+    out.family("kafka_server_raftmetrics_current_state", Gauge, "This node's role in the quorum.")
         .series(&[("current_state", &state)], 1);
     for (name, help, value) in [
         ("current_leader", "The leader's id, or -1.", quorum.leader.unwrap_or(-1).into()),
-        ("current_vote", "Who has this node's vote, or -1.", quorum.vote.unwrap_or(-1).into()),
+        ("current_vote", "The id that this node voted for, or -1.", quorum.vote.unwrap_or(-1).into()),
         ("current_epoch", "The quorum's epoch.", quorum.epoch.into()),
-        ("log_end_offset", "The end of the metadata log here.", quorum.log_end),
-        ("high_watermark", "The end of what is committed of it.", quorum.high_watermark),
+        ("log_end_offset", "Log end offset of the local metadata log.", quorum.log_end),
+        ("high_watermark", "High watermark of the metadata log.", quorum.high_watermark),
     ] {
         out.family(&format!("kafka_server_raftmetrics_{name}"), Gauge, help).series(&[], value);
     }

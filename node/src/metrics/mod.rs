@@ -89,7 +89,7 @@ pub fn start(config: &Config, renewal: Option<Arc<Renewal>>) -> io::Result<Start
     sys::spawn_undisturbed("console", move || {
         sys::give_way(NICENESS);
         if let Err(error) = console.serve(metrics, admin) {
-            tracing::error!("there are no metrics and no console until the next start: {error}");
+            tracing::error!("metrics and the console are unavailable until a restart: {error}");
         }
     })?;
     Ok(started)
@@ -155,7 +155,7 @@ impl Node for Observed {
         match running.probes.read(false) {
             None => Health::Stuck,
             Some(readings) if readings.is_fenced() => {
-                Health::Unready("fenced: the controller does not hear from this broker")
+                Health::Unready("fenced: the controller receives no heartbeats from this broker")
             }
             Some(_) => Health::Ready,
         }

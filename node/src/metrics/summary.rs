@@ -17,19 +17,15 @@ pub(super) fn of(readings: &Readings, running: &Running, certificates: &[(String
         "no controller is active, so leaders cannot change: a majority of the voters must run".to_owned(),
     );
     note(offline > 0, true, format!("partitions without a leader: {offline}; start the brokers that have them"));
-    note(
-        under_min_isr > 0,
-        true,
-        format!("partitions that refuse acks=all for want of replicas in sync: {under_min_isr}"),
-    );
-    note(ailing > 0, true, format!("replicas on this node that are damaged or take no records: {ailing}; see Log"));
+    note(under_min_isr > 0, true, format!("partitions under min ISR, which reject acks=all: {under_min_isr}"));
+    note(ailing > 0, true, format!("replicas on this node that are corrupt or not writable: {ailing}; see Log"));
     for id in brokers.iter().filter(|id| !image.is_alive(**id)) {
         note(true, false, format!("broker {id} is down, or cut off from the controller"));
     }
-    note(under_replicated > 0, false, format!("partitions with a replica out of sync: {under_replicated}"));
+    note(under_replicated > 0, false, format!("under-replicated partitions: {under_replicated}"));
     for folder in &folders {
         let percent = folder.free_bytes * 100 / folder.total_bytes.max(1);
-        note(!folder.is_online, true, format!("the folder {} is out of service; see Log", folder.path));
+        note(!folder.is_online, true, format!("log directory {} is offline; see Log", folder.path));
         note(
             folder.is_online && percent < 10,
             percent < 2,
@@ -43,7 +39,7 @@ pub(super) fn of(readings: &Readings, running: &Running, certificates: &[(String
     note(
         connections > running.connections_max / 10 * 9,
         false,
-        format!("{connections} of {} connections are taken", running.connections_max),
+        format!("{connections} of {} connections are in use", running.connections_max),
     );
     let shard = |it: &super::ShardReading| ShardSummary {
         cpu_seconds: it.cpu_seconds,

@@ -38,7 +38,7 @@ pub(super) fn start(io: &mut Io<'_>) -> Outcome {
     };
     let no_log = |error: io::Error| {
         Failure::failed(format!("the broker's log {}: {error}", path.display()))
-            .hint(format!("name a folder that can be written with {FOLDER}=DIR"))
+            .hint(format!("name a directory that can be written with {FOLDER}=DIR"))
     };
     let mut log = opened.map_err(no_log)?;
     let before = log.seek(SeekFrom::End(0)).map_err(no_log)?;

@@ -20,10 +20,10 @@ pub enum Script {
     /// Start a broker with the settings of a file, as Kafka's script does; with -daemon in the background.
     #[command(name = "kafka-server-start")]
     ServerStart(start::ServerStartArgs),
-    /// Stop the brokers that run this program, this user's or for root everybody's, and wait for their end.
+    /// Stop this user's Ringlog brokers (all users' for root), and wait for them to exit.
     #[command(name = "kafka-server-stop")]
     ServerStop(stop::ServerStopArgs),
-    /// Print a cluster id, give one to new data folders, or show whose they are. Only a cluster needs formatting.
+    /// Generate a cluster id, format log directories, or show their cluster. Optional for a single node.
     #[command(name = "kafka-storage")]
     Storage(storage::StorageArgs),
     /// Print batches and records of log files as Kafka's tool does.

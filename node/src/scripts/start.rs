@@ -8,11 +8,11 @@ use cli::failure::Failure;
 /// The options of `kafka-server-start`: Kafka's, and all of `ringlog start`.
 #[derive(Clone, Debug, Args)]
 pub struct ServerStartArgs {
-    /// Run in the background, with a log in $LOG_DIR, or in `logs` beside the folder of this script; the command ends when clients can
-    /// connect, or says why they cannot.
+    /// Run in the background, with a log in $LOG_DIR, or in `logs` next to this script's directory; the command returns when clients can
+    /// connect, or reports why they cannot.
     #[arg(long)]
     daemon: bool,
-    /// Print which Kafka it stands in for.
+    /// Print the compatible Kafka version.
     #[arg(long)]
     version: bool,
     #[command(flatten)]
@@ -32,7 +32,7 @@ pub(super) fn run(args: ServerStartArgs) -> Todo {
     }
     // As Kafka's script: an empty variable in its place must not serve defaults.
     if args.start.properties.is_none() {
-        let failure = Failure::usage("the file of settings is missing")
+        let failure = Failure::usage("the properties file is missing")
             .hint("kafka-server-start server.properties; `ringlog start` needs no file");
         return Todo::Ended(cli::io::on_process(|_| Err(failure)));
     }

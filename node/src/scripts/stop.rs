@@ -26,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// The options of `kafka-server-stop`.
 #[derive(Clone, Debug, Args)]
 #[command(
-    after_help = "Ends with 0 when all of them have ended, with 1 when there is none, with 6 when one takes longer than 90 s."
+    after_help = "Exits with 0 once all brokers have stopped, 1 if none is running, 6 if one takes longer than 90 s."
 )]
 pub struct ServerStopArgs {
     /// Only brokers, or only controllers: each of ours is both.
@@ -74,15 +74,18 @@ pub(super) fn run(args: &ServerStopArgs, io: &mut Io<'_>) -> Outcome {
     }
     let begun = Instant::now();
     for broker @ Broker { pid, .. } in &brokers {
-        let _progress = Progress::begin(signs(io), format!("waiting for the broker, process {pid}, to end"));
+        let _progress = Progress::begin(signs(io), format!("waiting for the broker, process {pid}, to stop"));
         while program_of(*pid).is_some() {
             if begun.elapsed() > ENDS_WITHIN {
-                let text = format!("process {pid} was asked to end and still writes after {} s", ENDS_WITHIN.as_secs());
+                let text = format!(
+                    "process {pid} was signalled to stop and is still writing after {} s",
+                    ENDS_WITHIN.as_secs()
+                );
                 return Err(Failure::new(Exit::TimedOut, text));
             }
             std::thread::sleep(PAUSE);
         }
-        io.notice(format!("the broker, {broker}, has ended"));
+        io.notice(format!("the broker, {broker}, has stopped"));
     }
     Ok(())
 }

@@ -22,11 +22,11 @@ pub struct StorageArgs {
 enum Action {
     /// Print a new id for a cluster.
     RandomUuid,
-    /// Check the settings, and give new data folders the cluster's id. The first start does the rest.
+    /// Validate the settings, and write the cluster id to new log directories. The first start does the rest.
     Format(FormatArgs),
-    /// Print whose the data folders are.
+    /// Print which cluster and node the log directories belong to.
     Info {
-        /// The broker's settings.
+        /// The broker's server.properties.
         #[arg(short, long, value_name = "server.properties")]
         config: PathBuf,
     },
@@ -39,18 +39,18 @@ enum Action {
 #[derive(Clone, Debug, Args)]
 #[allow(dead_code, reason = "what has no effect is taken so that scripts go on")]
 struct FormatArgs {
-    /// The broker's settings.
+    /// The broker's server.properties.
     #[arg(short, long, value_name = "server.properties")]
     config: PathBuf,
     #[command(flatten)]
     founding: Founding,
-    /// Without effect: folders that have an id keep it and are no error.
+    /// No effect: log directories that have an id keep it and are no error.
     #[arg(short = 'g', long)]
     ignore_formatted: bool,
-    /// Without effect: every folder begins with the same feature levels.
+    /// No effect: every log directory begins with the same feature levels.
     #[arg(short, long, value_name = "VERSION")]
     release_version: Option<String>,
-    /// Without effect: every folder begins with the same feature levels.
+    /// No effect: every log directory begins with the same feature levels.
     #[arg(short, long, value_name = "NAME=LEVEL")]
     feature: Vec<String>,
 }
@@ -62,7 +62,7 @@ pub(super) fn run(args: &StorageArgs, io: &mut Io<'_>) -> Outcome {
         Action::Info { config } => info(&load(config)?, io),
         Action::VersionMapping(_) | Action::FeatureDependencies(_) => {
             io.notice(
-                "every folder begins with the same feature levels; `kafka-features` has this command, and `describe`",
+                "every directory begins with the same feature levels; `kafka-features` has this command, and `describe`",
             );
             Ok(())
         }
@@ -156,7 +156,7 @@ fn info(config: &Config, io: &mut Io<'_>) -> Outcome {
     writeln!(io.out, "Found problem{}:", if problems.len() == 1 { "" } else { "s" })?;
     problems.iter().try_for_each(|problem| writeln!(io.out, "  {problem}"))?;
     writeln!(io.out)?;
-    Err(failed("").hint("that is no problem here: the broker makes and marks its folders at its first start"))
+    Err(failed("").hint("no action is needed: the broker creates and formats its directories at its first start"))
 }
 
 #[cfg(test)]

@@ -82,7 +82,7 @@ pub(super) fn property(text: &str) -> Result<(String, String), String> {
     let is_key = |key: &str| !key.is_empty() && key.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
     let (key, value) = text.split_once('=').filter(|(key, _)| is_key(key)).ok_or("expected KEY=VALUE")?;
     if OWN_KEYS.contains(&key) {
-        return Err(format!("{key} follows from --nodes, --listen and --data-dir"));
+        return Err(format!("{key} is derived from --nodes, --listen and --data-dir"));
     }
     Ok((key.to_owned(), value.to_owned()))
 }
@@ -100,7 +100,7 @@ impl Layout {
         let (mut files, pem) = (Vec::new(), layout.dir.join(NODES_PEM));
         let mut needs_pem = false;
         if args.secure && !is_new && !layout.dir.join(secure::AUTHORITY).exists() {
-            return Err(at(&layout.dir)("this cluster was made without --secure").hint("choose another --data-dir"));
+            return Err(at(&layout.dir)("this cluster was created without --secure").hint("choose another --data-dir"));
         }
         for node in layout.ids().map(|id| layout.node(id)) {
             let text = match is_new || !node.properties.exists() {
@@ -182,7 +182,7 @@ impl Layout {
 
     fn new(dir: PathBuf, args: &ClusterStartArgs) -> Result<Layout, Failure> {
         if data_dir::is_data_folder(&dir) {
-            return Err(Failure::failed("this is the data folder of one broker")
+            return Err(Failure::failed("this is the log directory of a single broker")
                 .within(&dir)
                 .hint("choose another with --data-dir"));
         }
@@ -217,10 +217,8 @@ impl Layout {
         let is_there = |asked: &Address| asked.host == first.host && [0, first.port].contains(&asked.port);
         if args.nodes.is_some_and(|asked| asked != *node_count) || !args.listen.as_ref().is_none_or(is_there) {
             let text =
-                format!("{} has a cluster that was made with --nodes {node_count} --listen {first}", dir.display());
-            return Err(
-                Failure::failed(text).hint("leave these options out to go on with it, or choose another --data-dir")
-            );
+                format!("{} has a cluster that was created with --nodes {node_count} --listen {first}", dir.display());
+            return Err(Failure::failed(text).hint("omit these options to resume it, or choose another --data-dir"));
         }
         Ok(layout)
     }

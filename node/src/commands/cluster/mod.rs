@@ -32,8 +32,8 @@ const ENDS_WITHIN: Duration = Duration::from_secs(30);
 pub enum ClusterCommand {
     /// Start several nodes on this machine, each a process, until Ctrl-C.
     ///
-    /// Each has DIR/node-N with its server.properties, server.log, pid and data. One that was killed comes back with
-    /// `ringlog start DIR/node-N/server.properties`. A second run on the same DIR goes on with the same cluster.
+    /// Each has DIR/node-N with its server.properties, server.log, pid and data. Restart a killed node with `ringlog start
+    /// DIR/node-N/server.properties`. A second run on the same DIR resumes the same cluster.
     Start(ClusterStartArgs),
     /// Print the nodes, the quorum, the partitions that are offline or under-replicated, and why.
     Status(StatusArgs),
@@ -45,17 +45,17 @@ pub struct ClusterStartArgs {
     /// How many nodes; the first five are controllers too [default: 3, or as many as DIR has].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
     nodes: Option<u16>,
-    /// Folder of the cluster; made if missing.
+    /// Base directory of the cluster; created if missing.
     #[arg(long, value_name = "DIR", default_value = "ringlog-cluster")]
     data_dir: PathBuf,
     /// The first node's address. The next ports are the other nodes', then the controllers'; port 0 takes free ones
     /// [default: 127.0.0.1:9092, or what DIR has].
     #[arg(long, value_name = "HOST:PORT", value_parser = layout::address)]
     listen: Option<cli::client::Address>,
-    /// With TLS by an authority of its own, logins by SCRAM, access rules and a user `admin`; prints what clients need.
+    /// Enable TLS with a generated CA, SASL/SCRAM authentication, ACLs and a user `admin`; prints the client configuration.
     #[arg(long)]
     secure: bool,
-    /// One property for the file of every node, where it stays; may be repeated.
+    /// A property to persist in every node's server.properties; may be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = layout::property)]
     overrides: Vec<(String, String)>,
 }

@@ -48,7 +48,7 @@ impl Process {
         let state = match serving(&files) {
             Some(pid) => {
                 io.notice(format!(
-                    "node {} runs already, as process {pid}, with the settings that it started with",
+                    "node {} is already running as process {pid}, with the settings it started with",
                     files.id
                 ));
                 State::Alone { pid }
@@ -109,7 +109,7 @@ impl Process {
             }
         };
         self.enter(State::Ended);
-        Some(format!("node {id} has ended{how}; `ringlog start {}` brings it back", self.files.properties.display()))
+        Some(format!("node {id} has exited{how}; `ringlog start {}` restarts it", self.files.properties.display()))
     }
 
     /// Asks the node to end.
@@ -129,9 +129,9 @@ impl Process {
         let status = if let State::Child(child) = &mut self.state { child.wait().ok() } else { None };
         self.enter(State::Ended);
         match (killed, status.filter(|status| !status.success())) {
-            (Some(()), _) => Err(Failure::failed(format!("node {id} had not ended, and was killed"))),
+            (Some(()), _) => Err(Failure::failed(format!("node {id} did not stop and was killed"))),
             (None, Some(status)) => {
-                Err(Failure::failed(format!("node {id} ended with {status}; {}", self.last_words())))
+                Err(Failure::failed(format!("node {id} exited with {status}; {}", self.last_words())))
             }
             (None, None) => Ok(()),
         }

@@ -61,7 +61,7 @@ impl Local {
         let stored = identity::stored(first).map_err(|error| Failure::failed(error.to_string()))?;
         let identity = stored.ok_or_else(|| {
             Failure::failed(format!("{} has no meta.properties, so no node has it", first.display()))
-                .hint("run this on the node's machine, and in its working folder if log.dirs is relative")
+                .hint("run this on the node's machine, and in its working directory if log.dirs is relative")
         })?;
         if config.node_id.is_some_and(|id| id != identity.node_id) {
             return Err(Failure::failed(format!(
@@ -238,8 +238,9 @@ impl Local {
     /// Whether that user can run it.
     pub(super) fn try_owner(&self) -> Outcome {
         let ran = self.ringlog()?.arg("version").stdout(Stdio::null()).status();
-        ran.map(drop)
-            .map_err(|error| Failure::failed(format!("the owner of the data folders cannot run this program: {error}")))
+        ran.map(drop).map_err(|error| {
+            Failure::failed(format!("the owner of the log directories cannot run this program: {error}"))
+        })
     }
 
     /// Where a Ringlog that is started here writes.
@@ -256,7 +257,7 @@ impl Local {
         }
         let no_log = |error| {
             Failure::failed(format!("{}: {error}", path.display()))
-                .hint("name a folder that can be written with LOG_DIR=DIR")
+                .hint("name a directory that can be written with LOG_DIR=DIR")
         };
         Ok((path.clone(), log.map_err(no_log)?))
     }

@@ -31,9 +31,9 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// The commands of `ringlog migrate`.
 #[derive(Debug, Subcommand)]
 pub enum MigrateCommand {
-    /// Print what blocks, the order of the nodes, and what acknowledgements are worth meanwhile. Ends with 1 if something blocks.
+    /// Print blockers, the node order, and durability during the migration. Exits with 1 if there is a blocker.
     Plan(Whose),
-    /// Say whether the node of this file can be replaced now. Changes nothing.
+    /// Check whether the node of this file can be replaced now. Changes nothing.
     Check(StepArgs),
     /// Replace the Kafka of this file by Ringlog, and wait until it is in sync. Run it on that node's machine.
     Step(StepArgs),
@@ -42,7 +42,7 @@ pub enum MigrateCommand {
         /// Which cluster.
         #[command(flatten)]
         whose: Whose,
-        /// How to print it.
+        /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
@@ -53,7 +53,7 @@ pub enum MigrateCommand {
 /// Which cluster, and which of its nodes.
 #[derive(Debug, Args)]
 pub struct Whose {
-    /// A node's file. Without -b, the cluster is asked as that node would ask, with its TLS and SASL.
+    /// A node's server.properties. Without -b, connects with that node's addresses and its TLS and SASL settings.
     #[arg(value_name = "server.properties")]
     file: Option<PathBuf>,
     #[command(flatten)]
@@ -74,16 +74,16 @@ pub struct StepArgs {
     /// A shell command that starts its successor and returns [default for Ringlog: in the background, with a log in $LOG_DIR or ./logs].
     #[arg(long, value_name = "COMMAND")]
     start: Option<String>,
-    /// Replace no process: give the votes to controllers that run beside the voters.
+    /// Replace no process: transfer the quorum to controllers that run as observers.
     #[arg(long, conflicts_with_all = ["stop", "start"])]
     quorum: bool,
-    /// Also if it is another node's turn. Take one step at a time then.
+    /// Ignore the planned node order. Run only one step at a time.
     #[arg(long)]
     any_order: bool,
-    /// Also if partitions or the quorum cannot do without this node: they pause until it is back.
+    /// Proceed even if partitions or the quorum are unavailable until this node is back.
     #[arg(long)]
     accept_pause: bool,
-    /// How long each wait may take.
+    /// Timeout for each wait.
     #[arg(long, value_name = "SECONDS", default_value_t = 1800)]
     timeout: u32,
 }
@@ -130,7 +130,7 @@ impl Whose {
                     Failure::usage(
                         "this node is only a controller, and knows no broker at the listener that its file names",
                     )
-                    .hint("add -b HOST:PORT of a broker, and --command-config if that needs a login")
+                    .hint("add -b HOST:PORT of a broker, and --command-config if that needs authentication")
                 })?;
                 (settings.bootstrap, settings.quic) = (addresses, None);
                 settings.way = self.cluster.command_config.is_none().then_some(way);
@@ -163,7 +163,7 @@ impl StepArgs {
             };
             if begun.elapsed() >= Duration::from_secs(self.timeout.into()) {
                 return Err(Failure::new(Exit::TimedOut, format!("after {} s: {why}", self.timeout))
-                    .hint("give the same command again to go on"));
+                    .hint("run the same command again to resume"));
             }
             progress.say(format!("waiting: {why}"));
             // The larger the cluster, the dearer a look.

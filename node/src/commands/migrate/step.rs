@@ -33,7 +33,7 @@ pub(super) fn check(args: &StepArgs, io: &mut Io<'_>) -> Outcome {
     let local = local_of(args)?;
     let id = local.id;
     let holder = local.holder()?.ok_or_else(|| {
-        Failure::failed(format!("nothing runs on the data folders of node {id}"))
+        Failure::failed(format!("nothing runs on the log directories of node {id}"))
             .hint("`ringlog migrate step` starts Ringlog there, and `undo` Kafka")
     })?;
     let mut surveyor = args.whose.surveyor(Some(&local), io)?;
@@ -72,8 +72,7 @@ fn refuse(
     let first = judge::order(survey, to).into_iter().find(|other| survey.nodes[other].hello.is_some());
     if let Some(other) = first.filter(|other| *other != id && !args.any_order) {
         found.push(
-            Failure::failed(format!("it is node {other}'s turn, not {id}'s"))
-                .hint("--any-order takes this one all the same"),
+            Failure::failed(format!("it is node {other}'s turn, not {id}'s")).hint("--any-order overrides the order"),
         );
     }
     let unit = holder.pid.and_then(local::unit_of);
@@ -81,7 +80,7 @@ fn refuse(
         let what = unit.as_ref().map_or("in another container".to_owned(), |unit| format!("as {unit}"));
         found.push(
             Failure::failed(format!("{} runs {what}, which may start it again", holder.program))
-                .hint("say how it is stopped, as in --stop 'systemctl disable --now kafka'"),
+                .hint("specify how to stop it, as in --stop 'systemctl disable --now kafka'"),
         );
     }
     if to == Program::Ringlog {
@@ -92,7 +91,7 @@ fn refuse(
         found.extend(holder.pid.and_then(|pid| local.compare_file(pid).err()));
         if args.start.is_some() && local.needs_join() {
             found.push(
-                Failure::failed("the file names no other node, so Ringlog would run alone")
+                Failure::failed("the file names no other node, so Ringlog would run as a single-node cluster")
                     .hint("let --start give it --join, and repeat that at the end of this line: -- --join"),
             );
         }
@@ -109,7 +108,7 @@ pub(super) fn replace(args: &StepArgs, to: Program, io: &mut Io<'_>) -> Outcome 
     let runs = local.holder()?.map(|holder| holder.program);
     if to == Program::Kafka && args.start.is_none() && runs != Some(to) {
         return Err(Failure::usage("--start is missing")
-            .hint("say how Kafka is started, as in --start 'bin/kafka-server-start.sh -daemon server.properties'"));
+            .hint("specify how to start Kafka, as in --start 'bin/kafka-server-start.sh -daemon server.properties'"));
     }
     let log = (runs != Some(to) && args.start.is_none()).then(|| local.open_log()).transpose()?;
     let mut surveyor = None;
@@ -127,15 +126,16 @@ pub(super) fn replace(args: &StepArgs, to: Program, io: &mut Io<'_>) -> Outcome 
         });
         failure::all(
             blockers
-                .inspect_err(|failure| io.notice(format!("what blocks cannot be asked: {failure}")))
+                .inspect_err(|failure| io.notice(format!("cannot check for blockers: {failure}")))
                 .unwrap_or_default(),
         )?;
     }
     let mut child = None;
     if local.holder()?.is_none() {
         let way_out = |failure: Failure| {
-            failure
-                .hint(format!("node {id} is down: `ringlog migrate step` starts Ringlog on its folders, `undo` Kafka"))
+            failure.hint(format!(
+                "node {id} is down: `ringlog migrate step` starts Ringlog on its directories, `undo` Kafka"
+            ))
         };
         if to == Program::Ringlog {
             local.check_overrides().map_err(way_out)?;
@@ -167,7 +167,7 @@ pub(super) fn replace(args: &StepArgs, to: Program, io: &mut Io<'_>) -> Outcome 
     let (mut surveyor, survey) = await_sync(args, &local, to, surveyor, child, io)?;
     let user = local.holder()?.and_then(|holder| local::user_of(holder.pid?));
     if let Some((user, (owner, _))) = user.zip(local.owner()).filter(|(user, (owner, _))| user != owner) {
-        io.notice(format!("{to} runs as user {user} on folders of user {owner}, who may not be able to write to its new files. Stop it, chown them, and start it as that user"));
+        io.notice(format!("{to} runs as user {user} on directories of user {owner}, who may not be able to write to its new files. Stop it, chown them, and start it as that user"));
     }
     match surveyor.elect(&survey, id) {
         Ok(0) => {}
@@ -254,7 +254,7 @@ fn await_sync(
             Some(holder) if holder.program == to => {}
             Some(holder) => {
                 ended = Some(Failure::failed(format!(
-                    "{} runs on the folders of node {id} again; is there a service that starts it?",
+                    "{} runs on the directories of node {id} again; is there a service that starts it?",
                     holder.program
                 )))
             }
@@ -262,10 +262,10 @@ fn await_sync(
                 Some((Ok(Some(_)) | Err(_), log)) => ended = Some(last_words(log)),
                 None if has_locked || begun.elapsed() > LOCKS_WITHIN => {
                     ended = Some(Failure::failed(format!(
-                        "{to} does not run on the folders of node {id}; its log says why"
+                        "{to} does not run on the directories of node {id}; its log says why"
                     )))
                 }
-                _ => return Ok(Some(format!("node {id} is down, and {to} has not begun on its folders"))),
+                _ => return Ok(Some(format!("node {id} is down, and {to} has not begun on its directories"))),
             },
         }
         if ended.is_some() {
@@ -283,7 +283,7 @@ fn await_sync(
         (None, Some(surveyor)) => Ok((surveyor, survey)),
         (ended, _) => Err(ended
             .unwrap_or_else(|| Failure::failed(""))
-            .hint("`ringlog migrate step` starts Ringlog on its folders, `undo` Kafka")),
+            .hint("`ringlog migrate step` starts Ringlog on its directories, `undo` Kafka")),
     }
 }
 

@@ -26,8 +26,8 @@ fn next(survey: &Survey, to: Program, accepts_few: bool) -> Result<Option<Change
         Vec::from_iter(survey.nodes.iter().filter(|(_, node)| is_wanted(node)).map(|(id, _)| *id))
     };
     if let Some(id) = of(&|node| node.votes && node.hello.is_none()).first() {
-        return Err(Failure::failed(format!("controller {id} does not say what it runs"))
-            .hint("name a node's server.properties, which has the login for controllers"));
+        return Err(Failure::failed(format!("controller {id} does not report what it runs"))
+            .hint("name a node's server.properties, which has the credentials for controllers"));
     }
     let waiting = of(&|node| !node.votes && node.controller.is_some() && node.program() == Some(to));
     let (voting, mut leaving) =
@@ -35,9 +35,9 @@ fn next(survey: &Survey, to: Program, accepts_few: bool) -> Result<Option<Change
     let coming = voting.len() + waiting.len();
     if !leaving.is_empty() && judge::level(survey, KRAFT_VERSION) == 0 {
         return Err(Failure::failed("the voters are fixed by controller.quorum.voters (kraft.version=0)")
-            .hint("replace each controller on its own folders, with a step without --quorum"));
+            .hint("replace each controller on its own directories, with a step without --quorum"));
     } else if !leaving.is_empty() && coming < if accepts_few { 1 } else { 3 } {
-        return Err(Failure::failed(format!("{coming} controllers run {to}, and it takes 3 to do without one"))
+        return Err(Failure::failed(format!("{coming} controllers run {to}, and 3 are needed to tolerate a failure"))
             .hint("start more of them; docs/migration.md says how. --accept-pause takes fewer"));
     }
     // The leader goes last, which makes one election of all this.

@@ -17,9 +17,7 @@ use std::path::{Path, PathBuf};
 
 /// The options of `kafka-dump-log`.
 #[derive(Clone, Debug, Default, Args)]
-#[command(
-    after_help = "Ends with 0 when every byte is right, with 1 when a file has a bad one, with 2 when a file cannot be read."
-)]
+#[command(after_help = "Exits with 0 if all files are valid, 1 if a file is corrupt, 2 if a file cannot be read.")]
 #[allow(dead_code, reason = "what has no effect is taken so that scripts go on")]
 pub struct DumpLogArgs {
     /// The files, with commas between them.
@@ -31,7 +29,7 @@ pub struct DumpLogArgs {
     /// Print a line for each record, not only for each batch; so does --print-data-log.
     #[arg(long)]
     deep_iteration: bool,
-    /// Leave out what is known of each record but its key and value.
+    /// Omit record metadata; print only keys and values.
     #[arg(long)]
     skip_record_metadata: bool,
     /// Print records of __consumer_offsets as JSON.
@@ -55,19 +53,19 @@ pub struct DumpLogArgs {
     /// How values are printed.
     #[arg(long, value_name = "CLASS", num_args = 0..=1, default_missing_value = "StringDecoder")]
     value_decoder_class: Option<Plain>,
-    /// Only say whether an index is sound.
+    /// Only run a sanity check on the index.
     #[arg(long)]
     index_sanity_check: bool,
-    /// Hold an index against its segment without printing it.
+    /// Verify an index against its segment without printing it.
     #[arg(long)]
     verify_index_only: bool,
-    /// Look at so many bytes of each segment.
+    /// Maximum bytes to read from each segment.
     #[arg(long, value_name = "BYTES")]
     max_bytes: Option<u64>,
-    /// Without effect: a batch may have any size.
+    /// No effect: a batch may have any size.
     #[arg(long, value_name = "BYTES", hide = true)]
     max_message_size: Option<u64>,
-    /// Print which Kafka the tool behaves like.
+    /// Print the Kafka version that the tool is compatible with.
     #[arg(long)]
     version: bool,
 }

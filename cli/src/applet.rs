@@ -20,7 +20,7 @@ pub enum Applet {
     /// Create, list, describe, alter and delete topics, as Kafka's tool does.
     #[command(name = "kafka-topics", arg_required_else_help = true)]
     Topics(topics::kafka::TopicsArgs),
-    /// List, describe and delete consumer groups; set where they go on.
+    /// List, describe and delete consumer groups, and reset offsets.
     #[command(name = "kafka-consumer-groups", arg_required_else_help = true)]
     ConsumerGroups(groups::kafka::GroupsArgs),
     /// Write lines of standard input to a topic.
@@ -29,31 +29,31 @@ pub enum Applet {
     /// Print the records of topics.
     #[command(name = "kafka-console-consumer", arg_required_else_help = true)]
     ConsoleConsumer(console::kafka_consumer::ConsumerArgs),
-    /// Show and change settings of topics, brokers, loggers, client metrics and groups; users and quotas. As Kafka's tool does.
+    /// Describe and alter configs, quotas and SCRAM credentials, as Kafka's tool does.
     #[command(name = "kafka-configs", arg_required_else_help = true)]
     Configs(configs::kafka::ConfigsArgs),
-    /// Add, remove and list access rules, as Kafka's tool does.
+    /// Add, remove and list ACLs, as Kafka's tool does.
     #[command(name = "kafka-acls", arg_required_else_help = true)]
     Acls(acls::kafka::AclsArgs),
     /// Print offsets of partitions, as Kafka's tool does.
     #[command(name = "kafka-get-offsets")]
     GetOffsets(offsets::kafka::GetOffsetsArgs),
-    /// Delete records from the front of partitions, as Kafka's tool does.
+    /// Delete records from the start of partitions, as Kafka's tool does.
     #[command(name = "kafka-delete-records", arg_required_else_help = true)]
     DeleteRecords(records::kafka::DeleteRecordsArgs),
-    /// Print brokers' folders and what is in them, as Kafka's tool does.
+    /// Describe log directories and replica sizes, as Kafka's tool does.
     #[command(name = "kafka-log-dirs", arg_required_else_help = true)]
     LogDirs(log_dirs::kafka::LogDirsArgs),
     /// List and describe transactions, find and abort hanging ones, as Kafka's tool does.
     #[command(name = "kafka-transactions", arg_required_else_help = true)]
     Transactions(transactions::kafka::TransactionsArgs),
-    /// Print the requests that each broker serves, as Kafka's tool does.
+    /// Print the API versions that each broker supports, as Kafka's tool does.
     #[command(name = "kafka-broker-api-versions")]
     BrokerApiVersions(brokers::ApiVersionsArgs),
     /// Print the cluster's id and nodes, or unregister a broker, as Kafka's tool does.
     #[command(name = "kafka-cluster", arg_required_else_help = true)]
     Cluster(cluster::nodes::ClusterArgs),
-    /// Describe the quorum of controllers, add and remove voters, as Kafka's tool does.
+    /// Describe the controller quorum, add and remove voters, as Kafka's tool does.
     #[command(name = "kafka-metadata-quorum", arg_required_else_help = true)]
     MetadataQuorum(cluster::metadata_quorum::QuorumArgs),
     /// Show and change feature levels, as Kafka's tool does.
@@ -62,7 +62,7 @@ pub enum Applet {
     /// Elect preferred or unclean leaders, as Kafka's tool does.
     #[command(name = "kafka-leader-election", arg_required_else_help = true)]
     LeaderElection(cluster::election::ElectionArgs),
-    /// Move replicas between brokers and folders, as Kafka's tool does.
+    /// Move replicas between brokers and log directories, as Kafka's tool does.
     #[command(name = "kafka-reassign-partitions", arg_required_else_help = true)]
     ReassignPartitions(cluster::reassign::ReassignArgs),
 }

@@ -15,7 +15,7 @@ use std::process::ExitCode;
 pub enum Command {
     /// List, describe, create and delete topics, and add partitions.
     Topics(topics::TopicsArgs),
-    /// List, describe, judge, reset and delete consumer groups.
+    /// List, describe and delete consumer groups, check consumer lag, and reset offsets.
     Groups(groups::GroupsArgs),
     /// Write lines or files to a topic.
     Produce(console::ProduceArgs),
@@ -23,21 +23,21 @@ pub enum Command {
     Consume(console::ConsumeArgs),
     /// Show and change settings of topics, brokers, loggers, client metrics and groups.
     Configs(configs::ConfigsArgs),
-    /// List, add and remove the rules of who may do what.
+    /// List, add and remove ACLs.
     Acls(acls::AclsArgs),
-    /// Print first and last offsets of partitions.
+    /// Print the start and end offsets of partitions.
     Offsets(offsets::OffsetsArgs),
-    /// Delete records from the front of partitions.
+    /// Delete records from the start of partitions.
     DeleteRecords(records::DeleteRecordsArgs),
-    /// Print what each folder of each broker holds.
+    /// Print the disk usage of each broker's log directories.
     LogDirs(log_dirs::LogDirsArgs),
     /// List, describe and abort transactions, and find those that hang.
     Transactions(transactions::TransactionsArgs),
-    /// Let a cluster follow another one far away, look at it, and promote it.
+    /// Replicate a cluster to another region, show replication lag, and fail over.
     Region(region::RegionArgs),
     /// Copy topics and group offsets from another cluster, with the same offsets, and cut over.
     Mirror(mirror::MirrorArgs),
-    /// Link the tools with Kafka's names into a folder.
+    /// Install links named after Kafka's tools into a directory.
     InstallLinks(links::InstallLinksArgs),
     /// Print a script that completes commands and options in a shell.
     Completions(completions::CompletionsArgs),

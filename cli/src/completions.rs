@@ -19,7 +19,7 @@ pub struct CompletionsArgs {
     /// The shell.
     #[arg(value_enum)]
     shell: Shell,
-    /// Complete a tool with a Kafka name in place of ringlog, also Kafka's own.
+    /// Complete a tool with a Kafka name instead of ringlog, also Kafka's own.
     #[arg(long, value_name = "NAME")]
     tool: Option<String>,
 }

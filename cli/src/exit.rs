@@ -25,8 +25,8 @@ pub enum Exit {
 /// The table for `--help`.
 pub const EXIT_CODES: &str = "Exit codes:
   0  done                              4  not authorized
-  1  failed, in whole or in part       5  a topic, group, broker, … that was named is not there
-  2  the command line makes no sense   6  the time was up before the answer
+  1  failed, in whole or in part       5  a topic, group, broker, … does not exist
+  2  invalid command line              6  timed out
   3  no broker can be reached";
 
 impl From<ErrorCode> for Exit {

@@ -121,11 +121,11 @@ impl From<Error> for Failure {
                 failure.hint("see security.protocol, ssl.* and sasl.* in the file of --command-config, and the broker's log")
             }
             Error::Lost { cause, .. } if cause.kind() == io::ErrorKind::UnexpectedEof => {
-                failure.hint("its log says why; if its listener asks for a login, give --command-config a file with security.protocol and sasl.*")
+                failure.hint("its log says why; if its listener requires authentication, give --command-config a file with security.protocol and sasl.*")
             }
             Error::Unreachable(Unreachable { named_by_cluster: true, .. }) => failure.hint(
-                "the cluster says that a broker is there (its advertised.listeners): the address must work from this machine",
-            ).hint("a cluster without a majority of its controllers goes on naming brokers that have ended: see ringlog cluster status"),
+                "the cluster advertises this address for a broker (its advertised.listeners): the address must work from this machine",
+            ).hint("a cluster without a majority of its controllers keeps listing brokers that have stopped: see ringlog cluster status"),
             Error::Unreachable(_) => {
                 failure.hint("is the broker running, and is this its address? see --bootstrap-server, and quic:// for one with --transport quic")
             }

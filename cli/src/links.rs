@@ -14,12 +14,12 @@ use std::path::{Path, PathBuf};
 /// `ringlog install-links`.
 #[derive(Clone, Debug, Args)]
 pub struct InstallLinksArgs {
-    /// The folder; made if missing.
+    /// Target directory; created if missing.
     dir: PathBuf,
-    /// Links with Kafka's ending: kafka-topics.sh.
+    /// Links with Kafka's .sh suffix: kafka-topics.sh.
     #[arg(long)]
     sh: bool,
-    /// Links for those of Kafka's tools, too, that only say whether Kafka's own works here.
+    /// Also link the tools that Ringlog does not include; these only report whether Kafka's own tool works.
     #[arg(long)]
     all: bool,
 }
@@ -27,7 +27,7 @@ pub struct InstallLinksArgs {
 /// Makes the links. `whole` is the whole command line, which only the binary knows.
 pub fn run(args: &InstallLinksArgs, whole: &clap::Command, io: &mut Io<'_>) -> Outcome {
     let program =
-        std::env::current_exe().map_err(|error| Failure::failed(format!("where this program lies: {error}")))?;
+        std::env::current_exe().map_err(|error| Failure::failed(format!("cannot locate this executable: {error}")))?;
     let suffix = if args.sh { ".sh" } else { "" };
     let served = whole.get_subcommands().map(clap::Command::get_name).filter(|name| applet::is_kafkas(name));
     let mut names: Vec<String> = served.map(|name| format!("{name}{suffix}")).collect();
@@ -68,8 +68,8 @@ fn install(program: &Path, dir: &Path, names: &[String], io: &mut Io<'_>) -> Out
         .map(|(name, _)| dir.join(name).display().to_string())
         .collect();
     if !in_the_way.is_empty() {
-        let words = format!("not ours, and left as it is: {}", in_the_way.join(", "));
-        return Err(Failure::failed(words).hint("nothing was linked; choose another folder, or move these away"));
+        let words = format!("not created by ringlog, so left unchanged: {}", in_the_way.join(", "));
+        return Err(Failure::failed(words).hint("nothing was linked; choose another directory, or move these away"));
     }
     for (name, state) in names.iter().zip(states) {
         let link = dir.join(name);

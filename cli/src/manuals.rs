@@ -11,7 +11,7 @@ use std::path::PathBuf;
   ringlog manuals ~/.local/share/man/man1
   man ringlog-topics")]
 pub struct ManualsArgs {
-    /// Folder for the pages; made if missing.
+    /// Output directory; created if missing.
     #[arg(value_name = "DIR")]
     dir: PathBuf,
 }

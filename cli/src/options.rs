@@ -18,13 +18,13 @@ const HEADING: &str = "Cluster";
 /// Where the cluster is, for our own commands.
 #[derive(Clone, Debug, Default, Args)]
 pub struct ClusterArgs {
-    /// Addresses to connect to first; quic://HOST:PORT goes over QUIC [default: $KAFKA_BOOTSTRAP_SERVERS, else 127.0.0.1:9092].
+    /// Bootstrap servers; quic://HOST:PORT goes over QUIC [default: $KAFKA_BOOTSTRAP_SERVERS, else 127.0.0.1:9092].
     #[arg(help_heading = HEADING, short = 'b', long, value_name = "HOST:PORT,…")]
     pub bootstrap_server: Option<String>,
     /// A file of client properties (bootstrap.servers, client.id, request.timeout.ms, security.protocol, ssl.*, sasl.*, …).
     #[arg(help_heading = HEADING, long, value_name = "FILE")]
     pub command_config: Option<PathBuf>,
-    /// Milliseconds to find a broker in, all addresses together [default: 3000].
+    /// Connection timeout in milliseconds, across all addresses [default: 3000].
     #[arg(help_heading = HEADING, long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..))]
     pub connect_timeout: Option<u64>,
 }
@@ -32,19 +32,19 @@ pub struct ClusterArgs {
 /// Where the cluster is, for the tools with Kafka's names.
 #[derive(Clone, Debug, Default, Args)]
 pub struct KafkaArgs {
-    /// Addresses to connect to first; required unless $KAFKA_BOOTSTRAP_SERVERS names them.
+    /// Bootstrap servers; required unless $KAFKA_BOOTSTRAP_SERVERS names them.
     #[arg(help_heading = HEADING, long, value_name = "HOST:PORT,…", allow_hyphen_values = true)]
     pub bootstrap_server: Option<String>,
     /// A file of client properties (client.id, request.timeout.ms, …).
     #[arg(help_heading = HEADING, long, value_name = "FILE", allow_hyphen_values = true)]
     pub command_config: Option<PathBuf>,
-    /// Milliseconds to find a broker in, all addresses together [default: 3000].
+    /// Connection timeout in milliseconds, across all addresses [default: 3000].
     #[arg(help_heading = HEADING, long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..))]
     pub connect_timeout: Option<u64>,
-    /// What Kafka's tools took before 3.0; refused with what to write in its place.
+    /// Removed from Kafka's tools in 3.0; use --bootstrap-server.
     #[arg(help_heading = HEADING, long, value_name = "HOST:PORT,…", hide = true, allow_hyphen_values = true)]
     pub zookeeper: Option<String>,
-    /// Print which Kafka the tool behaves like.
+    /// Print the Kafka version that the tool is compatible with.
     #[arg(help_heading = HEADING, long)]
     pub version: bool,
 }
@@ -55,7 +55,7 @@ pub struct ControllerArgs {
     /// What the other tools have too.
     #[command(flatten)]
     pub common: KafkaArgs,
-    /// Addresses of controllers' listeners, in place of --bootstrap-server.
+    /// Addresses of controllers' listeners, instead of --bootstrap-server.
     #[arg(help_heading = HEADING, long, value_name = "HOST:PORT,…", conflicts_with = "bootstrap_server")]
     pub bootstrap_controller: Option<String>,
 }
@@ -63,7 +63,7 @@ pub struct ControllerArgs {
 /// How a read is printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Output {
-    /// Columns for people.
+    /// Human-readable table.
     #[default]
     Table,
     /// One JSON document for programs; `schema` names its shape and version.

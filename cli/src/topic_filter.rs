@@ -20,7 +20,7 @@ impl TopicFilter {
         let plain = plain.trim_matches('\'');
         let compiled = Regex::new(&format!("^(?:{plain})$"));
         let wrong = |error: regex::Error| {
-            let text = format!("{option}: `{text}` is no regular expression: {}", last_line(&error));
+            let text = format!("{option}: `{text}` is not a valid regular expression: {}", last_line(&error));
             Failure::usage(text).hint(
                 "a dot stands for any character, \\. for a dot; look-around and back-references are not supported",
             )

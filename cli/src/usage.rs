@@ -15,7 +15,7 @@ const ADVICE: &[Advice] = &[
     ("", "-d", "kafka-server-start -daemon server.properties runs a broker in the background"),
     ("produce", "--topic", "name the topic without an option: ringlog produce TOPIC"),
     ("produce", "-t", "name the topic without an option: ringlog produce TOPIC"),
-    ("produce", "--property", "-K TEXT takes lines apart into keys and values, -H adds headers"),
+    ("produce", "--property", "-K TEXT splits lines into keys and values, -H adds headers"),
     ("consume", "--topic", "name the topic without an option: ringlog consume TOPIC"),
     ("consume", "-t", "name the topic without an option: ringlog consume TOPIC"),
     ("consume", "-f", "it waits for more anyway, unless --exit says otherwise"),
@@ -40,9 +40,9 @@ const ADVICE: &[Advice] = &[
         "a topic keeps its name; `ringlog consume OLD -e -o json | ringlog produce NEW --input json` copies its records",
     ),
     ("topics", "alter", "ringlog topics add-partitions, or ringlog configs set topic TOPIC NAME=VALUE"),
-    ("create", "--topic", "the name stands by itself: ringlog topics create NAME"),
-    ("add-partitions", "-p", "--total N says how many there shall be in all"),
-    ("add-partitions", "--partitions", "--total N says how many there shall be in all"),
+    ("create", "--topic", "the name is a positional argument: ringlog topics create NAME"),
+    ("add-partitions", "-p", "--total N sets the total number of partitions"),
+    ("add-partitions", "--partitions", "--total N sets the total number of partitions"),
     ("groups", "--reset-offsets", "ringlog groups reset GROUP --to …; kafka-consumer-groups takes --reset-offsets"),
     ("groups", "--list", "ringlog groups list; kafka-consumer-groups takes --list"),
     ("groups", "--describe", "ringlog groups describe GROUP; kafka-consumer-groups takes --describe"),
@@ -83,7 +83,7 @@ fn advice(wrong: &str, line: &[OsString], has_near: bool) -> Option<String> {
     let mut words = line.iter().skip(1).filter_map(|word| word.to_str()).filter(|word| !word.starts_with('-'));
     let (command, action) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
     if (command, action) == ("topics", "add-partitions") && wrong.parse::<u32>().is_ok() {
-        return Some(format!("--total {wrong}, if so many shall be there in all"));
+        return Some(format!("--total {wrong} sets the total number of partitions"));
     }
     let begins = line.get(1).and_then(|word| word.to_str()).unwrap_or_default();
     let is_start = begins.starts_with('-') || begins == "start" || begins.contains('.');
@@ -110,7 +110,7 @@ fn in_front(wrong: &str, line: &[OsString]) -> Option<String> {
     let is_plain = |word: &&str| word.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:,=/@+".contains(c));
     let all = [command, options].concat();
     let line = if all.iter().all(is_plain) { all.join(" ") } else { format!("{} {wrong} …", command[0]) };
-    Some(format!("options stand behind the command: ringlog {line}"))
+    Some(format!("options go after the command: ringlog {line}"))
 }
 
 fn said(error: &Error, kind: ContextKind) -> Option<String> {
@@ -138,13 +138,13 @@ mod tests {
             ("produce --topic t", "  tip: name the topic without an option: ringlog produce TOPIC\n"),
             ("consume t --from-beginning", "  tip: it reads from the start anyway"),
             ("topics rename a b", "  tip: a topic keeps its name"),
-            ("topics add-partitions t 12", "  tip: --total 12, if so many shall be there in all\n"),
+            ("topics add-partitions t 12", "  tip: --total 12 sets the total number of partitions\n"),
             ("topics create t --if-not-exist", "'--if-not-exists'"),
             ("consume t --from-begining", "  tip: it reads from the start anyway"),
             ("consume t -o beginning", "  tip: --offset start, or -s start\n"),
             ("consume t --ofset start", "'--offset'"),
-            ("topics add-partitions t -p 3", "  tip: --total N says how many there shall be in all\n"),
-            ("-b h:1 topics list", "  tip: options stand behind the command: ringlog topics list -b h:1\n"),
+            ("topics add-partitions t -p 3", "  tip: --total N sets the total number of partitions\n"),
+            ("-b h:1 topics list", "  tip: options go after the command: ringlog topics list -b h:1\n"),
             ("--bootstrap-server=h:1 consume t", "ringlog consume t --bootstrap-server=h:1\n"),
             ("topics list --json", "  tip: --output json\n"),
             ("topics list --colour", "unexpected argument '--colour' found\n\nUsage"),

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 /// How often to look.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct WatchArgs {
-    /// Look again every so many seconds (2 if none are named) until Ctrl-C.
+    /// Refresh at this interval in seconds (default 2) until Ctrl-C.
     #[arg(short, long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2", value_parser = seconds)]
     watch: Option<Duration>,
 }

@@ -17,42 +17,42 @@ use std::collections::BTreeSet;
 pub struct AclsArgs {
     #[command(flatten)]
     brokers: ControllerArgs,
-    /// Add rules.
+    /// Add ACLs.
     #[arg(long, help_heading = "Actions (exactly one)")]
     add: bool,
-    /// Remove rules; without a principal, all of the resources.
+    /// Remove ACLs; without a principal, all ACLs of the resources.
     #[arg(long, help_heading = "Actions (exactly one)")]
     remove: bool,
-    /// Print the rules of some resources, or all.
+    /// List the ACLs of the given resources, or all ACLs.
     #[arg(long, help_heading = "Actions (exactly one)")]
     list: bool,
     #[command(flatten)]
     resources: ResourceArgs,
-    /// How names are meant: literal or prefixed; to list or remove also any, or match for all rules that count for them.
+    /// Pattern type: literal or prefixed. --list and --remove also accept any, or match for every ACL that applies.
     #[arg(long, value_name = "TYPE", default_value = "literal", value_parser = pattern)]
     resource_pattern_type: Pattern,
-    /// Who may; User:* for everybody.
+    /// Principal to allow; User:* for all users.
     #[arg(long, value_name = "User:NAME", value_parser = principal, conflicts_with = "list")]
     allow_principal: Vec<String>,
-    /// Who may not, whatever another rule allows.
+    /// Principal to deny; overrides any ACL that allows.
     #[arg(long, value_name = "User:NAME", value_parser = principal, conflicts_with_all = ["list", "producer", "consumer"])]
     deny_principal: Vec<String>,
-    /// From which address it is allowed [default: *].
+    /// Host to allow [default: *].
     #[arg(long, value_name = "ADDRESS", conflicts_with = "list")]
     allow_host: Vec<String>,
-    /// From which it is denied [default: *].
+    /// Host to deny [default: *].
     #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["list", "producer", "consumer"])]
     deny_host: Vec<String>,
     /// Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, ClusterAction, … [default: All].
     #[arg(long, value_name = "NAME", value_parser = rules::operation, conflicts_with_all = ["producer", "consumer"])]
     operation: Vec<Operation>,
-    /// With --list: only the rules of this principal.
+    /// With --list: only the ACLs of this principal.
     #[arg(long, value_name = "User:NAME", value_parser = principal, requires = "list")]
     principal: Vec<String>,
-    /// What a producer needs of the topics and transactional ids.
+    /// The permissions that a producer needs on the topics and transactional ids.
     #[arg(long, requires = "topic", conflicts_with = "list")]
     producer: bool,
-    /// What a consumer needs of the topics and groups.
+    /// The permissions that a consumer needs on the topics and groups.
     #[arg(long, requires_all = ["topic", "group"], conflicts_with = "list")]
     consumer: bool,
     /// With --producer: also IDEMPOTENT_WRITE on the cluster.
@@ -98,7 +98,7 @@ pub fn run(args: &AclsArgs, io: &mut Io<'_>) -> Outcome {
     } else if args.add && args.allow_principal.is_empty() && args.deny_principal.is_empty() {
         return Err(Failure::usage("--add needs --allow-principal or --deny-principal"));
     } else if args.add && ![Pattern::Literal, Pattern::Prefixed].contains(&pattern) {
-        return Err(Failure::usage(format!("--resource-pattern-type {pattern} does not go with --add")));
+        return Err(Failure::usage(format!("--resource-pattern-type {pattern} cannot be used with --add")));
     }
     let wanted = filters.iter().map(|filter| args.rules(filter)).collect::<Result<Vec<_>, _>>()?;
     let mut client = args.brokers.connect(io)?;
@@ -120,7 +120,7 @@ impl AclsArgs {
         operations.extend(rules::of_consumer(resource).iter().filter(|_| self.consumer));
         operations.extend((self.idempotent && resource == Resource::Cluster).then_some(Operation::IdempotentWrite));
         if operations.is_empty() && (self.producer || self.consumer) {
-            return Err(Failure::usage(format!("--producer and --consumer say nothing of this {resource}")));
+            return Err(Failure::usage(format!("--producer and --consumer do not apply to this {resource}")));
         } else if operations.is_empty() {
             operations.push(Operation::All);
         }
@@ -199,7 +199,7 @@ fn remove(client: &mut Client, about: Filter<'_>, unwanted: &[Acl], force: bool,
         match std::io::stdin().lines().next() {
             Some(Ok(line)) if line.trim().eq_ignore_ascii_case("y") => {}
             Some(Ok(_)) => return Ok(()),
-            _ => return Err(Failure::failed("nobody has answered, and nothing is removed").hint("add --force")),
+            _ => return Err(Failure::failed("no confirmation was received; nothing was removed").hint("add --force")),
         }
     }
     rules::remove(client, unwanted.iter().map(rules::exactly).chain(unwanted.is_empty().then_some(about)))?;

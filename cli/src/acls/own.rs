@@ -24,24 +24,24 @@ pub struct AclsArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Action {
-    /// Print all rules, or those that count for a user or for some resources.
+    /// List all ACLs, or those that apply to a user or to the given resources.
     List {
         #[command(flatten)]
         brokers: ClusterArgs,
-        /// Whose rules, with those for everybody.
+        /// Only this user's ACLs, including wildcard ones.
         #[arg(value_parser = principal)]
         user: Option<String>,
         #[command(flatten)]
         resources: ResourceArgs,
-        /// How to print it.
+        /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
-    /// Let a user do something.
+    /// Grant a user permissions.
     Allow(RuleArgs),
-    /// Keep a user from doing something, whatever another rule allows.
+    /// Deny a user permissions; overrides any ACL that allows.
     Deny(RuleArgs),
-    /// Remove the rules that `allow` or `deny` makes of the same words.
+    /// Remove the ACLs that `allow` or `deny` creates from the same arguments.
     Remove(RuleArgs),
 }
 
@@ -49,7 +49,7 @@ enum Action {
 struct RuleArgs {
     #[command(flatten)]
     brokers: ClusterArgs,
-    /// A name, User:NAME, or '*' for everybody.
+    /// A name, User:NAME, or '*' for all users.
     #[arg(value_parser = principal)]
     user: String,
     /// producer, consumer, all, or some of read, write, create, delete, alter, describe, describe-configs, alter-configs, …
@@ -57,7 +57,7 @@ struct RuleArgs {
     operations: Vec<String>,
     #[command(flatten)]
     resources: ResourceArgs,
-    /// The names are beginnings of names.
+    /// Treat resource names as prefixes.
     #[arg(long)]
     prefixed: bool,
     /// Only for clients at this address.
@@ -90,7 +90,7 @@ pub fn run(args: &AclsArgs, io: &mut Io<'_>) -> Outcome {
         Action::Remove(args) => {
             let unwanted = args.rules(Permission::Any)?;
             match rules::remove(&mut args.brokers.connect(io)?, unwanted.iter().map(rules::exactly))? {
-                0 => Err(Failure::not_found("there is no such rule").hint("ringlog acls list prints them")),
+                0 => Err(Failure::not_found("there is no such ACL").hint("ringlog acls list prints them")),
                 count => Ok(writeln!(io.out, "Removed {}.", counted(count as u64, "rule"))?),
             }
         }
@@ -116,9 +116,9 @@ impl RuleArgs {
                     ),
                 }
             }
-            operations
-                .first()
-                .ok_or_else(|| Failure::usage(format!("{} says nothing of a {resource}", self.operations.join(","))))?;
+            operations.first().ok_or_else(|| {
+                Failure::usage(format!("{} does not apply to a {resource}", self.operations.join(",")))
+            })?;
             let pattern =
                 if self.prefixed && resource != Resource::Cluster { Pattern::Prefixed } else { Pattern::Literal };
             for operation in operations {
@@ -149,9 +149,9 @@ fn add(args: &RuleArgs, permission: Permission, io: &mut Io<'_>) -> Outcome {
     rules::add(&mut client, &wanted)?;
     for (resource, name) in args.resources.named() {
         if is_open && !known.iter().any(|acl| counting_for(resource, name).matches(acl)) {
-            io.notice(format!("this is the first rule on {resource} {name}: all others who used it by allow.everyone.if.no.acl.found lose it"));
+            io.notice(format!("this is the first ACL on {resource} {name}: users who relied on allow.everyone.if.no.acl.found lose access"));
         } else if name.len() > 1 && name.contains('*') {
-            io.notice(format!("the * in {name} stands for itself; --prefixed takes the beginning of names"));
+            io.notice(format!("the * in {name} is literal; use --prefixed to match a prefix"));
         }
     }
     print(&wanted, Output::Table, io)

@@ -37,7 +37,7 @@ pub(super) struct ResourceArgs {
     /// A delegation token; '*' for all.
     #[arg(long, value_name = "ID", help_heading = "Resources", allow_hyphen_values = true)]
     pub(super) delegation_token: Vec<String>,
-    /// A user whose delegation tokens are meant.
+    /// A user resource, for delegation token permissions.
     #[arg(long, value_name = "User:NAME", help_heading = "Resources")]
     pub(super) user_principal: Vec<String>,
 }

@@ -173,7 +173,7 @@ impl Client {
 
     /// Tells the user who is waited for, should it take long.
     fn progress<Q: Api>(&self, address: &Address) -> Progress {
-        Progress::begin(self.settings.signs, format!("waiting for {address} to answer {:?}", Q::KEY))
+        Progress::begin(self.settings.signs, format!("waiting for {address} to respond to {:?}", Q::KEY))
     }
 
     fn ask<Q: Api>(&mut self, address: &Address, request: &Q, within: Duration) -> Result<Answer<Q>, Error> {

@@ -103,7 +103,7 @@ pub enum SettingsError {
         error: SyntaxError,
     },
     /// A value that the key cannot have.
-    #[error("{key}={value} is not usable: expected {expected}")]
+    #[error("{key}={value} is invalid: expected {expected}")]
     Value {
         /// The key.
         key: String,

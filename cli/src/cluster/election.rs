@@ -18,7 +18,7 @@ use std::path::PathBuf;
 pub struct ElectionArgs {
     #[command(flatten)]
     cluster: KafkaArgs,
-    /// Which replica shall lead; required.
+    /// Election type; required.
     #[arg(long, value_name = "TYPE", ignore_case = true)]
     election_type: Option<Election>,
     /// The topic of one partition.
@@ -39,7 +39,7 @@ pub struct ElectionArgs {
 enum Election {
     /// The first replica, if it is in sync.
     Preferred = 0,
-    /// Any replica that runs, where none leads. Records that it lacks are lost.
+    /// Any live replica, if the partition has no leader. Records that it lacks are lost.
     Unclean = 1,
 }
 

@@ -37,17 +37,17 @@ enum Action {
         /// A line for each voter and observer.
         #[arg(long, group = "view")]
         replication: bool,
-        /// With --replication: how long ago, in place of timestamps.
+        /// With --replication: how long ago, instead of timestamps.
         #[arg(long, conflicts_with = "status")]
         human_readable: bool,
     },
-    /// Make a voter of the controller whose server.properties --command-config names.
+    /// Add a controller as a voter; pass its server.properties as --command-config.
     AddController {
-        /// Only say what would be done.
+        /// Print what would be done; change nothing.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Take a controller out of the voters.
+    /// Remove a controller from the voters.
     RemoveController {
         /// Its node.id.
         #[arg(short = 'i', long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
@@ -55,7 +55,7 @@ enum Action {
         /// Its directory id, which `describe --replication` shows.
         #[arg(short = 'd', long, value_name = "ID", allow_hyphen_values = true)]
         controller_directory_id: Uuid,
-        /// Only say what would be done.
+        /// Print what would be done; change nothing.
         #[arg(long)]
         dry_run: bool,
     },
@@ -182,7 +182,8 @@ impl Voter {
     fn new(entries: &[Entry]) -> Result<Self, String> {
         let needed =
             |key: &str| value(entries, key).ok_or_else(|| format!("{key} is missing; is this a controller's file?"));
-        let id = needed("node.id")?.parse().ok().filter(|id| *id >= 0).ok_or("node.id: expected a number from 0 on")?;
+        let id =
+            needed("node.id")?.parse().ok().filter(|id| *id >= 0).ok_or("node.id: expected a non-negative integer")?;
         if !items(needed("process.roles")?).any(|role| role == "controller") {
             return Err("process.roles does not have `controller`".to_owned());
         }

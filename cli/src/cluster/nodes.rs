@@ -23,7 +23,7 @@ enum Action {
         #[command(flatten)]
         to: Lettered,
     },
-    /// Forget a broker that has left for good.
+    /// Unregister a decommissioned broker.
     Unregister {
         #[command(flatten)]
         to: Lettered,
@@ -35,7 +35,7 @@ enum Action {
     ListEndpoints {
         #[command(flatten)]
         to: Lettered,
-        /// Also brokers that are registered and may not serve.
+        /// Include fenced brokers.
         #[arg(long, conflicts_with = "bootstrap_controller")]
         include_fenced_brokers: bool,
     },

@@ -4,13 +4,13 @@
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum GrammarError {
     /// A part that is no pair.
-    #[error("`{got}` is no setting; expected NAME=VALUE, or NAME=[A,B] for a value with commas")]
+    #[error("`{got}` is not a valid setting; expected NAME=VALUE, or NAME=[A,B] for a value with commas")]
     Pair {
         /// The part.
         got: String,
     },
     /// A name with characters that no setting's name has.
-    #[error("`{name}` is no setting's name; expected letters, digits and any of $ . _ -")]
+    #[error("`{name}` is not a valid setting name; expected letters, digits and any of $ . _ -")]
     Name {
         /// The name.
         name: String,

@@ -20,23 +20,23 @@ pub struct ConfigsArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Action {
-    /// Print settings: those that were made on the entity, or all.
+    /// Print an entity's overrides, or all of its settings.
     Describe {
         #[command(flatten)]
         cluster: ClusterArgs,
-        /// What has the settings.
+        /// Entity type.
         #[arg(value_enum)]
         kind: KindArg,
-        /// Its name or id; `default` for what counts on all brokers; all that have settings if it is left out.
+        /// Entity name or id; `default` for cluster-wide broker defaults. If omitted, all entities that have settings.
         name: Option<String>,
-        /// Also settings that were not made on the entity itself.
+        /// Include inherited and default settings.
         #[arg(long)]
         all: bool,
-        /// How to print it.
+        /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
-    /// Make settings.
+    /// Set overrides.
     Set {
         #[command(flatten)]
         cluster: ClusterArgs,
@@ -45,20 +45,20 @@ enum Action {
         /// What to set, as in retention.ms=7d.
         #[arg(value_name = "NAME=VALUE", required = true)]
         settings: Vec<String>,
-        /// Only ask the broker whether it would take them.
+        /// Validate only; change nothing.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Take settings back: the defaults count again.
+    /// Remove overrides, so that the defaults apply.
     Unset {
         #[command(flatten)]
         cluster: ClusterArgs,
         #[command(flatten)]
         entity: EntityArgs,
-        /// What to take back.
+        /// The settings to remove.
         #[arg(value_name = "NAME", required = true)]
         settings: Vec<String>,
-        /// Only ask the broker whether it would.
+        /// Validate only; change nothing.
         #[arg(long)]
         dry_run: bool,
     },
@@ -66,10 +66,10 @@ enum Action {
 
 #[derive(Clone, Debug, Args)]
 struct EntityArgs {
-    /// What has the settings.
+    /// Entity type.
     #[arg(value_enum)]
     kind: KindArg,
-    /// Its name or id; `default` for what counts on all brokers.
+    /// Entity name or id; `default` for cluster-wide broker defaults.
     name: String,
 }
 
@@ -106,7 +106,7 @@ impl EntityArgs {
         }
         if matches!(kind, Kind::Brokers | Kind::BrokerLoggers) && self.name.parse::<i32>().is_err() {
             return Err(Failure::usage(format!(
-                "{} is no broker's id; expected an integer, or `broker default`",
+                "{} is not a valid broker id; expected an integer, or `broker default`",
                 self.name
             )));
         }
@@ -180,7 +180,7 @@ fn describe(client: &mut Client, resource: &Resource, all: bool, output: Output,
         );
     }
     if entries.is_empty() && !all {
-        io.notice(format!("nothing is set on {} itself; --all shows what counts", resource.shown()));
+        io.notice(format!("nothing is set on {} itself; --all shows the effective settings", resource.shown()));
     }
     let mut table = Table::new(&["NAME", "VALUE", "SOURCE"]);
     for entry in &entries {
@@ -233,7 +233,7 @@ fn apply(cluster: &ClusterArgs, resource: &Resource, changes: &[Change], dry_run
     let mut client = cluster.connect(io)?;
     if let Some(Strange { name, nearest }) = resource.strange(&mut client, changes)?.into_iter().next() {
         let failure = Failure::not_found(format!("brokers have no setting `{name}` that can change while they run"));
-        return Err(failure.did_you_mean(&name, nearest.as_deref()).hint("kafka-configs stores it all the same"));
+        return Err(failure.did_you_mean(&name, nearest.as_deref()).hint("kafka-configs stores it anyway"));
     }
     change(&mut client, resource, changes, dry_run).map_err(crate::units::explain)?;
     let verb = if dry_run { "could change" } else { "changed" };

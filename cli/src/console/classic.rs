@@ -113,7 +113,7 @@ impl Classic {
         let coordinator = link.coordinator()?;
         let answer = link.client.broker_within(coordinator, &request, within)?;
         let response = answer.read();
-        self.verify(response.error_code, "taking its share")?;
+        self.verify(response.error_code, "syncing its assignment")?;
         Ok(crate::groups::assigned(&response.assignment))
     }
 
@@ -180,7 +180,7 @@ impl Protocol for Classic {
             }
             Some(ErrorCode::IllegalGeneration) => {
                 self.generation = -1;
-                Beat::Lost("the group went on without it".to_owned())
+                Beat::Lost("the group rebalanced without it".to_owned())
             }
             _ if link.is_elsewhere(&error) => Beat::Fine,
             _ => Beat::Failed(error),

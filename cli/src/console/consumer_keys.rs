@@ -38,7 +38,7 @@ pub(super) fn reset(keys: &Keys) -> Result<Option<Reset>, Failure> {
         Some("latest") => Ok(Some(Reset::Latest)),
         Some("none") => Ok(Some(Reset::None)),
         Some(value) => {
-            let text = format!("auto.offset.reset={value} is not usable: expected earliest, latest or none");
+            let text = format!("auto.offset.reset={value} is invalid: expected earliest, latest or none");
             Err(Failure::usage(text))
         }
     }
@@ -63,7 +63,7 @@ pub(super) fn isolation(text: &str) -> Result<Isolation, Failure> {
         "read_uncommitted" => Ok(Isolation::ReadUncommitted),
         "read_committed" => Ok(Isolation::ReadCommitted),
         other => {
-            let text = format!("isolation level {other} is not usable: expected read_committed or read_uncommitted");
+            let text = format!("isolation level {other} is invalid: expected read_committed or read_uncommitted");
             Err(Failure::usage(text))
         }
     }
@@ -75,7 +75,7 @@ pub(super) fn group(keys: &Keys, group: String) -> Result<GroupSettings, Failure
         None | Some("classic") => false,
         Some("consumer") => true,
         Some(other) => {
-            let text = format!("group.protocol={other} is not usable: expected classic or consumer");
+            let text = format!("group.protocol={other} is invalid: expected classic or consumer");
             return Err(Failure::usage(text));
         }
     };

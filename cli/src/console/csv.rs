@@ -75,7 +75,7 @@ struct Header {
 const SEPARATORS: [(u8, &str); 4] = [(b',', ","), (b';', ";"), (b'\t', "\\t"), (b'|', "|")];
 
 /// What to do where the first row is none of names.
-const ABOVE: &str = "the first row must name the columns: leave out what stands above it";
+const ABOVE: &str = "the first row must name the columns: remove the lines above it";
 
 impl<'l> Table<'l> {
     pub(super) fn new(layout: &'l Layout, row_bytes_max: usize) -> Self {
@@ -192,7 +192,7 @@ impl Header {
     fn new(cells: &[&str], line: u64, layout: &Layout) -> Result<Self, Failure> {
         let wrong = |what: String| Failure::failed(format!("line {line}: {what}"));
         if cells.iter().any(|cell| cell.contains('\0')) {
-            return Err(wrong("there are zeros between the letters, as in UTF-16".to_owned())
+            return Err(wrong("there are NUL bytes between the characters, as in UTF-16".to_owned())
                 .hint("--encoding utf-16le reads it, or utf-16be"));
         }
         let mut names: Vec<String> = cells.iter().map(|cell| cell.trim().to_owned()).collect();
@@ -242,7 +242,7 @@ impl Header {
             Failure::failed(format!("line {line}: {got}, where line {} names {expected}: {names}", self.line));
         Err(match (columns, beyond) {
             (1, true) => failure.hint(ABOVE),
-            (_, true) => failure.hint("a cell that holds a separator stands in quotes"),
+            (_, true) => failure.hint("a cell that holds a separator must be quoted"),
             (_, false) => failure,
         })
     }
@@ -277,8 +277,8 @@ fn find_separator(line: &[u8], number: u64) -> Result<u8, Failure> {
         [] => Ok(b','),
         [(separator, _)] => Ok(*separator),
         [(_, one), .., (_, other)] => {
-            let text = format!("line {number}: both `{one}` and `{other}` may stand between its columns");
-            Err(Failure::failed(text).hint(format!("--separator '{other}' says which does")))
+            let text = format!("line {number}: both `{one}` and `{other}` could be the column separator");
+            Err(Failure::failed(text).hint(format!("--separator '{other}' selects one")))
         }
     }
 }
@@ -312,7 +312,7 @@ fn tight(line: &[u8], separator: u8, is_quoted: &mut bool) -> Vec<u8> {
 }
 
 fn open_quote(line: u64) -> Failure {
-    Failure::failed(format!("line {line}: a cell begins with a quote and does not end"))
+    Failure::failed(format!("line {line}: a quoted cell is not closed"))
         .hint("a quote within a cell in quotes is written twice: \"\"")
 }
 
@@ -397,15 +397,15 @@ mod tests {
             ("Report\n\na,b\n", "line 3: 2 cells, where line 1 names 1 column: Report"),
             ("a,,b\n", "line 1: column 2 has no name"),
             ("a,b,a\n", "line 1: columns 1 and 3 are both called `a`"),
-            ("a;b,c\n", "line 1: both `,` and `;` may stand between its columns"),
-            ("a,b\n1,\"2\n3,4\n", "line 2: a cell begins with a quote and does not end"),
+            ("a;b,c\n", "line 1: both `,` and `;` could be the column separator"),
+            ("a,b\n1,\"2\n3,4\n", "line 2: a quoted cell is not closed"),
             ("a,b\n\n", "line 1 is the only row, and names the columns: a, b"),
-            ("a\0,b\0\n", "line 1: there are zeros between the letters, as in UTF-16"),
+            ("a\0,b\0\n", "line 1: there are NUL bytes between the characters, as in UTF-16"),
         ] {
             assert_eq!(read(&Layout::default(), table).last().map(String::as_str), Some(expect), "{table}");
         }
         let endless = format!("a,b\n1,\"{}", "x\n".repeat(99));
-        check(&Layout::default(), &endless, &["line 2: a cell begins with a quote and does not end"]);
+        check(&Layout::default(), &endless, &["line 2: a quoted cell is not closed"]);
     }
 
     #[test]

@@ -128,7 +128,7 @@ fn decode(decoder: &mut Decoder, raw: &[u8], into: &mut [u8], is_last: bool) -> 
     let (_, read, written, is_wrong) = decoder.decode_to_utf8(raw, into, is_last);
     assert_eq!(read, raw.len(), "there is room for all of it");
     if is_wrong {
-        let text = format!("the text is not in {}, or was cut off", decoder.encoding().name());
+        let text = format!("the text is not in {}, or was truncated", decoder.encoding().name());
         return Err(io::Error::new(ErrorKind::InvalidData, text));
     }
     Ok(written)
@@ -187,6 +187,6 @@ mod tests {
         assert_eq!(decoded(&[b"\xff\xfe"], None).expect("a mark alone"), "");
         assert_eq!(decoded(&[b"x"], None).expect("a letter"), "x");
         let cut = decoded(&[b"\xff\xfea\0b"], None).expect_err("half a letter");
-        assert_eq!(cut.to_string(), "the text is not in UTF-16LE, or was cut off");
+        assert_eq!(cut.to_string(), "the text is not in UTF-16LE, or was truncated");
     }
 }

@@ -122,7 +122,7 @@ pub(super) fn event<'a>(line: &'a [u8], number: u64, key: &str) -> Parsed<'a> {
     let text = match object.get(key) {
         Some(Value::String(text)) => text.clone(),
         Some(value @ (Value::Number(_) | Value::Bool(_))) => value.to_string(),
-        Some(_) => return Err(wrong(format!("`{key}` is no text and no number, so it is no key"))),
+        Some(_) => return Err(wrong(format!("`{key}` must be a string or a number to be used as the key"))),
         None => {
             let names = object.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
             return Err(wrong(format!("there is no field `{key}`, but {names}")));
@@ -200,7 +200,7 @@ mod tests {
         }
         for (field, expect) in [
             ("usr", "line 4: there is no field `usr`, but n, tags, user"),
-            ("tags", "line 4: `tags` is no text and no number, so it is no key"),
+            ("tags", "line 4: `tags` must be a string or a number to be used as the key"),
         ] {
             assert_eq!(event(line, 4, field).expect_err("no key").message, expect);
         }

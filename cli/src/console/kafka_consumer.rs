@@ -30,10 +30,10 @@ pub struct ConsumerArgs {
     /// The topic to read.
     #[arg(long, value_name = "TOPIC", allow_hyphen_values = true)]
     topic: Option<String>,
-    /// Topics whose whole name matches, also those that come later.
+    /// Regular expression for whole topic names; also matches topics created later.
     #[arg(long, alias = "whitelist", value_name = "REGEX", allow_hyphen_values = true)]
     include: Option<String>,
-    /// Read as a member of this group, which remembers how far it came.
+    /// Consume as a member of this consumer group, and commit offsets.
     #[arg(long, value_name = "GROUP", allow_hyphen_values = true)]
     group: Option<String>,
     /// Begin with the oldest record, unless the group has committed an offset.
@@ -45,16 +45,16 @@ pub struct ConsumerArgs {
     /// Where to begin in the partition: an offset, earliest or latest [default: latest].
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
     offset: Option<String>,
-    /// Stop after so many records.
+    /// Stop after this many records.
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     max_messages: Option<i64>,
-    /// Stop when no record came for so many milliseconds.
+    /// Stop if no record arrives for this many milliseconds.
     #[arg(long, value_name = "MS", allow_hyphen_values = true)]
     timeout_ms: Option<i64>,
     /// read_committed leaves out records of open and aborted transactions [default: read_uncommitted].
     #[arg(long, value_name = "LEVEL")]
     isolation_level: Option<String>,
-    /// Go on behind a record that cannot be printed.
+    /// Skip records that cannot be printed.
     #[arg(long)]
     skip_message_on_error: bool,
     /// How records are printed: DefaultMessageFormatter, LoggingMessageFormatter, NoOpMessageFormatter,
@@ -67,10 +67,10 @@ pub struct ConsumerArgs {
     /// A file of such properties.
     #[arg(long, value_name = "FILE")]
     formatter_config: Option<PathBuf>,
-    /// How keys become text: StringDeserializer, LongDeserializer, UUIDDeserializer and so on.
+    /// Key deserializer: StringDeserializer, LongDeserializer, UUIDDeserializer and so on.
     #[arg(long, value_name = "CLASS")]
     key_deserializer: Option<String>,
-    /// How values become text.
+    /// Value deserializer.
     #[arg(long, value_name = "CLASS")]
     value_deserializer: Option<String>,
     /// A setting of the consumer; may be repeated.
@@ -79,16 +79,16 @@ pub struct ConsumerArgs {
     /// Print `shutdown_complete` at the end.
     #[arg(long)]
     enable_systest_events: bool,
-    /// The older spelling of --formatter-property.
+    /// Deprecated alias of --formatter-property.
     #[arg(long, value_name = "KEY=VALUE", hide = true, allow_hyphen_values = true)]
     property: Vec<String>,
-    /// The older spelling of --command-property.
+    /// Deprecated alias of --command-property.
     #[arg(long, value_name = "KEY=VALUE", hide = true, allow_hyphen_values = true)]
     consumer_property: Vec<String>,
-    /// The older spelling of --command-config.
+    /// Deprecated alias of --command-config.
     #[arg(long = "consumer.config", value_name = "FILE", hide = true)]
     consumer_config: Option<PathBuf>,
-    /// Of the time when there were two consumers.
+    /// Obsolete; accepted for compatibility.
     #[arg(long, hide = true)]
     new_consumer: bool,
 }
@@ -132,7 +132,7 @@ impl ConsumerArgs {
             (self.consumer_config.is_some(), "--consumer.config", "--command-config"),
         ];
         for (_, old, new) in old.into_iter().filter(|(is_given, ..)| *is_given) {
-            io.notice(format!("{old} is an older spelling of {new}"));
+            io.notice(format!("{old} is a deprecated alias of {new}"));
         }
         if self.topic.is_some() == self.include.is_some() {
             return Err(Failure::usage("exactly one of --topic and --include is needed"));
@@ -144,10 +144,10 @@ impl ConsumerArgs {
             return Err(Failure::usage("--offset needs --partition"));
         }
         if self.offset.is_some() && self.from_beginning {
-            return Err(Failure::usage("--from-beginning and --offset exclude each other"));
+            return Err(Failure::usage("--from-beginning and --offset are mutually exclusive"));
         }
         if self.consumer_config.is_some() && self.cluster.command_config.is_some() {
-            return Err(Failure::usage("--consumer.config and --command-config exclude each other"));
+            return Err(Failure::usage("--consumer.config and --command-config are mutually exclusive"));
         }
         Ok(())
     }
@@ -184,7 +184,7 @@ impl ConsumerArgs {
         }
         if !named.is_empty() && self.partition.is_some() {
             return Err(Failure::usage(
-                "--group and --partition exclude each other: a group divides partitions itself",
+                "--group and --partition are mutually exclusive: a group assigns partitions itself",
             ));
         }
         Ok(named.pop())
@@ -273,12 +273,10 @@ impl Sink for Printer<'_, '_> {
             }
             Err(WriteError::Output(error)) => Err(error.into()),
             Err(error) if self.skips => {
-                self.io.notice(format!("{error}; passed over"));
+                self.io.notice(format!("{error}; skipped"));
                 Ok(true)
             }
-            Err(error) => {
-                Err(Failure::failed(error.to_string()).hint("--skip-message-on-error passes such records over"))
-            }
+            Err(error) => Err(Failure::failed(error.to_string()).hint("--skip-message-on-error skips such records")),
         }
     }
 

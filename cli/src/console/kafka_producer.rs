@@ -26,7 +26,7 @@ pub struct ProducerArgs {
     /// The topic to write to.
     #[arg(long, value_name = "TOPIC", allow_hyphen_values = true)]
     topic: Option<String>,
-    /// Write each line by itself, acknowledged before the next.
+    /// Send synchronously: wait for each acknowledgement before the next line.
     #[arg(long)]
     sync: bool,
     /// none, gzip, snappy, lz4 or zstd; gzip if none is named.
@@ -35,31 +35,31 @@ pub struct ProducerArgs {
     /// Bytes of a batch for one partition [default: 16384].
     #[arg(long, value_name = "BYTES")]
     batch_size: Option<usize>,
-    /// How often to try again [default: 3].
+    /// Maximum number of retries [default: 3].
     #[arg(long, value_name = "N")]
     message_send_max_retries: Option<u32>,
     /// Milliseconds before each retry [default: 100].
     #[arg(long, value_name = "MS")]
     retry_backoff_ms: Option<u64>,
-    /// Milliseconds that a line waits for others to go with it [default: 1000].
+    /// Linger time for batching, in milliseconds [default: 1000].
     #[arg(long, value_name = "MS")]
     timeout: Option<u64>,
-    /// Who acknowledges: all, -1 (the same), 1 for the leader, 0 for nobody [default: -1].
+    /// Required acks: all, -1 (the same), 1 for the leader, 0 for none [default: -1].
     #[arg(long, value_name = "ACKS", allow_hyphen_values = true)]
     request_required_acks: Option<String>,
     /// Milliseconds that the broker has to acknowledge [default: 1500].
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..))]
     request_timeout_ms: Option<u64>,
-    /// Milliseconds after which leaders are looked for anew [default: 300000].
+    /// Milliseconds after which metadata is refreshed [default: 300000].
     #[arg(long, value_name = "MS")]
     metadata_expiry_ms: Option<u64>,
     /// Milliseconds to wait for the topic [default: 60000].
     #[arg(long, value_name = "MS")]
     max_block_ms: Option<u64>,
-    /// Bytes that may wait to be sent [default: 33554432].
+    /// Buffer memory for unsent records, in bytes [default: 33554432].
     #[arg(long, value_name = "BYTES")]
     max_memory_bytes: Option<usize>,
-    /// The older spelling of --batch-size.
+    /// Deprecated alias of --batch-size.
     #[arg(long, value_name = "BYTES", hide = true)]
     max_partition_memory_bytes: Option<usize>,
     /// No effect: the kernel sizes its buffers.
@@ -77,16 +77,16 @@ pub struct ProducerArgs {
     /// A setting of the producer; may be repeated.
     #[arg(long, value_name = "KEY=VALUE", allow_hyphen_values = true)]
     command_property: Vec<String>,
-    /// The older spelling of --bootstrap-server.
+    /// Deprecated alias of --bootstrap-server.
     #[arg(long, value_name = "HOST:PORT,…", hide = true)]
     broker_list: Option<String>,
-    /// The older spelling of --reader-property.
+    /// Deprecated alias of --reader-property.
     #[arg(long, value_name = "KEY=VALUE", hide = true, allow_hyphen_values = true)]
     property: Vec<String>,
-    /// The older spelling of --command-property.
+    /// Deprecated alias of --command-property.
     #[arg(long, value_name = "KEY=VALUE", hide = true, allow_hyphen_values = true)]
     producer_property: Vec<String>,
-    /// The older spelling of --command-config.
+    /// Deprecated alias of --command-config.
     #[arg(long = "producer.config", value_name = "FILE", hide = true)]
     producer_config: Option<PathBuf>,
 }
@@ -151,7 +151,7 @@ impl ProducerArgs {
             (self.max_partition_memory_bytes.is_some(), "--max-partition-memory-bytes", "--batch-size"),
         ];
         for (_, old, new) in old.into_iter().filter(|(is_given, ..)| *is_given) {
-            io.notice(format!("{old} is an older spelling of {new}"));
+            io.notice(format!("{old} is a deprecated alias of {new}"));
         }
         if self.socket_buffer_size.is_some() {
             io.notice("--socket-buffer-size has no effect: the kernel sizes its buffers");
@@ -219,11 +219,13 @@ fn in_flight_max(keys: &Keys) -> Result<usize, Failure> {
     const KEY: &str = "max.in.flight.requests.per.connection";
     let max = keys.parsed(KEY, "a number, 1 or more")?.unwrap_or(IN_FLIGHT_MAX);
     if max == 0 {
-        return Err(Failure::usage(format!("{KEY}=0 is not usable: expected a number, 1 or more")));
+        return Err(Failure::usage(format!("{KEY}=0 is invalid: expected a number, 1 or more")));
     }
     if max > IN_FLIGHT_MAX && keys.is("enable.idempotence")? != Some(false) {
         let text = format!("{KEY}={max} is more than the {IN_FLIGHT_MAX} that an idempotent producer may have");
-        return Err(Failure::usage(text).hint("with enable.idempotence=false it may have more, and lose the order"));
+        return Err(
+            Failure::usage(text).hint("with enable.idempotence=false more are allowed, but records may be reordered")
+        );
     }
     Ok(max)
 }
@@ -234,7 +236,7 @@ pub(super) fn parse_acks(text: &str) -> Result<i16, Failure> {
         "all" | "-1" => Ok(-1),
         "1" => Ok(1),
         "0" => Ok(0),
-        other => Err(Failure::usage(format!("acks={other} is not usable: expected all, -1, 1 or 0"))),
+        other => Err(Failure::usage(format!("acks={other} is invalid: expected all, -1, 1 or 0"))),
     }
 }
 
@@ -264,7 +266,7 @@ mod tests {
     #[test]
     fn acks_and_codecs() {
         assert_eq!(parse_acks("all").expect("known"), -1);
-        assert_eq!(parse_acks("7").expect_err("unknown").message, "acks=7 is not usable: expected all, -1, 1 or 0");
+        assert_eq!(parse_acks("7").expect_err("unknown").message, "acks=7 is invalid: expected all, -1, 1 or 0");
         assert_eq!(parse_codec("lz4").expect("known"), Codec::Lz4);
         assert!(parse_codec("gzipp").expect_err("unknown").hints[0].contains("gzip"));
     }

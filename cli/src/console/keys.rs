@@ -39,7 +39,7 @@ impl Keys {
     /// A value that is not `expected`.
     pub(super) fn parsed<T: FromStr>(&self, key: &str, expected: &str) -> Result<Option<T>, Failure> {
         let Some(value) = self.text(key) else { return Ok(None) };
-        let wrong = || Failure::usage(format!("{key}={value} is not usable: expected {expected}"));
+        let wrong = || Failure::usage(format!("{key}={value} is invalid: expected {expected}"));
         value.trim().parse().map(Some).map_err(|_| wrong())
     }
 
@@ -52,7 +52,7 @@ impl Keys {
             None => Ok(None),
             Some(value) if value == "true" => Ok(Some(true)),
             Some(value) if value == "false" => Ok(Some(false)),
-            Some(value) => Err(Failure::usage(format!("{key}={value} is not usable: expected true or false"))),
+            Some(value) => Err(Failure::usage(format!("{key}={value} is invalid: expected true or false"))),
         }
     }
 }
@@ -92,7 +92,7 @@ mod tests {
         assert_eq!(keys.is("d").expect("good"), Some(true));
         assert_eq!(keys.is("zzz").expect("good"), None);
         let wrong = keys.is("e").expect_err("wrong");
-        assert_eq!(wrong.message, "e=never is not usable: expected true or false");
+        assert_eq!(wrong.message, "e=never is invalid: expected true or false");
         assert!(keys.millis("c").is_err());
     }
 }

@@ -318,7 +318,7 @@ impl Actor<'_> {
             let _ = self.protocol.leave(&mut self.link);
             self.next_beat = None;
             let limit = self.settings.max_poll_interval.as_millis();
-            self.say(Event::Lost(format!("its output was not taken for {limit} ms (max.poll.interval.ms)")));
+            self.say(Event::Lost(format!("its output was not read for {limit} ms (max.poll.interval.ms)")));
             return;
         }
         self.beat();

@@ -46,19 +46,19 @@ pub struct ProduceArgs {
     /// A header of every record; may be repeated.
     #[arg(short = 'H', long, value_name = "NAME=VALUE")]
     header: Vec<String>,
-    /// Lines are keys and values with this between them; \t is a tab.
+    /// Separator between key and value; \t is a tab.
     #[arg(short = 'K', long, value_name = "TEXT")]
     key_separator: Option<String>,
-    /// What stands for null, as key or value.
+    /// Marker for a null key or value.
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
     /// text for lines; json for what `ringlog consume --output json` prints: {"key":"k","value":"v"}; csv for tables.
     #[arg(long, value_enum, default_value_t)]
     input: InputForm,
-    /// What the text is saved in, such as windows-1252 [default: UTF-8, or UTF-16 if it begins so].
+    /// Input encoding, such as windows-1252 [default: UTF-8, or UTF-16 by byte order mark].
     #[arg(long, value_name = "NAME", conflicts_with = "whole")]
     encoding: Option<String>,
-    /// The partition; by key, or any, if it is left out.
+    /// The partition; by key, or any, if omitted.
     #[arg(short, long, value_name = "N")]
     partition: Option<i32>,
     /// none, gzip, snappy, lz4 or zstd.
@@ -67,16 +67,16 @@ pub struct ProduceArgs {
     /// all, 1 or 0.
     #[arg(long, value_name = "ACKS", default_value = "all")]
     acks: String,
-    /// Milliseconds that a record waits for others to go with it.
+    /// Linger time for batching, in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 5)]
     linger: u64,
     /// The column that holds the keys; with --input json the field, and then the whole line is the value.
     #[arg(help_heading = TABLES, long, value_name = "NAME", conflicts_with = "key")]
     key_column: Option<String>,
-    /// The column that is the value, in place of an object of all.
+    /// The column to use as the value, instead of an object of all columns.
     #[arg(help_heading = TABLES, long, value_name = "NAME")]
     value_column: Option<String>,
-    /// What stands between columns; \t is a tab [default: found out from the first row].
+    /// Column separator; \t is a tab [default: detected from the first row].
     #[arg(help_heading = TABLES, long, value_name = "CHARACTER")]
     separator: Option<String>,
 }
@@ -91,22 +91,22 @@ its cells as text: {\"id\":\"7\",\"name\":\"Ann\"}. Two columns called key and v
 /// What is to be written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 enum InputForm {
-    /// A record each line.
+    /// A record per line.
     #[default]
     Text,
-    /// A record each line, as JSON.
+    /// A record per line, as JSON.
     Json,
-    /// A record each row; the first row names the columns.
+    /// A record per row; the first row names the columns.
     Csv,
 }
 
 /// How records look.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 enum Form {
-    /// A line each.
+    /// One line per record.
     #[default]
     Text,
-    /// A line of JSON each.
+    /// One line of JSON per record.
     Json,
 }
 
@@ -175,17 +175,17 @@ impl ProduceArgs {
         let has_columns = is_table || self.key_column.is_some();
         match self.input {
             InputForm::Json if is_fixed || is_typed => {
-                Err(Failure::usage("with --input json each line is a record and says key, value and headers itself"))
+                Err(Failure::usage("with --input json each line is a record with its own key, value and headers"))
             }
             InputForm::Csv if is_typed => Err(Failure::usage("with --input csv each row is a record")
-                .hint("--key-column NAME says where the key stands, --separator ';' what is between the columns")),
+                .hint("--key-column NAME selects the key column, --separator ';' the column separator")),
             InputForm::Json if is_table => {
-                Err(Failure::usage("--value-column and --separator say something of a table, which --input csv reads"))
+                Err(Failure::usage("--value-column and --separator apply only to --input csv"))
             }
-            InputForm::Text if has_columns => Err(Failure::usage(
-                "--key-column, --value-column and --separator say something of a table: add --input csv",
-            )
-            .hint("with --input json, --key-column names the field of each object that is its key")),
+            InputForm::Text if has_columns => {
+                Err(Failure::usage("--key-column, --value-column and --separator apply to CSV input: add --input csv")
+                    .hint("with --input json, --key-column names the field of each object that is its key"))
+            }
             _ => Ok(()),
         }
     }
@@ -238,7 +238,7 @@ fn readable(path: &Path) -> Result<(), Failure> {
     let wrong = |what: &dyn std::fmt::Display| Failure::failed(format!("{}: {what}", path.display()));
     let kind = std::fs::metadata(path).map_err(|error| wrong(&error))?;
     if kind.is_dir() {
-        return Err(wrong(&"a folder; expected a file"));
+        return Err(wrong(&"a directory; expected a file"));
     }
     // Opening a pipe and closing it again would end who writes to it.
     if kind.is_file() { File::open(path).map(drop).map_err(|error| wrong(&error)) } else { Ok(()) }
@@ -247,7 +247,7 @@ fn readable(path: &Path) -> Result<(), Failure> {
 /// `ringlog consume`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = concat!(
-    "Offsets: start, end, an offset, +N behind the start, -N before the end, @MOMENT or @-DURATION (@-PT1H);\n",
+    "Offsets: start, end, an offset, +N after the start, -N before the end, @MOMENT or @-DURATION (@-PT1H);\n",
     "FROM:TO reads up to TO, :end up to where the topic ends now.",
 ))]
 pub struct ConsumeArgs {
@@ -256,10 +256,10 @@ pub struct ConsumeArgs {
     /// The topics to read.
     #[arg(value_name = "TOPIC", required_unless_present = "pattern")]
     topics: Vec<String>,
-    /// Topics whose whole name matches, also those that come later.
+    /// Regular expression for whole topic names; also matches topics created later.
     #[arg(long = "match", value_name = "REGEX", conflicts_with = "topics")]
     pattern: Option<String>,
-    /// Read as a member of this group, which remembers how far it came.
+    /// Consume as a member of this consumer group, and commit offsets.
     #[arg(short, long, value_name = "GROUP", conflicts_with = "partition")]
     group: Option<String>,
     /// Read this partition only.
@@ -268,19 +268,19 @@ pub struct ConsumeArgs {
     /// Where to begin, and after a colon where to stop [default: start; end for a group].
     #[arg(short = 's', long, value_name = "FROM[:TO]", allow_hyphen_values = true)]
     offset: Option<String>,
-    /// Stop after so many records.
+    /// Stop after this many records.
     #[arg(short = 'n', long, value_name = "N")]
     max: Option<u64>,
     /// Stop where the topic ends now; the same as --offset FROM:end.
     #[arg(short, long)]
     exit: bool,
-    /// Stop when no record came for so many milliseconds.
+    /// Stop if no record arrives for this many milliseconds.
     #[arg(long, value_name = "MS")]
     timeout: Option<u64>,
     /// Columns before the value: key, partition, offset, timestamp, headers.
     #[arg(short, long, value_name = "COLUMN,…", value_delimiter = ',')]
     with: Vec<String>,
-    /// Leave out records of open and aborted transactions.
+    /// Omit records of open and aborted transactions.
     #[arg(long)]
     committed: bool,
     /// A setting of the consumer; may be repeated.
@@ -349,7 +349,7 @@ impl ConsumeArgs {
             Some(text) => range(text)?,
         };
         if self.exit && until.is_some() {
-            return Err(Failure::usage("--exit and an offset to stop at exclude each other"));
+            return Err(Failure::usage("--exit and an offset to stop at are mutually exclusive"));
         }
         Ok((from, until.or(self.exit.then_some(Bound::At(At::Latest)))))
     }

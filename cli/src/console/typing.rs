@@ -89,7 +89,7 @@ pub(super) fn run(
         Err(Halt::Input(failure)) if written == 0 => return Err(failure.hint("nothing was written")),
         // Who begins anew from the first line would write these twice.
         Err(Halt::Input(failure)) => {
-            return Err(failure.hint(format!("{} written before that, nothing behind it", records_were(written))));
+            return Err(failure.hint(format!("{} written before that, nothing after it", records_were(written))));
         }
     }
     let Typing { lost: Lost { records: lost, last, .. }, .. } = typing;
@@ -363,7 +363,7 @@ impl Typing<'_> {
         if self.producer.has_room() {
             return;
         }
-        let text = || format!("waiting until `{}` takes more", self.topic);
+        let text = || format!("waiting until `{}` accepts more", self.topic);
         let _progress = self.counter.is_none().then(|| Progress::begin(self.signs, text()));
         while !self.producer.has_room() {
             self.step(io);

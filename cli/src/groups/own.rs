@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 pub struct GroupsArgs {
     #[command(subcommand)]
     action: Option<Action>,
-    /// Say of each partition whether its group keeps up, and why: OK, WARN, STOP, STALL or REWIND.
+    /// Evaluate consumer lag for each partition, with the reason: OK, WARN, STOP, STALL or REWIND.
     #[arg(long)]
     status: bool,
     #[command(flatten)]
@@ -37,7 +37,7 @@ enum Action {
     List {
         #[command(flatten)]
         cluster: ClusterArgs,
-        /// How to print it.
+        /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
@@ -48,13 +48,13 @@ enum Action {
         /// The groups.
         #[arg(value_name = "GROUP", required = true)]
         groups: Vec<String>,
-        /// How to print it.
+        /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
         #[command(flatten)]
         watch: WatchArgs,
     },
-    /// Say whether groups keep up, and why not. The same as `ringlog groups --status`.
+    /// Evaluate the consumer lag of groups. The same as `ringlog groups --status`.
     Status {
         #[command(flatten)]
         cluster: ClusterArgs,
@@ -64,7 +64,7 @@ enum Action {
         #[command(flatten)]
         look: StatusArgs,
     },
-    /// Set where a group without members goes on. Shows what it would do, unless --execute is there.
+    /// Reset the offsets of an inactive group. A dry run unless --execute is given.
     Reset {
         #[command(flatten)]
         cluster: ClusterArgs,
@@ -76,10 +76,10 @@ enum Action {
         /// A topic, or some of its partitions as topic:0,1; all that the group has committed if none is named.
         #[arg(short, long, value_name = "TOPIC")]
         topic: Vec<String>,
-        /// Do it.
+        /// Apply the offset reset.
         #[arg(long)]
         execute: bool,
-        /// How to print it.
+        /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
@@ -91,7 +91,7 @@ enum Action {
         #[arg(value_name = "GROUP", required = true)]
         groups: Vec<String>,
     },
-    /// Forget what a group has committed for topics.
+    /// Delete a group's committed offsets for topics.
     DeleteOffsets {
         #[command(flatten)]
         cluster: ClusterArgs,
@@ -108,7 +108,7 @@ pub fn run(args: &GroupsArgs, io: &mut Io<'_>) -> Outcome {
     match &args.action {
         None if args.status => status::run(&args.look, &args.cluster, io),
         None => {
-            Err(Failure::usage("nothing was asked for").hint("ringlog groups list, describe, status, reset, delete"))
+            Err(Failure::usage("a subcommand is required").hint("ringlog groups list, describe, status, reset, delete"))
         }
         Some(Action::Status { cluster, groups, look }) => status::run(&look.and(groups), cluster, io),
         Some(Action::List { cluster, output }) => list(&mut cluster.connect(io)?, *output, io),
@@ -274,7 +274,7 @@ fn reset(client: &mut Client, wanted: &Wanted<'_>, output: Output, io: &mut Io<'
         Ok(found) if !matches!(found.state.as_str(), "Empty" | "Dead") => {
             let members = counted(found.members.len() as u64, "member");
             let text = format!("group `{group}` is {} and has {members}", found.state);
-            return Err(Failure::failed(text).hint("stop its consumers first: they would go on where they are"));
+            return Err(Failure::failed(text).hint("stop its consumers first: active members would ignore the reset"));
         }
         Err(error) if error.code() != Some(ErrorCode::GroupIdNotFound) => return Err(error.into()),
         _ => {}
@@ -287,7 +287,7 @@ fn reset(client: &mut Client, wanted: &Wanted<'_>, output: Output, io: &mut Io<'
     };
     if places.is_empty() {
         return Err(
-            Failure::not_found(format!("group `{group}` has committed nothing")).hint("name topics with --topic")
+            Failure::not_found(format!("group `{group}` has no committed offsets")).hint("name topics with --topic")
         );
     }
     let before = read::committed(client, group)?;
@@ -297,7 +297,7 @@ fn reset(client: &mut Client, wanted: &Wanted<'_>, output: Output, io: &mut Io<'
     if wanted.execute {
         change::commit(client, group, &offsets)?;
     } else {
-        io.notice("nothing was changed; --execute does it");
+        io.notice("nothing was changed; --execute applies the reset");
     }
     let was = |place: &Place| before.get(place).map(|committed| committed.offset);
     if output == Output::Json {

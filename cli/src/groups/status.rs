@@ -24,25 +24,25 @@ pub(super) struct StatusArgs {
     /// The groups; all if none is named. May be repeated.
     #[arg(short, long, value_name = "GROUP|all")]
     group: Vec<String>,
-    /// How many commits of each partition count, and over how many intervals the log's end is looked at.
+    /// Evaluation window: the number of commits per partition, and of intervals over which the log end offset is sampled.
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..=1000))]
     window: u16,
-    /// Seconds of an interval.
+    /// Interval length in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 10.0, value_parser = seconds)]
     interval: f64,
-    /// Commits within so many seconds of each other count as one.
+    /// Commits within this many seconds of each other count as one.
     #[arg(long, value_name = "SECONDS", default_value_t = 1.0, value_parser = seconds)]
     min_distance: f64,
-    /// A lag up to this is none.
+    /// Treat lag up to this value as zero.
     #[arg(long, value_name = "RECORDS", default_value_t = 0)]
     allowed_lag: u64,
-    /// The share of the window, from 0 to 1, below which a partition is not judged.
+    /// The fraction of the window, from 0 to 1, below which a partition is not evaluated.
     #[arg(long, value_name = "SHARE", default_value_t = 0.0)]
     minimum_complete: f32,
-    /// End as a check of Nagios does: 0 all is OK, 1 a group is WARN, 2 one is ERR, 3 it cannot be told.
+    /// Exit like a Nagios check: 0 all OK, 1 a group is WARN, 2 a group is ERR, 3 unknown.
     #[arg(long, conflicts_with = "watch")]
     check: bool,
-    /// How to print it.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
     #[command(flatten)]
@@ -124,7 +124,7 @@ fn look(args: &StatusArgs, client: &mut Client, worst: &mut Status, io: &mut Io<
         let Some((topic, partition)) = one.silent.first() else { continue };
         let (group, count) = (&one.group.id, counted(one.silent.len() as u64, "partition"));
         let text = format!(
-            "group `{group}`: the verdict leaves out {count} whose end no leader tells, such as {topic}-{partition}"
+            "group `{group}`: the status omits {count} whose log end offset is unavailable, such as {topic}-{partition}"
         );
         if args.check { failed.push(Failure::failed(text)) } else { io.notice(text) }
     }

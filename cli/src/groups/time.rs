@@ -6,10 +6,10 @@ use thiserror::Error;
 #[derive(Debug, Error, PartialEq, Eq)]
 pub(crate) enum TimeError {
     #[error(
-        "'{got}' is no moment: expected YYYY-MM-DDThh:mm:ss.sss, with Z or a zone such as +02:00 behind it if it is not UTC"
+        "'{got}' is not a valid timestamp: expected YYYY-MM-DDThh:mm:ss.sss, with Z or a zone such as +02:00 after it if it is not UTC"
     )]
     Moment { got: String },
-    #[error("'{got}' is no duration: expected PnDTnHnMnS, such as PT1H30M or P7D")]
+    #[error("'{got}' is not a valid duration: expected PnDTnHnMnS, such as PT1H30M or P7D")]
     Duration { got: String },
 }
 

@@ -88,7 +88,7 @@ fn windows(client: &mut Client, group: &str, places: &[Place], span: Span) -> Re
 
 fn point(client: &mut Client, cluster: &Cluster, partition: i32, at: At) -> Result<i64, Failure> {
     let found = client.list_offsets(cluster, &[(OFFSETS_TOPIC, partition, at)], Isolation::ReadUncommitted)?;
-    let missing = || Failure::failed(format!("{OFFSETS_TOPIC}-{partition} does not say where it begins and ends"));
+    let missing = || Failure::failed(format!("{OFFSETS_TOPIC}-{partition}: the start and end offsets are unavailable"));
     Ok(found.into_iter().next().ok_or_else(missing)?.result?.0)
 }
 
@@ -110,7 +110,7 @@ fn read_commits(
             // Compaction leaves gaps, but never at the end that was just named.
             if commits.next <= from {
                 let text =
-                    format!("{OFFSETS_TOPIC}-{partition} gives nothing from offset {from} on, and ends at {end}");
+                    format!("{OFFSETS_TOPIC}-{partition} returns no records from offset {from} on, and ends at {end}");
                 return Err(Failure::failed(text));
             }
         }

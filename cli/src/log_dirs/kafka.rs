@@ -18,7 +18,7 @@ use serde_json::json;
 pub struct LogDirsArgs {
     #[command(flatten)]
     cluster: KafkaArgs,
-    /// Print folders, partitions and sizes; required.
+    /// Print log directories, partitions and sizes; required.
     #[arg(long)]
     describe: bool,
     /// Only these topics.
@@ -38,7 +38,7 @@ pub fn run(args: &LogDirsArgs, io: &mut Io<'_>) -> Outcome {
         return Err(Failure::usage("--describe is missing"));
     }
     let parts = |list: &str| list.split(',').filter(|part| !part.is_empty()).map(str::to_owned).collect::<Vec<_>>();
-    let wrong = |id: &str| Failure::usage(format!("--broker-list: {id} is no broker's id; expected an integer"));
+    let wrong = |id: &str| Failure::usage(format!("--broker-list: {id} is not a valid broker id; expected an integer"));
     let wanted: Vec<i32> =
         parts(&args.broker_list).iter().map(|id| id.parse().map_err(|_| wrong(id))).collect::<Result<_, _>>()?;
     let mut client = args.cluster.connect(io)?;

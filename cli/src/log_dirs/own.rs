@@ -26,7 +26,7 @@ pub struct LogDirsArgs {
     /// A line for every partition.
     #[arg(long)]
     partitions: bool,
-    /// How to print it.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }
@@ -52,7 +52,7 @@ pub fn run(args: &LogDirsArgs, io: &mut Io<'_>) -> Outcome {
         Output::Table => by_folder(&dirs, std::io::stdout().is_terminal()).print(io.out)?,
     }
     let broken = dirs.iter().filter_map(|dir| {
-        let words = |code| format!("broker {}: {} is out of service ({code})", dir.broker, dir.path);
+        let words = |code| format!("broker {}: {} is offline ({code})", dir.broker, dir.path);
         dir.error.map(|code| Failure::failed(words(code)))
     });
     crate::failure::all(broken.collect())

@@ -19,16 +19,16 @@ const PAUSE: Duration = Duration::from_millis(250);
 pub(super) struct CutoverArgs {
     #[command(flatten)]
     sides: SidesArgs,
-    /// The source must have taken no record for so long.
+    /// How long the source must have received no records.
     #[arg(long, value_name = "SECONDS", default_value_t = 5)]
     quiet: u32,
-    /// Give up after so long.
+    /// How long to wait before giving up.
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     timeout: u32,
-    /// Only wait, and say when it could be done.
+    /// Wait until cutover is possible, but change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// For a source that is gone: ask it nothing, and go on with what the copies have.
+    /// Cut over without contacting the source, using the records mirrored so far.
     #[arg(long, conflicts_with = "dry_run")]
     force: bool,
 }

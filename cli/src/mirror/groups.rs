@@ -34,7 +34,7 @@ pub(super) fn doubt(sides: &mut Sides) -> Option<&'static str> {
         .source
         .any(&request)
         .is_ok_and(|answer| answer.read().error_code == ErrorCode::ClusterAuthorizationFailed.code());
-    is_denied.then_some("without DESCRIBE on the source's cluster, groups that this login may not describe are not seen, and their offsets are not copied")
+    is_denied.then_some("without DESCRIBE on the source's cluster, groups that this user may not describe are not seen, and their offsets are not copied")
 }
 
 /// Commits at the target what groups have at the source, up to the `ends` of the copies. Without `writes` it only looks.

@@ -36,20 +36,20 @@ pub struct MirrorArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum MirrorCommand {
-    /// Copy into the Ringlog at -b until it is ended. It goes on where the copies end.
+    /// Mirror into the Ringlog at -b until stopped. Resumes from the target's end offsets.
     Start(start::StartArgs),
-    /// Print how far each partition is behind. Ends with 1 if one cannot be copied.
+    /// Print each partition's lag. Exits with 1 if one cannot be mirrored.
     Status {
         #[command(flatten)]
         sides: SidesArgs,
-        /// List the partitions that are not behind, too.
+        /// Include partitions without lag.
         #[arg(long)]
         all: bool,
-        /// How to print it.
+        /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
-    /// Wait until lag is zero and the source's clients have stopped, then let the copies take records.
+    /// Wait until lag is zero and the source's clients have stopped, then make the target topics writable.
     Cutover(cutover::CutoverArgs),
 }
 
@@ -62,10 +62,10 @@ struct SidesArgs {
     /// A file of client properties for that cluster.
     #[arg(long, value_name = "FILE")]
     from_config: Option<PathBuf>,
-    /// Only topics whose whole name matches [default: all but the cluster's own].
+    /// Only topics whose whole name matches [default: all except internal topics].
     #[arg(long, value_name = "REGEX")]
     topics: Option<String>,
-    /// But not those whose whole name matches this.
+    /// Exclude topics whose whole name matches.
     #[arg(long, value_name = "REGEX")]
     exclude: Option<String>,
     #[command(flatten)]
@@ -131,7 +131,7 @@ impl SidesArgs {
         let mut target = self.cluster.connect(io)?;
         let here = target.metadata(Topics::None)?;
         if here.id == there.id {
-            return Err(Failure::failed("both addresses lead to one cluster, or to two with one id")
+            return Err(Failure::failed("both addresses belong to the same cluster, or to clusters with the same id")
                 .hint("-b names the Ringlog to copy into, --from the source"));
         }
         // Any other would take the batches for a producer's, and give them offsets of its own.
@@ -139,7 +139,7 @@ impl SidesArgs {
             here.brokers.iter().find(|it| target.hello(&it.address).is_ok_and(|it| it.program != Program::Ringlog))
         {
             return Err(Failure::failed(format!(
-                "broker {} at {} is no Ringlog, or one without a mirror",
+                "broker {} at {} is not Ringlog, or is a version without mirroring",
                 other.id, other.address
             ))
             .hint("-b names the Ringlog to copy into, --from the source"));

@@ -30,10 +30,10 @@ const REPEATS: Duration = Duration::from_secs(600);
 pub(super) struct StartArgs {
     #[command(flatten)]
     sides: SidesArgs,
-    /// Replicas of each copy [default: the source's, at most one a broker].
+    /// Replication factor of the target topics [default: the source's, capped at the number of brokers].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// Connections to each broker of the source. More fill a long line.
+    /// Connections per source broker. Use more on a high-latency WAN link.
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=64))]
     connections: u8,
 }

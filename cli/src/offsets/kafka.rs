@@ -19,20 +19,20 @@ pub struct GetOffsetsArgs {
     /// What --bootstrap-server was called before Kafka 3.0.
     #[arg(long, value_name = "HOST:PORT,…", hide = true, allow_hyphen_values = true)]
     broker_list: Option<String>,
-    /// The topic, as a regular expression; all topics if it is missing.
+    /// The topic, as a regular expression; all topics if omitted.
     #[arg(long, value_name = "TOPIC", allow_hyphen_values = true)]
     topic: Option<String>,
-    /// Partitions of it; all if it is missing.
+    /// Partitions of it; all if omitted.
     #[arg(long, value_name = "N,…", allow_hyphen_values = true)]
     partitions: Option<String>,
     /// Topics with partitions: t1:1, t2:0-3 (without 3), t3, t4:5-, t5:-3.
     #[arg(long, value_name = "TOPIC:PARTITIONS,…", allow_hyphen_values = true)]
     topic_partitions: Option<String>,
-    /// The point: latest (-1), earliest (-2), max-timestamp (-3), earliest-local (-4), latest-tiered (-5),
-    /// earliest-pending-upload (-6), or milliseconds since 1970.
+    /// Offset to look up: latest (-1), earliest (-2), max-timestamp (-3), earliest-local (-4), latest-tiered (-5), earliest-pending-upload
+    /// (-6), or milliseconds since 1970.
     #[arg(long, value_name = "POINT", default_value = "latest", allow_hyphen_values = true)]
     time: String,
-    /// Leave the cluster's own topics out.
+    /// Exclude internal topics.
     #[arg(long)]
     exclude_internal_topics: bool,
 }
@@ -44,7 +44,7 @@ pub fn run(args: &GetOffsetsArgs, io: &mut Io<'_>) -> Outcome {
     }
     let rules = match &args.topic_partitions {
         Some(_) if args.topic.is_some() || args.partitions.is_some() => {
-            return Err(Failure::usage("--topic-partitions does not go with --topic or --partitions"));
+            return Err(Failure::usage("--topic-partitions cannot be used with --topic or --partitions"));
         }
         Some(list) => Rule::list(list)?,
         None => vec![Rule::of(args.topic.as_deref(), args.partitions.as_deref())?],
@@ -54,7 +54,7 @@ pub fn run(args: &GetOffsetsArgs, io: &mut Io<'_>) -> Outcome {
     let cluster = client.metadata(Topics::All)?;
     let partitions = which::partitions(&cluster, &rules, !args.exclude_internal_topics);
     if partitions.is_empty() {
-        let failure = Failure::not_found("no partition of any topic fits");
+        let failure = Failure::not_found("no partition of any topic matches");
         let known = cluster.topics.iter().map(|topic| topic.name.as_str());
         return Err(failure.did_you_mean(args.topic.as_deref().unwrap_or_default(), known));
     }

@@ -16,13 +16,13 @@ use serde_json::json;
 pub struct OffsetsArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// The topics; all but the cluster's own if none is named.
+    /// The topics; all except internal topics if none is named.
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
-    /// One point in place of first and end: earliest, latest, max-timestamp, or milliseconds since 1970.
+    /// Look up one offset instead of start and end: earliest, latest, max-timestamp, or milliseconds since 1970.
     #[arg(long, value_name = "POINT", allow_hyphen_values = true)]
     time: Option<String>,
-    /// How to print it.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }

@@ -69,7 +69,7 @@ impl Rule {
     fn one(text: &str) -> Result<Rule, Failure> {
         let (topic, range) = text.split_once(':').unwrap_or((text, ""));
         let wrong = || {
-            Failure::usage(format!("--topic-partitions: `{text}` is no rule"))
+            Failure::usage(format!("--topic-partitions: `{text}` is not a valid pattern"))
                 .hint("expected TOPIC, TOPIC:3, TOPIC:0-3 (without 3), TOPIC:2- or TOPIC:-3; TOPIC is a regular expression or missing")
         };
         let number = |digits: &str, default: i32| match digits {

@@ -31,7 +31,7 @@ fn by_zeros(bytes: &[u8]) -> Option<&'static str> {
     match even + odd {
         0 => None,
         all if all * 3 > bytes.len() && even.min(odd) * 10 < all => Some(UTF_16),
-        _ => Some("this is no text; name the properties file itself"),
+        _ => Some("this is not a text file; name the properties file itself"),
     }
 }
 
@@ -77,7 +77,7 @@ mod tests {
             (utf_16(text, u16::to_be_bytes), "save the file as UTF-8"),
             (b"\x1f\x8b\x08\x00".to_vec(), "unpack it"),
             (b"PK\x03\x04\x14\x00".to_vec(), "unpack it"),
-            (b"\x7fELF\x02\x01\x00\x00".to_vec(), "no text"),
+            (b"\x7fELF\x02\x01\x00\x00".to_vec(), "not a text file"),
             (b"\n<!DOCTYPE html>\n<html>".to_vec(), "a web page"),
             (b"{\n  \"broker.id\": 1,\n}".to_vec(), "JSON"),
             (b"[{\"key\": \"broker.id\"}]".to_vec(), "JSON"),

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 pub struct DeleteRecordsArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Partitions with the offset that becomes the first; `end` empties the partition.
+    /// Partitions with their new log start offset; `end` empties the partition.
     #[arg(value_name = "TOPIC:PARTITION:OFFSET", required_unless_present = "file", value_parser = until)]
     partitions: Vec<Until>,
     /// The same from a file in the form of kafka-delete-records.
@@ -26,12 +26,14 @@ fn until(text: &str) -> Result<Until, String> {
     let parts: Vec<&str> = text.rsplitn(3, ':').collect();
     let [offset, partition, topic] = parts[..] else { return Err("expected TOPIC:PARTITION:OFFSET".to_owned()) };
     let partition =
-        partition.parse().ok().filter(|number| *number >= 0).ok_or("the partition is a number from 0 on")?;
+        partition.parse().ok().filter(|number| *number >= 0).ok_or("the partition must be a non-negative integer")?;
     let offset = match offset {
         "end" => -1,
-        digits => {
-            digits.parse().ok().filter(|number| *number >= 0).ok_or("the offset is a number from 0 on, or `end`")?
-        }
+        digits => digits
+            .parse()
+            .ok()
+            .filter(|number| *number >= 0)
+            .ok_or("the offset must be a non-negative integer, or `end`")?,
     };
     Ok(Until { topic: topic.to_owned(), partition, offset })
 }

@@ -26,33 +26,34 @@ pub struct RegionArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum RegionCommand {
-    /// Make the cluster at -b a follower: it copies the topics and group offsets of another, and takes no records itself.
+    /// Make the cluster at -b a read-only follower that replicates another region's topics and group offsets.
     Add {
         #[command(flatten)]
         cluster: ClusterArgs,
-        /// Brokers of the region to follow, at the listener that its own nodes use.
+        /// Brokers of the region to follow, at its inter-broker listener.
         #[arg(long, value_name = "HOST:PORT,…", required_unless_present = "cut_tail")]
         from: Option<String>,
-        /// Delete the records that this region has and the followed one lacks, so that it can go on copying.
+        /// Truncate divergent records, which the followed region lacks, so that replication can resume.
         #[arg(long)]
         cut_tail: bool,
     },
-    /// Print how far each partition is behind the followed region. Ends with 1 if one stands still.
+    /// Print each partition's replication lag. Exits with 1 if one is stalled.
     Status {
         #[command(flatten)]
         cluster: ClusterArgs,
-        /// List the partitions that are not behind, too.
+        /// Include partitions without lag.
         #[arg(long)]
         all: bool,
-        /// How to print it.
+        /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
-    /// Let the follower at -b take records, and say what it lacks. The other region becomes its follower once it is reached.
+    /// Fail over: make the follower at -b writable, and report missing records. The other region becomes its follower once it is reachable.
     Promote {
         #[command(flatten)]
         cluster: ClusterArgs,
-        /// Also while the followed region's quorum answers. If that one can be reached, it is made read-only first, and either nothing is lost or nothing changes.
+        /// Switch over even while the followed region's quorum responds. If that one can be reached, it is made read-only first, and either
+        /// nothing is lost or nothing changes.
         #[arg(long)]
         force: bool,
     },
@@ -102,7 +103,7 @@ fn add(client: &mut Client, cluster: &ClusterArgs, from: &str, io: &mut Io<'_>) 
     })?;
     let (here, there) = (client.metadata(Topics::All)?, peer.metadata(Topics::All)?);
     if here.id == there.id {
-        return Err(Failure::failed("both addresses lead to one cluster, or to two with one id")
+        return Err(Failure::failed("both addresses belong to the same cluster, or to clusters with the same id")
             .hint("-b names the follower, --from the region that it follows"));
     }
     if State::of(&mut peer)?.follows() {
@@ -114,8 +115,7 @@ fn add(client: &mut Client, cluster: &ClusterArgs, from: &str, io: &mut Io<'_>) 
     let is_related = before.value(PEER_ID) == there.id.as_deref()
         || own.iter().any(|topic| there.topics.iter().any(|other| other.id == topic.id));
     if let Some(topic) = own.first().filter(|_| !is_related) {
-        let text =
-            format!("this cluster has topics of its own, such as {}, which would take no more records", topic.name);
+        let text = format!("this cluster has topics of its own, such as {}, which would become read-only", topic.name);
         return Err(
             Failure::failed(text).hint("-b names the follower, which begins empty; --from the region that it follows")
         );
@@ -143,8 +143,8 @@ fn add(client: &mut Client, cluster: &ClusterArgs, from: &str, io: &mut Io<'_>) 
     if has_begun {
         return if state.trouble().is_none() { Ok(()) } else { Err(Failure::failed("")) };
     }
-    Err(Failure::failed(format!("nothing has been copied from {from} yet; the region goes on trying"))
-        .hint("its nodes' logs say why: they need a way to the advertised listeners there, and with QUIC certificates that both trust"))
+    Err(Failure::failed(format!("nothing has been replicated from {from} yet; the region keeps retrying"))
+        .hint("its nodes' logs say why: they must reach the advertised listeners there, and QUIC needs certificates that both regions trust"))
 }
 
 fn cut(client: &mut Client, io: &mut Io<'_>) -> Outcome {
@@ -166,8 +166,8 @@ fn cut(client: &mut Client, io: &mut Io<'_>) -> Outcome {
     if is_cut {
         Ok(())
     } else {
-        Err(Failure::failed("not every tail is cut")
-            .hint("run it again when both regions are whole and reach each other"))
+        Err(Failure::failed("not every divergent tail was truncated")
+            .hint("run it again when both regions are healthy and reach each other"))
     }
 }
 

@@ -19,7 +19,7 @@ pub(super) fn run(client: &mut Client, cluster: &ClusterArgs, force: bool, io: &
     if last.yields() {
         return take_back(client, force, io);
     } else if !last.follows() {
-        return Err(Failure::failed("this region takes records already, and follows no other"));
+        return Err(Failure::failed("this region is already writable, and follows no other"));
     }
     let mut is_level = false;
     if force {
@@ -32,7 +32,7 @@ pub(super) fn run(client: &mut Client, cluster: &ClusterArgs, force: bool, io: &
     } else {
         check_known(&last)?;
         state::set(client, &[(ROLE, "promoting")])?;
-        io.notice("asking the other region's quorum, for five seconds at most");
+        io.notice("contacting the other region's quorum, for five seconds at most");
     }
     let asked = Instant::now();
     let (state, is_decided) = watch(client, |state| {
@@ -47,9 +47,8 @@ pub(super) fn run(client: &mut Client, cluster: &ClusterArgs, force: bool, io: &
             Failure::failed("the controller has not decided yet").hint("`ringlog region status` shows the outcome")
         );
     } else if state.follows() {
-        return Err(Failure::failed("not promoted: the quorum of the region that this one follows answers").hint(
-            "--force makes that region read-only, waits until this one has all its records, and changes their parts",
-        ));
+        return Err(Failure::failed("not promoted: the followed region's quorum still responds")
+            .hint("--force makes that region read-only, waits until this one has all its records, and switches over"));
     }
     writeln!(io.out, "promoted: this region takes records")?;
     if !is_level {
@@ -63,22 +62,23 @@ pub(super) fn run(client: &mut Client, cluster: &ClusterArgs, force: bool, io: &
 fn check_known(state: &State) -> Outcome {
     if !state.has_begun() {
         return Err(Failure::failed(
-            "not promoted: this region has never reached the other one, and has nothing of it",
+            "not promoted: this region has never reached the other one, and has none of its data",
         )
         .hint(
             "the logs of the nodes here say why; `ringlog configs unset broker default region.role` ends following",
         ));
     }
     let Some(copy) = state.copies.iter().find(|copy| copy.is_offline) else { return Ok(()) };
-    let text = format!("{}-{} has no leader that answers, so what it lacks is unknown", copy.topic, copy.partition);
+    let text = format!("{}-{} has no reachable leader, so what it lacks is unknown", copy.topic, copy.partition);
     Err(Failure::failed(text).hint("bring its node back, or promote with --force"))
 }
 
 /// A region that has yielded in vain takes records again. Its controller then finds its follower where it was.
 fn take_back(client: &mut Client, force: bool, io: &mut Io<'_>) -> Outcome {
     if !force {
-        return Err(Failure::failed("this region waits for its follower's promotion")
-            .hint("--force lets it take records again"));
+        return Err(
+            Failure::failed("this region waits for its follower's promotion").hint("--force makes it writable again")
+        );
     }
     state::set(client, &[(ROLE, "promoted")])?;
     watch(client, |state| !state.yields())?;
@@ -98,7 +98,7 @@ fn make_yield(
     }
     if let Some(copy) = state.copies.iter().find(|copy| copy.tail.is_some()) {
         let text = format!(
-            "not promoted: {}-{} has a tail, and lacks what the other region has written since",
+            "not promoted: {}-{} has a divergent tail, and lacks what the other region has written since",
             copy.topic, copy.partition
         );
         return Err(Failure::failed(text).hint(format!("run `ringlog region add --cut-tail` here first; {ANYWAY}")));
@@ -130,7 +130,7 @@ fn await_last_records(client: &mut Client, peer: &mut Client) -> Outcome {
             return Err(Failure::failed(trouble));
         } else if changed.elapsed() > PATIENCE {
             return Err(Failure::failed(format!(
-                "this region lacks records, and has got none in {}",
+                "this region lacks records, and has received none in {}",
                 counted(PATIENCE.as_secs(), "second")
             )));
         }

@@ -29,10 +29,10 @@ enum Action {
         /// Only topics whose whole name matches.
         #[arg(long = "match", value_name = "REGEX")]
         pattern: Option<String>,
-        /// The cluster's own topics too.
+        /// Include internal topics.
         #[arg(long)]
         internal: bool,
-        /// How to print it.
+        /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
@@ -40,42 +40,42 @@ enum Action {
     Describe {
         #[command(flatten)]
         cluster: ClusterArgs,
-        /// The topics; all but the cluster's own if none is named.
+        /// The topics; all except internal topics if none is named.
         #[arg(value_name = "TOPIC")]
         topics: Vec<String>,
-        /// How to print it.
+        /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
-    /// Make a topic.
+    /// Create a topic.
     Create {
         #[command(flatten)]
         cluster: ClusterArgs,
-        /// Its name.
+        /// Topic name.
         topic: String,
-        /// How many partitions [default: the broker's num.partitions].
+        /// Number of partitions [default: the broker's num.partitions].
         #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
-        /// How many replicas of each [default: the broker's default.replication.factor].
+        /// Replication factor [default: the broker's default.replication.factor].
         #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
         replication_factor: Option<i16>,
         /// A setting, as in retention.ms=7d; may be repeated.
         #[arg(short, long, value_name = "NAME=VALUE")]
         config: Vec<String>,
-        /// It is fine if the topic exists.
+        /// Succeed if the topic already exists.
         #[arg(long)]
         if_not_exists: bool,
-        /// Only ask the broker whether it could be made.
+        /// Validate only; create nothing.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Give a topic more partitions. Records with keys go elsewhere from then on.
+    /// Add partitions to a topic. This changes the key-to-partition mapping.
     AddPartitions {
         #[command(flatten)]
         cluster: ClusterArgs,
         /// The topic.
         topic: String,
-        /// How many there shall be in all.
+        /// The new total number of partitions.
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
         total: i32,
     },
@@ -86,7 +86,7 @@ enum Action {
         /// The topics, by their names.
         #[arg(value_name = "TOPIC", required = true)]
         topics: Vec<String>,
-        /// It is fine if a topic does not exist.
+        /// Succeed if a topic does not exist.
         #[arg(long)]
         if_exists: bool,
     },
@@ -210,7 +210,7 @@ fn document(topic: &Described) -> Value {
 fn create(client: &mut Client, topic: &NewTopic, if_not_exists: bool, dry_run: bool, io: &mut Io<'_>) -> Outcome {
     match change::create(client, topic, dry_run) {
         Err(error) if if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => {
-            io.notice(format!("topic `{}` exists already", topic.name));
+            io.notice(format!("topic `{}` already exists", topic.name));
             Ok(())
         }
         Err(error) => Err(with_hint(error, topic)),
@@ -224,9 +224,13 @@ fn with_hint(error: Error, topic: &NewTopic) -> Failure {
     let known = crate::configs::names::TOPIC;
     let wants_brokers = error.code() == Some(ErrorCode::InvalidReplicationFactor);
     let failure = Failure::from(error);
+    // The error code is the same for too few brokers and for cordoned ones; only the message tells them apart.
+    if wants_brokers && failure.message.contains("that is not cordoned") {
+        return failure.hint("the replication factor needs as many brokers with a log directory that is not in cordoned.log.dirs, at least one of them running");
+    }
     if wants_brokers {
         return failure
-            .hint("-r 1 makes it with one replica, and default.replication.factor=1 makes that the broker's default");
+            .hint("-r 1 creates it with replication factor 1, and default.replication.factor=1 makes that the broker's default");
     }
     match topic.configs.iter().find(|(name, _)| !known.contains(&name.as_str())) {
         Some((name, _)) => failure.did_you_mean(name, known.iter().copied()),
@@ -262,7 +266,25 @@ fn delete(client: &mut Client, names: &[String], if_exists: bool, io: &mut Io<'_
         }
     }
     if deleted > 0 && io.watched {
-        io.notice("the disk gets the room back in a minute (the broker's file.delete.delay.ms)");
+        io.notice("disk space is freed in a minute (the broker's file.delete.delay.ms)");
     }
     crate::failure::all(failures)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_hint_distinguishes_cordoned_brokers_from_too_few() {
+        for (message, expect) in [
+            ("0 broker(s) have a log directory that is not cordoned, and 0 of them run.", "cordoned.log.dirs"),
+            ("only 1 broker(s) are registered.", "-r 1"),
+        ] {
+            let code = ErrorCode::InvalidReplicationFactor;
+            let error = Error::Refused { what: "topic `t`".to_owned(), code, message: Some(message.to_owned()) };
+            let hints = with_hint(error, &NewTopic::default()).hints;
+            assert!(matches!(&hints[..], [hint] if hint.contains(expect)), "{hints:?}");
+        }
+    }
 }

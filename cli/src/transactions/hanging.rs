@@ -123,7 +123,7 @@ fn known(client: &mut Client, open: &[Open]) -> Result<Vec<Transaction>, Failure
     let undecided = |error: Error| {
         let failure = Failure::from(error);
         Failure { message: format!("cannot tell whether a transaction hangs: {failure}"), ..failure }
-            .hint("every coordinator must answer; try again when `ringlog cluster status` finds the cluster well")
+            .hint("every coordinator must respond; try again when `ringlog cluster status` reports a healthy cluster")
     };
     let listed = client.retrying(|client| {
         let before = client.metadata(Topics::Named(&[STATE_TOPIC]))?;
@@ -133,7 +133,7 @@ fn known(client: &mut Client, open: &[Open]) -> Result<Vec<Transaction>, Failure
         let listed = coordinators::list_on(client, &Vec::from_iter(brokers), &filters)?;
         // Ids that moved from a broker not yet asked to one already asked are in no list.
         if self::leaders(&client.metadata(Topics::Named(&[STATE_TOPIC]))?)? != leaders {
-            let message = Some("a coordinator moved while the brokers were asked".to_owned());
+            let message = Some("a coordinator moved while the brokers were queried".to_owned());
             return Err(Error::Refused { what: STATE_TOPIC.to_owned(), code: ErrorCode::NotCoordinator, message });
         }
         Ok(listed)

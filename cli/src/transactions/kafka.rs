@@ -35,7 +35,7 @@ pub struct TransactionsArgs {
 enum Action {
     /// Print the transactional ids of all coordinators.
     List {
-        /// Only those whose transaction began more than so many milliseconds ago; below 0, all.
+        /// Only those whose transaction began more than this many milliseconds ago; below 0, all.
         #[arg(long, value_name = "MS", allow_negative_numbers = true)]
         duration_filter: Option<i64>,
         /// Only ids that this regular expression matches as a whole.
@@ -48,15 +48,15 @@ enum Action {
         #[arg(long, value_name = "ID")]
         transactional_id: String,
     },
-    /// Print the producers that a partition remembers.
+    /// Print the producer state of a partition.
     DescribeProducers {
-        /// Ask this broker's replica, not the leader.
+        /// Query this broker's replica, not the leader.
         #[arg(long, value_name = "ID")]
         broker_id: Option<i32>,
         #[command(flatten)]
         place: PlaceArgs,
     },
-    /// Write an abort marker into one partition, without asking whether the transaction hangs.
+    /// Write an abort marker into one partition, without checking whether the transaction hangs.
     Abort(AbortArgs),
     /// Print transactions that are open in a partition and unknown to their coordinator.
     FindHanging(FindArgs),
@@ -102,7 +102,7 @@ struct FindArgs {
     /// Search the replicas on this broker; this or --topic is required.
     #[arg(long, value_name = "ID")]
     broker_id: Option<i32>,
-    /// Pass over transactions that have written within so many minutes.
+    /// Skip transactions that have written within this many minutes.
     #[arg(long, value_name = "MINUTES", default_value_t = 15, allow_negative_numbers = true)]
     max_transaction_timeout: i32,
     /// Search this topic.
@@ -126,7 +126,7 @@ pub fn run(args: &TransactionsArgs, io: &mut Io<'_>) -> Outcome {
 
 fn act(args: &TransactionsArgs, io: &mut Io<'_>) -> Outcome {
     let action = args.action.as_ref().ok_or_else(|| {
-        Failure::usage("nothing was asked for")
+        Failure::usage("a subcommand is required")
             .hint("add list, describe, describe-producers, abort, find-hanging or forceTerminateTransaction")
     })?;
     match action {

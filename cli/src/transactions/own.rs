@@ -30,7 +30,7 @@ enum Action {
     List(ListArgs),
     /// Producer, state, age and partitions of transactions.
     Describe(DescribeArgs),
-    /// Find transactions that are open in a partition and that no coordinator will end. Ends with 1 if there are any.
+    /// Find transactions that are open in a partition and that no coordinator will end. Exits with 1 if there are any.
     FindHanging(FindArgs),
     /// Abort a transaction by its transactional id, or a hanging one by where it begins.
     Abort(AbortArgs),
@@ -49,7 +49,7 @@ struct ListArgs {
     /// Only ids that this regular expression matches as a whole.
     #[arg(long, value_name = "REGEX")]
     pattern: Option<String>,
-    /// How to print it.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }
@@ -61,7 +61,7 @@ struct DescribeArgs {
     /// The transactional ids.
     #[arg(value_name = "ID", required = true)]
     ids: Vec<String>,
-    /// How to print it.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }
@@ -70,7 +70,7 @@ struct DescribeArgs {
 struct FindArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Only these topics [default: all, the cluster's own too].
+    /// Only these topics [default: all, including internal topics].
     #[arg(short, long = "topic", value_name = "TOPIC")]
     topics: Vec<String>,
     /// Only the replicas on this broker [default: every partition's leader].
@@ -79,7 +79,7 @@ struct FindArgs {
     /// Only transactions whose last record is older: 90s, 15min, 2h [default: of any age].
     #[arg(long, value_name = "TIME", value_parser = duration_ms)]
     older_than: Option<i64>,
-    /// How to print it.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }
@@ -101,7 +101,7 @@ struct AbortArgs {
     /// The offset of its first record, as find-hanging prints it.
     #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     start_offset: Option<i64>,
-    /// Do not ask the coordinators. If the transaction does not hang, it may still commit in its other partitions.
+    /// Do not check with the coordinators. If the transaction does not hang, it may still commit in its other partitions.
     #[arg(long)]
     force: bool,
 }
@@ -139,7 +139,7 @@ fn list(args: &ListArgs, io: &mut Io<'_>) -> Outcome {
     let mut listed = coordinators::list(&mut args.cluster.connect(io)?, &filters).map_err(|error| {
         match (error.code(), &args.pattern) {
             (Some(ErrorCode::InvalidRegularExpression), Some(pattern)) => Failure::usage(format!(
-                "--pattern: `{pattern}` is no regular expression; expected one like `billing-.*`"
+                "--pattern: `{pattern}` is not a valid regular expression; expected one like `billing-.*`"
             )),
             _ => error.into(),
         }
@@ -298,7 +298,7 @@ fn abort_by_id(cluster: &ClusterArgs, id: &str, io: &mut Io<'_>) -> Outcome {
             return Err(Failure::failed(format!(
                 "the transaction of `{id}` is being committed, which cannot be undone"
             ))
-            .hint("it ends when each of its partitions has a leader, enough replicas in sync and room on the disk; its coordinator's log names the one that has not"));
+            .hint("it ends when each of its partitions has a leader, enough in-sync replicas and disk space; its coordinator's log names the one that does not"));
         }
         _ if transaction.is_open() => {
             return Ok(writeln!(io.out, "The transaction of `{id}` is being aborted already.")?);

@@ -26,29 +26,29 @@ pub struct FeaturesArgs {
 enum Action {
     /// Print the levels that a node supports, and those of the cluster.
     Describe {
-        /// The node to ask.
+        /// The node to query.
         #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
         node_id: Option<i32>,
     },
-    /// Raise levels.
+    /// Upgrade feature levels.
     Upgrade(Wanted),
-    /// Lower levels.
+    /// Downgrade feature levels.
     Downgrade {
         #[command(flatten)]
         wanted: Wanted,
-        /// Even if metadata is lost by it.
+        /// Downgrade even if metadata is lost.
         #[arg(long = "unsafe")]
         is_unsafe: bool,
     },
-    /// Lower levels to 0.
+    /// Disable features (level 0).
     Disable {
         /// A feature; may be repeated.
         #[arg(long, value_name = "NAME")]
         feature: Vec<String>,
-        /// Even if metadata is lost by it.
+        /// Downgrade even if metadata is lost.
         #[arg(long = "unsafe")]
         is_unsafe: bool,
-        /// Only ask whether it could be done.
+        /// Validate only; change nothing.
         #[arg(long)]
         dry_run: bool,
     },
@@ -58,7 +58,7 @@ enum Action {
         #[arg(long, value_name = "RELEASE", default_value = levels::LATEST)]
         release_version: String,
     },
-    /// Print what a level needs of other features; needs no cluster.
+    /// Print the dependencies of a feature level; needs no cluster.
     FeatureDependencies {
         /// A feature and its level; may be repeated.
         #[arg(long, value_name = "NAME=LEVEL", required = true, value_parser = level)]
@@ -77,7 +77,7 @@ struct Wanted {
     /// A feature and its level; may be repeated.
     #[arg(long, value_name = "NAME=LEVEL", value_parser = level)]
     feature: Vec<Level>,
-    /// Only ask whether it could be done.
+    /// Validate only; change nothing.
     #[arg(long)]
     dry_run: bool,
 }

@@ -13,19 +13,19 @@ const ACTIONS: [&str; 5] = ["generate", "execute", "verify", "cancel", "list"];
 pub struct ReassignArgs {
     #[command(flatten)]
     pub(super) cluster: ControllerArgs,
-    /// Propose where the replicas of topics could go; changes nothing.
+    /// Propose a partition reassignment; changes nothing.
     #[arg(long, requires_all = ["topics_to_move_json_file", "broker_list"])]
     pub(super) generate: bool,
-    /// Begin the moves of a file.
+    /// Start the reassignment in the JSON file.
     #[arg(long, requires = "reassignment_json_file")]
     pub(super) execute: bool,
-    /// Say how far the moves of a file are, and take throttles away once nothing moves.
+    /// Print the reassignment's status, and remove throttles once no reassignment is active.
     #[arg(long, requires = "reassignment_json_file")]
     pub(super) verify: bool,
-    /// Give up the moves of a file.
+    /// Cancel the reassignment in the JSON file.
     #[arg(long, requires = "reassignment_json_file")]
     pub(super) cancel: bool,
-    /// Print the moves that are under way.
+    /// List active reassignments.
     #[arg(long)]
     pub(super) list: bool,
     /// A file: {"partitions": [{"topic": "a", "partition": 0, "replicas": [1, 2], "log_dirs": ["any", "/b"]}]}; log_dirs may be left out.
@@ -34,28 +34,28 @@ pub struct ReassignArgs {
     /// For --generate, a file: {"topics": [{"topic": "a"}]}.
     #[arg(long, value_name = "FILE", conflicts_with_all = all_but(&["generate"]))]
     pub(super) topics_to_move_json_file: Option<PathBuf>,
-    /// For --generate: the brokers that shall have the replicas.
+    /// For --generate: the target brokers.
     #[arg(long, value_name = "ID,…", value_delimiter = ',', conflicts_with_all = all_but(&["generate"]))]
     pub(super) broker_list: Vec<i32>,
     /// For --generate: do not spread replicas over racks.
     #[arg(long, conflicts_with_all = all_but(&["generate"]))]
     pub(super) disable_rack_aware: bool,
-    /// Bytes a second that each broker sends and receives for moves.
+    /// Replication throttle for each broker, in bytes per second.
     #[arg(long, value_name = "BYTES", allow_negative_numbers = true, conflicts_with_all = all_but(&["execute"]))]
     pub(super) throttle: Option<i64>,
-    /// Bytes a second that each broker copies between its folders.
+    /// Throttle for moves between a broker's log directories, in bytes per second.
     #[arg(long, value_name = "BYTES", allow_negative_numbers = true, conflicts_with_all = all_but(&["execute"]))]
     pub(super) replica_alter_log_dirs_throttle: Option<i64>,
-    /// Begin although other moves are under way; also the way to change a throttle.
+    /// Start even if other reassignments are active; also used to change a throttle.
     #[arg(long, conflicts_with_all = all_but(&["execute"]))]
     pub(super) additional: bool,
-    /// Refuse moves that change how many replicas a partition has.
+    /// Reject reassignments that change the replication factor.
     #[arg(long, conflicts_with_all = all_but(&["execute"]))]
     pub(super) disallow_replication_factor_change: bool,
     /// Leave throttles as they are.
     #[arg(long, conflicts_with_all = all_but(&["verify", "cancel"]))]
     pub(super) preserve_throttles: bool,
-    /// Milliseconds to wait for moves between folders to begin.
+    /// Milliseconds to wait for moves between log directories to begin.
     #[arg(long, value_name = "MS", default_value_t = 10_000, conflicts_with_all = all_but(&["execute", "cancel"]))]
     pub(super) timeout: u64,
 }

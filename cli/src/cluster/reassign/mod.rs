@@ -87,8 +87,8 @@ fn execute(args: &ReassignArgs, plan: &Plan, client: &mut Client, io: &mut Io<'_
     }
     let ongoing = moves::ongoing(client)?;
     if !ongoing.is_empty() && !args.additional {
-        return Err(Failure::failed("there is an existing partition assignment under way, which --list shows")
-            .hint("--additional begins this one beside it, or changes its throttle"));
+        return Err(Failure::failed("there is an existing partition assignment in progress, which --list shows")
+            .hint("--additional starts this one as well, or changes its throttle"));
     }
     let cluster = client.metadata(Topics::Named(&plan.topics()))?;
     plan.topics().iter().try_for_each(|topic| cluster.require(topic).map(drop))?;
@@ -234,7 +234,7 @@ fn clear_throttles(client: &mut Client, plan: &Plan, io: &mut Io<'_>) -> Outcome
 
 fn change_throttles(client: &mut Client, changes: &throttle::Changes, io: &mut Io<'_>) -> Outcome {
     for id in throttle::apply(client, changes)? {
-        io.notice(format!("broker {id} does not run; its throttle stays as it is"));
+        io.notice(format!("broker {id} is not running; its throttle is unchanged"));
     }
     Ok(())
 }

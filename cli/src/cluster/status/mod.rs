@@ -19,18 +19,16 @@ const SHOWN_MAX: usize = 20;
 
 /// `ringlog cluster status`.
 #[derive(Clone, Debug, Args)]
-#[command(
-    after_help = "Ends with 0 when all is well, with 1 when something is not, with 3 when no broker can be reached."
-)]
+#[command(after_help = "Exits with 0 if the cluster is healthy, 1 if it is not, 3 if no broker is reachable.")]
 pub struct StatusArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// List every partition that is not well, not only the worst 20.
+    /// List every unhealthy partition, not only the worst 20.
     #[arg(long)]
     all: bool,
     #[command(flatten)]
     watch: WatchArgs,
-    /// How to print it.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }

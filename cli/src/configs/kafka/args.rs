@@ -14,7 +14,7 @@ use std::path::PathBuf;
 pub struct ConfigsArgs {
     #[command(flatten)]
     pub(super) cluster: KafkaArgs,
-    /// A controller's address; not supported, brokers answer everything.
+    /// A controller's address; not supported, brokers handle all config requests.
     #[arg(long, value_name = "HOST:PORT,…", num_args = 0..=1, default_missing_value = "", hide = true)]
     pub(super) bootstrap_controller: Option<String>,
     /// Print settings.
@@ -23,16 +23,16 @@ pub struct ConfigsArgs {
     /// Change settings.
     #[arg(long, help_heading = "Actions (exactly one)")]
     pub(super) alter: bool,
-    /// With --describe: also settings that were not made on the entity itself.
+    /// With --describe: include inherited and default settings.
     #[arg(long)]
     pub(super) all: bool,
-    /// With --alter: settings to make; brackets around values with commas.
+    /// With --alter: settings to add; brackets around values with commas.
     #[arg(long, value_name = "NAME=VALUE,…", allow_hyphen_values = true)]
     pub(super) add_config: Option<String>,
-    /// With --alter: a properties file of settings to make.
+    /// With --alter: a properties file of settings to add.
     #[arg(long, value_name = "FILE", allow_hyphen_values = true)]
     pub(super) add_config_file: Option<PathBuf>,
-    /// With --alter: settings to take back.
+    /// With --alter: settings to remove.
     #[arg(long, value_name = "NAME,…", value_delimiter = ',', allow_hyphen_values = true)]
     pub(super) delete_config: Vec<String>,
     /// topics, brokers, broker-loggers, client-metrics, groups, users, clients or ips; users and clients may stand together.
@@ -76,7 +76,7 @@ pub struct ConfigsArgs {
     /// The quotas of each address without its own.
     #[arg(long, help_heading = "Entities")]
     pub(super) ip_defaults: bool,
-    /// Accepted for old scripts; nothing asks.
+    /// Accepted for compatibility; there is no prompt.
     #[arg(long, hide = true)]
     pub(super) force: bool,
     #[arg(long, hide = true, allow_hyphen_values = true)]
@@ -147,7 +147,7 @@ impl ConfigsArgs {
             [_] | [("user", _), ("client-id", _)] if parts.len() == given.len() && names.next().is_none() => {
                 Ok(Some(parts))
             }
-            _ => Err(Failure::usage("only users and clients may stand together, each with one name")),
+            _ => Err(Failure::usage("only users and clients may be combined, each with one name")),
         }
     }
 
@@ -157,7 +157,7 @@ impl ConfigsArgs {
         let is_long = !self.entity_type.is_empty() || !self.names.0.is_empty();
         if is_long && !short.is_empty() {
             return Err(Failure::usage(
-                "--entity-type, --entity-name and --entity-default do not go with --topic, --broker and the like",
+                "--entity-type, --entity-name and --entity-default cannot be used with --topic, --broker and the like",
             ));
         }
         let mut named = short.into_iter();
@@ -219,7 +219,7 @@ impl ConfigsArgs {
         }
         if entity.name.as_deref() == Some("") && entity.kind != Kind::Brokers {
             return Err(Failure::usage(format!(
-                "--entity-default does not go with --describe of {}",
+                "--entity-default cannot be used with --describe of {}",
                 entity.kind.plural()
             )));
         }
@@ -240,7 +240,9 @@ impl ConfigsArgs {
     /// What is to change.
     pub(super) fn asked(&self) -> Result<Vec<Change>, Failure> {
         let add = match (&self.add_config, &self.add_config_file) {
-            (Some(_), Some(_)) => return Err(Failure::usage("--add-config and --add-config-file do not go together")),
+            (Some(_), Some(_)) => {
+                return Err(Failure::usage("--add-config and --add-config-file are mutually exclusive"));
+            }
             (Some(list), None) => {
                 grammar::parse(list).map_err(|error| Failure::usage(format!("--add-config: {error}")))?
             }
@@ -277,7 +279,7 @@ fn check_name(entity: &Entity) -> Outcome {
     let is_broker = matches!(entity.kind, Kind::Brokers | Kind::BrokerLoggers);
     match entity.name.as_deref() {
         Some(name) if is_broker && !name.is_empty() && name.parse::<i32>().is_err() => {
-            Err(Failure::usage(format!("{name} is no broker's id; expected an integer")))
+            Err(Failure::usage(format!("{name} is not a valid broker id; expected an integer")))
         }
         _ => Ok(()),
     }

@@ -33,12 +33,12 @@ pub(super) fn run(args: &ConfigsArgs, parts: &[Part], io: &mut Io<'_>) -> Outcom
     match parts {
         _ if credentials.is_empty() => alter_quotas(&mut args.cluster.connect(io)?, parts, &changes)?,
         _ if credentials.len() < changes.len() => {
-            return Err(Failure::usage("quotas and SCRAM credentials are altered by two commands"));
+            return Err(Failure::usage("quotas and SCRAM credentials must be altered in separate commands"));
         }
         [("user", Some(user))] if !user.is_empty() => {
             alter_credentials(&mut args.cluster.connect(io)?, user, &credentials)?
         }
-        _ => return Err(Failure::usage("SCRAM credentials are those of one user: name it, and no client")),
+        _ => return Err(Failure::usage("SCRAM credentials belong to one user: name it, and no client")),
     }
     let kind = parts[0].0.trim_end_matches("-id");
     match parts[0].1.as_deref().unwrap_or_default() {

@@ -23,7 +23,7 @@ pub fn run(args: &ConfigsArgs, io: &mut Io<'_>) -> Outcome {
     }
     if args.bootstrap_controller.is_some() {
         return Err(Failure::usage("--bootstrap-controller is not supported")
-            .hint("use --bootstrap-server: brokers answer everything"));
+            .hint("use --bootstrap-server: brokers handle all config requests"));
     }
     if args.describe == args.alter {
         return Err(Failure::usage("exactly one of --describe and --alter is needed"));
@@ -117,7 +117,7 @@ fn alter(client: &mut Client, resource: &Resource, changes: &[Change], io: &mut 
     change(client, resource, changes, false)?;
     for Strange { name, nearest } in strange {
         let nearest = nearest.map_or_else(String::new, |nearest| format!("; did you mean `{nearest}`?"));
-        io.notice(format_args!("brokers have no setting `{name}`: it is stored, and nobody acts on it{nearest}"));
+        io.notice(format_args!("brokers have no setting `{name}`: it is stored but has no effect{nearest}"));
     }
     match resource.name.as_str() {
         "" => writeln!(io.out, "Completed updating default config for {} in the cluster.", resource.kind.plural())?,

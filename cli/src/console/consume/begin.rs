@@ -20,7 +20,7 @@ impl Consumer<'_> {
             let (topic, partition) = &without[0];
             let text = format!("nothing is committed for {topic}-{partition}, and auto.offset.reset is none");
             return Err(
-                Failure::failed(text).hint("say --from-beginning, or commit an offset with kafka-consumer-groups")
+                Failure::failed(text).hint("use --from-beginning, or commit an offset with kafka-consumer-groups")
             );
         }
         let from = self.plan.from.unwrap_or(Bound::At(self.reset_point()));
@@ -31,15 +31,16 @@ impl Consumer<'_> {
             let group = settings.group.clone();
             let begins = self.points(&without, At::Earliest)?;
             if starts.iter().any(|(place, start)| begins.get(place).is_some_and(|begin| begin < start)) {
-                self.sink
-                    .notice(format!("group `{group}` is new here and begins at the end; {all} reads what is there"));
+                self.sink.notice(format!(
+                    "group `{group}` has no committed offsets and starts at the end; {all} reads existing records"
+                ));
             }
         }
         if let (Some(settings), Some(_), Some(_)) = (&self.plan.group, self.plan.from, self.plan.all) {
             if !committed.is_empty() {
                 let group = &settings.group;
                 self.sink.notice(format!(
-                    "group `{group}` goes on where it was; `ringlog groups reset {group} --to …` moves it while nobody reads"
+                    "group `{group}` resumes from its committed offsets; `ringlog groups reset {group} --to …` resets them while the group is inactive"
                 ));
             }
             // After a rebalance it is the offsets of this run that are committed.

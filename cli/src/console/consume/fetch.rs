@@ -172,7 +172,7 @@ impl Consumer<'_> {
         }
         let places = [place.clone()];
         let offset = self.points(&places, self.reset_point())?.get(place).copied().unwrap_or(0);
-        self.sink.notice(format!("{topic}-{partition} has no offset {asked}; going on at {offset}"));
+        self.sink.notice(format!("{topic}-{partition} has no offset {asked}; resetting to {offset}"));
         if let Some(position) = self.positions.get_mut(place) {
             (position.fetch, position.next) = (offset, offset);
         }

@@ -15,7 +15,7 @@ impl Consumer<'_> {
         if self.waits_since.is_some_and(|since| since.elapsed() > SILENT) {
             self.waits_since = None;
             self.sink.notice(
-                "waiting for the group: a member that ended without leaving it keeps its partitions until its session times out"
+                "waiting for the group: a member that exited without leaving keeps its partitions until its session times out"
                     .to_owned(),
             );
         }

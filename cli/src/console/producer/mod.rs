@@ -150,7 +150,7 @@ impl Producer {
             let text = format!("topic `{}` has no partition {partition}", topic.name);
             return Err(Failure::not_found(text).hint(format!("it has {}", topic.partitions.len())));
         }
-        self.notices.extend(meant.map(|meant| format!("topic `{}` was made; did you mean `{meant}`?", topic.name)));
+        self.notices.extend(meant.map(|meant| format!("topic `{}` was created; did you mean `{meant}`?", topic.name)));
         if self.settings.idempotent && self.client.home()?.served().has(ApiKey::InitProducerId) {
             self.identity = Some(identify(&mut self.client)?);
         }
@@ -198,7 +198,7 @@ impl Producer {
         let waiting = self.waiting();
         self.lanes.clear();
         if waiting > 0 {
-            self.tally.lost.push((waiting, Failure::failed("given up before an answer came".to_owned())));
+            self.tally.lost.push((waiting, Failure::failed("gave up before a response arrived".to_owned())));
         }
     }
 
@@ -331,14 +331,15 @@ fn now_ms() -> i64 {
 
 /// What to say of a missing topic on a broker that makes none by itself.
 fn not_made(client: &mut Client, name: &str) -> Failure {
-    let text =
-        format!("topic `{name}` does not exist, and the broker makes none by itself (auto.create.topics.enable=false)");
+    let text = format!(
+        "topic `{name}` does not exist, and automatic topic creation is disabled (auto.create.topics.enable=false)"
+    );
     let failure = Failure::not_found(text);
     let failure = match client.nearest_topic(name) {
         Some(meant) => failure.hint(format!("did you mean `{meant}`?")),
         None => failure,
     };
-    failure.hint(format!("`ringlog topics create {name}` makes it"))
+    failure.hint(format!("`ringlog topics create {name}` creates it"))
 }
 
 /// The topic as soon as it has partitions with leaders; the broker may be at making it.

@@ -28,7 +28,7 @@ impl From<Error> for Trouble {
     fn from(error: Error) -> Self {
         let remedy = remedy(&error);
         let failure = Failure::from(error);
-        let hint = "max.message.bytes of the topic says how large a batch may be: `ringlog configs set topic TOPIC max.message.bytes=…`";
+        let hint = "max.message.bytes of the topic limits the batch size: `ringlog configs set topic TOPIC max.message.bytes=…`";
         Trouble { remedy, failure: if remedy == Remedy::Split { failure.hint(hint) } else { failure } }
     }
 }

@@ -129,7 +129,7 @@ impl Wire {
         self.pipes.remove(&leader);
         self.tell(&error);
         if settings.acks == 0 {
-            self.notice = Some(format!("{error}; with acks=0 nobody knows which of the last records were written"));
+            self.notice = Some(format!("{error}; with acks=0 it is unknown which of the last records were written"));
         }
         let outcome = Err(Trouble::from(error));
         let now = Instant::now();

@@ -25,10 +25,10 @@ pub struct GroupsArgs {
     /// Delete groups that have no members.
     #[arg(long, help_heading = "Actions (exactly one)")]
     pub(super) delete: bool,
-    /// Set where a group without members goes on.
+    /// Reset the offsets of an inactive group.
     #[arg(long, help_heading = "Actions (exactly one)")]
     pub(super) reset_offsets: bool,
-    /// Forget what a group has committed for topics.
+    /// Delete a group's committed offsets for topics.
     #[arg(long, help_heading = "Actions (exactly one)")]
     pub(super) delete_offsets: bool,
     /// Check a pattern for the topics of a subscription.
@@ -49,7 +49,7 @@ pub struct GroupsArgs {
     /// With --describe: the members and how many partitions they have.
     #[arg(long)]
     pub(super) members: bool,
-    /// With --describe: offsets and lag of each partition, which is what it shows anyway.
+    /// With --describe: offsets and lag of each partition (the default).
     #[arg(long)]
     pub(super) offsets: bool,
     /// With --describe: the group's state; with --list: the states, or only groups in one of these.
@@ -61,13 +61,13 @@ pub struct GroupsArgs {
     /// With --describe: more columns.
     #[arg(long)]
     pub(super) verbose: bool,
-    /// Milliseconds that an answer may take [default: 30000].
+    /// Request timeout in milliseconds [default: 30000].
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) timeout: Option<u64>,
     /// Print what a reset would do.
     #[arg(long)]
     pub(super) dry_run: bool,
-    /// Do it.
+    /// Apply the offset reset.
     #[arg(long)]
     pub(super) execute: bool,
     /// Print the reset's offsets as lines that --from-file reads.
@@ -87,7 +87,7 @@ pub(super) struct ScenarioArgs {
     /// To the offsets of the lines topic,partition,offset of a file, or group,topic,partition,offset.
     #[arg(long, value_name = "FILE", allow_hyphen_values = true)]
     pub(super) from_file: Option<PathBuf>,
-    /// To the first record at or after a moment: YYYY-MM-DDThh:mm:ss.sss, UTC unless a zone follows.
+    /// To the first record at or after a timestamp: YYYY-MM-DDThh:mm:ss.sss, UTC unless a zone follows.
     #[arg(long, value_name = "MOMENT", allow_hyphen_values = true)]
     pub(super) to_datetime: Option<String>,
     /// To the first record that is no older than PnDTnHnMnS.
@@ -102,7 +102,7 @@ pub(super) struct ScenarioArgs {
     /// To what is committed now.
     #[arg(long)]
     pub(super) to_current: bool,
-    /// So many records forward, or backward if negative.
+    /// Shift by this many offsets; negative moves backward.
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     pub(super) shift_by: Option<i64>,
 }
@@ -159,16 +159,16 @@ impl GroupsArgs {
             (self.dry_run, "--dry-run", &[ResetOffsets]),
             (self.execute, "--execute", &[ResetOffsets]),
             (self.export, "--export", &[ResetOffsets]),
-            (self.scenario.given() > 0, "a scenario of a reset", &[ResetOffsets]),
+            (self.scenario.given() > 0, "an offset reset option", &[ResetOffsets]),
         ];
         if let Some((_, option, with)) = rules.iter().find(|(given, _, with)| *given && !with.contains(&action)) {
             let with: Vec<_> = with.iter().map(|action| option_of(*action)).collect();
-            return Err(Failure::usage(format!("{option} goes with {} only", with.join(", "))));
+            return Err(Failure::usage(format!("{option} is only valid with {}", with.join(", "))));
         }
         self.check_together(action)?;
         if action == ResetOffsets && !self.dry_run && !self.execute {
             io.notice(
-                "nothing is changed without --execute; from Kafka 5.0 on one of --dry-run and --execute is demanded",
+                "nothing is changed without --execute; from Kafka 5.0 on one of --dry-run and --execute is required",
             );
         }
         Ok(())
@@ -197,7 +197,7 @@ impl GroupsArgs {
 
     pub(super) fn check_reset(&self) -> Outcome {
         if self.dry_run && self.execute {
-            return Err(Failure::usage("--dry-run and --execute exclude each other"));
+            return Err(Failure::usage("--dry-run and --execute are mutually exclusive"));
         }
         if self.scenario.given() != 1 {
             return Err(Failure::usage(

@@ -13,7 +13,7 @@ use clap::Args;
 pub struct TopicsArgs {
     #[command(flatten)]
     pub(super) cluster: KafkaArgs,
-    /// Make a topic.
+    /// Create a topic.
     #[arg(long, help_heading = "Actions (exactly one)")]
     pub(super) create: bool,
     /// Print the names of all topics.
@@ -34,31 +34,31 @@ pub struct TopicsArgs {
     /// The topic to describe, by its id.
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     pub(super) topic_id: Option<String>,
-    /// How many partitions the topic gets [create: the broker's num.partitions]. More partitions change where keys go.
+    /// Number of partitions [create: the broker's num.partitions]. Adding partitions changes the key-to-partition mapping.
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     pub(super) partitions: Option<i32>,
-    /// How many replicas each partition gets [the broker's default.replication.factor].
+    /// Replication factor [the broker's default.replication.factor].
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     pub(super) replication_factor: Option<i32>,
-    /// Brokers by hand: a colon between replicas, a comma between partitions.
+    /// Manual replica assignment: a colon between replicas, a comma between partitions.
     #[arg(long, value_name = "ID:ID,…", allow_hyphen_values = true)]
     pub(super) replica_assignment: Option<String>,
     /// A setting of the new topic; may be repeated.
     #[arg(long, value_name = "NAME=VALUE", allow_hyphen_values = true)]
     pub(super) config: Vec<String>,
-    /// No effect since Kafka 4.0; kafka-configs takes settings back.
+    /// No effect since Kafka 4.0; use kafka-configs.
     #[arg(long, value_name = "NAME", allow_hyphen_values = true)]
     pub(super) delete_config: Vec<String>,
-    /// With --alter, --delete, --describe: a topic that does not exist is fine.
+    /// With --alter, --delete, --describe: succeed if the topic does not exist.
     #[arg(long)]
     pub(super) if_exists: bool,
-    /// With --create: a topic that exists is fine.
+    /// With --create: succeed if the topic already exists.
     #[arg(long)]
     pub(super) if_not_exists: bool,
-    /// With --list, --describe: leave the cluster's own topics out.
+    /// With --list, --describe: exclude internal topics.
     #[arg(long)]
     pub(super) exclude_internal: bool,
-    /// With --describe: only partitions with fewer replicas in sync than replicas.
+    /// With --describe: only under-replicated partitions.
     #[arg(long)]
     pub(super) under_replicated_partitions: bool,
     /// With --describe: only partitions with fewer replicas in sync than min.insync.replicas.
@@ -70,10 +70,10 @@ pub struct TopicsArgs {
     /// With --describe: only partitions whose leader cannot be reached.
     #[arg(long)]
     pub(super) unavailable_partitions: bool,
-    /// With --describe: only topics with settings of their own, without partitions.
+    /// With --describe: only topics with config overrides, without partitions.
     #[arg(long)]
     pub(super) topics_with_overrides: bool,
-    /// With --describe: partitions that the broker may put into one answer.
+    /// With --describe: maximum number of partitions per response.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     pub(super) partition_size_limit_per_response: Option<i32>,
 }
@@ -126,7 +126,7 @@ impl TopicsArgs {
         if let Some((_, option, with)) = rules.iter().find(|(given, _, with)| *given && !with.contains(&action)) {
             let with: Vec<String> =
                 with.iter().map(|action| format!("--{}", format!("{action:?}").to_lowercase())).collect();
-            let failure = Failure::usage(format!("{option} goes with {} only", with.join(", ")));
+            let failure = Failure::usage(format!("{option} is only valid with {}", with.join(", ")));
             return Err(if *option == "--config" {
                 failure.hint("kafka-configs changes the settings of a topic")
             } else {
@@ -156,7 +156,7 @@ impl TopicsArgs {
         let counts = self.partitions.is_some() || self.replication_factor.is_some();
         if action == Action::Create && self.replica_assignment.is_some() && counts {
             return Err(Failure::usage(
-                "--replica-assignment says how many; leave out --partitions and --replication-factor",
+                "--replica-assignment determines both counts; omit --partitions and --replication-factor",
             ));
         }
         if self.topics_with_overrides && !self.troubles().is_empty() {

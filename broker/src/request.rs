@@ -68,7 +68,7 @@ pub enum Disconnect {
     #[error("{} is not authorized", .0.name())]
     Denied(ApiKey),
     /// The answer could not be encoded: a mistake of ours, and the client must not wait for it.
-    #[error("the answer cannot be encoded: {0}")]
+    #[error("the response cannot be encoded: {0}")]
     Answer(EncodeError),
     /// A request without an answer failed (acks=0).
     #[error("{0}")]

@@ -80,7 +80,7 @@ impl Audit {
                 .filter(|(_, count)| **count > 0)
                 .for_each(|(line, count)| tracing::info!("{line} ({count} more times)"));
             if dropped > 0 {
-                tracing::warn!("{dropped} more requests were denied, of which nothing was logged");
+                tracing::warn!("{dropped} more requests were denied but not logged");
             }
         }
     }

@@ -67,7 +67,7 @@ impl Member {
                     "another process has registered as broker {id}; give each node a node.id of its own"
                 ));
             }
-            None => return Err(format!("broker {id} was unregistered; start it again to let it register anew")),
+            None => return Err(format!("broker {id} was unregistered; start it again to re-register it")),
         }
         Ok(())
     }
@@ -150,16 +150,21 @@ impl Member {
                     return Err(text);
                 } else if now_ms >= *since_ms + 2 * cluster.session_timeout_ms && !std::mem::replace(is_told, true) {
                     if image.broker(id).is_some_and(|before| before.fenced) {
-                        tracing::info!("broker {id} waits until the controller ends the session of its last process");
+                        tracing::info!(
+                            "broker {id} waits until the controller expires the session of its previous process"
+                        );
                     } else {
-                        tracing::warn!("{text}. If that process has just ended, its session is waited for");
+                        tracing::warn!(
+                            "{text}. If that process has just exited, this node waits for its session to expire"
+                        );
                     }
                 }
                 Ok(())
             }
             Some(ErrorCode::InvalidRegistration) => Err(format!(
-                "the controller refuses broker {id}: a directory.id of its data folders is there twice, or is another broker's. A \
-                 folder cannot be copied to make a new node: start with an empty one"
+                "the controller refuses broker {id}: a directory.id of its log directories is a duplicate, or \
+                 belongs to another broker. A directory cannot be copied to create a new node: start with an empty \
+                 one"
             )),
             Some(
                 code @ (ErrorCode::UnsupportedVersion

@@ -22,19 +22,19 @@ pub const KEYS: &[ClientMetricsKey] = &[
         name: "interval.ms",
         kind: Kind::Int,
         default: "300000",
-        doc: "Time between two pushes of metrics by a client, in milliseconds.",
+        doc: "Time between pushes of metrics by a client, in milliseconds.",
     },
     ClientMetricsKey {
         name: "match",
         kind: Kind::List,
         default: "",
-        doc: "Which clients are meant: selector=pattern pairs that must all hold. None: every client.",
+        doc: "Clients to match: selector=pattern pairs that must all hold. Empty matches every client.",
     },
     ClientMetricsKey {
         name: "metrics",
         kind: Kind::List,
         default: "",
-        doc: "Prefixes of the names of metrics that are wanted. * asks for all, none asks for none.",
+        doc: "Metric name prefixes to subscribe to. * selects all metrics; empty selects none.",
     },
 ];
 

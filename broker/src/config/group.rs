@@ -199,7 +199,7 @@ pub const KEYS: &[GroupKey] = &[
             Some(("group.consumer.min.assignment.interval.ms", 0)),
             Some(("group.consumer.max.assignment.interval.ms", 15_000)),
         ),
-        "Least time between two computations of the group's assignment.",
+        "Minimum time between computations of the group's assignment.",
     ),
     number(
         "consumer.heartbeat.interval.ms",
@@ -210,7 +210,7 @@ pub const KEYS: &[GroupKey] = &[
             Some(("group.consumer.min.heartbeat.interval.ms", 5_000)),
             Some(("group.consumer.max.heartbeat.interval.ms", 15_000)),
         ),
-        "How often members of the group are told to send a heartbeat.",
+        "Heartbeat interval for members of the group.",
     ),
     number(
         "consumer.session.timeout.ms",
@@ -221,7 +221,7 @@ pub const KEYS: &[GroupKey] = &[
             Some(("group.consumer.min.session.timeout.ms", 45_000)),
             Some(("group.consumer.max.session.timeout.ms", 60_000)),
         ),
-        "A member that is silent for so long is taken out of the group.",
+        "Session timeout: time without a heartbeat after which a member is removed from the group.",
     ),
     number(
         "share.assignment.interval.ms",
@@ -229,7 +229,7 @@ pub const KEYS: &[GroupKey] = &[
         "1000",
         "group.share.assignment.interval.ms",
         (Some(("group.share.min.assignment.interval.ms", 0)), Some(("group.share.max.assignment.interval.ms", 15_000))),
-        "Least time between two computations of the share group's assignment.",
+        "Minimum time between computations of the share group's assignment.",
     ),
     own(
         RESET,
@@ -245,7 +245,7 @@ pub const KEYS: &[GroupKey] = &[
         "5",
         "group.share.delivery.count.limit",
         (Some(("group.share.min.delivery.count.limit", 2)), Some(("group.share.max.delivery.count.limit", 10))),
-        "How often a record is handed to the share group before it is given up.",
+        "Maximum delivery attempts for a record in the share group.",
     ),
     number(
         "share.heartbeat.interval.ms",
@@ -256,7 +256,7 @@ pub const KEYS: &[GroupKey] = &[
             Some(("group.share.min.heartbeat.interval.ms", 5_000)),
             Some(("group.share.max.heartbeat.interval.ms", 15_000)),
         ),
-        "How often members of the share group are told to send a heartbeat.",
+        "Heartbeat interval for members of the share group.",
     ),
     own(
         "share.isolation.level",
@@ -274,7 +274,7 @@ pub const KEYS: &[GroupKey] = &[
             Some(("group.share.min.partition.max.record.locks", 100)),
             Some(("group.share.max.partition.max.record.locks", 4_000)),
         ),
-        "Records of one partition that may be out with members of the share group at a time.",
+        "Maximum record locks per partition in the share group.",
     ),
     number(
         "share.record.lock.duration.ms",
@@ -285,14 +285,14 @@ pub const KEYS: &[GroupKey] = &[
             Some(("group.share.min.record.lock.duration.ms", 15_000)),
             Some(("group.share.max.record.lock.duration.ms", 60_000)),
         ),
-        "How long a record is out with one member of the share group before it may go to another.",
+        "How long a share group member holds a record lock.",
     ),
     own(
         "share.renew.acknowledge.enable",
         Kind::Boolean,
         Rule::Any,
         "true",
-        "Whether members of the share group may ask for more time with a record.",
+        "Whether members of the share group may renew a record lock.",
     ),
     number(
         "share.session.timeout.ms",
@@ -300,7 +300,7 @@ pub const KEYS: &[GroupKey] = &[
         "45000",
         "group.share.session.timeout.ms",
         (Some(("group.share.min.session.timeout.ms", 45_000)), Some(("group.share.max.session.timeout.ms", 60_000))),
-        "A member that is silent for so long is taken out of the share group.",
+        "Session timeout: time without a heartbeat after which a member is removed from the share group.",
     ),
     number(
         "streams.assignment.interval.ms",
@@ -311,7 +311,7 @@ pub const KEYS: &[GroupKey] = &[
             Some(("group.streams.min.assignment.interval.ms", 0)),
             Some(("group.streams.max.assignment.interval.ms", 15_000)),
         ),
-        "Least time between two computations of the streams group's assignment.",
+        "Minimum time between computations of the streams group's assignment.",
     ),
     number(
         "streams.heartbeat.interval.ms",
@@ -322,7 +322,7 @@ pub const KEYS: &[GroupKey] = &[
             Some(("group.streams.min.heartbeat.interval.ms", 5_000)),
             Some(("group.streams.max.heartbeat.interval.ms", 15_000)),
         ),
-        "How often members of the streams group are told to send a heartbeat.",
+        "Heartbeat interval for members of the streams group.",
     ),
     number(
         "streams.initial.rebalance.delay.ms",
@@ -338,7 +338,7 @@ pub const KEYS: &[GroupKey] = &[
         "0",
         "group.streams.num.standby.replicas",
         (None, Some(("group.streams.max.standby.replicas", 2))),
-        "Standby copies of each task of the streams group.",
+        "Standby replicas of each task of the streams group.",
     ),
     number(
         "streams.session.timeout.ms",
@@ -349,7 +349,7 @@ pub const KEYS: &[GroupKey] = &[
             Some(("group.streams.min.session.timeout.ms", 45_000)),
             Some(("group.streams.max.session.timeout.ms", 60_000)),
         ),
-        "A member that is silent for so long is taken out of the streams group.",
+        "Session timeout: time without a heartbeat after which a member is removed from the streams group.",
     ),
 ];
 

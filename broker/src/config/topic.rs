@@ -136,7 +136,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::DefaultOr(1, 9),
         "-1",
         &[same("compression.gzip.level")],
-        "Effort of gzip where the broker compresses; -1 leaves it to the codec.",
+        "Compression level of gzip where the broker compresses; -1 uses the codec default.",
     ),
     key(
         "compression.lz4.level",
@@ -144,7 +144,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Range(1, 17),
         "9",
         &[same("compression.lz4.level")],
-        "Effort of lz4 where the broker compresses.",
+        "Compression level of lz4 where the broker compresses.",
     ),
     key(
         "compression.type",
@@ -160,7 +160,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Range(-131_072, 22),
         "3",
         &[same("compression.zstd.level")],
-        "Effort of zstd where the broker compresses.",
+        "Compression level of zstd where the broker compresses.",
     ),
     key(
         "delete.retention.ms",
@@ -168,7 +168,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Min(0),
         "86400000",
         &[same("log.cleaner.delete.retention.ms")],
-        "How long a compacted topic keeps the mark that a key was deleted, so that slow readers still see it.",
+        "How long a compacted topic retains tombstones, so that slow consumers still see them.",
     ),
     key(
         "durability",
@@ -176,8 +176,8 @@ pub const KEYS: &[TopicKey] = &[
         Rule::OneOf(DurabilityClass::WORDS),
         "fsync",
         &[same("durability")],
-        "When a write is acknowledged: \"fsync\" once the device has it, \"interval\" once written with a flush every \
-         flush.ms, \"none\" once written. Not a setting of Kafka.",
+        "When a write is acknowledged: \"fsync\" once the device has it, \"interval\" once written with a flush \
+         every flush.ms, \"none\" once written. Specific to Ringlog.",
     ),
     key(
         "file.delete.delay.ms",
@@ -202,7 +202,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Min(0),
         NEVER,
         &[same("log.flush.interval.ms"), same("log.flush.scheduler.interval.ms")],
-        "Longest time that an acknowledged write may wait for its flush. Setting it asks for interval durability.",
+        "Maximum time that an acknowledged write may wait for its flush. Setting it asks for interval durability.",
     ),
     key(
         "follower.replication.throttled.replicas",
@@ -218,7 +218,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Min(0),
         "4096",
         &[same("log.index.interval.bytes")],
-        "Bytes of log between two entries of its index.",
+        "Bytes of log between entries of its index.",
     ),
     key(
         "leader.replication.throttled.replicas",
@@ -250,7 +250,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Min(1),
         NEVER,
         &[same("log.cleaner.max.compaction.lag.ms")],
-        "Longest time that a record may wait before compaction considers it.",
+        "Maximum time that a record may wait before compaction considers it.",
     ),
     key(
         "max.message.bytes",
@@ -258,7 +258,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Min(0),
         "1048588",
         &[same("message.max.bytes")],
-        "Largest record batch that is taken, in bytes as sent.",
+        "Maximum record batch size, in bytes as sent.",
     ),
     key(
         "message.timestamp.after.max.ms",
@@ -266,7 +266,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Min(0),
         "3600000",
         &[same("log.message.timestamp.after.max.ms")],
-        "How far a record's timestamp may lie in the future. Has no effect with LogAppendTime.",
+        "How far a record's timestamp may be in the future. Has no effect with LogAppendTime.",
     ),
     key(
         "message.timestamp.before.max.ms",
@@ -274,7 +274,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Min(0),
         NEVER,
         &[same("log.message.timestamp.before.max.ms")],
-        "How far a record's timestamp may lie in the past. Has no effect with LogAppendTime.",
+        "How far a record's timestamp may be in the past. Has no effect with LogAppendTime.",
     ),
     key(
         "message.timestamp.type",
@@ -290,7 +290,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Fraction(0.0, 1.0),
         "0.5",
         &[same("log.cleaner.min.cleanable.ratio")],
-        "Share of a log that must be new since the last compaction before the next one is worth it.",
+        "Minimum dirty ratio (uncompacted fraction of the log) that triggers compaction.",
     ),
     key(
         "min.compaction.lag.ms",
@@ -298,7 +298,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Min(0),
         "0",
         &[same("log.cleaner.min.compaction.lag.ms")],
-        "Shortest time that a record stays as it was written before compaction may drop it.",
+        "Minimum time that a record stays as it was written before compaction may drop it.",
     ),
     key(
         "min.insync.replicas",
@@ -314,8 +314,8 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Any,
         "",
         &[],
-        "The cluster and topic that `ringlog mirror` copies into this one, which refuses producers until `ringlog mirror cutover` \
-         removes the setting. Not a setting of Kafka.",
+        "The cluster and topic that `ringlog mirror` copies into this one, which refuses producers until `ringlog \
+         mirror cutover` removes the setting. Specific to Ringlog.",
     ),
     key(
         "preallocate",
@@ -368,7 +368,7 @@ pub const KEYS: &[TopicKey] = &[
             Synonym { key: "log.retention.minutes", unit: Unit::Minutes },
             Synonym { key: "log.retention.hours", unit: Unit::Hours },
         ],
-        "How long a record is kept at least before its segment may be deleted; -1 keeps it for ever.",
+        "How long a record is kept at least before its segment may be deleted; -1 keeps it forever.",
     ),
     key(
         "segment.bytes",
@@ -376,7 +376,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Min(1_048_576),
         "1073741824",
         &[same("log.segment.bytes")],
-        "Size of one file of the log. Retention and compaction work on whole files.",
+        "Segment size. Retention and compaction work on whole segments.",
     ),
     key(
         "segment.index.bytes",
@@ -393,7 +393,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Min(0),
         "0",
         &[same("log.roll.jitter.ms"), Synonym { key: "log.roll.jitter.hours", unit: Unit::Hours }],
-        "Upper end of the random time taken off segment.ms, so that many partitions do not roll at once.",
+        "Maximum random jitter subtracted from segment.ms, so that many partitions do not roll at once.",
     ),
     key(
         "segment.ms",
@@ -401,7 +401,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Min(1),
         "604800000",
         &[same("log.roll.ms"), Synonym { key: "log.roll.hours", unit: Unit::Hours }],
-        "Age at which a segment is closed even though it is not full.",
+        "Age at which a segment is rolled even though it is not full.",
     ),
     key(
         "unclean.leader.election.enable",

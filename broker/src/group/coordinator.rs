@@ -118,11 +118,11 @@ impl Coordinator {
                 GroupKind::OffsetsOnly => {}
                 GroupKind::Classic(classic) => classic.on_session_timeout(&mut self.fx, member),
                 GroupKind::Consumer(_) => {
-                    group.on_member_overdue(&mut self.fx, member, "it was silent for its session timeout");
+                    group.on_member_overdue(&mut self.fx, member, "its session timed out");
                 }
             },
             Timer::Rebalance(_, member) => {
-                group.on_member_overdue(&mut self.fx, member, "it did not give partitions up, or join again, in time");
+                group.on_member_overdue(&mut self.fx, member, "it did not revoke its partitions or rejoin in time");
             }
             Timer::MemberSync(_, member) => {
                 group.on_member_overdue(&mut self.fx, member, "it did not send SyncGroup in time");

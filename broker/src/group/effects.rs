@@ -177,7 +177,7 @@ impl Effects {
             let max = self.settings.member_bytes_max;
             tracing::warn!(
                 %group, used, max,
-                "a member was refused: what members say about themselves takes this core's share of group.members.bytes.max"
+                "a member was refused: member metadata has used up this core's share of group.members.bytes.max"
             );
         }
         ErrorCode::GroupMaxSizeReached

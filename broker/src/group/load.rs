@@ -69,7 +69,7 @@ impl Coordinator {
                 }
             }
             Fact::Consumer { group, fact } => self.replayed_group(&group, partition).replay_consumer(fact),
-            Fact::Foreign { kind } => tracing::debug!(kind, "record of another kind of group passed over"),
+            Fact::Foreign { kind } => tracing::debug!(kind, "record of another kind of group skipped"),
         }
         Ok(())
     }

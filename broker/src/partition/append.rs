@@ -99,8 +99,7 @@ impl<S: Store> Partitions<S> {
             return Outcome::Settled;
         };
         if partition.is_read_only && !marks::planted!("region: take records as a follower") {
-            let message =
-                "this region follows another, and takes no records: write to that one, or see `ringlog region`";
+            let message = "this region follows another, and is read-only: write to that one, or see `ringlog region`";
             self.tell_produced(ticket, Err(failure(ErrorCode::PolicyViolation, message.to_owned())));
             return Outcome::Settled;
         }
@@ -379,7 +378,7 @@ impl<C> Partition<C> {
         }
         if self.is_replicated && self.pending.len() >= PENDING_APPENDS_MAX {
             return Err(Failure {
-                message: Some("a replica in sync does not answer".to_owned()),
+                message: Some("an in-sync replica is not responding".to_owned()),
                 ..ErrorCode::NotEnoughReplicas.into()
             });
         }

@@ -43,9 +43,9 @@ impl Follower {
 /// Why an answer was not taken whole.
 #[derive(Debug, thiserror::Error)]
 enum Setback {
-    #[error("its leader answers {0}")]
+    #[error("its leader returns {0}")]
     Leader(ErrorCode),
-    #[error("its log is too old to go on from")]
+    #[error("its log is too old to resume from")]
     Outdated,
     #[error("its controller has yet to hear from the other region")]
     Generation,
@@ -169,7 +169,7 @@ impl<S: Store> Partitions<S> {
             let outcome = begin_again(&mut self.store, partition, start, start);
             if outcome.is_ok() {
                 tracing::info!(
-                    "{}-{} begins again at offset {start}, where its leader starts",
+                    "{}-{} restarts at offset {start}, its leader's log start offset",
                     partition.name,
                     key.index
                 );
@@ -205,7 +205,7 @@ impl<S: Store> Partitions<S> {
         if offsets.end < partition.high_watermark && partition.is_read_only {
             let (name, from, to) = (&partition.name, offsets.end, partition.high_watermark - 1);
             tracing::warn!(
-                "{name}-{}: the records {from} to {to} are cut, to go on with those of the other region",
+                "{name}-{}: the records {from} to {to} are truncated, to resume replication from the other region",
                 key.index
             );
         } else if offsets.end < partition.high_watermark {
@@ -271,7 +271,9 @@ fn take<S: Store>(
             && (partition.offsets.start + 1..may_be_compacted_below).contains(&cut)
         {
             let (name, index) = (&partition.name, answer.partition_index);
-            tracing::warn!("{name}-{index} is copied anew: compaction may have removed records for those of its tail");
+            tracing::warn!(
+                "{name}-{index} is re-replicated: compaction may have removed records for those of its tail"
+            );
             return begin_again(store, partition, partition.offsets.start, 0);
         }
         marks::reached!("follower: a log was cut to its leader's");
@@ -320,7 +322,7 @@ fn take<S: Store>(
         {
             let (name, index, start) = (&partition.name, answer.partition_index, answer.log_start_offset.max(0));
             tracing::warn!(
-                "{name}-{index} is copied anew: the other region has aborted a transaction that its tail had committed"
+                "{name}-{index} is re-replicated: the other region has aborted a transaction that its tail had committed"
             );
             return begin_again(store, partition, start, start);
         } else if !is_fresh && !is_live_mirror && may_miss_removals(store, partition, &batch, now) {
@@ -333,8 +335,8 @@ fn take<S: Store>(
                 Ok(begin_again(store, partition, start, start)?)
             };
             tracing::warn!(
-                "{name}-{index} is copied anew: it ends at offset {}, and behind that its leader may have compacted tombstones \
-                 or markers away (delete.retention.ms)",
+                "{name}-{index} is re-replicated: it ends at offset {}, and behind that its leader may have \
+                 compacted tombstones or markers away (delete.retention.ms)",
                 offsets.end
             );
             return outcome;

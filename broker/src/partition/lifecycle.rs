@@ -59,9 +59,7 @@ impl<S: Store> Partitions<S> {
                 // Without it aborted records would be served as committed.
                 Err(error) => {
                     let RecoveredLog { topic, partition, .. } = found;
-                    tracing::error!(
-                        "{topic}-{partition} is out of service: {error}. Remove its .rsnap files and start again"
-                    );
+                    tracing::error!("{topic}-{partition} is offline: {error}. Remove its .rsnap files and start again");
                     adopted.is_offline = true;
                 }
             }

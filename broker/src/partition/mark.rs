@@ -72,8 +72,8 @@ impl<S: Store> Partitions<S> {
         if let Some((key, name, (producer_id, open))) = late.next() {
             tracing::warn!(
                 others = late.count(),
-                "{name}-{}: the transaction of producer {producer_id} has outlived transaction.max.timeout.ms, and holds readers at \
-                 offset {}; run `ringlog transactions find-hanging`",
+                "{name}-{}: the transaction of producer {producer_id} has exceeded transaction.max.timeout.ms, and \
+                 blocks read_committed consumers at offset {}; run `ringlog transactions find-hanging`",
                 key.index,
                 open.first
             );

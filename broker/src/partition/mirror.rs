@@ -56,7 +56,7 @@ fn append<S: Store>(
         None => {
             return refuse(
                 ErrorCode::PolicyViolation,
-                "this topic mirrors another, and takes no records before `ringlog mirror cutover`",
+                "this topic mirrors another, and is read-only until `ringlog mirror cutover`",
             );
         }
         Some(_) if !partition.rules.is_mirrored => {

@@ -71,8 +71,8 @@ impl<C> Partition<C> {
         observer.is_tail_sure = true;
         if observer.tail.replace(offset) != Some(offset) {
             tracing::warn!(
-                "{}-{index} has records from offset {offset} on that the region which it follows lacks, and stands still. Save what you \
-                 need of them, then run `ringlog region add --cut-tail`",
+                "{}-{index} has records from offset {offset} on that the region which it follows lacks, so \
+                 replication is stalled. Save what you need of them, then run `ringlog region add --cut-tail`",
                 self.name
             );
         }

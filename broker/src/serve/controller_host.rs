@@ -96,7 +96,7 @@ impl<C> ControllerHost<C> {
     /// it, and once is enough. A topic that exists by now is none.
     pub(super) fn note_refused(&mut self, image: &MetadataImage, topic: &str, rejection: &Rejection) {
         if rejection.code == ErrorCode::TopicAlreadyExists || self.refusals_told.contains(&rejection.code) {
-            tracing::debug!(topic, %rejection, "topic not made on demand");
+            tracing::debug!(topic, %rejection, "topic not auto-created");
             return;
         }
         self.refusals_told.push(rejection.code);
@@ -111,7 +111,7 @@ impl<C> ControllerHost<C> {
             ErrorCode::InvalidReplicationFactor => " Start more brokers, or lower default.replication.factor",
             _ => "",
         };
-        tracing::warn!("topic {topic}, which a client asks for, cannot be made: {rejection}{advice}");
+        tracing::warn!("topic {topic} cannot be auto-created: {rejection}{advice}");
     }
 
     fn wait(&mut self, ticket: ChangeTicket, deadline_ms: u64, waiter: WhenDone<C>) {

@@ -116,7 +116,7 @@ impl<S: Store> Broker<S> {
             && !self.partitions.is_adopted(&key)
         {
             tracing::error!(
-                "{}-{} begins again empty: its only replica was in a folder with directory.id={directory}, which this node lacks",
+                "{}-{} restarts empty: its only replica was in a directory with directory.id={directory}, which this node lacks",
                 topic.name,
                 key.index
             );
@@ -147,7 +147,7 @@ impl<S: Store> Broker<S> {
         let Some(topic) = self.image.topic_by_id(key.topic).cloned() else { return };
         marks::reached!("follower: a damaged replica was copied anew");
         tracing::warn!(
-            "{}-{} is copied anew from its leader. The old folder ends in -stray; remove it once the replica is in sync",
+            "{}-{} is re-replicated from its leader. The old directory ends in -stray; remove it once the replica is in sync",
             topic.name,
             key.index
         );

@@ -304,7 +304,7 @@ impl<S: Store> Broker<S> {
                     .image
                     .controller_id()
                     .is_none()
-                    .then(|| format!("A replica does not answer, and stays in the ISR. {NO_CONTROLLER}"));
+                    .then(|| format!("A replica is not responding, and stays in the ISR. {NO_CONTROLLER}"));
                 for slot in gather.slots.iter_mut().filter(|slot| slot.is_none()) {
                     *slot = Some(Tell::Produced(Err(Failure {
                         message: message.clone(),

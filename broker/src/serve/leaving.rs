@@ -63,7 +63,7 @@ impl<S: Store> Broker<S> {
             let Some(log) = self.partitions.disown(&key) else { continue };
             if let Some(other) = other.filter(|_| !was_deleted) {
                 tracing::warn!(
-                    "{name}-{} of the topic id {} is in the way of the topic that has this name now ({}): it is put aside",
+                    "{name}-{} of the topic id {} conflicts with the topic that has this name now ({}): it is moved aside",
                     key.index,
                     key.topic,
                     other.id
@@ -86,7 +86,7 @@ impl<S: Store> Broker<S> {
             self.partitions.store_mut().delete(log);
         } else {
             tracing::warn!(
-                "{name}-{}: the cluster has no topic of the id {}; the folder is kept, and ends in -stray",
+                "{name}-{}: the cluster has no topic of the id {}; the directory is kept, and ends in -stray",
                 key.index,
                 key.topic
             );

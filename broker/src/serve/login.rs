@@ -47,11 +47,11 @@ impl<S: Store> Broker<S> {
             (None, _) if settings.security.listeners.is_empty() => {}
             (None, _) => refusal = Some(format!("no listener is known at {}", client.local)),
             (Some(it), None) if it.certificates == Certificates::Required => {
-                refusal = Some("it shows no certificate, and ssl.client.auth is required".to_owned());
+                refusal = Some("it presented no certificate, and ssl.client.auth is required".to_owned());
             }
             (Some(it), _) if it.protocol.has_sasl() => {
                 login = Some(Login::new(Arc::clone(it), Stage::Handshake, Some(self.now.mono_ms + LOGIN_MS)));
-                let late = Due::End(format!("it has not logged in at {name} within {LOGIN_MS} ms"), None);
+                let late = Due::End(format!("it did not authenticate on {name} within {LOGIN_MS} ms"), None);
                 self.connections.dues.insert((self.now.mono_ms + LOGIN_MS, conn), late);
                 self.control(conn, Control::FrameBytesMax(Some(settings.security.login_bytes_max)));
             }
@@ -127,16 +127,16 @@ impl<S: Store> Broker<S> {
             Stage::Refused => return,
             Stage::Messages { are_bare: true, .. } => return self.take_message(origin, None, &frame),
             Stage::Messages { ref exchange, .. } => {
-                exchange.failure().unwrap_or("it has not finished its login").to_owned()
+                exchange.failure().unwrap_or("it did not complete authentication").to_owned()
             }
             Stage::Done => {
                 marks::reached!("access: a request came after its session's end");
-                "its session has ended (connections.max.reauth.ms, or its token), and it has not logged in again"
+                "its session has expired (connections.max.reauth.ms, or its token), and it has not re-authenticated"
                     .to_owned()
             }
             Stage::Handshake => {
                 format!(
-                    "this listener asks for a login: give the client security.protocol={} and sasl.mechanism",
+                    "this listener requires SASL authentication: give the client security.protocol={} and sasl.mechanism",
                     login.listener.protocol.name()
                 )
             }
@@ -191,7 +191,7 @@ impl<S: Store> Broker<S> {
                 }
                 (_, None) => {
                     refusal = Some(format!(
-                        "it asks for {}, and sasl.enabled.mechanisms has {}",
+                        "it requests {}, and sasl.enabled.mechanisms has {}",
                         printable(&body.mechanism),
                         names.join(", ")
                     ));
@@ -225,7 +225,7 @@ impl<S: Store> Broker<S> {
             Some(Stage::Done) | None => None,
         };
         let error_message =
-            Some(if stage.is_some() { "No login is under way" } else { "This listener has no SASL" }.into());
+            Some(if stage.is_some() { "No authentication is in progress" } else { "This listener has no SASL" }.into());
         let response = SaslAuthenticateResponse {
             error_code: ErrorCode::IllegalSaslState.code(),
             error_message,
@@ -300,7 +300,7 @@ impl<S: Store> Broker<S> {
                 (response.auth_bytes, response.session_lifetime_ms) =
                     (message.into(), life_ms.map_or(0, u64::cast_signed));
                 self.counters.logins += 1;
-                tracing::debug!(peer = %client.peer, "User:{} has logged in", printable(&name));
+                tracing::debug!(peer = %client.peer, "User:{} authenticated", printable(&name));
                 client.identity = Some(Arc::new(Identity { principal: format!("User:{name}"), by_token }));
                 if let Some(ms) = login.deadline_ms.take() {
                     self.connections.dues.remove(&(ms, origin.conn));
@@ -340,6 +340,6 @@ impl<S: Store> Broker<S> {
     /// Answer and end both wait, which slows down who guesses passwords.
     fn fail_login(&mut self, conn: ConnId, delay_ms: u64, why: &str, answer: Option<(u64, Vec<u8>)>) {
         self.counters.failed_logins += 1;
-        self.turn_away(conn, delay_ms, format!("its login fails: {why}"), answer);
+        self.turn_away(conn, delay_ms, format!("authentication failed: {why}"), answer);
     }
 }

@@ -47,7 +47,7 @@ impl<S: Store> Broker<S> {
                 self.answer(origin, parts);
             }
             Err(error) => {
-                tracing::error!(api = header.key.name(), version = header.version, %error, "answer not encodable");
+                tracing::error!(api = header.key.name(), version = header.version, %error, "cannot encode the response");
                 self.close(origin, &Disconnect::Answer(error));
             }
         }

@@ -118,7 +118,7 @@ impl<S: Store> Broker<S> {
                 return self.turn_away(
                     conn,
                     longest_ms,
-                    "its address is beyond its connection_creation_rate".to_owned(),
+                    "its address exceeds its connection_creation_rate".to_owned(),
                     None,
                 );
             }
@@ -130,7 +130,7 @@ impl<S: Store> Broker<S> {
                 return self.turn_away(
                     conn,
                     longest_ms,
-                    "too many wait for max.connection.creation.rate".to_owned(),
+                    "too many connections wait for max.connection.creation.rate".to_owned(),
                     None,
                 );
             }

@@ -280,7 +280,7 @@ impl TxnCoordinator {
         let is_one_too_many = self.entries.len() >= IDS_MAX && !self.entries.contains_key(id);
         if is_one_too_many && !std::mem::replace(&mut self.has_warned, true) {
             tracing::warn!(
-                "this core has {IDS_MAX} transactional ids and takes no more; lower transactional.id.expiration.ms, or use ids again"
+                "this core has {IDS_MAX} transactional ids and accepts no more; lower transactional.id.expiration.ms, or reuse ids"
             );
         }
         let oldest = self.entries.get(id).and_then(|entry| entry.writes.front()?.token);

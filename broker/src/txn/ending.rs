@@ -94,7 +94,7 @@ impl TxnCoordinator {
             {
                 let TopicPartition { topic, partition } = at;
                 tracing::warn!(
-                    "the transaction of {id:?} cannot end until {topic}-{partition} takes its marker: {code}"
+                    "the transaction of {id:?} cannot end until {topic}-{partition} accepts its marker: {code}"
                 );
             }
             marking.unsent.push(at.clone());
@@ -176,12 +176,12 @@ impl TxnCoordinator {
             let open = entry.newest().filter(|it| it.state == State::Ongoing && it.timeout_ms != i32::MAX);
             if let Some(open) = open.filter(|_| entry.abort_ms < self.now.mono_ms) {
                 tracing::info!(
-                    "the transaction of {id:?} is aborted: its transaction.timeout.ms of {} is over",
+                    "the transaction of {id:?} is aborted: its transaction.timeout.ms of {} has expired",
                     open.timeout_ms
                 );
                 aborts.push((id.clone(), fence(open, means)));
             } else if let Some(open) = open.filter(|_| means.settings.is_read_only) {
-                tracing::info!("the transaction of {id:?} is aborted: this region takes no records");
+                tracing::info!("the transaction of {id:?} is aborted: this region is read-only");
                 aborts.push((id.clone(), fence(open, means)));
             }
         }

@@ -81,7 +81,7 @@ fn tables() -> String {
     section(
         &mut page,
         "Client metrics",
-        "Subscriptions are stored; no client is asked for metrics yet.",
+        "Clients that match a subscription push their [metrics](metrics.md#client-metrics) to a broker.",
         &["key", "default", "what it does"],
         client_metrics::KEYS.iter().map(|key| vec![code(key.name), code(key.default), key.doc.to_owned()]),
     );

@@ -3,13 +3,13 @@
 
 const BY_LOG: &str = "there is no ZooKeeper; metadata is a log that the node keeps itself";
 const BY_NOTHING: &str = "removed in Kafka 4.0; all nodes speak the newest version among themselves";
-const BY_LISTENERS: &str = "listeners and advertised.listeners count where they are set";
+const BY_LISTENERS: &str = "listeners and advertised.listeners take precedence if set";
 const BY_QUOTAS: &str = "replaced by quotas that are set at run time";
 
 const KEYS: &[(&str, &str)] = &[
     ("advertised.host.name", BY_LISTENERS),
     ("advertised.port", BY_LISTENERS),
-    ("broker.id.generation.enable", "node.id names the node; no number is drawn for it"),
+    ("broker.id.generation.enable", "node.id names the node; ids are not generated"),
     ("control.plane.listener.name", "removed with ZooKeeper; controllers have no listener of their own here"),
     ("host.name", BY_LISTENERS),
     ("inter.broker.protocol.version", BY_NOTHING),
@@ -29,7 +29,7 @@ const KEYS: &[(&str, &str)] = &[
     ("port", BY_LISTENERS),
     ("quota.consumer.default", BY_QUOTAS),
     ("quota.producer.default", BY_QUOTAS),
-    ("reserved.broker.max.id", "node.id names the node; no number is drawn for it"),
+    ("reserved.broker.max.id", "node.id names the node; ids are not generated"),
 ];
 
 /// What replaced a key of former times.
@@ -41,7 +41,7 @@ pub(super) fn find(name: &str) -> Option<&'static str> {
         return Some("removed with ZooKeeper, where secrets were stored encoded");
     }
     if name.starts_with("confluent.") {
-        return Some("it is for a part of Confluent Platform that is not here");
+        return Some("it is for a Confluent Platform feature that Ringlog does not have");
     }
     KEYS.iter().find(|(known, _)| *known == name).map(|(_, replaced)| *replaced)
 }

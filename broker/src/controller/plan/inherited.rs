@@ -111,8 +111,8 @@ pub(super) fn not_in_force(kafka: &MetadataImage, settings: &BrokerSettings) -> 
     let count = kafka.clients().acls.iter().len();
     (count > 0 && settings.security.authorizer.is_none()).then(|| {
         format!(
-            "Kafka's metadata has access rules (ACLs: {count}), and they are not in force here: without authorizer.class.name \
-             every client that reaches this broker may read, write and delete everything"
+            "Kafka's metadata has ACLs ({count}), but they are not enforced: without authorizer.class.name every \
+             client that reaches this broker may read, write and delete everything"
         )
     })
 }

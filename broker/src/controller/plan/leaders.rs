@@ -26,7 +26,7 @@ impl Plan {
         let new = elect::elect(&self.image, topic, old, wanted, election);
         if new.leader != old.leader && new.leader_recovery_state > old.leader_recovery_state && new.replicas.len() > 1 {
             self.warn(format!(
-                "{}-{}: broker {} leads, and may lack acknowledged records",
+                "{}-{}: unclean leader election: broker {} may lack acknowledged records",
                 topic.name, old.partition_id, new.leader
             ));
         }

@@ -107,13 +107,13 @@ impl Plan {
                 let name = &topic.name;
                 let id = other.id;
                 tracing::warn!(
-                    "the files of topic {name} (id {}) are left alone: a topic of that name with another id, {id}, is served",
+                    "the files of topic {name} (id {}) are ignored: a topic of that name with another id, {id}, is served",
                     topic.id
                 );
                 return;
             }
             if let Err(error) = names::validate(&topic.name) {
-                tracing::warn!("the files of topic {} are left alone: {error}", topic.name);
+                tracing::warn!("the files of topic {} are ignored: {error}", topic.name);
                 return;
             }
             self.push(record::topic(&topic.name, topic.id));
@@ -247,15 +247,13 @@ impl Report {
     /// Tells the operator, and returns the ids of the topics that are served from now on.
     pub(crate) fn tell(self) -> Vec<Uuid> {
         for name in &self.mended {
-            tracing::info!(
-                "{name} has the cleanup.policy again without which what groups and producers rely on is lost"
-            );
+            tracing::info!("{name}: restored the cleanup.policy that group and producer state depends on");
         }
         self.account.report();
         differences::report(&self.differences);
         if !self.of_brokers.is_empty() {
             tracing::warn!(
-                "settings that Kafka's brokers had and this one has not; to take them: {}",
+                "settings that Kafka's brokers had and this one has not; to apply them: {}",
                 self.of_brokers.join(" && ")
             );
         }
@@ -274,16 +272,17 @@ impl Account {
         let (names, partitions) = &self.without_settings;
         if !names.is_empty() {
             tracing::warn!(
-                "taken over without their settings, which are not in the data folder: {} topics, {partitions} partitions. \
-                 Nothing of them is deleted or compacted until you say so. Where a topic was compacted, set \
-                 cleanup.policy=compact before any retention, which would delete what is in it. Topics: {}",
+                "taken over without their settings, which are not in the log directory: {} topics, {partitions} \
+                 partitions. Retention and compaction are disabled for them until you configure them. Where a topic \
+                 was compacted, set cleanup.policy=compact before any retention, which would delete what is in it. \
+                 Topics: {}",
                 names.len(),
                 listed(names)
             );
         }
         if !self.empty.is_empty() {
             tracing::warn!(
-                "{} partitions have no folder here and begin empty. If they had records, a folder is missing in log.dirs: {}",
+                "{} partitions have no directory here and begin empty. If they had records, a directory is missing in log.dirs: {}",
                 self.empty.len(),
                 listed(&self.empty)
             );

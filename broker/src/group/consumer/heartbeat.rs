@@ -124,12 +124,12 @@ impl ConsumerHeartbeat {
             self.rack.as_deref().unwrap_or_default(),
         ];
         if let Some(long) = texts.iter().map(|text| text.len()).find(|len| *len > RECORD_TEXT_BYTES_MAX) {
-            return invalid(format!("an id has {long} bytes; at most {RECORD_TEXT_BYTES_MAX} are taken"));
+            return invalid(format!("an id has {long} bytes; at most {RECORD_TEXT_BYTES_MAX} are allowed"));
         }
         let names = self.names.iter().flatten().map(|name| name.len() + 4).sum::<usize>();
         if names > SUBSCRIPTION_BYTES_MAX {
             return invalid(format!(
-                "the subscription has {names} bytes of topic names; at most {SUBSCRIPTION_BYTES_MAX} are taken"
+                "the subscription has {names} bytes of topic names; at most {SUBSCRIPTION_BYTES_MAX} are allowed"
             ));
         }
         Ok(())
@@ -226,8 +226,7 @@ impl Coordinator {
         if self.fx.memory.has_room_for(request.facts(None).bytes(), charge) {
             return Ok(());
         }
-        let message = "members say so much about themselves that there is no memory for more; \
-                       group.members.bytes.max is the bound, for all groups together";
+        let message = "member metadata exceeds group.members.bytes.max, the memory limit for all groups together";
         Err(Refused::new(self.fx.refuse_for_memory(&request.group), message))
     }
 

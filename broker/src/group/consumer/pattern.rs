@@ -10,7 +10,7 @@ use regex::bytes::{Regex, RegexBuilder};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum BadPattern {
     /// It is too long.
-    #[error("the regular expression has {got} bytes; at most {PATTERN_BYTES_MAX} are taken")]
+    #[error("the regular expression has {got} bytes; at most {PATTERN_BYTES_MAX} are allowed")]
     Long {
         /// Its length.
         got: usize,

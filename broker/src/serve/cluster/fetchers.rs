@@ -249,7 +249,7 @@ impl<S: Store> Broker<S> {
             };
             if to.is_none() && !std::mem::take(&mut partitions).is_empty() && fetchers.unreachable.insert(leader) {
                 tracing::error!(
-                    "broker {leader} has no listener {listener}, so nothing is copied from it; see inter.broker.listener.name"
+                    "broker {leader} has no listener {listener}, so nothing is replicated from it; see inter.broker.listener.name"
                 );
             }
             let fetcher = fetchers.by_key.entry((leader, lane)).or_default();

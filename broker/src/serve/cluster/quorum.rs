@@ -225,8 +225,9 @@ impl<S: Store> Broker<S> {
                 raft::Effect::LoadSnapshot(_) => {}
                 raft::Effect::Leader(leader) => self.leader_changed(leader),
                 raft::Effect::Alarm(Alarm::Refused(at, ErrorCode::InconsistentClusterId)) => tracing::error!(
-                    "{at} belongs to another cluster than this node ({}): one of the two was formatted by itself. Keep the data \
-                     folders that have your records, and do not edit their cluster.id. Start the other with an empty folder: it joins",
+                    "{at} belongs to another cluster than this node ({}): one of the two was formatted separately. \
+                     Keep the log directories that have your records, and do not edit their cluster.id. Start the \
+                     other with an empty directory: it joins",
                     self.settings.cluster_id.as_deref().unwrap_or_default()
                 ),
                 raft::Effect::Alarm(Alarm::Twin(at)) => self.give_up(format!(

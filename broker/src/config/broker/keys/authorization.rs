@@ -7,13 +7,13 @@ use crate::config::value::Rule::{Any, Min};
 
 pub(super) const KEYS: &[BrokerKey] = &[
     boolean("allow.everyone.if.no.acl.found", Some("false"), Any, Fixed)
-        .used("Whether everybody may do what no rule is about."),
+        .used("Whether all users may access a resource that has no ACL."),
     string("authorizer.class.name", Some(""), Any, Fixed).built_in(
         &["org.apache.kafka.metadata.authorizer.StandardAuthorizer", "kafka.security.authorizer.AclAuthorizer"],
-        "Class that decides who may do what.",
+        "Authorizer class; enables ACLs.",
     ),
     long("delegation.token.expiry.check.interval.ms", Some("3600000"), Min(1), Fixed)
-        .unused(SWEEP, "How often is looked for delegation tokens that have expired."),
+        .unused(SWEEP, "Interval between checks for delegation tokens that have expired."),
     long("delegation.token.expiry.time.ms", Some("86400000"), Min(1), Fixed)
         .used("How long a delegation token is valid unless it is renewed."),
     long("delegation.token.max.lifetime.ms", Some("604800000"), Min(1), Fixed)
@@ -27,7 +27,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     )
     .built_in(
         &["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"],
-        "Class that says who a client is.",
+        "Class that builds a client's principal.",
     ),
-    string("super.users", Some(""), Any, Fixed).used("Users who may do everything, separated by semicolons."),
+    string("super.users", Some(""), Any, Fixed).used("Super users, who bypass ACLs, separated by semicolons."),
 ];

@@ -7,26 +7,26 @@ use crate::config::value::Rule::{Any, Fraction, Min};
 
 pub(super) const KEYS: &[BrokerKey] = &[
     long("log.cleaner.backoff.ms", Some("15000"), Min(0), Cluster)
-        .used("Time between two looks for a log to compact while there is none."),
+        .used("Backoff of the log cleaner when no log needs compaction."),
     long("log.cleaner.dedupe.buffer.size", Some("134217728"), Any, Cluster).used(
-        "Memory for the keys of compactions, in bytes, shared by all cores and held only while one runs; what \
-         does not fit is left for the next pass. A change counts from the next pass on.",
+        "Memory for the keys of compactions, in bytes, shared by all cores and held only while one runs; what does \
+         not fit is left for the next pass. A change applies from the next pass.",
     ),
     long("log.cleaner.delete.retention.ms", Some("86400000"), Min(0), Cluster)
-        .used("How long the mark of a deleted key is kept, for topics without a delete.retention.ms."),
+        .used("How long tombstones are retained, for topics without a delete.retention.ms."),
     boolean("log.cleaner.enable", Some("true"), Any, Fixed)
         .used("Whether compacted topics are compacted; without it all but internal ones keep everything."),
     double("log.cleaner.io.buffer.load.factor", Some("0.9"), Any, Cluster)
-        .unused(COMPACTION, "How full the memory for keys of a compaction may become."),
+        .unused(COMPACTION, "Maximum load factor of the compaction key map."),
     int("log.cleaner.io.buffer.size", Some("524288"), Min(0), Cluster)
-        .unused(COMPACTION, "Memory that a compaction reads and writes through."),
+        .unused(COMPACTION, "I/O buffer size for compaction."),
     double("log.cleaner.io.max.bytes.per.second", Some("1.7976931348623157E308"), Any, Cluster)
-        .used("Bytes that compactions read and write together, a second, at most; a pass that is under way follows."),
+        .used("Compaction I/O throttle, reads plus writes, in bytes per second; also applies to a running pass."),
     long("log.cleaner.max.compaction.lag.ms", Some("9223372036854775807"), Min(1), Cluster)
-        .used("Longest that a record waits for compaction, for topics without a max.compaction.lag.ms."),
+        .used("Maximum time that a record waits for compaction, for topics without a max.compaction.lag.ms."),
     double("log.cleaner.min.cleanable.ratio", Some("0.5"), Fraction(0.0, 1.0), Cluster)
-        .used("Share of new bytes that makes a compaction worth it, for topics without a min.cleanable.dirty.ratio."),
+        .used("Minimum dirty ratio that triggers compaction, for topics without a min.cleanable.dirty.ratio."),
     long("log.cleaner.min.compaction.lag.ms", Some("0"), Min(0), Cluster)
-        .used("Shortest that a record is safe from compaction, for topics without a min.compaction.lag.ms."),
+        .used("Minimum time that a record is safe from compaction, for topics without a min.compaction.lag.ms."),
     int("log.cleaner.threads", Some("1"), Min(0), Cluster).unused(THREADS, "Threads that compact."),
 ];

@@ -14,18 +14,18 @@ const ASSIGNORS: &[&str] = &[
 
 pub(super) const KEYS: &[BrokerKey] = &[
     int("group.consumer.assignment.interval.ms", Some("1000"), Min(0), Cluster)
-        .used("Least time between two assignments of a consumer group, so that changes are collected."),
+        .used("Minimum time between assignments of a consumer group, so that changes are collected."),
     list("group.consumer.assignors", Some("uniform,range"), AnyOf(ASSIGNORS), Fixed)
         .used("Assignors that consumer groups may use, the default first."),
     int("group.consumer.heartbeat.interval.ms", Some("5000"), Min(1), Fixed)
-        .used("How often a member of a consumer group is to be heard of."),
+        .used("Heartbeat interval of consumer group members."),
     int("group.consumer.max.assignment.interval.ms", Some("15000"), Min(0), Fixed)
-        .used("Largest assignment interval of a group's own."),
+        .used("Maximum assignment interval that a group may configure."),
     int("group.consumer.max.heartbeat.interval.ms", Some("15000"), Min(1), Fixed)
-        .used("Largest heartbeat interval of a group's own."),
+        .used("Maximum heartbeat interval that a group may configure."),
     int("group.consumer.max.session.timeout.ms", Some("60000"), Min(1), Fixed)
-        .used("Largest session timeout of a group's own."),
-    int("group.consumer.max.size", Some("2147483647"), Min(1), Fixed).used("Most members of a consumer group."),
+        .used("Maximum session timeout that a group may configure."),
+    int("group.consumer.max.size", Some("2147483647"), Min(1), Fixed).used("Maximum number of members of a consumer group."),
     string(
         "group.consumer.migration.policy",
         Some("bidirectional"),
@@ -34,11 +34,11 @@ pub(super) const KEYS: &[BrokerKey] = &[
     )
     .used("Which way a group may change between the classic and the consumer protocol while it has members."),
     int("group.consumer.min.assignment.interval.ms", Some("0"), Min(0), Fixed)
-        .used("Smallest assignment interval of a group's own."),
+        .used("Minimum assignment interval that a group may configure."),
     int("group.consumer.min.heartbeat.interval.ms", Some("5000"), Min(1), Fixed)
-        .used("Smallest heartbeat interval of a group's own."),
+        .used("Minimum heartbeat interval that a group may configure."),
     int("group.consumer.min.session.timeout.ms", Some("45000"), Min(1), Fixed)
-        .used("Smallest session timeout of a group's own."),
+        .used("Minimum session timeout that a group may configure."),
     int("group.consumer.reconciliation.heartbeat.interval.ms", Some("500"), Min(1), Fixed).used(
         "Ours: upper bound on the heartbeat interval of a member that waits for others to revoke its partitions, which shortens \
          rebalances. With 2147483647 it keeps the group's interval, as in Kafka.",
@@ -46,5 +46,5 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("group.consumer.regex.refresh.interval.ms", Some("600000"), Min(10000), Fixed)
         .used("How often subscriptions by regular expression are matched again though no topic changed."),
     int("group.consumer.session.timeout.ms", Some("45000"), Min(1), Fixed)
-        .used("Silence after which a member of a consumer group is removed."),
+        .used("Time without a heartbeat after which a member of a consumer group is removed."),
 ];

@@ -21,39 +21,39 @@ pub(super) const KEYS: &[BrokerKey] = &[
     .used("Enabled rebalance protocols. Without \"consumer\" that protocol is refused; the classic one is always served."),
     int("group.coordinator.threads", Some("4"), Min(1), Fixed).unused(THREADS, "Threads that run the coordinator."),
     int("group.heartbeat.hold.ms", Some("0"), Range(0, 20_000), Cluster).used(
-        "Ours: how long the answer to a heartbeat of Java's consumers that has nothing to tell waits for news, so that they hear of a \
-         rebalance at once. Their request.timeout.ms must be longer. 0 answers at once, as Kafka does.",
+        "Ours: how long an empty heartbeat response to a Java consumer is held, so that the consumer learns of a \
+         rebalance immediately. Its request.timeout.ms must be longer. 0 responds immediately, as Kafka does.",
     ),
     int("group.initial.rebalance.delay.ms", Some("3000"), Any, Fixed)
         .used("How long a new group waits for more members before its first assignment."),
     int("group.max.session.timeout.ms", Some("1800000"), Any, Fixed)
-        .used("Longest session timeout that a group member may ask for."),
-    int("group.max.size", Some("2147483647"), Min(1), Fixed).used("Most members of a group."),
+        .used("Maximum session timeout that a group member may request."),
+    int("group.max.size", Some("2147483647"), Min(1), Fixed).used("Maximum number of members of a group."),
     long("group.members.bytes.max", Some("268435456"), Min(1_048_576), Fixed).used(
-        "Ours: memory that what members of all groups say about themselves may take, in bytes; further members are refused.",
+        "Ours: memory limit for the member metadata of all groups, in bytes; further members are rejected.",
     ),
     int("group.min.session.timeout.ms", Some("6000"), Any, Fixed)
-        .used("Shortest session timeout that a group member may ask for."),
+        .used("Minimum session timeout that a group member may request."),
     int("offset.metadata.max.bytes", Some("4096"), Any, Fixed)
-        .used("Longest text that a consumer may store with an offset."),
+        .used("Maximum size of the metadata in an offset commit."),
     int("offsets.commit.timeout.ms", Some("5000"), Min(1), Fixed)
         .unused(OFFSETS, "How long a commit of offsets may wait for the followers."),
     int("offsets.load.buffer.size", Some("5242880"), Min(1), Fixed)
         .unused(BUFFERS, "Bytes that are read at a time when a coordinator takes over groups."),
     long("offsets.retention.check.interval.ms", Some("600000"), Min(1), Fixed)
-        .used("Time between two looks for offsets to be forgotten."),
+        .used("Interval between checks for expired offsets."),
     int("offsets.retention.minutes", Some("10080"), Min(1), Fixed)
         .used("How long offsets of a group without members are kept."),
     int("offsets.topic.compression.codec", Some("0"), Any, Fixed)
-        .unused(OFFSETS, "Number of the codec that commits are stored with."),
+        .unused(OFFSETS, "Id of the codec that commits are stored with."),
     boolean("offsets.topic.delete.enable", Some("false"), Any, Cluster).used(
         "Ours: whether __consumer_offsets can be deleted, as in Kafka. That erases all groups and committed offsets; the topic is \
          created again on demand. The controller reads it, so set it for all brokers.",
     ),
     int("offsets.topic.num.partitions", Some("50"), Min(1), Fixed)
-        .used("Partitions of __consumer_offsets when it is made."),
+        .used("Partitions of __consumer_offsets when it is created."),
     short("offsets.topic.replication.factor", Some("3"), Min(1), Fixed)
-        .used("Replicas of __consumer_offsets when it is made; 1 on a node that is alone."),
+        .used("Replication factor of __consumer_offsets when it is created; 1 in a single-node cluster."),
     int("offsets.topic.segment.bytes", Some("104857600"), Min(1), Fixed)
-        .used("Segment size of __consumer_offsets when it is made."),
+        .used("Segment size of __consumer_offsets when it is created."),
 ];

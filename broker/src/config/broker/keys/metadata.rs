@@ -7,18 +7,18 @@ use crate::config::value::Rule::{Any, Min};
 
 pub(super) const KEYS: &[BrokerKey] = &[
     string("metadata.log.dir", None, Any, Fixed).used(
-        "Folder of the metadata log, where it is not the first of log.dirs. In a cluster, from its first start on.",
+        "Directory of the metadata log, where it is not the first of log.dirs. In a cluster, from its first start on.",
     ),
     long("metadata.log.max.record.bytes.between.snapshots", Some("20971520"), Min(1), Fixed)
-        .used("Bytes of changes after which the metadata is written as a whole. In a cluster; 1 MiB unless set."),
+        .used("Bytes of changes after which a metadata snapshot is written. In a cluster; 1 MiB unless set."),
     long("metadata.log.max.snapshot.interval.ms", Some("3600000"), Min(0), Fixed)
-        .unused(METADATA, "Time after which the metadata is written as a whole."),
+        .unused(METADATA, "Maximum interval between metadata snapshots."),
     int("metadata.log.segment.bytes", Some("1073741824"), Min(8_388_608), Fixed)
         .unused(METADATA, "Size of a file of the metadata log."),
     long("metadata.log.segment.ms", Some("604800000"), Any, Fixed)
         .unused(METADATA, "Age at which a file of the metadata log is closed."),
     int("metadata.max.idle.interval.ms", Some("500"), Min(0), Fixed)
-        .unused(METADATA, "How often the leading controller writes something when there is nothing to write."),
+        .unused(METADATA, "Interval between no-op records from an idle active controller."),
     long("metadata.max.retention.bytes", Some("104857600"), Any, Fixed)
         .unused(METADATA, "Size of old metadata that is kept."),
     long("metadata.max.retention.ms", Some("604800000"), Any, Fixed).unused(METADATA, "How long old metadata is kept."),

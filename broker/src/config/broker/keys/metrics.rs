@@ -8,16 +8,18 @@ use crate::config::value::Rule::{Any, Min};
 pub(super) const KEYS: &[BrokerKey] = &[
     string("admin.listener", Some("127.0.0.1:9644"), Any, Fixed)
         .used("Ours: HOST:PORT or https://HOST:PORT of the console. Empty: none."),
-    long("burrow.allowed.lag", Some("0"), Min(0), Fixed).used("Ours: a group's lag up to so many records is none."),
+    long("burrow.allowed.lag", Some("0"), Min(0), Fixed)
+        .used("Ours: consumer lag up to this many records is treated as zero."),
     string("burrow.cluster.name", Some("local"), Any, Fixed)
         .used("Ours: the name of this cluster in Burrow's routes and metrics."),
     list("burrow.clusters", Some(""), Any, Fixed)
-        .used("Ours: further clusters whose groups are judged, each as NAME=FILE with a client's properties."),
+        .used("Ours: further clusters whose groups are monitored, each as NAME=FILE with a client's properties."),
     int("burrow.intervals", Some("10"), Min(1), Fixed)
-        .used("Ours: how many commits of a partition a verdict looks at."),
+        .used("Ours: number of commits per partition in the lag evaluation window."),
     long("burrow.min.distance.ms", Some("1000"), Min(0), Fixed)
-        .used("Ours: commits that follow each other more closely count as one."),
-    password("burrow.webhook.url", None, Any, Fixed).used("Ours: where a change of a group's verdict is posted."),
+        .used("Ours: commits closer together than this count as one."),
+    password("burrow.webhook.url", None, Any, Fixed)
+        .used("Ours: webhook URL that receives consumer group status changes."),
     int("kafka.metrics.polling.interval.secs", Some("10"), Min(1), Fixed)
         .unused(METRICS, "How often the reporters of kafka.metrics.reporters are fed."),
     list("kafka.metrics.reporters", Some(""), Any, Fixed)
@@ -31,5 +33,5 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .unused(METRICS, "Which metrics are recorded: INFO, DEBUG or TRACE."),
     long("metrics.sample.window.ms", Some("30000"), Min(1), Fixed).unused(METRICS, "Length of a sample of a metric."),
     int("telemetry.max.bytes", Some("1048576"), Min(1), Fixed)
-        .used("Most bytes of metrics that a client may push at a time."),
+        .used("Maximum number of bytes of metrics that a client may push at a time."),
 ];

@@ -7,21 +7,20 @@ use crate::config::value::Rule::{Any, AnyOf, Min};
 
 pub(super) const KEYS: &[BrokerKey] = &[
     class("alter.config.policy.class.name", None, Any, Fixed)
-        .refused(NO_POLICY, "Class that may forbid an alteration of a configuration."),
+        .refused(NO_POLICY, "Policy class that validates config changes."),
     boolean("auto.create.topics.enable", Some("true"), Any, Fixed)
-        .used("Whether asking for the metadata of an unknown topic makes it."),
+        .used("Whether a metadata request for an unknown topic creates it."),
     int("broker.id", Some("-1"), Any, Fixed).used("The older name of node.id."),
-    string("broker.rack", None, Any, Fixed).used("Where this broker stands; clients use it to prefer near replicas."),
-    list("config.providers", Some(""), Any, Cluster)
-        .used("Names of places that values of this file are to be fetched from."),
+    string("broker.rack", None, Any, Fixed).used("Rack of this broker; clients use it to prefer nearby replicas."),
+    list("config.providers", Some(""), Any, Cluster).used("Config providers that resolve variables in this file."),
     class("create.topic.policy.class.name", None, Any, Fixed)
-        .refused(NO_POLICY, "Class that may forbid the making of a topic."),
-    int("default.replication.factor", Some("1"), Any, Fixed).used("Replicas of a topic whose maker did not say."),
+        .refused(NO_POLICY, "Policy class that validates topic creation."),
+    int("default.replication.factor", Some("1"), Any, Fixed).used("Default replication factor of new topics."),
     boolean("delete.topic.enable", Some("true"), Any, Fixed).used("Whether topics can be deleted."),
-    int("node.id", None, Min(0), Fixed).used("The number of this node, unique in the cluster."),
-    int("num.partitions", Some("1"), Min(1), Fixed).used("Partitions of a topic whose maker did not say."),
+    int("node.id", None, Min(0), Fixed).used("The id of this node, unique in the cluster."),
+    int("num.partitions", Some("1"), Min(1), Fixed).used("Default number of partitions of new topics."),
     int("num.recovery.threads.per.data.dir", Some("2"), Min(1), Cluster)
-        .unused(THREADS, "Threads that open the logs of a folder at a start and close them at a stop."),
+        .unused(THREADS, "Threads per log directory for recovery at startup and flushing at shutdown."),
     int("num.replica.alter.log.dirs.threads", None, Any, Fixed)
         .unused(THREADS, "Threads that copy replicas from one log directory to another."),
     int("num.replica.fetchers", Some("1"), Min(1), Cluster).used(
@@ -29,9 +28,9 @@ pub(super) const KEYS: &[BrokerKey] = &[
                After a change a partition keeps its fetcher until its leader changes.",
     ),
     list("process.roles", None, AnyOf(&["broker", "controller"]), Fixed)
-        .used("What the node is in a cluster; both unless set."),
+        .used("Roles of the node, broker or controller; both unless set."),
     long("replica.alter.log.dirs.io.max.bytes.per.second", Some("9223372036854775807"), Min(0), Cluster)
-        .used("How fast replicas are copied to other log directories of this broker, in bytes a second."),
+        .used("How fast replicas are copied to other log directories of this broker, in bytes per second."),
     boolean("unstable.api.versions.enable", Some("false"), Any, Fixed)
         .unused(UNSTABLE, "Whether versions of the protocol that are not final are served."),
     boolean("unstable.feature.versions.enable", Some("false"), Any, Fixed)

@@ -8,29 +8,29 @@ use crate::config::value::Rule::{Any, Min};
 pub(super) const KEYS: &[BrokerKey] = &[
     list("controller.listener.names", None, Any, Fixed).used("Listeners that controllers are reached at."),
     int("controller.quorum.append.linger.ms", Some("25"), Min(0), Fixed)
-        .unused(QUORUM, "How long the leading controller collects records before it writes them."),
+        .unused(QUORUM, "How long the active controller collects records before it writes them."),
     boolean("controller.quorum.auto.join.enable", Some("false"), Any, Fixed)
-        .used("Whether a controller adds itself to the voters when it starts. Unless set: on for those of controller.quorum.voters and those that joined with an empty folder."),
+        .used("Whether a controller adds itself to the voters when it starts. Unless set: on for those of controller.quorum.voters and those that joined with an empty log directory."),
     list("controller.quorum.bootstrap.servers", Some(""), Any, Fixed)
-        .used("Addresses at which a node asks for the controllers."),
+        .used("Bootstrap addresses of the controller quorum."),
     int("controller.quorum.election.backoff.max.ms", Some("1000"), Min(0), Fixed)
-        .used("Longest pause between two elections of a leading controller."),
+        .used("Maximum backoff between controller elections."),
     int("controller.quorum.election.timeout.ms", Some("1000"), Min(0), Fixed)
-        .used("How long an election of a leading controller may go without a result. 250 unless set."),
+        .used("Controller election timeout. 250 unless set."),
     int("controller.quorum.fetch.max.bytes", Some("1048576"), Min(1), Fixed)
-        .used("Most bytes of metadata that are fetched at a time."),
+        .used("Maximum number of bytes of metadata that are fetched at a time."),
     int("controller.quorum.fetch.snapshot.max.bytes", Some("1048576"), Min(1), Fixed)
-        .unused(QUORUM, "Most bytes of a metadata snapshot that are fetched at a time."),
+        .unused(QUORUM, "Maximum number of bytes of a metadata snapshot that are fetched at a time."),
     int("controller.quorum.fetch.timeout.ms", Some("2000"), Min(0), Fixed)
-        .used("How long the leading controller may be unreachable before another one is elected. 1000 unless set."),
+        .used("How long the active controller may be unreachable before another one is elected. 1000 unless set."),
     int("controller.quorum.request.timeout.ms", Some("2000"), Min(0), Fixed)
-        .used("How long one controller waits for another's answer."),
+        .used("Timeout of requests between controllers."),
     int("controller.quorum.retry.backoff.ms", Some("20"), Min(0), Fixed)
-        .used("Pause between two requests of a controller after one that failed."),
+        .used("Backoff before a controller retries a failed request."),
     list("controller.quorum.voters", Some(""), Any, Fixed)
         .used("The controllers that vote, as ID@HOST:PORT."),
     int("controller.socket.timeout.ms", Some("30000"), Any, Fixed)
-        .unused(QUORUM, "How long a broker waits for the controller's answer."),
+        .unused(QUORUM, "How long a broker waits for the controller's response."),
     int("initial.broker.registration.timeout.ms", Some("60000"), Any, Fixed)
         .used("How long a broker waits for another process with its id to end before it gives up."),
 ];

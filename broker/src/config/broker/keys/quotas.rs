@@ -13,13 +13,13 @@ pub(super) const KEYS: &[BrokerKey] = &[
     class("client.quota.callback.class", None, Any, Fixed)
         .refused(NO_POLICY, "Class that decides which quota a client has."),
     int("controller.quota.window.num", Some("11"), Min(1), Fixed)
-        .used("Samples over which changes of topics are measured."),
+        .used("Samples over which controller mutations are measured."),
     int("controller.quota.window.size.seconds", Some("1"), Min(1), Fixed)
-        .used("Length of a sample of changes of topics."),
+        .used("Length of a sample of controller mutations."),
     long("follower.replication.throttled.rate", Some("9223372036854775807"), Min(0), Cluster)
-        .used("Bytes a second that throttled replicas may fetch."),
+        .used("Bytes per second that throttled replicas may fetch."),
     long("leader.replication.throttled.rate", Some("9223372036854775807"), Min(0), Cluster)
-        .used("Bytes a second that leaders may send to throttled replicas."),
+        .used("Bytes per second that leaders may send to throttled replicas."),
     int("quota.window.num", Some("11"), Min(1), Fixed).used("Samples over which the traffic of clients is measured."),
     int("quota.window.size.seconds", Some("1"), Min(1), Fixed).used("Length of a sample of the traffic of clients."),
     int("replication.quota.window.num", Some("11"), Min(1), Fixed)

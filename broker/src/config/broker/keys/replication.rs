@@ -8,18 +8,18 @@ use crate::metadata::region::{GENERATION, PEER, PEER_ID, ROLE, RegionRole, TROUB
 
 pub(super) const KEYS: &[BrokerKey] = &[
     boolean("auto.leader.rebalance.enable", Some("true"), Any, Fixed)
-        .used("Whether partitions go back to their preferred leaders by themselves."),
+        .used("Whether preferred leader election runs automatically."),
     int("broker.heartbeat.interval.ms", Some("2000"), Any, Fixed)
-        .used("How often a broker tells the controller that it is alive. 250 at most."),
+        .used("Interval between broker heartbeats to the controller. 250 at most."),
     int("broker.session.timeout.ms", Some("9000"), Any, Fixed)
-        .used("Silence after which the controller takes a broker for dead. 1500 for a Ringlog unless set."),
+        .used("Time without a heartbeat after which the controller fences a broker. 1500 for a Ringlog unless set."),
     boolean("controlled.shutdown.enable", Some("true"), Any, Fixed)
-        .unused(CONTROLLED, "Whether a broker that is stopped gives up its partitions first."),
-    string("inter.broker.listener.name", None, Any, Fixed).used("Listener that brokers reach each other at."),
+        .unused(CONTROLLED, "Whether a broker transfers leadership before it shuts down."),
+    string("inter.broker.listener.name", None, Any, Fixed).used("Listener for inter-broker traffic."),
     string("inter.broker.transport", Some("tcp"), OneOf(&["tcp", "quic"]), Fixed)
-        .used("Ours: what the links between the nodes of a cluster run over, tcp or quic."),
+        .used("Ours: transport between the nodes of a cluster, tcp or quic."),
     long("leader.imbalance.check.interval.seconds", Some("300"), Min(1), Fixed)
-        .used("How often is looked for partitions that have lost their preferred leader."),
+        .used("Interval between checks for partitions that have lost their preferred leader."),
     int(GENERATION, Some("0"), Min(0), Cluster)
         .used("Ours: rises when a region begins to follow another. The controller sets it for all brokers."),
     string(PEER, None, Any, Cluster)
@@ -27,34 +27,34 @@ pub(super) const KEYS: &[BrokerKey] = &[
     string(PEER_ID, None, Any, Cluster)
         .used("Ours: the cluster id of the other region. `ringlog region` sets it for all brokers."),
     string(ROLE, None, OneOf(&RegionRole::WORDS), Cluster)
-        .used("Ours: what this cluster is to the other region. `ringlog region` sets it for all brokers."),
+        .used("Ours: this cluster's role in cross-region replication. `ringlog region` sets it for all brokers."),
     string(TROUBLE, None, Any, Cluster).used(
-        "Ours: what is wrong between two regions. The controller sets it, and `ringlog region status` prints it.",
+        "Ours: the current cross-region replication error. The controller sets it, and `ringlog region status` prints it.",
     ),
     int("replica.fetch.backoff.ms", Some("1000"), Min(0), Fixed)
-        .used("Longest pause of a follower after a fetch that failed."),
+        .used("Maximum backoff of a follower after a fetch that failed."),
     int("replica.fetch.max.bytes", Some("1048576"), Min(0), Fixed)
-        .used("Bytes of a partition that a follower asks for at a time."),
+        .used("Maximum bytes per partition in a follower fetch."),
     int("replica.fetch.min.bytes", Some("1"), Any, Fixed)
-        .unused(PEERS, "Bytes that a leader waits for before it answers a follower."),
+        .unused(PEERS, "Bytes that a leader waits for before it responds to a follower."),
     int("replica.fetch.response.max.bytes", Some("10485760"), Min(0), Fixed)
-        .used("Bytes that a follower asks for at a time, all partitions together."),
+        .used("Maximum total bytes in a follower fetch."),
     int("replica.fetch.wait.max.ms", Some("500"), Any, Fixed)
-        .used("Longest that a leader lets a follower wait for records."),
+        .used("Maximum time that a leader lets a follower wait for records."),
     long("replica.high.watermark.checkpoint.interval.ms", Some("5000"), Any, Fixed)
-        .used("How often high watermarks are written down."),
+        .used("Interval between high watermark checkpoints."),
     long("replica.lag.time.max.ms", Some("30000"), Any, Fixed)
-        .used("How long a follower may lag before it is no longer in sync."),
+        .used("How long a follower may lag before it is removed from the ISR."),
     string("replica.selector.class", None, Any, Fixed)
         .used("Any class sends consumers to a replica in their client.rack, as RackAwareReplicaSelector does."),
     int("replica.socket.receive.buffer.bytes", Some("65536"), Any, Fixed)
         .unused(PEERS, "Receive buffer of a follower's connection."),
     int("replica.socket.timeout.ms", Some("30000"), Any, Fixed)
-        .used("How long a follower waits for its leader's answer."),
+        .used("How long a follower waits for its leader's response."),
     long("socket.connection.setup.timeout.max.ms", Some("30000"), Any, Fixed)
-        .unused(PEERS, "Longest that a broker tries to connect to another, after several failures."),
+        .unused(PEERS, "Maximum time that a broker tries to connect to another, after several failures."),
     long("socket.connection.setup.timeout.ms", Some("10000"), Any, Fixed)
         .unused(PEERS, "How long a broker tries to connect to another at first."),
     long("unclean.leader.election.interval.ms", Some("300000"), Min(1), Fixed)
-        .unused(PEERS, "How often is looked for partitions without a leader that any replica may lead."),
+        .unused(PEERS, "Interval between checks for partitions without a leader that any replica may lead."),
 ];

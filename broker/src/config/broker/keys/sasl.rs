@@ -7,17 +7,16 @@ use crate::config::value::Rule::{Any, Min, Range};
 
 pub(super) const KEYS: &[BrokerKey] = &[
     int("connection.failed.authentication.delay.ms", Some("100"), Min(0), Fixed)
-        .used("How long a connection whose client failed to prove who it is stays open."),
+        .used("Delay before a connection is closed after failed authentication."),
     long("connections.max.reauth.ms", Some("0"), Any, Fixed)
-        .used("How long a client may stay before it must prove again who it is; 0 for ever."),
-    class("sasl.client.callback.handler.class", None, Any, Fixed)
-        .built_in(&[], "Class that answers what SASL asks of the broker as a client."),
+        .used("Session lifetime after which a client must re-authenticate; 0 disables re-authentication."),
+    class("sasl.client.callback.handler.class", None, Any, Fixed).built_in(&[], "SASL client callback handler class."),
     list("sasl.enabled.mechanisms", Some("GSSAPI"), Any, Broker).used("SASL mechanisms that clients may use."),
-    password("sasl.jaas.config", None, Any, Broker).used("Who may log in with SASL, in the words of JAAS."),
+    password("sasl.jaas.config", None, Any, Broker).used("JAAS configuration for SASL authentication."),
     string("sasl.kerberos.kinit.cmd", Some("/usr/bin/kinit"), Any, Broker)
         .unused(KERBEROS, "Path of the program kinit."),
     long("sasl.kerberos.min.time.before.relogin", Some("60000"), Any, Broker)
-        .unused(KERBEROS, "Shortest time between two logins with Kerberos."),
+        .unused(KERBEROS, "Minimum time between logins with Kerberos."),
     list("sasl.kerberos.principal.to.local.rules", Some("DEFAULT"), Any, Broker)
         .unused(KERBEROS, "Rules by which principals of Kerberos become short names."),
     string("sasl.kerberos.service.name", None, Any, Broker)
@@ -28,29 +27,29 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .unused(KERBEROS, "Part of a Kerberos ticket's life after which it is renewed."),
     class("sasl.login.callback.handler.class", None, Any, Fixed).built_in(
         &["org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler"],
-        "Class that answers what a SASL login asks.",
+        "SASL login callback handler class.",
     ),
     class("sasl.login.class", None, Any, Fixed).built_in(&[], "Class that logs in with SASL."),
     int("sasl.login.connect.timeout.ms", None, Any, Fixed)
         .unused(OWN_LOGINS, "How long a connection to the provider of SASL tokens may take."),
     int("sasl.login.read.timeout.ms", None, Any, Fixed)
-        .unused(OWN_LOGINS, "How long an answer of the provider of SASL tokens may take."),
+        .unused(OWN_LOGINS, "How long a response from the provider of SASL tokens may take."),
     short("sasl.login.refresh.buffer.seconds", Some("300"), Any, Broker)
         .unused(OWN_LOGINS, "Time before a SASL token's end at which it must be new."),
     short("sasl.login.refresh.min.period.seconds", Some("60"), Any, Broker)
-        .unused(OWN_LOGINS, "Shortest time between two refreshes of a SASL token."),
+        .unused(OWN_LOGINS, "Minimum time between refreshes of a SASL token."),
     double("sasl.login.refresh.window.factor", Some("0.8"), Any, Broker)
         .unused(OWN_LOGINS, "Part of a SASL token's life after which it is refreshed."),
     double("sasl.login.refresh.window.jitter", Some("0.05"), Any, Broker)
         .unused(OWN_LOGINS, "Random part of the time at which a SASL token is refreshed."),
     long("sasl.login.retry.backoff.max.ms", Some("10000"), Any, Fixed)
-        .unused(OWN_LOGINS, "Longest pause between two attempts to log in with SASL."),
+        .unused(OWN_LOGINS, "Maximum backoff between attempts to log in with SASL."),
     long("sasl.login.retry.backoff.ms", Some("100"), Any, Fixed)
-        .unused(OWN_LOGINS, "First pause between two attempts to log in with SASL."),
+        .unused(OWN_LOGINS, "Initial backoff between attempts to log in with SASL."),
     string("sasl.mechanism.controller.protocol", Some("GSSAPI"), Any, Fixed)
-        .used("SASL mechanism that is spoken with controllers."),
+        .used("SASL mechanism for connections to controllers."),
     string("sasl.mechanism.inter.broker.protocol", Some("GSSAPI"), Any, Broker)
-        .used("SASL mechanism that brokers speak among themselves."),
+        .used("SASL mechanism for inter-broker connections."),
     string("sasl.oauthbearer.assertion.algorithm", Some("RS256"), Any, Fixed)
         .refused(NO_ASSERTIONS, "Algorithm that assertions to a provider of tokens are signed with."),
     string("sasl.oauthbearer.assertion.claim.aud", None, Any, Fixed)
@@ -70,25 +69,23 @@ pub(super) const KEYS: &[BrokerKey] = &[
     string("sasl.oauthbearer.assertion.private.key.file", None, Any, Fixed)
         .refused(NO_ASSERTIONS, "File with the key that assertions are signed with."),
     password("sasl.oauthbearer.assertion.private.key.passphrase", None, Any, Fixed)
-        .refused(NO_ASSERTIONS, "Secret that opens the key of assertions."),
+        .refused(NO_ASSERTIONS, "Password for the key of assertions."),
     string("sasl.oauthbearer.assertion.template.file", None, Any, Fixed)
         .refused(NO_ASSERTIONS, "File with what every assertion claims."),
-    string("sasl.oauthbearer.client.credentials.client.id", None, Any, Fixed)
-        .used("Name of the broker at the provider of OAuth tokens."),
+    string("sasl.oauthbearer.client.credentials.client.id", None, Any, Fixed).used("The broker's OAuth client id."),
     password("sasl.oauthbearer.client.credentials.client.secret", None, Any, Fixed)
-        .used("Secret of the broker at the provider of OAuth tokens."),
+        .used("The broker's OAuth client secret."),
     int("sasl.oauthbearer.clock.skew.seconds", Some("30"), Any, Fixed)
         .used("Seconds by which clocks may differ when an OAuth token is checked."),
     list("sasl.oauthbearer.expected.audience", Some(""), Any, Fixed).used("Audiences that an OAuth token must name."),
     string("sasl.oauthbearer.expected.issuer", None, Any, Fixed).used("Issuer that an OAuth token must name."),
     long("sasl.oauthbearer.jwks.endpoint.refresh.ms", Some("3600000"), Any, Fixed)
-        .used("How often the keys of the provider of OAuth tokens are fetched."),
+        .used("Refresh interval of the OAuth provider's JWKS."),
     long("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", Some("10000"), Any, Fixed)
-        .used("Longest pause between two attempts to fetch the keys of OAuth tokens."),
+        .used("Maximum backoff between attempts to fetch the keys of OAuth tokens."),
     long("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", Some("100"), Any, Fixed)
-        .used("First pause between two attempts to fetch the keys of OAuth tokens."),
-    string("sasl.oauthbearer.jwks.endpoint.url", None, Any, Fixed)
-        .used("Address of the keys that OAuth tokens are checked with."),
+        .used("Initial backoff between attempts to fetch the keys of OAuth tokens."),
+    string("sasl.oauthbearer.jwks.endpoint.url", None, Any, Fixed).used("URL of the JWKS that verifies OAuth tokens."),
     class(
         "sasl.oauthbearer.jwt.retriever.class",
         Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever"),
@@ -116,20 +113,20 @@ pub(super) const KEYS: &[BrokerKey] = &[
         ],
         "Class that checks OAuth tokens.",
     ),
-    string("sasl.oauthbearer.scope", None, Any, Fixed).used("What an OAuth token is asked for."),
+    string("sasl.oauthbearer.scope", None, Any, Fixed).used("Scope requested for an OAuth token."),
     string("sasl.oauthbearer.scope.claim.name", Some("scope"), Any, Fixed)
         .unused(SCOPES, "The claim that holds the scope of an OAuth token."),
     string("sasl.oauthbearer.sub.claim.name", Some("sub"), Any, Fixed)
         .used("The claim that holds the subject of an OAuth token."),
-    string("sasl.oauthbearer.token.endpoint.url", None, Any, Fixed).used("Address at which OAuth tokens are fetched."),
+    string("sasl.oauthbearer.token.endpoint.url", None, Any, Fixed).used("URL of the OAuth token endpoint."),
     class("sasl.server.callback.handler.class", None, Any, Fixed).built_in(
         &[
             "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
             "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler",
             "org.apache.kafka.common.security.scram.internals.ScramServerCallbackHandler",
         ],
-        "Class that answers what SASL asks of the broker as a server.",
+        "SASL server callback handler class.",
     ),
     int("sasl.server.max.receive.size", Some("524288"), Any, Fixed)
-        .used("Largest message of a client that logs in with SASL."),
+        .used("Maximum message size during SASL authentication."),
 ];

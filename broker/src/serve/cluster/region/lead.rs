@@ -124,7 +124,7 @@ impl<S: Store> Broker<S> {
                     marks::reached!("region: a promotion was refused");
                     self.change_region(RegionRole::Promoting, |plan| {
                         plan.warn(
-                            "this region is not promoted: the quorum of the one that it follows answers".to_owned(),
+                            "this region is not promoted: the followed region's quorum still responds".to_owned(),
                         );
                         plan.set_region(ROLE, RegionRole::Follower.word());
                     });
@@ -268,7 +268,7 @@ impl<S: Store> Broker<S> {
         *granted_ms += if *ask_ms == 0 { 0 } else { timer.now_ms.saturating_sub(*ask_ms + ASK_QUORUM_MS) };
         if timer.is_due(*granted_ms) || marks::planted!("region: promote without asking") {
             self.change_region(RegionRole::Promoting, |plan| {
-                plan.warn("this region is promoted: the quorum of the one that it followed does not answer".to_owned());
+                plan.warn("this region is promoted: the followed region's quorum does not respond".to_owned());
                 plan.set_region(ROLE, RegionRole::Promoted.word());
             });
         } else if timer.is_due(*ask_ms) {

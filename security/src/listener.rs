@@ -98,7 +98,7 @@ impl ListenerSecurity {
             listener.rules = keys.get(RULES).unwrap_or("DEFAULT").parse().map_err(|why| keys.error(RULES, why))?;
         }
         if has_tls && protocol.has_sasl() && listener.certificates != Certificates::read(keys, Protocol::Ssl)? {
-            let why = format!("as in Kafka, a listener with SASL does not heed it; set {}", keys.own(CLIENT_AUTH));
+            let why = format!("as in Kafka, a listener with SASL ignores it; set {}", keys.own(CLIENT_AUTH));
             warnings.push(keys.error(CLIENT_AUTH, why));
         }
         if protocol.has_sasl() {

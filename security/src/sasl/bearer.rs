@@ -41,7 +41,7 @@ impl TokenSource {
             Endpoint::new(url, Stores::of(Keys::new(options))?.trusted).map_err(|why| keys.error(URL, why))?;
         let of = |key, option: &str| keys.get(key).or(options.get(option).map(String::as_str));
         let pair = of(ID, "clientId").zip(of(SECRET, "clientSecret")).or(endpoint.path().map(|_| ("", "")));
-        let (id, secret) = pair.ok_or_else(|| keys.error(URL, format!("it needs {ID} and {SECRET} beside it")))?;
+        let (id, secret) = pair.ok_or_else(|| keys.error(URL, format!("it also requires {ID} and {SECRET}")))?;
         let extensions =
             options.iter().filter_map(|(key, value)| Some(format!("{}={value}\x01", key.strip_prefix("extension_")?)));
         Ok(TokenSource {

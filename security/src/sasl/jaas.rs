@@ -85,7 +85,7 @@ fn options(modules: Vec<Module>, mechanism: Mechanism) -> Result<Option<Options>
     let known = [Mechanism::Plain, Mechanism::Scram(Hash::Sha256), Mechanism::Bearer].map(Mechanism::module);
     if modules.iter().any(|module| !known.contains(&module.class.as_str()) && module.class != KERBEROS) {
         return Err(format!(
-            "it names a class that is none of Kafka's, and no class runs here; expected {}",
+            "it names a class that is not one of Kafka's, and Java classes cannot be loaded; expected {}",
             mechanism.module()
         ));
     }
@@ -138,7 +138,7 @@ impl<'a> Words<'a> {
             ["required", "requisite", "sufficient", "optional"].iter().any(|it| it.eq_ignore_ascii_case(word))
         };
         if self.tokens.next_if(|(_, token)| matches!(token, Token::Word(word) if is_flag(word))).is_none() {
-            return Err(self.expected("`required` behind the class"));
+            return Err(self.expected("`required` after the class"));
         }
         while !self.skip(';') {
             let key = self.word("KEY=\"VALUE\", or the `;` that ends it")?;
@@ -216,6 +216,6 @@ mod tests {
             assert!(error.contains(said) && !error.contains("secret"), "{error}");
         }
         let jndi = line("com.sun.security.auth.module.JndiLoginModule required;").unwrap();
-        assert!(options(jndi, Mechanism::Plain).unwrap_err().contains("no class runs here"));
+        assert!(options(jndi, Mechanism::Plain).unwrap_err().contains("Java classes cannot be loaded"));
     }
 }

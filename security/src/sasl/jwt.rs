@@ -72,7 +72,7 @@ impl Validator {
         options: Keys<'_>,
         warnings: &mut Vec<SettingError>,
     ) -> Result<Validator, SettingError> {
-        let none = "OAUTHBEARER needs the provider's keys here: tokens without a signature are never taken";
+        let none = "OAUTHBEARER needs the provider's keys here: unsigned tokens are never accepted";
         let url = keys.get(URL).ok_or_else(|| keys.error(URL, none))?;
         let endpoint = Endpoint::new(url, Stores::of(options)?.trusted).map_err(|why| keys.error(URL, why))?;
         let pause = |key: &str, default| {
@@ -83,7 +83,7 @@ impl Validator {
         if keys.get(AUDIENCE).is_none() || keys.get(ISSUER).is_none() {
             warnings.push(keys.error(
                 URL,
-                format!("without {AUDIENCE} and {ISSUER}, tokens that were meant for others may be taken"),
+                format!("without {AUDIENCE} and {ISSUER}, tokens issued for other services may be accepted"),
             ));
         }
         Ok(Validator {
@@ -120,7 +120,7 @@ impl Validator {
 
     /// These keys count from now on, if there is one among them.
     pub fn take_keys(&self, json: &[u8]) -> Result<(), String> {
-        let set: Value = serde_json::from_slice(json).map_err(|error| format!("it is no JSON: {error}"))?;
+        let set: Value = serde_json::from_slice(json).map_err(|error| format!("it is not valid JSON: {error}"))?;
         let all = set["keys"].as_array().into_iter().flatten();
         let keys: Vec<Value> = all.filter(|key| key["use"].as_str().is_none_or(|it| it == "sig")).cloned().collect();
         keys.first().ok_or("it has no key for signatures; expected {\"keys\": […]}")?;
@@ -134,7 +134,7 @@ impl Validator {
             let (signed, signature) = token.rsplit_once('.')?;
             Some((signed, decode(signature)?, part(token, 0)?)).filter(|_| signed.matches('.').count() == 1)
         };
-        let (signed, signature, header) = parts().ok_or(Invalid::Token("it is no JSON Web Token"))?;
+        let (signed, signature, header) = parts().ok_or(Invalid::Token("it is not a JSON Web Token"))?;
         let keys = self.keys.read().unwrap_or_else(PoisonError::into_inner);
         keys.first().ok_or(Invalid::NoKeys)?;
         let mut named = keys.iter().filter(|key| header["kid"].is_null() || key["kid"] == header["kid"]).peekable();
@@ -148,8 +148,8 @@ impl Validator {
             named.any(|key| verify(key, algorithm, signed.as_bytes(), &signature).is_some()),
             "its signature is wrong",
         )?;
-        check(header["crit"].is_null(), "it has extensions that must be understood")?;
-        let claims = part(token, 1).ok_or(Invalid::Token("its claims are no JSON"))?;
+        check(header["crit"].is_null(), "it has unsupported critical extensions")?;
+        let claims = part(token, 1).ok_or(Invalid::Token("its claims are not valid JSON"))?;
         let expires_ms = time_ms(&claims["exp"]).ok_or(Invalid::Token("it has no exp"))?;
         check(expires_ms.saturating_add(self.skew_ms) > now_ms, "it has expired")?;
         check(time_ms(&claims["iat"]).is_some(), "it has no iat")?;
@@ -255,7 +255,7 @@ mod tests {
             (token(json!({ "alg": "HS256", "kid": "one" }), json!({})), "signature"),
             (token(json!({ "alg": "EdDSA", "kid": "two" }), json!({})), "its key"),
             (good[..=good.rfind('.').unwrap()].to_owned(), "signature"),
-            (good.replacen('.', ".e30.", 1), "no JSON Web Token"),
+            (good.replacen('.', ".e30.", 1), "not a JSON Web Token"),
         ] {
             assert!(
                 matches!(validator.validate(&token, 950_000), Err(Invalid::Token(why)) if why.contains(said)),

@@ -23,7 +23,7 @@ pub enum Mechanism {
 
 /// What is said of a mechanism that is none of them.
 const SPOKEN: &str =
-    "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER are spoken here, GSSAPI (Kafka's default) is not";
+    "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER are supported, GSSAPI (Kafka's default) is not";
 
 impl Mechanism {
     /// By its name.

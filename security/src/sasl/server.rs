@@ -128,7 +128,7 @@ impl Offer {
                 keys.error(MECHANISMS, format!("a listener with SASL needs one, such as SCRAM-SHA-512: {SPOKEN}"))
             );
         } else if offers.len() < asked.len() {
-            warnings.push(keys.error(MECHANISMS, format!("some are left out: {SPOKEN}")));
+            warnings.push(keys.error(MECHANISMS, format!("some are ignored: {SPOKEN}")));
         }
         Ok(offers)
     }
@@ -158,9 +158,9 @@ impl Exchange {
             (_, Check::Bearer(validator)) => bearer(message, validator, now_ms),
             (Stage::First, Check::Scram(hash)) => {
                 let first = First::parse(message).filter(|_| message.len() <= FIRST_BYTES_MAX);
-                let Some(first) = first else { return refused(None, "its first message is not one of SCRAM") };
+                let Some(first) = first else { return refused(None, "its first message is not valid SCRAM") };
                 if first.acts_as.as_ref().is_some_and(|other| *other != first.user) {
-                    return refused(Some(OTHER_USER), "it wants to act as another user");
+                    return refused(Some(OTHER_USER), "its authorization id differs from its user name");
                 }
                 let challenge = users.find(&first.user, *hash, first.is_token).0.challenge(&first, &users.nonce());
                 Step::Challenge(
@@ -223,10 +223,10 @@ fn bearer(message: &str, validator: &Validator, now_ms: i64) -> Step {
         let acts_as = if acts_as.is_empty() { None } else { Some(scram::unescape(acts_as.strip_prefix("a=")?)?) };
         scheme.eq_ignore_ascii_case("bearer").then_some((acts_as, token.trim()))
     };
-    let Some((acts_as, token)) = parts() else { return refused(None, "its message is not one of OAUTHBEARER") };
+    let Some((acts_as, token)) = parts() else { return refused(None, "its message is not valid OAUTHBEARER") };
     match validator.validate(token, now_ms) {
         Ok(claims) if acts_as.is_some_and(|other| other != claims.subject) => {
-            refused(Some(OTHER_USER), "it wants to act as another user")
+            refused(Some(OTHER_USER), "its authorization id differs from its user name")
         }
         Ok(claims) => Step::Proven(
             Vec::new(),

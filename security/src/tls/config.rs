@@ -62,7 +62,7 @@ impl Stores {
         match verifier.verify_client_cert(own.certificate(), own.signers(), UnixTime::now()) {
             // One that is only for servers may do: whether nodes show it as clients, `ssl.client.auth` says.
             Err(rustls::Error::General(why)) if !why.contains("for servers and for clients") => {
-                Err(keys.error(KEYSTORE, format!("the other nodes would not take it: {why}")))
+                Err(keys.error(KEYSTORE, format!("the other nodes would not accept it: {why}")))
             }
             _ => Ok(()),
         }
@@ -81,12 +81,13 @@ impl Acceptor {
         let identity = stores.identity.as_ref().ok_or_else(|| keys.error(KEYSTORE, none))?;
         let (provider, versions) = choose(keys, warnings)?;
         let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions);
-        let builder = builder.map_err(|_| keys.error(SUITES, format!("none of them goes with {PROTOCOLS}")))?;
+        let builder =
+            builder.map_err(|_| keys.error(SUITES, format!("none of them is compatible with {PROTOCOLS}")))?;
         let builder = match (certificates, &stores.trusted) {
             (Certificates::None, _) => builder.with_no_client_auth(),
             // Java would believe the public authorities, and so let everybody in.
             (_, None) => {
-                let why = format!("nothing says who signs the certificates of clients; name a file in {TRUSTSTORE}");
+                let why = format!("no CA is configured to verify client certificates; name a file in {TRUSTSTORE}");
                 return Err(keys.error("ssl.client.auth", why));
             }
             (_, Some(trusted)) => {
@@ -127,7 +128,8 @@ impl Connector {
         verifier.checks_names = keys.raw(NAME_CHECK) != Some("");
         let (provider, versions) = choose(keys, &mut Vec::new())?;
         let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions);
-        let builder = builder.map_err(|_| keys.error(SUITES, format!("none of them goes with {PROTOCOLS}")))?;
+        let builder =
+            builder.map_err(|_| keys.error(SUITES, format!("none of them is compatible with {PROTOCOLS}")))?;
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
         let mut config = match stores.identity.as_ref().map(Identity::resolver) {
             None => builder.with_no_client_auth(),
@@ -169,9 +171,9 @@ fn chosen<T>(
     let (asked, names) = (keys.list(key), Vec::from_iter(all.iter().map(|(name, _)| name.as_str())));
     let unknown: Vec<&str> = asked.iter().copied().filter(|name| !names.contains(name)).collect();
     if !unknown.is_empty() && unknown == asked {
-        return Err(keys.error(key, format!("none of them is spoken here; these are: {}", names.join(", "))));
+        return Err(keys.error(key, format!("none of them is supported; these are: {}", names.join(", "))));
     } else if !unknown.is_empty() {
-        warnings.push(keys.error(key, format!("left out, as outdated or unknown: {}", unknown.join(", "))));
+        warnings.push(keys.error(key, format!("ignored as outdated or unknown: {}", unknown.join(", "))));
     }
     Ok(all
         .into_iter()

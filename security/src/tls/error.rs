@@ -18,46 +18,44 @@ pub enum TlsError {
     Password(&'static str),
     /// What OpenSSL makes where it is given no extension.
     #[error(
-        "its certificate is no valid X.509 of version 3; `openssl x509 -req` makes one if -extfile names a file with subjectAltName=DNS:HOST"
+        "its certificate is not valid X.509 v3; `openssl x509 -req` creates one if -extfile names a file with subjectAltName=DNS:HOST"
     )]
     NotVersion3,
     /// Another key says the same.
     #[error("{0} is set too; keep one of them")]
     Twice(&'static str),
     /// Another key must come with it.
-    #[error("it needs {0} beside it")]
+    #[error("it also requires {0}")]
     Without(&'static str),
     /// The key is that of another certificate.
-    #[error(
-        "the private key is not that of the first certificate; the own certificate comes first, then those that signed it"
-    )]
+    #[error("the private key does not match the first certificate; the leaf certificate comes first, then its issuers")]
     Mismatch,
     /// There is no certificate in it.
     #[error(
-        "there is no certificate in it; expected are JKS, PKCS12, or lines from -----BEGIN CERTIFICATE----- to -----END CERTIFICATE-----"
+        "there is no certificate in it; expected JKS, PKCS12, or lines from -----BEGIN CERTIFICATE----- to -----END CERTIFICATE-----"
     )]
     NoCertificate,
     /// There is no key in it.
     #[error(
-        "there is no private key in it; expected are a key store, or lines from -----BEGIN PRIVATE KEY----- to -----END PRIVATE KEY-----"
+        "there is no private key in it; expected a key store, or lines from -----BEGIN PRIVATE KEY----- to -----END PRIVATE KEY-----"
     )]
     NoKey,
     /// The key is encrypted in a way of OpenSSL's past.
     #[error(
-        "its private key is encrypted in a way that is not read; convert it with `openssl pkcs8 -topk8 -v2 aes256 -in KEY -out NEW`"
+        "its private key uses an unsupported encryption scheme; convert it with `openssl pkcs8 -topk8 -v2 aes256 -in KEY -out NEW`"
     )]
     OldEncryption,
     /// What stands between the lines is damaged.
     #[error("it is damaged: {}", match .0 {
         pem::Error::MissingSectionEnd { .. } => "its -----END line is missing; in a properties file, each line before that ends in \\",
-        _ => "what stands between -----BEGIN and -----END is not base64",
+        _ => "the text between -----BEGIN and -----END is not base64",
     })]
     Pem(pem::Error),
     /// A binary store is.
-    #[error("it is damaged, or of a kind that is not read: {0}")]
+    #[error("it is damaged, or in an unsupported format: {0}")]
     Damaged(String),
     /// The machine believes nobody.
-    #[error("this system has no list of authorities; install ca-certificates, or set ssl.truststore.location")]
+    #[error("this system has no CA bundle; install ca-certificates, or set ssl.truststore.location")]
     NoAuthorities,
     /// The certificate or the key is refused.
     #[error("it cannot be used: {0}")]
@@ -66,6 +64,6 @@ pub enum TlsError {
     #[error("clients cannot be verified by it: {0}")]
     Roots(#[from] rustls::server::VerifierBuilderError),
     /// No certificate could be made.
-    #[error("no certificate can be made: {0}")]
+    #[error("cannot generate a certificate: {0}")]
     Made(#[from] rcgen::Error),
 }

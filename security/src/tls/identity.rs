@@ -170,7 +170,7 @@ mod tests {
             (chain, chain, "no private key in it"),
             (chain, &encrypted, "needs ssl.key.password"),
             (&chain[..chain.len() - 30], key, "damaged"),
-            (chain, &other, "not that of the first certificate"),
+            (chain, &other, "does not match the first certificate"),
         ] {
             let error = Identity::from_pem(chain.as_bytes(), key.as_bytes()).expect_err(said).to_string();
             assert!(error.contains(said), "{error}");

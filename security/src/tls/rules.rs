@@ -38,7 +38,7 @@ impl FromStr for MappingRules {
             text = text.trim_start_matches(|c: char| c == ',' || c.is_whitespace());
             let number = rules.len() + 1;
             let wrong = || {
-                format!("rule {number}: expected DEFAULT, or RULE:PATTERN/REPLACEMENT/ with L, U or nothing behind it")
+                format!("rule {number}: expected DEFAULT, or RULE:PATTERN/REPLACEMENT/ with L, U or nothing after it")
             };
             let (rule, rest) = match text.strip_prefix("RULE:") {
                 None if text.is_empty() => return Ok(MappingRules { rules, text: all.to_owned() }),

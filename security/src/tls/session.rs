@@ -33,8 +33,7 @@ impl From<Error> for SessionError {
         SessionError::Failed(match error {
             Error::General(why) => why,
             Error::NoCertificatesPresented => {
-                "it shows no certificate of an authority that is believed here, and ssl.client.auth is required"
-                    .to_owned()
+                "it presented no certificate from a trusted CA, and ssl.client.auth is required".to_owned()
             }
             Error::AlertReceived(CertificateRequired) => {
                 "it asks for a certificate; set ssl.keystore.location".to_owned()

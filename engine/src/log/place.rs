@@ -61,11 +61,7 @@ fn is_begun(entry: &DirEntry) -> bool {
 /// Gives what lies at `dir` and belongs to no log another name.
 pub(super) async fn put_aside(io: &Io, dir: &Path) -> io::Result<()> {
     let aside = names::stray_folder(dir, &random_id(io));
-    tracing::warn!(
-        "{} was there before its topic was made, and does not say whose it is: it is {} from now on",
-        dir.display(),
-        aside.display()
-    );
+    tracing::warn!("{} predates its topic and has no topic id: renamed to {}", dir.display(), aside.display());
     tasks::rename(io, dir, &aside).await?;
     tasks::sync_dir(io, dir.parent().unwrap_or(Path::new("."))).await
 }

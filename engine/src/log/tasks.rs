@@ -73,10 +73,7 @@ async fn rename_new(io: &Io, from: &Path, to: &Path) -> io::Result<()> {
     result.map(drop).map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => io::Error::new(
             error.kind(),
-            format!(
-                "{} is there already, and is left as it is. Move it away, and start the broker again",
-                to.display()
-            ),
+            format!("{} already exists, and is left unchanged. Move it away, and start the broker again", to.display()),
         ),
         _ => error,
     })

@@ -63,7 +63,7 @@ pub(in crate::log) async fn replay(
         if placed > 0 {
             marks::reached!("engine: the journal was put into its segments");
         }
-        tracing::info!(journal = %path.display(), records, placed, "journal put into its segments");
+        tracing::info!(journal = %path.display(), records, placed, "journal replayed into segments");
     }
     for (path, _) in journals {
         let removed = async {

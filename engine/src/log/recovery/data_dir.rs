@@ -86,7 +86,7 @@ pub enum DataDirError {
     },
     /// A log lies in two data folders, and neither is the copy of a move.
     #[error(
-        "{first} and {second} are the same partition of the same topic; nobody can say which is right. Move the wrong one out of its data folder"
+        "{first} and {second} are the same partition of the same topic; the valid copy cannot be determined. Move the wrong one out of its log directory"
     )]
     Twice {
         /// One folder.
@@ -96,8 +96,8 @@ pub enum DataDirError {
     },
     /// A part of a journal is not what was written.
     #[error(
-        "{path}: block {sequence} of the journal, at byte {position}, is not what was written; acknowledged records may exist \
-         nowhere else. Put the file back as it was, or move it out of the folder to start without what it holds"
+        "{path}: block {sequence} of the journal, at byte {position}, is corrupt; acknowledged records may exist \
+         nowhere else. Restore the file, or move it out of the directory to start without what it holds"
     )]
     Journal {
         /// The journal.
@@ -109,8 +109,9 @@ pub enum DataDirError {
     },
     /// A journal has records that may belong into a folder whose log is unknown.
     #[error(
-        "{dir}: whose log it is cannot be read, and {journal} may hold its newest acknowledged records. Make the folder and its \
-         partition.metadata readable and start again, or move the folder out of the data folder to start without it"
+        "{dir}: its topic id cannot be read, and {journal} may hold its newest acknowledged records. Make the \
+         directory and its partition.metadata readable and start again, or move the directory out of the log \
+         directory to start without it"
     )]
     Unplaced {
         /// The folder, or a link that leads nowhere.
@@ -159,8 +160,8 @@ pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError
         let dir = path.join(&entry.name);
         if !entry.is_dir || (entry.is_link && marks::planted!("engine: pass over folders that are links")) {
             if names::is_log_folder(&entry.name) {
-                let what = if entry.is_link { "a link that leads to no folder" } else { "no folder" };
-                tracing::warn!("{} has a partition's name and is {what}: it is left alone", dir.display());
+                let what = if entry.is_link { "a link that does not point to a directory" } else { "not a directory" };
+                tracing::warn!("{} has a partition's name and is {what}: it is ignored", dir.display());
             }
             unknown
                 .extend(names::topic_partition(&entry.name).filter(|_| entry.is_link).map(|(_, index)| (index, dir)));
@@ -176,7 +177,7 @@ pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError
             continue;
         }
         let Some((topic, partition)) = names::topic_partition(&entry.name) else {
-            tracing::info!("{} is no partition: it is left alone", dir.display());
+            tracing::info!("{} is not a partition: it is ignored", dir.display());
             continue;
         };
         let (topic, hints) = (topic.to_owned(), RecoverHints { is_linked: entry.is_link, ..RecoverHints::default() });

@@ -80,7 +80,7 @@ pub(super) async fn settle(
 /// Writes one of the two. On a full disk the next start tries again; the other one is enough to go on.
 async fn put(io: &Io, path: &Path, bytes: Vec<u8>) {
     if let Err(error) = tasks::replace(io, path, bytes).await {
-        tracing::warn!(file = %path.display(), %error, "what a log is called is written down once only");
+        tracing::warn!(file = %path.display(), %error, "only one copy of the log's topic id was written");
     }
 }
 

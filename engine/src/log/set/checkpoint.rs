@@ -62,7 +62,7 @@ impl LogSet {
             if let Err(error) = written
                 && !had_failed
             {
-                tracing::warn!(data = %data.display(), %error, "checkpoint not written, tried again later: a restart until then verifies more");
+                tracing::warn!(data = %data.display(), %error, "checkpoint not written, will retry: a restart until then verifies more");
             }
             flag.set(false);
         });

@@ -327,7 +327,7 @@ impl LogSet {
         let log = log.name.dir.display();
         match error {
             CleanError::Io { error, .. } if Shortage::of(error) == Some(Shortage::Room) => {
-                tracing::warn!(%log, wait_ms, "not compacted: the disk has no room for the compacted form; tried again later");
+                tracing::warn!(%log, wait_ms, "not compacted: the disk has no space for the compacted segments; will retry");
             }
             error => {
                 tracing::error!(%log, wait_ms, %error, "not compacted; it is served as it is, and tried again later")

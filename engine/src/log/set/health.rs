@@ -77,19 +77,19 @@ impl LogSet {
             return tracing::debug!(log = %dir.display(), %error, "{shortage}: appends are refused here, too");
         }
         let (what, until) = match shortage {
-            Shortage::Room => ("disk full", "there is room"),
+            Shortage::Room => ("disk full", "space is available"),
             Shortage::Files => {
                 ("no file can be opened", "one can; raise the limit of open files (ulimit -n, LimitNOFILE)")
             }
-            Shortage::Memory => ("the system is short of memory", "it has some"),
+            Shortage::Memory => ("the system is short of memory", "memory is available"),
         };
-        tracing::warn!(log = %dir.display(), %error, "{what}: appends are refused until {until}, here and wherever else that is met");
+        tracing::warn!(log = %dir.display(), %error, "{what}: appends are refused until {until}, on this and any other affected log");
     }
 
     /// The log takes appends again, or will never be asked to.
     pub(super) fn is_short_no_more(&mut self, id: LogId) {
         if self.short.remove(&id) && self.short.is_empty() {
-            tracing::info!("no log refuses appends for want of something any more");
+            tracing::info!("resource shortage is over: all logs accept appends again");
         }
     }
 

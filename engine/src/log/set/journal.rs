@@ -218,14 +218,14 @@ impl LogSet {
                 if !std::mem::replace(&mut dir.journal.told, true) {
                     tracing::warn!(
                         data = %data.display(), %error,
-                        "no journal yet, which many small batches would share a flush in; it wants sixteen times its size to be free"
+                        "no journal yet, so small batches cannot share a flush; it needs free disk space of sixteen times its size"
                     );
                 }
                 State::Absent
             }
             Err(error) => {
                 let data = data.display();
-                tracing::info!(%data, %error, "no journal was made; small batches are flushed each in its segment");
+                tracing::info!(%data, %error, "no journal was created; small batches are flushed each in its segment");
                 State::Off
             }
         };
@@ -381,7 +381,7 @@ impl LogSet {
     fn journal_failed(&mut self, data: &Path, error: &io::Error) {
         let Some(dir) = self.dirs.get_mut(data) else { return };
         let State::Ready(mut open) = std::mem::take(&mut dir.journal.state) else { return };
-        tracing::error!(journal = %open.path.display(), %error, "the journal is not used any more; every log flushes for itself until a restart");
+        tracing::error!(journal = %open.path.display(), %error, "the journal is disabled; every log flushes separately until a restart");
         let lost = open.ring.abandon();
         dir.journal.state = State::Failed(open);
         for Stretch { id, base, .. } in lost.stretches {
@@ -463,7 +463,7 @@ impl LogSet {
             State::Ready(open) => &open.ring,
             State::Failed(open) if open.is_gone.get() => return true,
             State::Failed(_) => {
-                let error = io::Error::other("the journal failed earlier and may hold what is to be cut");
+                let error = io::Error::other("the journal failed earlier and may hold records to be truncated");
                 let base = log.segments.back().map_or(log.end, |segment| segment.base);
                 log.health = Health::Good;
                 self.fence_held(id, log, &super::health::Trouble::at_segment("cut", base, error));

@@ -100,10 +100,10 @@ pub(super) enum Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RelocateError {
     /// The log is fenced, damaged, or gone.
-    #[error("the log is out of service")]
+    #[error("the log is offline")]
     OutOfService,
     /// The set has no such folder.
-    #[error("no such data folder")]
+    #[error("no such log directory")]
     NoSuchFolder,
 }
 
@@ -475,7 +475,7 @@ impl LogSet {
         self.io.spawn(async move {
             io.sleep_until(io.now().plus_millis(delay_ms)).await;
             if let Err(error) = super::remove_folder(&io, &deleted).await {
-                tracing::warn!(folder = %deleted.display(), %error, "a moved log's old folder is left for the next start");
+                tracing::warn!(folder = %deleted.display(), %error, "a moved log's old directory is left for the next start");
             }
         });
     }

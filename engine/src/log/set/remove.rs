@@ -119,7 +119,7 @@ impl LogSet {
             Ok(()) if !may_lie_twice => self.events.push_back(LogEvent::Left { id }),
             Ok(()) => {}
             Err(error) => {
-                tracing::error!(folder = %dir.display(), %error, "a log that leaves could not be moved out of the way: the next start does it");
+                tracing::error!(folder = %dir.display(), %error, "cannot rename a removed log's directory: the next start retries");
             }
         }
         self.leaving.folders.remove(&(dir.clone(), id));
@@ -138,7 +138,7 @@ impl LogSet {
             io.sleep_until(io.now().plus_millis(delay_ms)).await;
             let removed = tasks::persist(&io, SHORT_RETRY_MS, async || remove_folder(&io, &folder).await);
             if let Err(error) = removed.await {
-                tracing::warn!(folder = %folder.display(), %error, "a deleted log's folder is left for the next start");
+                tracing::warn!(folder = %folder.display(), %error, "a deleted log's directory is left for the next start");
             }
             Result::Deleted
         });

@@ -330,7 +330,7 @@ impl LogSet {
             }
             Err(error) => {
                 dir.spare_at = retry_at;
-                tracing::debug!(%error, "no spare was made; segments reserve their space instead");
+                tracing::debug!(%error, "no spare segment was created; segments reserve their space instead");
             }
         }
     }

@@ -23,7 +23,7 @@ const CLOSING_AT_ONCE: usize = 32;
 #[derive(Debug, thiserror::Error)]
 pub enum ShutdownError {
     /// Nothing got done for as long as allowed.
-    #[error("the disk got nothing done while the logs were flushed")]
+    #[error("disk I/O made no progress while the logs were flushed")]
     Stuck,
     /// A log was fenced, so it has to be verified.
     #[error("a log was fenced after an I/O error")]

@@ -29,10 +29,10 @@ export function parse(/** @type {string} */ text) {
 export async function call(route, parameters, options) {
   const headers = { authorization: `Bearer ${encodeURIComponent(sessionStorage.getItem("token") ?? "")}` };
   const answer = await fetch(`api/${route}?${new URLSearchParams(parameters)}`, { ...options, headers }).catch((error) => {
-    throw options.signal?.aborted ? error : new Refusal(503, { error: "The broker does not answer." });
+    throw options.signal?.aborted ? error : new Refusal(503, { error: "The broker is not responding." });
   });
   if (answer.status === 401 && session.has_logins) dispatchEvent(new Event("hashchange"));
-  if (!answer.ok) throw new Refusal(answer.status, await answer.json().catch(() => ({ error: `The answer is HTTP ${answer.status}.` })));
+  if (!answer.ok) throw new Refusal(answer.status, await answer.json().catch(() => ({ error: `The broker returned HTTP ${answer.status}.` })));
   return answer;
 }
 
@@ -82,7 +82,7 @@ export async function poll(signal, region, seconds, work) {
     } catch (error) {
       if (signal.aborted) return;
       pause = Math.min(seconds, 2);
-      const said = `${problem(error).textContent} What is shown may be old; trying again.`;
+      const said = `${problem(error).textContent} The data shown may be stale; retrying.`;
       if (!(error instanceof Refusal) || error.status !== 503) {
         fill(note, problem(error));
         region.before(note);

@@ -13,10 +13,10 @@ export function chart(title, points, text) {
   const [first, last] = [points[0], points.at(-1)];
   const now = h("b", {}, last ? text(last[1]) : "–");
   const caption = h("figcaption", {}, title, now);
-  if (!last || points.length < 2) return h("figure", {}, caption, h("p", { class: "faint" }, "The line begins in a few seconds."));
+  if (!last || points.length < 2) return h("figure", {}, caption, h("p", { class: "faint" }, "Collecting data."));
   const [top, span] = [Math.max(...points.map(([, value]) => value)), last[0] - first[0] || 1];
   const line = points.map(([at, value]) => `${((at - first[0]) / span) * 100},${99 - (value / (top || 1)) * 95}`).join(" ");
-  const label = `${title}: now ${text(last[1])}, at most ${text(top)}`;
+  const label = `${title}: now ${text(last[1])}, max ${text(top)}`;
   const picture = shape("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none", role: "img", "aria-label": label });
   picture.append(shape("polygon", { points: `0,100 ${line} 100,100` }), shape("polyline", { points: line }));
   const time = (/** @type {number} */ seconds) => moment(seconds * 1000).slice(11, 19);
@@ -26,5 +26,5 @@ export function chart(title, points, text) {
     now.textContent = `${time(at)}: ${text(value)}`;
   });
   picture.addEventListener("pointerleave", () => { now.textContent = text(last[1]); });
-  return h("figure", {}, caption, picture, h("small", {}, [time(first[0]), `at most ${text(top)}`, time(last[0])].map((it) => h("span", {}, it))));
+  return h("figure", {}, caption, picture, h("small", {}, [time(first[0]), `max ${text(top)}`, time(last[0])].map((it) => h("span", {}, it))));
 }

@@ -17,18 +17,18 @@ export function overview(/** @type {AbortSignal} */ signal) {
     const all = await get("overview", { seconds: span.value }, signal);
     const counts = [["brokers", "brokers"], ["topics", "topics"], ["partitions", "map"], ["groups", "groups"]];
     const cards = counts.map(([name, page]) => h("a", { class: "card", href: `#/${page}` }, h("b", {}, number(all[name])), all[name] === 1 ? name.slice(0, -1) : name));
-    refresh(state, verdict(all.problems, "Every partition has a leader and its replicas in sync, and the disks have room."), h("div", { class: "grid counts" }, cards));
+    refresh(state, verdict(all.problems, "Every partition has a leader and its replicas in sync, and the disks have free space."), h("div", { class: "grid counts" }, cards));
     const rate = (/** @type {number} */ value) => `${bytes(value)}/s`;
     refresh(charts,
       chart("Produced", all.history.produced_bytes, rate),
       chart("Consumed", all.history.fetched_bytes, rate),
       chart("Records", all.history.produced_records, (value) => `${number(value)}/s`),
-      chart("99 % of produces within", all.history.produce_p99_us, (us) => (us ? duration(us / 1000) : "–")),
-      chart("Processor", all.history.cpu, (cores) => `${number(cores * 100)} % of a core`),
+      chart("Produce latency, p99", all.history.produce_p99_us, (us) => (us ? duration(us / 1000) : "–")),
+      chart("CPU", all.history.cpu, (cores) => `${number(cores * 100)} % of a core`),
       chart("Connections", all.history.connections, number));
   }
   poll(signal, state, 2, load);
-  return [state, h("h2", {}, `Node ${session.node}`), h("div", { class: "bar" }, field("Time shown", span)), charts];
+  return [state, h("h2", {}, `Node ${session.node}`), h("div", { class: "bar" }, field("Time range", span)), charts];
 }
 
 /** @param {string} name @param {number} share @param {string} text */
@@ -50,8 +50,8 @@ export function brokers(/** @type {AbortSignal} */ signal) {
     refresh(own, h("h2", {}, `Shards of node ${session.node}`), table("Shards", [
       ["#Shard", (it) => shards.indexOf(it)], ["Busy", (it) => (it.busy == null ? "–" : meter("Busy", it.busy, `${number(it.busy * 100)} %`))],
       ["#Connections", (it) => number(it.connections)], ["#Requests", (it) => number(it.requests)], ["#Buffers", (it) => bytes(it.memory_bytes)],
-    ], shards), h("h2", {}, "Its folders"), table("Folders", [
-      ["Folder", (it) => it.path], ["State", (it) => badge(it.online ? "up" : "out of service")],
+    ], shards), h("h2", {}, "Log directories"), table("Log directories", [
+      ["Directory", (it) => it.path], ["State", (it) => badge(it.online ? "up" : "out of service")],
       ["Disk", (it) => meter("Used", 1 - it.free / (it.total || 1), `${bytes(it.free)} of ${bytes(it.total)} free`)],
     ], folders));
   });
@@ -64,12 +64,12 @@ export function cluster(/** @type {AbortSignal} */ signal) {
     /** @type {{cluster_id: string, quorum: any, nodes: any[], problems: string[], unhealthy_partitions: any[]}} */
     const { cluster_id, quorum, nodes, problems, unhealthy_partitions: ill } = await get("cluster", {}, signal);
     const reasons = problems.map((text) => ({ harm: !quorum, text }));
-    if (ill.length) reasons.push({ harm: ill.some((it) => it.state !== "under-replicated"), text: `partitions that are not well: ${number(ill.length)}` });
-    const leader = quorum ? `Node ${quorum.leader} is the controller, in epoch ${quorum.epoch}; ${number(quorum.high_watermark)} records are committed.` : "No controller answers.";
-    refresh(region, verdict(reasons, "Every node answers."), h("h2", {}, "Quorum"), h("p", {}, "Cluster ", h("code", {}, cluster_id), ". ", leader), table("Nodes", [
-      ["#Node", (it) => it.id], ["Roles", (it) => it.roles.join(", ")], ["State", (it) => badge(it.state)], ["In the quorum", (it) => it.quorum ?? "–"],
-      ["#Records behind", (it) => number(it.lag)], ["#Last fetch", (it) => duration(it.fetched_ms_ago)],
-    ], nodes), h("h2", {}, `Partitions that are not well${ill.length > 200 ? ": the worst 200" : ""}`), table("Partitions that are not well", [
+    if (ill.length) reasons.push({ harm: ill.some((it) => it.state !== "under-replicated"), text: `unhealthy partitions: ${number(ill.length)}` });
+    const leader = quorum ? `Node ${quorum.leader} is the controller, in epoch ${quorum.epoch}; ${number(quorum.high_watermark)} records are committed.` : "No controller is responding.";
+    refresh(region, verdict(reasons, "All nodes are responding."), h("h2", {}, "Quorum"), h("p", {}, "Cluster ", h("code", {}, cluster_id), ". ", leader), table("Nodes", [
+      ["#Node", (it) => it.id], ["Roles", (it) => it.roles.join(", ")], ["State", (it) => badge(it.state)], ["Quorum role", (it) => it.quorum ?? "–"],
+      ["#Metadata lag", (it) => number(it.lag)], ["#Last fetch", (it) => duration(it.fetched_ms_ago)],
+    ], nodes), h("h2", {}, `Unhealthy partitions${ill.length > 200 ? ": the worst 200" : ""}`), table("Unhealthy partitions", [
       ["Topic", (it) => link("topic", it.topic)], ["#Partition", (it) => it.partition], ["State", (it) => badge(it.state)], ["Why", (it) => it.why],
     ], ill.slice(0, 200)));
   });
@@ -81,5 +81,5 @@ export function log(/** @type {AbortSignal} */ signal) {
   const lines = searchable("lines", (/** @type {string} */ line) => line, (rows) => h("div", { class: "card" }, rows.map((line) => h("pre", { class: colour(line) }, line))));
   const bar = h("div", { class: "bar" }, lines.box);
   poll(signal, bar, 2, async () => lines.set((await get("log", {}, signal)).text.split("\n").filter(Boolean).reverse()));
-  return [h("p", { class: "faint" }, `What node ${session.node} has logged lately, the newest first.`), bar, lines.body];
+  return [h("p", { class: "faint" }, `Recent log lines of node ${session.node}, newest first.`), bar, lines.body];
 }

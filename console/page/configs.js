@@ -18,20 +18,20 @@ export function configs(signal, kind, name) {
     const value = h("input", { value: it.value ?? "", type: it.sensitive && "password" });
     const back = h("input", { type: "checkbox", change: () => { value.disabled = back.checked; } });
     const save = () => post("configure", { kind, name, setting: it.name, value: back.checked ? null : value.value });
-    if (await ask(it.name, "Save", [field("Value", value), field("Back to the default", back)], save)) await load();
+    if (await ask(it.name, "Save", [field("Value", value), field("Reset to default", back)], save)) await load();
   }
   const list = searchable("settings", (/** @type {Setting} */ it) => it.name, (rows) => table("Settings", [
     ["Name", (it) => h(differs(it) ? "b" : "span", {}, it.name)], ["Value", (it) => h("code", {}, text(it, it))],
     ["Default", (it) => differs(it) && h("code", {}, text(it, it.synonyms.find((other) => other.source === DEFAULT)))],
     ["Set by", (it) => it.source.replace("_CONFIG", "").replaceAll("_", " ").toLowerCase()],
-    ["Change", (it) => (it.read_only ? h("span", { class: "faint" }, "by a restart") : h("button", { type: "button", "aria-label": `Edit ${it.name}`, click: () => edit(it) }, "Edit"))],
+    ["Change", (it) => (it.read_only ? h("span", { class: "faint" }, "requires a restart") : h("button", { type: "button", "aria-label": `Edit ${it.name}`, click: () => edit(it) }, "Edit"))],
   ], rows));
   const show = () => list.set([...all.filter(differs), ...all.filter((it) => !differing.checked && !differs(it))]);
   async function load() {
     all = (await get("configs", { kind, name }, signal)).configs;
     show();
   }
-  const bar = h("div", { class: "bar" }, list.box, field("Only what is not the default", differing));
+  const bar = h("div", { class: "bar" }, list.box, field("Only non-default values", differing));
   poll(signal, bar, 30, load);
   return [bar, list.body];
 }
@@ -39,5 +39,5 @@ export function configs(signal, kind, name) {
 /** @param {AbortSignal} signal @param {URLSearchParams} parameters */
 export function brokerConfigs(signal, parameters) {
   const id = parameters.get("name") ?? String(session.node);
-  return [h("p", { class: "faint" }, `Of broker ${id}. A topic's settings are on its own page.`), configs(signal, "broker", id)];
+  return [h("p", { class: "faint" }, `Settings of broker ${id}. A topic's settings are on its own page.`), configs(signal, "broker", id)];
 }

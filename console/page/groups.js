@@ -16,7 +16,7 @@ export function groups(/** @type {AbortSignal} */ signal) {
 
 /** @param {AbortSignal} signal @param {URLSearchParams} parameters */
 export function group(signal, parameters) {
-  const [name, region, topic] = [parameters.get("name") ?? "", h("div"), select({ "": "All that it has committed" })];
+  const [name, region, topic] = [parameters.get("name") ?? "", h("div"), select({ "": "All with committed offsets" })];
   // Of a group that is not there, or not for this person, there is nothing to change.
   const changes = h("div", { hidden: true });
   poll(signal, region, 2, async () => {
@@ -43,7 +43,7 @@ export function group(signal, parameters) {
       ], it.members));
   });
   const remove = async () => {
-    if (await ask(`Delete ${name}`, "Delete", [h("p", {}, "Its committed offsets go. It must have no members.")], () => post("delete-group", { name }))) location.hash = "#/groups";
+    if (await ask(`Delete ${name}`, "Delete", [h("p", {}, "This deletes its committed offsets. The group must have no members.")], () => post("delete-group", { name }))) location.hash = "#/groups";
   };
   fill(changes, reset(name, topic), h("p", {}, h("button", { type: "button", click: remove }, "Delete the group")));
   return [region, changes];
@@ -51,7 +51,7 @@ export function group(signal, parameters) {
 
 /** @param {string} name @param {HTMLSelectElement} topic */
 function reset(name, topic) {
-  const where = select({ earliest: "The oldest record", latest: "The end", time: "A time", offset: "An offset", shift: "Records forward or back" }, { change: () => choose() });
+  const where = select({ earliest: "Earliest", latest: "Latest", time: "A time", offset: "An offset", shift: "Shift by" }, { change: () => choose() });
   const amount = h("input", { type: "number", value: 0 });
   const time = h("input", { type: "datetime-local", step: 1, value: moment(Date.now() - 3_600_000).slice(0, 19).replace(" ", "T") });
   const [ofAmount, ofTime, plan] = [field("Number", amount), field("Time", time), h("div")];
@@ -64,7 +64,7 @@ function reset(name, topic) {
   const effect = (/** @type {number} */ step) => (step < 0 ? `${number(-step)} are read again` : step > 0 ? `${number(step)} are skipped` : "none");
   const shown = (/** @type {string} */ title, /** @type {any[]} */ rows) => table(title, [
     ["Topic", (it) => it.topic], ["#Partition", (it) => it.partition], ["#Before", (it) => number(it.before)], ["#After", (it) => number(it.offset)],
-    ["Effect", (it) => (it.before == null ? "it begins there" : effect(it.offset - it.before))],
+    ["Effect", (it) => (it.before == null ? "first commit" : effect(it.offset - it.before))],
   ], rows);
   async function preview() {
     fill(plan);
@@ -72,12 +72,12 @@ function reset(name, topic) {
     const rows = /** @type {any[]} */ ((await post("plan-reset", wish)).offsets);
     const apply = async () => {
       await post("reset", { ...wish, offsets: rows.map((it) => `${it.topic} ${it.partition} ${it.offset}`).join("\n") });
-      fill(plan, h("p", { class: "good", role: "status" }, "The offsets are set."), shown("What was done", rows));
+      fill(plan, h("p", { class: "good", role: "status" }, "The offsets are set."), shown("Applied offsets", rows));
     };
-    fill(plan, shown("What would happen", rows), form("Set these offsets", [], apply));
+    fill(plan, shown("Planned offsets", rows), form("Set these offsets", [], apply));
   }
   choose();
-  const steps = form("Show what would happen", [field("Of topic", topic), field("Go on at", where), ofAmount, ofTime], preview);
+  const steps = form("Preview the reset", [field("Of topic", topic), field("Reset to", where), ofAmount, ofTime], preview);
   // A plan is that of the form as it was.
   steps.addEventListener("input", () => fill(plan));
   return [h("h2", {}, "Reset offsets"), h("p", { class: "faint" }, "Stop the group's consumers first. Nothing changes until you confirm what is shown."), steps, plan];

@@ -24,7 +24,7 @@ function login() {
     keepToken((await post("login", { user: user.value, password: password.value })).token);
     show(true);
   };
-  return [h("p", {}, "With a user of this cluster. You see and may do what its access rules allow."), form("Log in", [field("User", user), field("Password", password)], submit, "tall")];
+  return [h("p", {}, "Use your SASL credentials for this cluster. Its ACLs apply."), form("Log in", [field("User", user), field("Password", password)], submit, "tall")];
 }
 
 function draw(/** @type {AbortSignal} */ signal) {

@@ -77,7 +77,7 @@ export function messages(signal, topic) {
     fill(notes);
     draw("");
     /** @type {any} */
-    let end = problem("The broker has stopped answering. ");
+    let end = problem("The broker has stopped responding. ");
     try {
       for await (const news of lines(await call("messages", parameters, { signal: AbortSignal.any([signal, own.signal]) }))) {
         const records = news.filter((it) => it.record).map((it) => ({ ...it.record, shown: opened(it.record) }));
@@ -87,7 +87,7 @@ export function messages(signal, topic) {
         for (const { progress, note, error, end: isOver } of news) {
           if (note) notes.append(h("p", { class: "warn" }, note));
           if (progress) [bar.max, bar.value] = [progress.total || 1, progress.scanned];
-          if (progress) fill(scanned, `${number(progress.scanned)}${isLive ? "" : ` of ${number(progress.total)}`} looked at, ${bytes(progress.bytes)}`);
+          if (progress) fill(scanned, `${number(progress.scanned)}${isLive ? "" : ` of ${number(progress.total)}`} scanned, ${bytes(progress.bytes)}`);
           if (error || isOver) end = error ? problem(`${error} `) : `${found.length} shown. `;
         }
       }
@@ -108,7 +108,7 @@ export function messages(signal, topic) {
 
 export function produce(/** @type {string} */ topic) {
   const [key, partition] = [h("input", { placeholder: "none" }), h("input", { type: "number", min: 0, placeholder: "by the key" })];
-  const [value, headers] = [h("textarea", { rows: 8 }), h("textarea", { rows: 2, placeholder: "name=value, a line each" })];
+  const [value, headers] = [h("textarea", { rows: 8 }), h("textarea", { rows: 2, placeholder: "name=value, one per line" })];
   const isNull = h("input", { type: "checkbox", change: () => { value.disabled = isNull.checked; } });
   async function send() {
     if (headers.value.split("\n").some((line) => line && !line.includes("="))) throw new Error("A header is name=value.");

@@ -16,7 +16,7 @@ function listed(signal, draw) {
   let all = [];
   const internal = h("input", { type: "checkbox", change: () => show() });
   const show = () => list.set(all.filter((it) => internal.checked || !it.internal));
-  const bar = h("div", { class: "bar" }, list.box, field("Internal ones too", internal));
+  const bar = h("div", { class: "bar" }, list.box, field("Show internal topics", internal));
   poll(signal, bar, 5, async () => {
     all = (await get("topics", {}, signal)).topics;
     show();
@@ -46,10 +46,10 @@ async function create() {
 async function remove(/** @type {string} */ name) {
   const typed = h("input", { required: true });
   const submit = async () => {
-    if (typed.value !== name) throw new Error("That is not its name.");
+    if (typed.value !== name) throw new Error("The name does not match.");
     await post("delete-topic", { name });
   };
-  if (await ask(`Delete ${name}`, "Delete", [h("p", {}, "All its records go, for good."), field("Type its name", typed)], submit)) location.hash = "#/topics";
+  if (await ask(`Delete ${name}`, "Delete", [h("p", {}, "This permanently deletes all its records."), field("Type its name", typed)], submit)) location.hash = "#/topics";
 }
 
 /** @param {AbortSignal} signal @param {string} name */
@@ -60,7 +60,7 @@ function partitions(signal, name) {
     const rows = (await get("topic", { name }, signal)).partitions;
     refresh(region, table("Partitions", [
       ["#Partition", (it) => it.partition], ["State", (it) => badge(state([it.leader, it.replicas, it.isr]))], ["#Leader", (it) => it.leader ?? "–"],
-      ["Replicas", (it) => it.replicas.join(", ")], ["In sync", (it) => it.isr.join(", ")], ["#First offset", (it) => number(it.start)], ["#End", (it) => number(it.end)],
+      ["Replicas", (it) => it.replicas.join(", ")], ["In sync", (it) => it.isr.join(", ")], ["#Start offset", (it) => number(it.start)], ["#End", (it) => number(it.end)],
     ], rows));
   });
   return [region, h("p", {}, h("button", { type: "button", click: () => remove(name) }, "Delete the topic"))];

@@ -145,7 +145,7 @@ impl<'a> Exposition<'a> {
         self.family(
             "ringlog_dropped_series",
             Kind::Gauge,
-            "Series that this answer lacks, because their family has too many.",
+            "Series omitted from this response because their metric exceeds the series limit.",
         );
         self.series(&[], dropped);
         self.written.and_then(|()| self.out.write_all(self.lines.as_bytes()))

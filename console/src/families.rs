@@ -40,10 +40,10 @@ pub(crate) fn ours(views: &Views<'_>, out: &mut Exposition<'_>) {
             .for_each(|(cluster, name, group)| _ = out.series(&[("cluster", cluster), ("group", name)], value(group)));
     }
     let each: [Family<OfTopic>; 2] = [
-        ("ringlog_group_lag_records", "Records behind the group's commits.", |rows| {
+        ("ringlog_group_lag_records", "Consumer lag in records.", |rows| {
             rows.iter().map(|it| it.lag).sum::<u64>() as f64
         }),
-        ("ringlog_group_lag_seconds", "How long the oldest of them has waited, at least.", |rows| {
+        ("ringlog_group_lag_seconds", "Consumer lag in seconds (a lower bound).", |rows| {
             rows.iter().map(|it| it.lag_ms).max().unwrap_or(0) as f64 / 1e3
         }),
     ];
@@ -58,8 +58,8 @@ pub(crate) fn ours(views: &Views<'_>, out: &mut Exposition<'_>) {
 }
 
 pub(crate) fn of_kafka_exporter(view: &View, out: &mut Exposition<'_>) {
-    out.family("kafka_brokers", Gauge, "Brokers that serve.").series(&[], view.cluster.brokers.len());
-    out.family("kafka_broker_info", Gauge, "One for each of them.");
+    out.family("kafka_brokers", Gauge, "Active brokers.").series(&[], view.cluster.brokers.len());
+    out.family("kafka_broker_info", Gauge, "One series per active broker.");
     view.cluster
         .brokers
         .iter()
@@ -69,10 +69,10 @@ pub(crate) fn of_kafka_exporter(view: &View, out: &mut Exposition<'_>) {
     type Value = fn(&Partition, Option<(i64, i64)>) -> Option<i64>;
     let each: [Family<Value>; 7] = [
         ("current_offset", "The high watermark.", |_, offsets| Some(offsets?.1)),
-        ("oldest_offset", "The first offset that is kept.", |_, offsets| Some(offsets?.0)),
+        ("oldest_offset", "Log start offset.", |_, offsets| Some(offsets?.0)),
         ("in_sync_replica", "Replicas in sync.", |it, _| Some(it.isr.len() as i64)),
         ("leader", "The leader's id, or -1.", |it, _| Some(it.leader.unwrap_or(-1).into())),
-        ("leader_is_preferred", "1 if the first replica leads.", |it, _| {
+        ("leader_is_preferred", "1 if the preferred replica is the leader.", |it, _| {
             Some((it.leader.as_ref() == it.replicas.first()).into())
         }),
         ("replicas", "Replicas.", |it, _| Some(it.replicas.len() as i64)),
@@ -87,14 +87,16 @@ pub(crate) fn of_kafka_exporter(view: &View, out: &mut Exposition<'_>) {
                 .map(|value| out.series(&[("partition", &partition.index), ("topic", &topic)], value));
         }
     }
-    let each: [Family<Always>; 2] =
-        [("current_offset", "The committed offset.", Row::offset), ("lag", "Records behind it.", |row| row.lag as i64)];
+    let each: [Family<Always>; 2] = [
+        ("current_offset", "The committed offset.", Row::offset),
+        ("lag", "Consumer lag in records.", |row| row.lag as i64),
+    ];
     for (family, help, value) in each {
         out.family(&format!("kafka_consumergroup_{family}"), Gauge, help);
         for (name, row) in view.groups.iter().flat_map(|(name, group)| group.rows.iter().map(move |row| (name, row))) {
             out.series(&[("consumergroup", name), ("partition", &row.partition), ("topic", &row.topic)], value(row));
         }
-        out.family(&format!("kafka_consumergroup_{family}_sum"), Untyped, "The same over a topic's partitions.");
+        out.family(&format!("kafka_consumergroup_{family}_sum"), Untyped, "Sum over the topic's partitions.");
         for (name, rows) in view.groups.iter().flat_map(|(name, group)| group.by_topic().map(move |rows| (name, rows)))
         {
             out.series(
@@ -109,7 +111,7 @@ pub(crate) fn of_kafka_exporter(view: &View, out: &mut Exposition<'_>) {
 
 pub(crate) fn of_burrow(views: &Views<'_>, out: &mut Exposition<'_>) {
     let each: [(&str, _, &str, OfGroup); 2] = [
-        ("burrow_kafka_consumer_lag_total", Untyped, "Records behind all commits of the group.", Group::lag),
+        ("burrow_kafka_consumer_lag_total", Untyped, "Total consumer lag of the group.", Group::lag),
         ("burrow_kafka_consumer_status", Gauge, "The verdict: 1 OK, 2 WARN, 3 ERR.", |group| group.status as u64),
     ];
     for (family, kind, help, value) in each {
@@ -119,13 +121,15 @@ pub(crate) fn of_burrow(views: &Views<'_>, out: &mut Exposition<'_>) {
         });
     }
     let each: [Family<OfRow>; 3] = [
-        ("burrow_kafka_consumer_partition_lag", "Records behind the commit.", |row| Some(row.lag as i64)),
+        ("burrow_kafka_consumer_partition_lag", "Consumer lag of the partition.", |row| Some(row.lag as i64)),
         ("burrow_kafka_consumer_current_offset", "The committed offset, once the window is full.", |row| {
             row.is_complete().then(|| row.offset())
         }),
-        ("burrow_kafka_topic_partition_status", "The verdict then: 1 OK, 2 WARN, 4 STOP, 5 STALL, 6 REWIND.", |row| {
-            row.is_complete().then_some(row.verdict.status as i64)
-        }),
+        (
+            "burrow_kafka_topic_partition_status",
+            "Partition status, once the window is full: 1 OK, 2 WARN, 4 STOP, 5 STALL, 6 REWIND.",
+            |row| row.is_complete().then_some(row.verdict.status as i64),
+        ),
     ];
     for (family, help, value) in each {
         out.family(family, Gauge, help);

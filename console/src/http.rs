@@ -98,7 +98,7 @@ impl Request {
 
     /// The body, which is an object of few fields.
     pub(crate) fn document(&self) -> Result<Value, String> {
-        let wrong = |error: serde_json::Error| format!("expected an object of JSON: {error}");
+        let wrong = |error: serde_json::Error| format!("expected a JSON object: {error}");
         let fields: BTreeMap<&str, &RawValue> = serde_json::from_slice(&self.body).map_err(wrong)?;
         let is_large = |it: &&RawValue| it.get().len() > FIELD_BYTES_MAX && !it.get().starts_with('"');
         if fields.len() > FIELDS_MAX || fields.values().any(is_large) {

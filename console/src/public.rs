@@ -13,7 +13,7 @@ pub(crate) fn answer(console: &Arc<Console>, request: &Request) -> Response {
     if request.local.ip().is_loopback() && is_browser && !request.is_for_localhost() {
         return Response::new(403, TEXT, "a browser gets this port as localhost or 127.0.0.1 only\n");
     } else if !request.is_reading() {
-        return Response::new(405, TEXT, "metrics.listener changes nothing; admin.listener does\n");
+        return Response::new(405, TEXT, "metrics.listener is read-only; use admin.listener\n");
     }
     read(console, request)
 }
@@ -25,7 +25,7 @@ pub(crate) fn read(console: &Arc<Console>, request: &Request) -> Response {
         "/livez" | "/readyz" => match console.node.health() {
             Health::Ready => text(true, "ok\n"),
             Health::Unready(why) => text(request.path == "/livez", &format!("{why}\n")),
-            Health::Stuck => text(false, "a shard does not answer\n"),
+            Health::Stuck => text(false, "a shard is not responding\n"),
         },
         "/burrow/admin" => text(true, "GOOD"),
         "/burrow/admin/ready" if console.node.health() == Health::Ready => text(true, "READY"),

@@ -112,11 +112,11 @@ fn verdict(group: &Group, topics: &BTreeSet<String>, with_rows: bool) -> Value {
 fn overview(console: &Console, person: &Person, seconds: i64) -> Result<Value, Failure> {
     person.needs(Operation::Describe)?;
     let mut summary =
-        console.node.summary().ok_or_else(|| Failure::new(Exit::Unreachable, "a shard does not answer"))?;
+        console.node.summary().ok_or_else(|| Failure::new(Exit::Unreachable, "a shard is not responding"))?;
     let (watch, view) = (&console.watches[0], console.watches[0].view_now());
     let behind = view.iter().flat_map(|view| view.groups.values()).filter(|it| it.status != Status::Ok).count();
-    summary.problems.extend((behind > 0).then(|| (false, format!("groups that do not keep up: {behind}; see Groups"))));
-    summary.problems.extend(watch.failure().map(|why| (false, format!("groups cannot be judged: {why}"))));
+    summary.problems.extend((behind > 0).then(|| (false, format!("lagging consumer groups: {behind}; see Groups"))));
+    summary.problems.extend(watch.failure().map(|why| (false, format!("groups cannot be evaluated: {why}"))));
     let mut history = lock(&console.history);
     if history.is_young() {
         history.add(now_ms(), &summary);
@@ -213,7 +213,7 @@ fn produce(person: &Person, body: &Value) -> Result<Value, Failure> {
         (chosen, _) => chosen
             .as_i64()
             .and_then(|it| it.try_into().ok())
-            .ok_or_else(|| Failure::usage("a partition is a number"))?,
+            .ok_or_else(|| Failure::usage("a partition must be a number"))?,
     };
     let headers = body["headers"].as_array().into_iter().flatten();
     let headers =
@@ -224,9 +224,9 @@ fn produce(person: &Person, body: &Value) -> Result<Value, Failure> {
     let request = produce_request(-1, Duration::from_secs(5), &[ProduceTo { topic, partition, batch: &batch }]);
     let answer = client.broker(cluster.leader(topic, partition)?, &request);
     let answer = answer.map_err(|error| {
-        Failure::from(error).hint("the record may have been written: look before you send it again")
+        Failure::from(error).hint("the record may have been written: check before you send it again")
     })?;
     let row =
-        Produced::all(&answer.read()).pop().ok_or_else(|| Failure::failed("the broker says nothing of the record"))?;
+        Produced::all(&answer.read()).pop().ok_or_else(|| Failure::failed("the broker's response omits the record"))?;
     Ok(json!({ "partition": partition, "offset": row.result? }))
 }

@@ -85,7 +85,7 @@ pub(super) fn search(console: &Arc<Console>, person: &Person, request: &Request)
             text.parse::<i64>()
                 .ok()
                 .filter(|it| *it >= 0)
-                .ok_or(format!("{name}: expected a number from 0 on, got `{text}`"))
+                .ok_or(format!("{name}: expected a non-negative integer, got `{text}`"))
         };
         request.parameter(name).map(parsed).transpose().map_err(Failure::usage)
     };
@@ -126,7 +126,7 @@ pub(super) fn search(console: &Arc<Console>, person: &Person, request: &Request)
     if is_crowded {
         return Err(Failure::new(
             Exit::TimedOut,
-            format!("{SCANS_MAX} searches are under way; try again when one has ended"),
+            format!("{SCANS_MAX} searches are in progress; try again when one has finished"),
         ));
     }
     Ok(Response::written("application/x-ndjson", move |out| {
@@ -293,7 +293,7 @@ impl Scan {
 
     fn check_login(&self) -> Result<(), Failure> {
         let is_open = self.token.as_ref().is_none_or(|token| self.console.sessions.is_open(token));
-        if is_open { Ok(()) } else { Err(Failure::new(Exit::Denied, "the login has ended")) }
+        if is_open { Ok(()) } else { Err(Failure::new(Exit::Denied, "the session has expired")) }
     }
 
     fn tell_progress(&mut self, out: &mut dyn Write) -> std::io::Result<()> {

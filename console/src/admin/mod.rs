@@ -117,8 +117,8 @@ impl Sessions {
             ));
             return Ok(json!({ "token": token }));
         }
-        tracing::warn!(peer = %request.peer, "console: the login of {} fails", security::printable(user));
-        Err(Failure::new(Exit::Denied, "the name or the password is wrong"))
+        tracing::warn!(peer = %request.peer, "console: authentication failed for {}", security::printable(user));
+        Err(Failure::new(Exit::Denied, "invalid user name or password"))
     }
 
     /// Puts the token where only the broker's user can read it, the first time that a page needs it.
@@ -144,7 +144,7 @@ impl Person {
         if allowed > 0 && allowed >> operation as u32 & 1 == 1 {
             return Ok(());
         }
-        Err(Failure::new(Exit::Denied, format!("this needs the right {operation} on the cluster")))
+        Err(Failure::new(Exit::Denied, format!("this needs the {operation} permission on the cluster")))
     }
 }
 
@@ -189,13 +189,13 @@ fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failur
     match request.header("sec-fetch-site") {
         Some("same-origin" | "none") => {}
         None if !request.header("origin").is_some_and(is_foreign) => {}
-        _ => return Err(denied("another page may not ask the console")),
+        _ => return Err(denied("cross-origin requests are not allowed")),
     }
     let ways = console.node.ways().ok_or_else(|| Failure::new(Exit::Unreachable, "the broker is starting"))?;
     let guests = ways.guests.as_ref().map_err(|why| denied(why))?;
     let (sessions, has_logins) = (&console.sessions, !guests.mechanisms.is_empty());
     if !(has_logins || request.is_for_localhost() && request.peer.to_canonical().is_loopback()) {
-        return Err(denied("without logins the console is served as localhost or 127.0.0.1 only"));
+        return Err(denied("without authentication the console is served as localhost or 127.0.0.1 only"));
     }
     let person = sessions.person(guests, request);
     match (request.is_reading(), name) {
@@ -225,7 +225,7 @@ fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failur
         [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()].contains(&request.peer.to_canonical());
     if !is_here && console.node.has_rule_by_host(person.user.as_deref().unwrap_or("ANONYMOUS")) {
         return Err(denied(
-            "an access rule for this user names a host, and brokers see the console's; open it on the broker's machine",
+            "an ACL for this user names a host, and brokers see the console's; open it on the broker's machine",
         ));
     }
     let response = match name.strip_prefix("api/") {

@@ -211,7 +211,7 @@ impl Watch {
                     (shared.view, shared.failure) = (Some(Arc::new(view)), None);
                 }
                 Err(why) if lock(&self.shared).failure.replace(why.message.clone()).is_none() => {
-                    tracing::warn!("the groups of cluster {} cannot be judged for now: {why}", self.name);
+                    tracing::warn!("the groups of cluster {} cannot be evaluated for now: {why}", self.name);
                 }
                 Err(_) => {}
             }

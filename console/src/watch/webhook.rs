@@ -46,10 +46,7 @@ impl Webhook {
                 Ok((group, Err(why))) => {
                     self.refused = group;
                     if view.seen_ms > self.retry_at_ms + 12 * RETRY_MS {
-                        tracing::warn!(
-                            "burrow.webhook.url takes nothing, and is tried again: {}",
-                            why.replace(&self.url, "it")
-                        );
+                        tracing::warn!("burrow.webhook.url failed; will retry: {}", why.replace(&self.url, "it"));
                     }
                     self.retry_at_ms = view.seen_ms + RETRY_MS;
                 }

@@ -21,9 +21,9 @@ const FRONT: usize = 4 + 4;
 /// Why nothing that a broker says on a stream can be passed on any longer.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Broken {
-    #[error("an answer of {0} bytes")]
+    #[error("a response of {0} bytes")]
     Length(u32),
-    #[error("an answer to request {got}, expected {expected:?}")]
+    #[error("a response to request {got}, expected {expected:?}")]
     Order { got: i32, expected: Option<i32> },
     #[error(transparent)]
     Fetch(#[from] OtherShape),
@@ -250,11 +250,11 @@ mod tests {
     fn answers_that_nobody_asked_for() {
         let asked = Asked { key: ApiKey::Metadata as i16, version: 0, correlation_id: 7 };
         let order = |bytes: &[u8], asked: &[Asked]| pushed(bytes, asked, 3).unwrap_err().to_string();
-        assert_eq!(order(&[0, 0, 0, 4, 0, 0, 0, 8], &[asked]), "an answer to request 8, expected Some(7)");
-        assert_eq!(order(&[0, 0, 0, 4, 0, 0, 0, 7], &[]), "an answer to request 7, expected None");
-        assert_eq!(order(&[0, 0, 0, 3, 0, 0, 0, 7], &[asked]), "an answer of 3 bytes");
-        assert_eq!(order(&[0xff; 8], &[asked]), "an answer of 4294967295 bytes");
-        assert_eq!(order(&[0x7f, 0, 0, 0, 0, 0, 0, 7], &[asked]), "an answer of 2130706432 bytes");
+        assert_eq!(order(&[0, 0, 0, 4, 0, 0, 0, 8], &[asked]), "a response to request 8, expected Some(7)");
+        assert_eq!(order(&[0, 0, 0, 4, 0, 0, 0, 7], &[]), "a response to request 7, expected None");
+        assert_eq!(order(&[0, 0, 0, 3, 0, 0, 0, 7], &[asked]), "a response of 3 bytes");
+        assert_eq!(order(&[0xff; 8], &[asked]), "a response of 4294967295 bytes");
+        assert_eq!(order(&[0x7f, 0, 0, 0, 0, 0, 0, 7], &[asked]), "a response of 2130706432 bytes");
         assert!(order(&[0, 0, 0, 5, 0, 0, 0, 7, 1], &[asked]).contains("cannot be read"));
     }
 }

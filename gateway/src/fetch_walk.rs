@@ -46,7 +46,7 @@ const _: () =
 
 /// The bytes have another shape.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a Fetch answer that cannot be read")]
+#[error("a Fetch response that cannot be read")]
 pub(crate) struct OtherShape;
 
 /// How far the walk through one answer is.

@@ -27,7 +27,9 @@ pub(crate) struct Asked {
 pub(crate) enum Refused {
     #[error("a request of {0} bytes")]
     Length(u32),
-    #[error("{0:?} in version {1}, whose answers the gateway cannot read; what it can is in its answer to ApiVersions")]
+    #[error(
+        "{0:?} in version {1}, whose responses the gateway cannot read; its ApiVersions response lists the supported versions"
+    )]
     Version(ApiKey, i16),
     #[error("SASL as before Kafka 1.0 (SaslHandshake in version 0); the client has to use version 1")]
     OldSasl,

@@ -35,9 +35,9 @@ pub(crate) type ToLocal<'f> = dyn FnMut(i32, &str, i32) -> Result<Local, NodeErr
 pub(crate) enum RewriteError {
     #[error(transparent)]
     Answer(#[from] AnswerError),
-    #[error("an answer that cannot be read: {0}")]
+    #[error("a response that cannot be read: {0}")]
     Unreadable(#[from] DecodeError),
-    #[error("an answer that cannot be written: {0}")]
+    #[error("a response that cannot be written: {0}")]
     Unsayable(#[from] EncodeError),
     #[error(transparent)]
     Node(#[from] NodeError),

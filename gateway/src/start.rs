@@ -32,8 +32,8 @@ pub struct Listen {
 /// An address that cannot be listened on by clients' rules.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{got}` is no address for clients; expected HOST:PORT, where the host is localhost or an IP address of this machine (IPv6 in \
-     brackets)"
+    "`{got}` is not a valid listen address; expected HOST:PORT, where the host is localhost or an IP address of this \
+     machine (IPv6 in brackets)"
 )]
 pub struct ListenError {
     got: String,
@@ -177,9 +177,7 @@ impl Gateway {
                 let mut served = serve(Arc::clone(&shared), listen, clients, listeners, stopping).await;
                 learning.abort();
                 if timeout(DRAIN, served.recv()).await.is_err() {
-                    tracing::warn!(
-                        "clients are cut off after {DRAIN:?}: what they sent and have no answer to may be lost"
-                    );
+                    tracing::warn!("clients are disconnected after {DRAIN:?}: unacknowledged requests may be lost");
                 }
                 shared.close(GOODBYE).await;
             } else {
@@ -266,7 +264,7 @@ impl Door {
         let listener = listener.set_nonblocking(true).and_then(|()| tokio::net::TcpListener::from_std(listener));
         let listener = match listener {
             Ok(listener) => listener,
-            Err(error) => return tracing::error!("no client can come for {:?}: {error}", self.target),
+            Err(error) => return tracing::error!("cannot accept clients for {:?}: {error}", self.target),
         };
         let mut is_refused = false;
         loop {

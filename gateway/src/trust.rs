@@ -16,9 +16,9 @@ use transport_quic::tls::{self, Anchors, Identity, Stores, Trusted};
 pub enum TrustError {
     /// A broker elsewhere that anybody could pretend to be.
     #[error(
-        "{address} is not a loopback address, and nothing says how its broker is known. Add the fingerprint that its start prints, as in \
-         {address}#sha256:<64 hex digits>, or name the authority that signed its certificate: --ca FILE for a gateway, \
-         ssl.truststore.location in --command-config for other commands"
+        "{address} is not a loopback address, and its broker's certificate cannot be verified. Add the fingerprint \
+         that the broker prints at startup, as in {address}#sha256:<64 hex digits>, or name the CA that signed its \
+         certificate: --ca FILE for a gateway, ssl.truststore.location in --command-config for other commands"
     )]
     Unproven {
         /// The broker.

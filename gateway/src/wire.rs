@@ -93,7 +93,7 @@ pub(crate) async fn serve(
         }
         End::Refused(_) => CloseCode::RequestRefused,
         End::Broken(why) => {
-            tracing::warn!("{target:?} sent {why}; its client is closed, so that no address leads past the gateway");
+            tracing::warn!("{target:?} sent {why}; its client is closed, so that no address bypasses the gateway");
             CloseCode::RequestRefused
         }
     };

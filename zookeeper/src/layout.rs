@@ -35,7 +35,7 @@ pub struct Chroot(String);
 
 /// A text is no [`Chroot`].
 #[derive(Debug, thiserror::Error)]
-#[error("the path is to be like /kafka: at most 255 letters, digits and . _ - /, with a name behind each /")]
+#[error("the path must look like /kafka: at most 255 letters, digits and . _ - /, with a name after each /")]
 pub struct ChrootError;
 
 impl FromStr for Chroot {

@@ -18,32 +18,32 @@ pub struct Notice {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Reason {
     #[error(
-        "may not {verb} {path:?}: zookeeper.listener only shows the cluster. Change topics and settings with \
+        "may not {verb} {path:?}: zookeeper.listener is read-only. Change topics and settings with \
          --bootstrap-server; a program that keeps data of its own needs a real ZooKeeper"
     )]
     Write { verb: &'static str, path: String },
-    #[error("asks for operation {0}, which is not served")]
+    #[error("requests operation {0}, which is not supported")]
     Operation(i32),
-    #[error("wants to log in with SASL, which is not served; start it with -Dzookeeper.sasl.client=false")]
+    #[error("attempts SASL authentication, which is not supported; start it with -Dzookeeper.sasl.client=false")]
     Sasl,
     #[error(
         "is disconnected: it does not speak ZooKeeper's protocol, or speaks it over TLS. Kafka's clients connect to \
          the port of listeners"
     )]
     Stranger,
-    #[error("is disconnected: a request of its cannot be decoded")]
+    #[error("is disconnected: its request cannot be decoded")]
     Malformed,
     #[error("is disconnected: it announces a request of {got} bytes, and {max} are allowed")]
     FrameSize { got: usize, max: usize },
-    #[error("is disconnected: within its timeout it has sent no whole request, or has not read its answers")]
+    #[error("is disconnected: within its timeout it has sent no complete request, or has not read its responses")]
     Timeout,
     #[error(
-        "is disconnected: its watches, requests and unread answers take {0} bytes, and all clients together may hold \
-         {HELD_BYTES_MAX}"
+        "is disconnected: its watches, requests and unread responses take {0} bytes, and all clients together may \
+         hold {HELD_BYTES_MAX}"
     )]
     Memory(usize),
     #[error(
-        "is turned away: {CONNECTIONS_MAX} connections are allowed, and {CONNECTIONS_PER_ADDRESS_MAX} from one address"
+        "is rejected: {CONNECTIONS_MAX} connections are allowed, and {CONNECTIONS_PER_ADDRESS_MAX} from one address"
     )]
     Connections,
 }

@@ -57,7 +57,7 @@ pub enum Alarm {
     #[error("{} refuses this node's requests: {}{}", .0, .1, if *.1 == ErrorCode::ClusterAuthorizationFailed { "; add the principal that its log names to super.users" } else { "" })]
     Refused(Address, ErrorCode),
     /// An answer does not belong to its request.
-    #[error("{0} gave an answer that does not fit the request")]
+    #[error("{0} sent a response that does not match the request")]
     Malformed(Address),
     /// The leader has this node's id. No answer names it, so this node cannot follow it.
     #[error("the leader at {0} has this node's id")]

@@ -22,7 +22,7 @@ pub struct QuorumState {
 #[derive(Debug, thiserror::Error)]
 pub enum QuorumStateError {
     /// It is no JSON.
-    #[error("quorum-state is no JSON: {0}")]
+    #[error("quorum-state is not valid JSON: {0}")]
     Json(#[from] serde_json::Error),
     /// A field is missing or out of range.
     #[error("quorum-state has no valid {0}")]

@@ -94,12 +94,15 @@ fn answers_that_leave_the_log_as_it_is() {
         (fetched(&no_voters, |_| {}), "0 voters"),
         (fetched(&future, |_| {}), "kraft.version 2"),
         (fetched(&[], |it| it.diverging_epoch = EpochEndOffset { epoch: 0, end_offset: 0 }), "committed records"),
-        (fetched(&[], |it| it.diverging_epoch = EpochEndOffset { epoch: 1, end_offset: 9 }), "does not fit"),
+        (
+            fetched(&[], |it| it.diverging_epoch = EpochEndOffset { epoch: 1, end_offset: 9 }),
+            "does not match the request",
+        ),
         (fetched(&[], |it| it.snapshot_id = SnapshotId { epoch: 1, end_offset: 2 }), "committed records"),
-        (fetched(&[], |it| it.snapshot_id = SnapshotId { epoch: 2, end_offset: 9 }), "does not fit"),
+        (fetched(&[], |it| it.snapshot_id = SnapshotId { epoch: 2, end_offset: 9 }), "does not match the request"),
         (fetched(&[], |it| it.current_leader.leader_id = 2), "is said to lead"),
-        (fetched(&[], |it| it.partition_index = 1), "does not fit"),
-        (granted(1), "does not fit"),
+        (fetched(&[], |it| it.partition_index = 1), "does not match the request"),
+        (granted(1), "does not match the request"),
     ];
     for (response, why) in table {
         let mut cluster = Cluster::new(1, 1);

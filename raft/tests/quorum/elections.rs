@@ -224,9 +224,12 @@ fn quorum_state_is_written_as_kafka_writes_it() {
     for (version, text) in (0..).zip(texts) {
         assert_eq!((state.text(version, &voters), text.parse().unwrap()), (text.to_owned(), state));
     }
-    for (from, to, why) in
-        [("}", "", "no JSON"), (":3", ":-3", "leaderEpoch"), (":1}", ":2}", "data_version 2"), ("AA", "A", "Directory")]
-    {
+    for (from, to, why) in [
+        ("}", "", "not valid JSON"),
+        (":3", ":-3", "leaderEpoch"),
+        (":1}", ":2}", "data_version 2"),
+        ("AA", "A", "Directory"),
+    ] {
         assert!(texts[1].replace(from, to).parse::<QuorumState>().unwrap_err().to_string().contains(why), "{why}");
     }
 }

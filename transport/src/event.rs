@@ -88,7 +88,7 @@ pub enum CloseReason {
         guess: Sniffed,
     },
     /// Nothing moved for too long.
-    #[error("no byte moved for {ms} ms")]
+    #[error("idle for {ms} ms")]
     Idle {
         /// The limit, in milliseconds.
         ms: u64,

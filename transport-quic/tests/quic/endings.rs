@@ -131,7 +131,7 @@ fn a_client_that_vanished_is_let_go() {
     world.run_ms(29_000);
     assert_eq!(world.log().len(), 1);
     world.run_ms(10_000);
-    assert_eq!(last(&world), "closed 40000: no byte moved for 30000 ms");
+    assert_eq!(last(&world), "closed 40000: idle for 30000 ms");
     assert_eq!((world.shards[0].transport.connection_count(), world.shards[0].transport.spent_bytes()), (0, 0));
 }
 
@@ -152,7 +152,7 @@ fn wires_end_that_are_idle_or_too_slow() {
     assert!(last(&world).contains("slower than any client waits"), "{}", last(&world));
     assert_eq!(answers(&world, client, slow).reset, code(CloseCode::RequestRefused));
     world.run_ms(40_000);
-    assert_eq!(last(&world), "closed 40000: no byte moved for 60000 ms");
+    assert_eq!(last(&world), "closed 40000: idle for 60000 ms");
     assert_eq!(answers(&world, client, idle).reset, code(CloseCode::NoError));
     world.run_ms(100_000);
     assert_eq!(world.log().len(), 5, "the one that waits for us stays");

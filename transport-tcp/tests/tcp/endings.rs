@@ -40,7 +40,7 @@ fn idle_connections_end_and_busy_ones_stay() {
         world.advance_ms(400);
         world.send(busy, &[byte]);
     }
-    assert_eq!(world.log[3..], ["closed 0: no byte moved for 1000 ms"]);
+    assert_eq!(world.log[3..], ["closed 0: idle for 1000 ms"]);
     assert!(world.peer(idle).was_given_back);
     world.reply(parked, 0, b"at last");
     world.run();
@@ -58,7 +58,7 @@ fn a_reader_that_takes_nothing_is_idle() {
     world.reply(a, 0, &[0; 100]);
     world.run();
     world.advance_ms(1000);
-    assert_eq!(world.log[1..], ["closed 0: no byte moved for 1000 ms"]);
+    assert_eq!(world.log[1..], ["closed 0: idle for 1000 ms"]);
     assert!(world.peer(a).was_given_back);
     assert_eq!(world.transport.spent_bytes(), 0);
 }

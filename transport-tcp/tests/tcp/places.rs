@@ -69,7 +69,7 @@ fn death_and_idleness_inside_a_place_give_it_back() {
         } else {
             world.advance_ms(1000);
             world.advance_ms(1000);
-            assert_eq!(world.log[1], "closed 0: no byte moved for 1000 ms");
+            assert_eq!(world.log[1], "closed 0: idle for 1000 ms");
         }
         assert_eq!((world.transport.connection_count(), world.transport.spent_bytes()), (0, 0));
         assert!(world.placed.is_empty() && world.frames.is_empty());

@@ -128,7 +128,7 @@ fn a_folder_in_the_way_is_put_aside() {
     fs::write(strange.join("00000000000000000000.log"), "somebody's records").expect("new");
     assert_eq!(broker.client().create_topic("t", 1), 0);
     assert_eq!(broker.client().produce("t", 0, &["new"]), (0, 0));
-    let said = broker.logged("does not say whose it is");
+    let said = broker.logged("predates its topic and has no topic id");
     let aside = left(data.path(), "t-0.");
     let [aside] = &aside[..] else { panic!("{aside:?}") };
     assert!(said.contains(&aside.display().to_string()) && aside.to_string_lossy().ends_with("-stray"), "{said}");

@@ -136,7 +136,7 @@ fn bad_combinations_stop_the_start() {
     for (args, said) in [
         (
             &["--override", "core.connection.moves=true"][..],
-            "core.connection.moves=true: only false goes with core.endpoints",
+            "core.connection.moves=true: must be false with core.endpoints",
         ),
         (&["--override", "node.id=1000000"][..], "node.id is 1000000, and must be below 1000000"),
     ] {

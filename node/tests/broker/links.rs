@@ -59,7 +59,7 @@ fn a_link_to_nothing_is_named() {
     fs::write(data.path().join("v-0"), "a file").expect("new");
     let broker = Broker::start(data.path(), &[]);
     let said = broker.log_so_far().join("\n");
-    assert!(said.contains("u-0 has a partition's name and is a link that leads to no folder"), "{said}");
-    assert!(said.contains("v-0 has a partition's name and is no folder"), "{said}");
+    assert!(said.contains("u-0 has a partition's name and is a link that does not point to a directory"), "{said}");
+    assert!(said.contains("v-0 has a partition's name and is not a directory"), "{said}");
     broker.stop();
 }

@@ -63,7 +63,7 @@ fn a_taken_port_stops_a_first_start_before_anything_is_made() {
     let (file, data) = (parent.path().join("server.properties"), parent.path().join("data"));
     fs::write(&file, format!("log.dirs={}\nlisteners=PLAINTEXT://{address}\n", data.display())).expect("writable");
     let text = refused(with_file(&file, &[]));
-    assert!(text.contains(&address.to_string()) && text.contains("Another process serves this port"), "{text}");
+    assert!(text.contains(&address.to_string()) && text.contains("Another process is using this port"), "{text}");
     assert!(!data.exists(), "a folder was made for nothing");
 }
 

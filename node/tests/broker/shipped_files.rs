@@ -130,9 +130,9 @@ fn a_topic_that_a_clusters_file_does_not_allow_is_named_once() {
     for topic in ["a", "a", "b"] {
         assert_ne!(client.metadata(topic).0, 0, "it cannot be made");
     }
-    let line = broker.logged("which a client asks for, cannot be made");
+    let line = broker.logged("cannot be auto-created");
     assert!(line.contains("topic a") && line.contains("Set default.replication.factor=1"), "{line}");
     broker.signal("TERM");
     let rest = std::iter::repeat_with(|| broker.logged("")).take_while(|line| !line.contains("stopped cleanly"));
-    assert_eq!(rest.filter(|line| line.contains("cannot be made")).count(), 0, "once is enough");
+    assert_eq!(rest.filter(|line| line.contains("cannot be auto-created")).count(), 0, "once is enough");
 }

@@ -112,7 +112,7 @@ fn small_files_are_found_and_mended_or_refused() {
     let (code, said, _) = verify(data.path());
     assert!(code == 1 && said.contains("meta.properties: byte 14: differs from its copy"), "{said}");
     let said = refused(ringlog(data.path(), &[]));
-    assert!(said.contains("byte 14 is not what it was at the last start"), "{said}");
+    assert!(said.contains("byte 14 has changed since the last start"), "{said}");
     fs::write(&path, text).expect("ours");
     Broker::start(data.path(), &[]).stop();
 }

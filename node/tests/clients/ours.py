@@ -20,7 +20,7 @@ def command(*args):
 
 def without_progress(stderr):
     """A command reports a response that takes over two seconds, which depends on the machine."""
-    return re.sub(r"(?m)^waiting for \S+ to answer \w+ … \d+ s\n", "", stderr)
+    return re.sub(r"(?m)^waiting for \S+ to (?:respond to|answer) \w+ … \d+ s\n", "", stderr)  # Released versions print "answer".
 
 
 def ours(*args, stdin=b"", timeout=60, code=0):

@@ -32,7 +32,7 @@ def test_the_life_of_a_topic(broker, topic_name):
     assert run("topics", "create", topic_name, "-p", 2, "-c", "retention.ms=60000", *at)[0] == f"Created topic {topic_name}.\n"
     broker.await_metadata()
     assert "TOPIC_ALREADY_EXISTS" in run("topics", "create", topic_name, *at, code=1)[1]
-    assert run("topics", "create", topic_name, "--if-not-exists", *at) == ("", f"notice: topic `{topic_name}` exists already\n")
+    assert run("topics", "create", topic_name, "--if-not-exists", *at) == ("", f"notice: topic `{topic_name}` already exists\n")
     out, _ = run("topics", "add-partitions", topic_name, "--total", 5, *at)
     assert out == f"Topic {topic_name} has 5 partitions; it had 2.\n"
     broker.await_metadata()

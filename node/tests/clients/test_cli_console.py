@@ -224,7 +224,7 @@ def test_deserializers(broker, topic_name):
     at = ("--bootstrap-server", broker.address, "--topic", topic_name, "--partition", 0, "--offset", 6, "--max-messages", 1,
           "--value-deserializer", "LongDeserializer")
     assert "expected 8 bytes, got 4" in ours("kafka-console-consumer", *at, code=1).err
-    assert "passed over" in ours("kafka-console-consumer", *at, "--skip-message-on-error").err
+    assert "skipped" in ours("kafka-console-consumer", *at, "--skip-message-on-error").err
 
 
 @pytest.mark.full

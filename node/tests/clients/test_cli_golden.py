@@ -290,7 +290,7 @@ def test_a_slow_broker(target, topics):
     """Longer than two seconds: a sign of life on standard error, nothing of it on standard output; and a limit in time."""
     slow = Slow(target)
     listing = Running(command("kafka-topics", "--list", "--topic", f"{topics}-x", "--bootstrap-server", slow.address))
-    listing.await_error(f"waiting for {slow.address} to answer Metadata … ")
+    listing.await_error(f"waiting for {slow.address} to respond to Metadata … ")
     slow.released.set()
     assert (listing.wait(), listing.lines) == (0, [f"{topics}-x"])
     assert without_progress("\n".join([*listing.errors, ""])) == ""

@@ -26,7 +26,7 @@ def test_a_line_of_json_without_a_value_is_no_record(broker, topic_name):
     lines = b'{"key":"k1","value":"v"}\n{"key":"k1","vaule":"typo"}\n{"key":"k2","value":"v"}\n'
     ran = produce(broker, topic_name, "--input", "json", stdin=lines, code=1)
     assert "line 2: there is no field `value`, and a record has no field `vaule`" in ran.err
-    assert "1 record was written before that, nothing behind it" in ran.err
+    assert "1 record was written before that, nothing after it" in ran.err
     assert consumed(broker, topic_name) == [("k1", "v")]
 
 
@@ -48,7 +48,7 @@ def test_a_run_that_fails_says_what_was_written(broker, topic_name, tmp_path):
     file = tmp_path / "pairs.txt"
     file.write_bytes(b"a:1\nb:2\nbad\nc:3\n")
     ran = produce(broker, topic_name, "-K", ":", str(file), code=1)
-    assert "line number 3: 'bad'" in ran.err and "2 records were written before that, nothing behind it" in ran.err
+    assert "line number 3: 'bad'" in ran.err and "2 records were written before that, nothing after it" in ran.err
     assert consumed(broker, topic_name) == [("a", "1"), ("b", "2")]
 
 
@@ -121,7 +121,7 @@ def test_a_mistake_in_a_table_is_found_before_anything_is_written(broker, topic_
     assert f"{bad}: line 3: 1 cell, where line 1 names 2 columns: key, value" in ran.err and "nothing was written" in ran.err
     assert consumed(broker, topic_name) == []
     ran = produce(broker, topic_name, "--input", "csv", stdin=bad.read_bytes(), code=1)
-    assert "1 record was written before that, nothing behind it" in ran.err, "a pipe cannot be read twice"
+    assert "1 record was written before that, nothing after it" in ran.err, "a pipe cannot be read twice"
     produce(broker, topic_name, "--input", "csv", good)
     assert consumed(broker, topic_name) == [("b", "2"), ("a", "1")]
 
@@ -135,8 +135,8 @@ def test_a_broker_that_makes_no_topics():
         line = command("produce", "oders", "-b", broker.address)
         done = subprocess.run(line, stdin=reading, stderr=subprocess.PIPE, text=True, timeout=60)
         assert done.returncode == 5
-        assert "topic `oders` does not exist, and the broker makes none by itself" in done.stderr
-        assert "did you mean `orders`?" in done.stderr and "`ringlog topics create oders` makes it" in done.stderr
+        assert "topic `oders` does not exist, and automatic topic creation is disabled" in done.stderr
+        assert "did you mean `orders`?" in done.stderr and "`ringlog topics create oders` creates it" in done.stderr
     finally:
         os.close(reading)
         os.close(writing)

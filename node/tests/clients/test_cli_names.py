@@ -106,7 +106,7 @@ def test_a_broker_in_the_background_that_cannot_start_says_why(bin_folder, tmp_p
     file.write_text("listeners=PLAINTEXT://127.0.0.1:1x\n")
     ran = run(bin_folder / "kafka-server-start.sh", "-daemon", file, cwd=tmp_path, code=1)
     assert "listeners" in ran.stderr and str(tmp_path / "logs" / "server.log") in ran.stderr
-    assert "the file of settings is missing" in run(bin_folder / "kafka-server-start.sh", code=2).stderr
+    assert "the properties file is missing" in run(bin_folder / "kafka-server-start.sh", code=2).stderr
 
 
 def test_zookeeper_is_not_needed_and_scripts_go_on():

@@ -41,7 +41,7 @@ def test_a_mistyped_topic(broker, topic_name):
     assert "no topic matches" in ours("consume", "--match", f"{topic_name}-x.*", "-e", *at, code=5).err
     assert "did you mean" not in ours("produce", orders, *at, stdin=b"x\n").err
     ran = ours("produce", typo, *at, stdin=b"x\n")
-    assert f"notice: topic `{typo}` was made; did you mean `{orders}`?" in ran.err
+    assert f"notice: topic `{typo}` was created; did you mean `{orders}`?" in ran.err
     assert "did you mean" not in ours("produce", typo, *at, stdin=b"x\n").err, "it is there now"
     consume_until(f"did you mean `{orders}`?", "kafka-console-consumer", "--topic", f"{topic_name}-ordrs", "--bootstrap-server", broker.address)
 
@@ -99,10 +99,10 @@ def test_a_new_group_says_where_it_begins(broker, topic_name):
     ours("produce", topic_name, *at, stdin=b"x\n")
     group = f"{topic_name}-g"
     line = ("consume", topic_name, "-g", group, *at)
-    consume_until(f"group `{group}` is new here and begins at the end; --offset start reads what is there", *line,
+    consume_until(f"group `{group}` has no committed offsets and starts at the end; --offset start reads existing records", *line,
                   condition=lambda: [it["offset"] for it in described(broker, group)["offsets"]] == [1])
     ran = ours(*line, "-s", "start", "--exit")
-    assert ran.out == b"" and f"group `{group}` goes on where it was; `ringlog groups reset {group}" in ran.err
+    assert ran.out == b"" and f"group `{group}` resumes from its committed offsets; `ringlog groups reset {group}" in ran.err
     ran = ours("groups", "status", f"{topic_name}-g", *at)
     assert f"group {topic_name}-g: OK (" in ran.out.decode() and ", 1 partition, " in ran.out.decode()
 

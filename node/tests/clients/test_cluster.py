@@ -82,7 +82,7 @@ def test_a_node_with_an_empty_disk_gets_its_records_and_its_vote_again(cluster):
     cluster[2].start().ready()
     cluster.settled("t", 123)
     cluster[2].votes()
-    assert re.findall(r"\S+(?= begins again empty)", cluster[2].said()) == ["only-0"]
+    assert re.findall(r"\S+(?= restarts empty)", cluster[2].said()) == ["only-0"]
     cluster[1].kill()
     cluster[3].says("broker 1 no longer serves")
     assert cluster.read("t") == {0: VALUES[123:]}
@@ -118,7 +118,7 @@ def test_a_damaged_replica_is_copied_from_another(cluster):
     segment.write_bytes(segment.read_bytes().replace(VALUES[7], VALUES[8]))
     node.start().ready()
     cluster.settled("t")
-    node.says("t-0 is copied anew")
+    node.says("t-0 is re-replicated")
     assert cluster.read("t") == {0: VALUES}
 
 

@@ -35,7 +35,7 @@ def with_identity(node, text):
 
 def test_a_node_of_another_cluster(cluster, tmp_path):
     node = cluster.add(Node(tmp_path, 4, "broker"))
-    assert "run already, as cluster Ringlog" in ours("format", "-t", "another", node.file, code=1).err
+    assert "are already running, as cluster Ringlog" in ours("format", "-t", "another", node.file, code=1).err
     with_identity(node, "version=1\nnode.id=4\ncluster.id=another\n").start().says("belongs to another cluster than this node")
     node.stop()
 
@@ -52,7 +52,7 @@ def test_two_nodes_with_one_id(twin, cluster, tmp_path):
 
 def test_one_directory_id_twice(cluster, tmp_path):
     copied = (cluster[1].data / "meta.properties").read_text().replace("node.id=1", "node.id=5")
-    refused(with_identity(cluster.add(Node(tmp_path, 5, "broker")), copied), "A folder cannot be copied")
+    refused(with_identity(cluster.add(Node(tmp_path, 5, "broker")), copied), "A directory cannot be copied")
 
 
 def test_a_folder_that_is_newer_damaged_or_without_its_file(cluster, tmp_path):

@@ -233,7 +233,7 @@ def test_a_refused_start_leaves_nothing(tmp_path):
         for options, code, words in [
             ([f"127.0.0.1:{taken.getsockname()[1]}"], 1, "cannot listen on"),
             (["127.0.0.1:65534"], 2, "too few ports"),
-            (["127.0.0.1:0", "--override", "node.id=4"], 2, "node.id follows from"),
+            (["127.0.0.1:0", "--override", "node.id=4"], 2, "node.id is derived from"),
             (["127.0.0.1:0", "--override", "num.partitions=many"], 1, "num.partitions"),
         ]:
             assert words in ours("cluster", "start", "--data-dir", tmp_path / "c", "--listen", *options, code=code).err

@@ -316,7 +316,7 @@ def test_connections_and_log_levels_follow_at_once():
         eventually(lambda: opened(12), 0)
         size = broker.log_path.stat().st_size
         raw.incremental(broker.address, [(LOGGER, "1", [("engine", SET, "TRACE"), ("broker", SET, "DEBUG"), ("node", SET, "DEBUG")])])
-        eventually(lambda: broker.log_path.read_text()[size:].count("what is logged was changed by a client"), 1)
+        eventually(lambda: broker.log_path.read_text()[size:].count("log levels were changed by a client"), 1)
         raw.incremental(broker.address, [(LOGGER, "1", [("root", SET, "FATAL"), ("engine", DELETE, None), ("broker", DELETE, None), ("node", DELETE, None)])])
 
         def logged():

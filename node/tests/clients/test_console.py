@@ -123,7 +123,7 @@ def test_the_whole_page_is_small(shop):
 
 
 def test_the_overview_gives_its_reason_and_draws_lines(console):
-    console.open("").says("Needs attention").says("groups that do not keep up")
+    console.open("").says("Needs attention").says("lagging consumer groups")
     expect(console.main.locator(".counts b")).to_have_text(["1", "10", "20", "2"])
     expect(console.page.get_by_role("img", name="Produced: now")).to_be_visible()
 
@@ -146,7 +146,7 @@ def test_ten_topics_are_found_by_the_keyboard_alone(console):
 
 
 def test_internal_topics_are_shown_on_demand(console):
-    console.open("topics").says("10 topics").page.get_by_label("Internal ones too").check()
+    console.open("topics").says("10 topics").page.get_by_label("Show internal topics").check()
     console.says("__consumer_offsets")
 
 
@@ -199,7 +199,7 @@ def test_odd_records_stay_text_and_aborted_ones_stay_out(console):
 def test_a_hostile_group_name_stays_text_in_lists_addresses_and_the_log(console):
     console.open("groups", token=True).page.get_by_role("link", name=HOSTILE).click()
     expect(console.page.locator("h1")).to_have_text(f"Group {HOSTILE}")
-    console.set(Go_on="Records forward or back", Number=0).press("Show what would happen").press("Set these offsets").says("The offsets are set")
+    console.set(Reset_to="Shift by", Number=0).press("Preview the reset").press("Set these offsets").says("The offsets are set")
     console.open("log").set(Search="onerror").says("console: who has the token: POST /api/reset")
 
 
@@ -224,7 +224,7 @@ def test_the_printed_address_unlocks_and_leaves_no_token_in_the_history(console)
 
 def test_a_live_tail_shows_what_comes_until_it_is_stopped(console):
     produce(console.broker.address, "topic-2", [b"before"])
-    console.open("topic?name=topic-2").says("1 shown").set(From="Live", Value_contains="e").press("Search").says("Waiting for new").says("0 looked at,")
+    console.open("topic?name=topic-2").says("1 shown").set(From="Live", Value_contains="e").press("Search").says("Waiting for new").says("0 scanned,")
     produce(console.broker.address, "topic-2", [b"one", b"two", b"three"])
     expect(console.column("Messages", 5)).to_have_text(["three", "one"])
     ours("kafka-topics", "--alter", "--topic", "topic-2", "--partitions", 3, "--bootstrap-server", console.broker.address)
@@ -238,14 +238,14 @@ def test_a_topic_is_made_and_deleted(console):
     console.open("topics", token=True).press("Create a topic").set(Name="no good").press("Create").says("INVALID_TOPIC")
     console.set(Name="-made", Partitions=3).press("Create").says("No record was found").page.get_by_role("link", name="Partitions").last.click()
     expect(console.column("Partitions", 1)).to_have_count(3)
-    console.press("Delete the topic").set(Type="other").press("Delete").says("That is not its name").set(Type="-made").press("Delete").says("10 topics")
+    console.press("Delete the topic").set(Type="other").press("Delete").says("The name does not match").set(Type="-made").press("Delete").says("10 topics")
 
 
 def test_a_setting_is_changed_shown_beside_its_default_and_taken_back(console):
     console.open("topic?name=topic-3&tab=Settings", token=True).press("Edit retention.ms").set(Value="soon").press("Save").says("INVALID_CONFIG")
-    console.set(Value="1d").press("Save").says("86400000").page.get_by_label("Only what is not").check()
+    console.set(Value="1d").press("Save").says("86400000").page.get_by_label("Only non-default").check()
     expect(console.column("Settings", 2)).to_have_text(["86400000"])
-    console.press("Edit retention.ms").page.get_by_label("Back to the default").check()
+    console.press("Edit retention.ms").page.get_by_label("Reset to default").check()
     console.press("Save").says("0 settings")
     expect(console.open("configs").set(Search="burrow.min").column("Settings", 3)).to_have_text(["1000"])
 
@@ -261,15 +261,15 @@ def test_a_reset_is_shown_first_and_done_on_confirmation(console):
         return [it["offset"] for it in json.loads(ours("groups", "describe", "reset", "-b", console.broker.address, "-o", "json").out)["groups"][0]["offsets"]]
 
     commit(console.broker.address, "reset", "orders", {0: 10, 1: 20})
-    console.open("group?name=reset", token=True).set(Go_on="Records forward or back", Number=-15).press("Show what would happen")
-    expect(console.column("What would happen", 5)).to_have_text(["10 are read again", "15 are read again"])
+    console.open("group?name=reset", token=True).set(Reset_to="Shift by", Number=-15).press("Preview the reset")
+    expect(console.column("Planned offsets", 5)).to_have_text(["10 are read again", "15 are read again"])
     assert committed() == [10, 20]
-    expect(console.set(Go_on="A time").page.get_by_role("button", name="Set these offsets")).to_have_count(0)
+    expect(console.set(Reset_to="A time").page.get_by_role("button", name="Set these offsets")).to_have_count(0)
     console.set(Time=time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(BEGIN_MS / 1000 + 100)).removesuffix(":00"))
-    console.press("Show what would happen").press("Set these offsets").says("The offsets are set")
+    console.press("Preview the reset").press("Set these offsets").says("The offsets are set")
     assert committed() == [50, 50]
     commit(console.broker.address, "reset", "topic-6", {0: 0})
-    console.set(Of_topic="topic-6", Go_on="The end").press("Show what would happen").says("it begins there")
+    console.set(Of_topic="topic-6", Reset_to="Latest").press("Preview the reset").says("first commit")
     produce(console.broker.address, "topic-6", [b"unseen"])
     console.press("Set these offsets").says("The offsets are set")
     assert sorted(committed()) == [0, 0, 50, 50], "what came after the plan was shown is not skipped"
@@ -282,7 +282,7 @@ def test_a_group_with_members_is_not_reset(console):
         consumer.subscribe(["topic-4"])
         wait_for(lambda: consumer.poll(0.1) or consumer.assignment())
         expect(console.open("group?name=busy", token=True).column("Members", 1)).to_have_text([HOSTILE])
-        console.press("Show what would happen").says("stop its consumers first")
+        console.press("Preview the reset").says("stop its consumers first")
     finally:
         consumer.close()
         ours("groups", "delete", "busy", "-b", console.broker.address, code=None)
@@ -294,7 +294,7 @@ def test_the_theme_is_chosen_and_kept(console):
 
     before = console.open("log") and background()
     console.press("Light or dark").page.reload()
-    assert console.says("has logged lately") and background() != before
+    assert console.says("Recent log lines") and background() != before
     console.page.evaluate("localStorage.clear()"), console.page.reload()
 
 
@@ -303,7 +303,7 @@ def test_a_broker_that_is_killed_is_missed_and_found_again(console):
     console.broker.kill()
     expect(console.page.get_by_role("button", name="Stop")).to_be_hidden()
     console.page.get_by_role("link", name="Topics").click()
-    console.says("The broker does not answer").broker.start()
+    console.says("The broker is not responding").broker.start()
     expect(console.says("10 topics").page.locator("#banner")).to_be_empty()
 
 
@@ -334,10 +334,10 @@ def test_with_logins_a_person_has_the_rights_of_their_user(console, tmp_path):
         wait_for(lambda: series(broker.scrape(), "kafka_consumergroup_lag", consumergroup="g") == [0])
         assert series(broker.scrape(), "ringlog_certificate_left_seconds", listener="ADMIN")[0] > 80 * 86400
 
-        console.open("topics", broker).set(User="bob", Password="wrong").press("Log in").says("the name or the password is wrong")
+        console.open("topics", broker).set(User="bob", Password="wrong").press("Log in").says("invalid user name or password")
         expect(console.set(Password="s3cret-b").press("Log in").column("Topics", 1)).to_have_text(["open"])
-        for place, told in [("topic?name=closed", "TOPIC_AUTHORIZATION_FAILED"), ("log", "needs the right"), ("group?name=g", "GROUP_AUTHORIZATION_FAILED"),
-                            ("groups", "There is no group"), ("", "needs the right"), ("topic?name=open&tab=Produce", "Headers")]:
+        for place, told in [("topic?name=closed", "TOPIC_AUTHORIZATION_FAILED"), ("log", "permission on the cluster"), ("group?name=g", "GROUP_AUTHORIZATION_FAILED"),
+                            ("groups", "There is no group"), ("", "permission on the cluster"), ("topic?name=open&tab=Produce", "Headers")]:
             console.page.goto(f"{broker.console}/#/{place}")
             console.says(told)
         token = console.press("Send").says("TOPIC_AUTHORIZATION_FAILED").page.evaluate("sessionStorage.token")
@@ -350,10 +350,10 @@ def test_with_logins_a_person_has_the_rights_of_their_user(console, tmp_path):
                 far.request("GET", "/api/topics", headers={"authorization": f"Bearer {token}"})
                 assert far.getresponse().status == status
         bob = {"context": trust, "authorization": f"Bearer {token}"}
-        assert "needs the right" in http(f"{broker.console}/v3/admin/loglevel", "POST", {"level": "debug"}, **bob).text
+        assert "permission on the cluster" in http(f"{broker.console}/v3/admin/loglevel", "POST", {"level": "debug"}, **bob).text
         with contextlib.closing(HTTPSConnection(broker.console[8:], context=trust, timeout=30)) as tail:
             tail.request("GET", "/api/messages?topic=open&from=live", headers={"authorization": bob["authorization"]})
             lines = tail.getresponse()
             http(f"{broker.console}/api/logout", "POST", {}, **bob)
-            assert b"the login has ended" in lines.read()
+            assert b"the session has expired" in lines.read()
         assert "s3cret" not in broker.said() and 'console: bob: POST /api/produce topic="open": refused' in broker.said()

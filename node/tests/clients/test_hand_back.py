@@ -213,7 +213,7 @@ def test_a_folder_that_kafka_never_saw_becomes_kafkas(tmp_path):
 
         # Once more over, at first with a folder whose disk is not there.
         refused = ours("start", config, "--override", f"log.dirs={tmp_path}/a,{tmp_path}/typo", code=1).err
-        assert "Kafka had partitions in a data folder that log.dirs does not have" in refused, refused
+        assert "Kafka had partitions in a log directory that log.dirs does not have" in refused, refused
         ringlog.stop()
         ringlog = servers.Ringlog(["--override", f"log.dirs={tmp_path}/a,{tmp_path}/b"], data=tmp_path / "again", settings={})
         assert_same(contents(ringlog.address), before)

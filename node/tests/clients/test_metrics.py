@@ -73,6 +73,7 @@ def test_counts_are_those_of_what_was_done(watched):
     assert [grown(f"kafka_server_brokertopicmetrics_{it}_total", topic="counted") for it in ("messagesin", "totalproducerequests", "bytesin", "bytesout")] == [3, 3, size, size]
     assert grown("ringlog_disk_written_bytes_total") + grown("ringlog_journal_written_bytes_total") >= size > 0
     assert grown("ringlog_request_duration_seconds_sum", api="Produce") > 0
+    assert series(text, "ringlog_unhealthy_replicas") == series(text, "ringlog_ailing_replicas") == [0]
     assert series(text, "kafka_consumergroup_lag", consumergroup="billing") == series(text, "ringlog_group_lag_records", group="billing") == [6]
     wait_for(lambda: series(watched.scrape("groups"), "ringlog_group_lag_seconds", group="billing")[0] >= 1)
     ours("topics", "delete", "counted", "-b", watched.address)
@@ -341,7 +342,7 @@ def test_every_node_of_a_cluster_knows_all_lag_and_sees_a_death(tmp_path):
         wait_for(lambda: min(each("ringlog_cluster_seen_timestamp_seconds")) > [killed], seconds=60)
         problems = json.loads(http(f"{address_in(nodes[0].said(), 'console')}/api/overview").text)["problems"]
         assert {"harm": False, "text": "broker 3 is down, or cut off from the controller"} in problems and any(it["harm"] for it in problems)
-        assert "leaves out 1 partition" in ours("groups", "status", "h", "--check", "-b", nodes[0].address, code=3).err
+        assert "omits 1 partition" in ours("groups", "status", "h", "--check", "-b", nodes[0].address, code=3).err
         searched = http(f"{address_in(nodes[0].said(), 'console')}/api/messages?topic=single").text
         assert "without a leader are left out: 1" in searched and '"end":true' in searched
         nodes[1].kill(), urls.pop()

@@ -73,7 +73,7 @@ def test_kafka_with_zookeeper_is_copied_and_cut_over(tmp_path):
             ours("delete-records", f"{topic}:0:{offset}", "-b", source)
         wait_for(lambda: len(records(source, "kept")) < 200, seconds=60)
         sides = ["--from", source, "-b", target]
-        assert "no Ringlog" in ours("mirror", "start", "--from", target, "-b", source, code=1).err
+        assert "not Ringlog" in ours("mirror", "start", "--from", target, "-b", source, code=1).err
         mirror = Running(command("mirror", "start", *sides, "--replication-factor", 3))
         try:
             wait_for(lambda: lag(*sides) == 0, seconds=60)
@@ -108,7 +108,7 @@ def test_kafka_with_zookeeper_is_copied_and_cut_over(tmp_path):
                 here, there = (records(address, topic, partitions, isolation) for address in (target, source))
                 # Each side compacts in its own time.
                 assert here == there or topic == "kept" and set(map(str, here)) >= set(map(str, there[-7:])), topic
-        assert not list(tmp_path.glob("*/*-stray")) and "copied anew" not in "".join(node.said() for node in cluster.nodes)
+        assert not list(tmp_path.glob("*/*-stray")) and "re-replicated" not in "".join(node.said() for node in cluster.nodes)
         reader = Consumer({"bootstrap.servers": target, "group.id": "readers"})
         [committed] = reader.committed([TopicPartition("events", 1)], 60)
         reader.close()

@@ -86,7 +86,7 @@ def test_a_follower_has_the_same_batches_while_nodes_of_both_are_killed(tmp_path
 
 def test_topics_settings_and_groups_follow_and_writes_are_refused(tmp_path):
     with regions(tmp_path, 1, 1, **{"log.retention.bytes": 987654321}) as (first, second):
-        assert "one cluster" in first.region("add", "--from", first.all, code=1).err
+        assert "the same cluster" in first.region("add", "--from", first.all, code=1).err
         assert "follows no other" in first.region("promote", code=1).err
         second.region("add", "--from", first.all)
         first.create("t", 1, 1, config={"retention.ms": "123456789"})
@@ -116,7 +116,7 @@ def test_topics_settings_and_groups_follow_and_writes_are_refused(tmp_path):
         with pytest.raises(KafkaException, match="POLICY_VIOLATION"):
             next(iter(admin.delete_records([TopicPartition("t", 0, 100)]).values())).result(30)
         assert "make the change there" in ours("configs", "set", "topic", "t", "retention.ms=1", "-b", second.all, code=1).err
-        assert "quorum of the region that this one follows answers" in second.region("promote", code=1).err
+        assert "followed region's quorum still responds" in second.region("promote", code=1).err
 
         admin = AdminClient(first.client)
         [deleted] = admin.delete_records([TopicPartition("t", 0, 100)]).values()
@@ -166,7 +166,7 @@ def test_a_promotion_states_the_loss_and_the_old_region_keeps_its_tail_until_it_
         first.start()
         wait_for(lambda: [it["tail_from"] for it in first.status()["partitions"] if it["partition"] == 0] == [1, 1, 300])
         assert b"--cut-tail" in first.region("status", code=1).out
-        assert "has a tail" in first.region("promote", "--force", code=1).err
+        assert "has a divergent tail" in first.region("promote", "--force", code=1).err
         assert [error.code() for error in first.write("t", [b"x"], **{"enable.idempotence": False})] == [KafkaError.POLICY_VIOLATION]
         assert first.read("t") == {0: VALUES + [b"tail"] * 10}
         assert b"t-0: the offsets 300 to 309 are cut" in first.region("add", "--cut-tail").out

@@ -99,11 +99,11 @@ def test_who_comes_the_wrong_way_is_told_and_so_is_the_operator(secured):
     for way, told, logged in [
         (secured.way("SASLOLD", "SCRAM-SHA-256", password="wrong"), "invalid credentials with SASL mechanism SCRAM-SHA-256", "the password of alice is wrong"),
         (secured.way("SASLOLD", "PLAIN", password="wrong"), "Invalid username or password", "PLAIN: the password of alice is wrong"),
-        (secured.way("SASLOLD", protocol="SSL"), "asks for a login", "give the client security.protocol=SASL_SSL"),
+        (secured.way("SASLOLD", protocol="SSL"), "requires authentication", "give the client security.protocol=SASL_SSL"),
         (secured.way("OPEN", "PLAIN", protocol="SASL_SSL"), "it asks for no login", ""),
         (secured.way("OPEN", protocol="PLAINTEXT", ca=None), "may want TLS", "this listener speaks TLS, and the peer does not"),
         (secured.way("CLEAR", protocol="SSL", ca=str(secured.home / "ca.pem")), "it speaks no TLS", "the peer speaks TLS"),
-        (secured.way("NEW", certificate=None), "it asks for a certificate", "it shows no certificate"),
+        (secured.way("NEW", certificate=None), "it asks for a certificate", "it presented no certificate"),
         (secured.way("OLD", certificate=str(stranger)), "refuses the handshake", "ssl.truststore.location"),
         (secured.way("NEW", certificate=str(nameless)), "closed", "none of ssl.principal.mapping.rules applies to CN=x"),
         (secured.way("OPEN", ca=str(secured.home / "other.pem")), "ssl.truststore.location", ""),
@@ -158,7 +158,7 @@ def test_tokens_that_are_not_the_providers_and_keys_that_rotate(secured):
         assert not comes_in(token), token
     fetches, begun, provider.is_down = provider.fetches, time.monotonic(), True
     assert not any(comes_in(provider.token({"kid": f"random{n}"})) for n in range(20))
-    wait_for(lambda: "it is tried again" in secured.said())
+    wait_for(lambda: "; retrying" in secured.said())
     assert comes_in(good), "known keys count while their server is down"
     provider.rotate("second")
     provider.is_down = False
@@ -216,8 +216,8 @@ def test_sessions_end_and_clients_log_in_again_under_load(secured):
         reader.stop()
     with pytest.raises(AssertionError, match="closed"):
         send(silent, 3, 1, raw.array([]))
-    wait_for(lambda: secured.said().count("User:alice has logged in") > 5)
-    wait_for(lambda: "its session has ended" in secured.said())
+    wait_for(lambda: secured.said().count("User:alice authenticated") > 5)
+    wait_for(lambda: "its session has expired" in secured.said())
 
 
 def test_who_does_not_log_in_again_has_an_answer_for_every_record_that_was_appended(secured):
@@ -316,7 +316,7 @@ def test_a_command_says_who_a_certificate_is(secured, tmp_path):
     file.write_text(start + r"ssl.principal.mapping.rules=RULE:CN=(\w+),.*/$1/L")
     eaten = ours("principal", file, alice, code=1)
     assert eaten.out == b"SSL: refused by RULE:CN=(w+),.*/$1/L\n" and "CN=Alice,O=Org" in eaten.err and "backslash" in eaten.err
-    assert "NEW makes users of certificates by RULE:^CN=(.*?),O=Org$/$1/L" in secured.said()
+    assert "NEW maps certificates to principals with RULE:^CN=(.*?),O=Org$/$1/L" in secured.said()
 
 
 def test_no_secret_is_told_and_no_value_of_a_client_is_resolved(secured):
@@ -439,8 +439,8 @@ def test_a_start_warns_of_settings_that_do_not_do_what_they_seem_to(tmp_path):
     common = {"log.dirs": tmp_path / "data", "ssl.keystore.location": own,
               "sasl.enabled.mechanisms": "SCRAM-SHA-512", "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
     for settings, warnings in [
-        ({"ssl.client.auth": "required"}, ["set listener.name.sasl_ssl.ssl.client.auth", "SCRAM has no user yet", "nobody may change the access rules"]),
-        ({"super.users": "User:ANONYMOUS;User:CN=a, O=b", "allow.everyone.if.no.acl.found": "true"}, ["may do everything", "no blank behind its commas"]),
+        ({"ssl.client.auth": "required"}, ["set listener.name.sasl_ssl.ssl.client.auth", "SCRAM has no user yet", "no user is authorized to change ACLs"]),
+        ({"super.users": "User:ANONYMOUS;User:CN=a, O=b", "allow.everyone.if.no.acl.found": "true"}, ["has full access", "no space after its commas"]),
     ]:
         servers.write_properties(file, common | settings | {"listeners": f"SASL_SSL://127.0.0.1:{servers.free_port()},PLAINTEXT://127.0.0.1:{(port := servers.free_port())}"})
         node = Running(command(file, *servers.HTTP_OVERRIDES))
@@ -448,7 +448,7 @@ def test_a_start_warns_of_settings_that_do_not_do_what_they_seem_to(tmp_path):
             wait_for(lambda node=node: any(it.startswith("ready") for it in node.lines))
             wait_for(lambda node=node, warnings=warnings: all(it in "".join(node.errors) for it in warnings))
             if "super.users" in settings:
-                assert "this is the first rule" in ours("acls", "allow", "bob", "read", "--topic", "t", "-b", f"127.0.0.1:{port}").err
+                assert "this is the first ACL" in ours("acls", "allow", "bob", "read", "--topic", "t", "-b", f"127.0.0.1:{port}").err
         finally:
             node.interrupt(60)
 
@@ -476,6 +476,6 @@ def test_a_secure_cluster_in_one_command(tmp_path):
             ours("produce", "t", *brokers, "--command-config", bob, stdin=words)
             read = ours("kafka-console-consumer", "--topic", "t", "--partition", 0, "--offset", 0, "--max-messages", 1, *brokers, "--command-config", bob)
             assert read.out == b"first\n" and ours("topics", "list", *brokers, code=None).code
-            assert "session has ended" not in "".join(it.read_text() for it in tmp_path.glob("c/node-*/server.log"))
+            assert "session has expired" not in "".join(it.read_text() for it in tmp_path.glob("c/node-*/server.log"))
         finally:
             cluster.interrupt(60)

@@ -92,7 +92,7 @@ def test_the_log_names_a_transaction_that_nobody_ends():
         producer.init_transactions()
         producer.begin_transaction()
         producer.send("held", b"open").get(60)
-        wait_for(lambda: "outlived transaction.max.timeout.ms, and holds readers at offset 0" in broker.log_path.read_text())
+        wait_for(lambda: "exceeded transaction.max.timeout.ms, and blocks read_committed consumers at offset 0" in broker.log_path.read_text())
 
 
 @pytest.mark.ours

@@ -133,7 +133,7 @@ def test_writes_are_refused_in_words(node, zk):
         with pytest.raises(NoAuthError):
             write()
     assert zk.exists("/controller") and not zk.exists("/mine")
-    until(lambda: 'may not delete "/controller": zookeeper.listener only shows' in node.log_path.read_text())
+    until(lambda: 'may not delete "/controller": zookeeper.listener is read-only' in node.log_path.read_text())
 
 
 def test_four_letter_words(node, zk):

@@ -74,7 +74,7 @@ fn a_second_broker_cannot_share_the_port() {
     let mut second = program(&["--transport", "quic", "--listen", &broker.address.to_string(), "--data-dir"]);
     second.arg(other.path());
     let said = refused(second);
-    assert!(said.contains("UDP") && said.contains("Another process serves this port"), "{said}");
+    assert!(said.contains("UDP") && said.contains("Another process is using this port"), "{said}");
 }
 
 #[test]

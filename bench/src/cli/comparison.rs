@@ -4,6 +4,7 @@ use super::host::Host;
 use bench::compare::{self, Outcome, Plan};
 use bench::measure;
 use bench::peers::Peer;
+use bench::report::manual;
 use bench::results::Results;
 use bench::scenario::{Scenario, Timing, Work, table};
 use bench::{machine, report};
@@ -109,7 +110,7 @@ pub(crate) struct Report {
     /// Which session of the file; the newest when none is given.
     #[arg(long)]
     session: Option<String>,
-    /// Write the table into this page, too, between its marks, as in docs/performance.md.
+    /// Also update the tables, plots and stored results of this page, such as docs/performance.md.
     #[arg(long, value_name = "FILE")]
     docs: Option<PathBuf>,
 }
@@ -205,11 +206,9 @@ impl Report {
         };
         let results = Results::open(path, &session, false).map_err(failed)?;
         if let Some(page) = &self.docs {
-            let failed = |e: String| format!("{}: {e}", page.display());
-            let text = std::fs::read_to_string(page).map_err(|e| failed(e.to_string()))?;
             let scenarios = table::all();
             let rows = report::summarize(&scenarios, &results);
-            write(page, &report::into_page(&text, &rows).map_err(failed)?)?;
+            manual::publish(page, manual::comparison::records(&rows))?;
         }
         self.files.tell(&results, &session)
     }

@@ -13,7 +13,9 @@ mod timing;
 mod transactions;
 mod wan;
 
+use bench::report::manual;
 use clap::{Parser, Subcommand};
+use std::path::PathBuf;
 
 /// Drives any Kafka broker, and compares Ringlog with Kafka 4.3.1 and others on the same core.
 #[derive(Parser)]
@@ -58,6 +60,12 @@ enum Cmd {
     Timing(timing::Timing),
     /// Write the table and the report of results that are there.
     Report(comparison::Report),
+    /// Rewrite the tables and plots of performance pages from the results stored beside them.
+    Docs {
+        /// The pages, such as docs/performance.md.
+        #[arg(required = true)]
+        pages: Vec<PathBuf>,
+    },
 }
 
 impl Cli {
@@ -80,6 +88,7 @@ impl Cli {
             Cmd::Wan(args) => args.run().map_err(|error| error.to_string()),
             Cmd::Timing(args) => args.run(),
             Cmd::Report(args) => args.run(),
+            Cmd::Docs { pages } => pages.iter().try_for_each(|page| manual::publish(page, Vec::new())),
         }
     }
 }

@@ -2,10 +2,11 @@
 
 use super::host::Host;
 use bench::peers::contender::{KAFKA, RINGLOG_NONE};
-use bench::report::secured::{MARK, markdown};
+use bench::report::manual;
+use bench::report::secured::markdown;
 use bench::scenario::Timing;
 use bench::wan::Failure;
-use bench::{machine, report, secured};
+use bench::{machine, secured};
 use clap::Args;
 use std::path::PathBuf;
 
@@ -40,8 +41,10 @@ impl Security {
         };
         let ours = measure(RINGLOG_NONE)?;
         let kafka = if self.alone { serde_json::Value::Null } else { measure(KAFKA)? };
-        let table = markdown(&facts, &ours, &kafka);
-        print!("{table}");
-        Ok(self.docs.map_or(Ok(()), |page| report::write_between(&page, MARK, &table))?)
+        print!("{}", markdown(&facts, &ours, &kafka));
+        if let Some(page) = &self.docs {
+            manual::publish(page, vec![manual::security::record(&facts, &ours, &kafka)])?;
+        }
+        Ok(())
     }
 }

@@ -1,10 +1,11 @@
 //! The command that measures replication over a long and lossy line.
 
 use super::host::Host;
-use bench::report::wan::{MARK, Results};
+use bench::machine;
+use bench::report::manual;
+use bench::report::wan::Results;
 use bench::scenario::Timing;
 use bench::wan::{self, CONTENDERS, Failure, LOSSES, Plan};
-use bench::{machine, report};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use serde_json::Value;
@@ -51,11 +52,7 @@ impl Wan {
         let all = text.lines().map(serde_json::from_str).collect::<Result<Vec<Value>, _>>()?;
         print!("{}", Results(&all).markdown());
         if let Some(page) = &self.docs {
-            report::write_between(page, MARK, &Results(&all).markdown())?;
-            Results(&all)
-                .plots()
-                .iter()
-                .try_for_each(|(name, svg)| fs::write(page.with_extension(format!("{name}.svg")), svg))?;
+            manual::publish(page, manual::wan::records(&all))?;
         }
         Ok(())
     }

@@ -1,9 +1,10 @@
 //! What is told of the results: one line a run while they come, a table at the end, one HTML page with everything, and the table of
 //! the documentation.
 //!
-//! [`summary`] judges, once for all; [`table`] prints; [`page`] writes the HTML with [`plots`], which draw with [`svg`]; [`markdown`]
-//! writes the other page.
+//! [`summary`] judges, once for all; [`table`] prints; [`page`] writes the HTML with [`plots`], which draw with [`svg`]; [`manual`]
+//! writes the performance pages.
 
+pub mod manual;
 mod markdown;
 mod page;
 mod plots;
@@ -13,7 +14,8 @@ mod svg;
 mod table;
 pub mod wan;
 
-pub use markdown::{into_page, write_between};
+pub use manual::into_page;
+pub use markdown::write_between;
 pub use page::{machine_readable, page};
 pub use summary::{Row, summarize};
 pub use table::{line, table};
@@ -43,6 +45,12 @@ pub(crate) fn number(v: f64) -> String {
         grouped.push(digit);
     }
     if fraction.is_empty() { format!("{sign}{grouped}") } else { format!("{sign}{grouped}.{fraction}") }
+}
+
+/// [`number`] without trailing zeros, which would claim a precision that a rounded result does not have.
+fn figure(value: f64) -> String {
+    let text = number(value);
+    if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.').to_owned() } else { text }
 }
 
 #[cfg(test)]

@@ -11,6 +11,10 @@ use crate::scenario::{ClusterWork, Produce, Scenario, TransactionWork, Work};
 /// How far from its rate an open loop may end, as a part of it: a backlog of the warm-up that is worked off counts, too.
 const RATE_TOLERANCE: f64 = 0.02;
 
+/// Parts of the two warnings that the manual states in its own form.
+pub(super) const FIO_NOTE: &str = "a third of fio is";
+pub(super) const STEAL_NOTE: &str = "others took the processors (steal)";
+
 /// One goal, judged.
 #[derive(Clone, Debug)]
 pub struct Judged {
@@ -172,9 +176,8 @@ fn row<'a>(scenario: &'a Scenario, all: Vec<&'a Pair>) -> Option<Row<'a>> {
     warnings.extend(shortened(scenario, &all).map(|how| format!("shortened to {how}")));
     let busy_with = all.iter().find_map(|pair| pair.of(scenario.ours.id())?["busy_with"].as_str());
     warnings.extend(busy_with.map(|command| format!("the cores ran `{command}`")));
-    warnings.extend(
-        fio.filter(|_| scenario.is_cluster()).map(|fio| format!("a third of fio is {:.0} MB/s", fio.median / 3.0)),
-    );
+    warnings
+        .extend(fio.filter(|_| scenario.is_cluster()).map(|fio| format!("{FIO_NOTE} {:.0} MB/s", fio.median / 3.0)));
     for c in &contenders {
         for metric in [ERRORS, FENCED, LOST, DOUBLED, REORDERED] {
             let count = total(&all, *c, metric).filter(|count| *count > 0.0);
@@ -193,7 +196,7 @@ fn row<'a>(scenario: &'a Scenario, all: Vec<&'a Pair>) -> Option<Row<'a>> {
     }
     let noisy = all.len() - all.iter().filter(|p| p.is_quiet()).count();
     if noisy > 0 {
-        warnings.push(format!("during {noisy} of {} pairs others took the processors (steal)", all.len()));
+        warnings.push(format!("during {noisy} of {} pairs {STEAL_NOTE}", all.len()));
     }
     Some(Row { scenario, contenders, pairs, pairs_measured: all.len(), goals, fio, warnings })
 }
@@ -263,11 +266,11 @@ impl Row<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::into_page;
+    use crate::report::{into_page, table};
     use serde_json::{Value, json};
 
-    /// What the page of the cluster says of such runs; the page of one node says nothing of them.
-    fn check(runs: &[Value], expect: &str) {
+    /// What the terminal report and the page of the cluster say of such runs; the page of one node says nothing of them.
+    fn check(runs: &[Value], verdict: &str, expect: &str) {
         let scenario = crate::scenario::table::all().into_iter().find(|s| s.name == "cluster-random-kills").unwrap();
         let pair = |figures: &Value| Pair {
             scenario: scenario.name.clone(),
@@ -280,20 +283,25 @@ mod tests {
         let rows = [row(&scenario, pairs.iter().collect()).unwrap()];
         let page = |mark| into_page(&format!("<!-- figures: {mark} -->\n<!-- end of figures -->"), &rows).unwrap();
         assert!(page("bench cluster").contains(expect), "{}", page("bench cluster"));
+        assert!(table(&rows).contains(verdict), "{}", table(&rows));
         assert!(!page("bench").contains("cluster-"));
     }
 
     #[test]
     fn one_loss_in_any_run_misses_the_goal() {
-        check(&[json!({"lost": 0})], "lost: 0, met");
-        check(&[json!({"lost": 0}), json!({"lost": 0}), json!({"lost": 100, "steal": 0.5})], "lost: 100, missed");
+        check(&[json!({"lost": 0})], "lost: met", "| Lost | 0 |");
+        check(
+            &[json!({"lost": 0}), json!({"lost": 0}), json!({"lost": 100, "steal": 0.5})],
+            "lost: missed",
+            "| Lost | 100 |",
+        );
     }
 
     #[test]
     fn a_shortened_run_says_so_and_can_only_miss() {
         let short = |lost| [json!({"lost": lost, "shortened": "30 of 600 s"})];
-        check(&short(0), "shortened to 30 of 600 s");
-        check(&short(0), "lost: 0, not shown by a shortened run");
-        check(&short(100), "lost: 100, missed");
+        check(&short(0), "shortened to 30 of 600 s", "shortened to 30 of 600 s");
+        check(&short(0), "lost: not shown by a shortened run", "| Lost | 0 |");
+        check(&short(100), "lost: missed", "| Lost | 100 |");
     }
 }

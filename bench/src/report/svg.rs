@@ -1,7 +1,12 @@
-//! A writer for the few shapes that the plots are made of. Our own, since four shapes need no plotting library; colours are
+//! A writer for the few shapes that the plots are made of. Our own, since a few shapes need no plotting library; colours are
 //! classes, so that one style sheet serves light and dark.
 
 use std::fmt::Write;
+
+/// A file paints its own background, so it stays legible when the page around it ignores the reader's colour scheme.
+const FILE_STYLE: &str = "text{font:13px sans-serif;fill:#1f2328}.title{font-weight:600}.tick{fill:#59636e}\
+    .paper{fill:#fff}.grid{stroke:#e1e4e8}\
+    @media(prefers-color-scheme:dark){text{fill:#e6edf3}.tick{fill:#9ea7b3}.paper{fill:#0d1117}.grid{stroke:#30363d}}";
 
 /// Text in which nothing is markup.
 pub(super) fn escape(text: &str) -> String {
@@ -61,6 +66,10 @@ impl Svg {
         );
     }
 
+    pub(super) fn circle(&mut self, class: &str, at: (f64, f64), radius: f64) {
+        let _ = write!(self.body, r#"<circle class="{class}" cx="{:.1}" cy="{:.1}" r="{radius}"/>"#, at.0, at.1);
+    }
+
     pub(super) fn polyline(&mut self, class: &str, points: &[(f64, f64)]) {
         let points: Vec<String> = points.iter().map(|(x, y)| format!("{x:.1},{y:.1}")).collect();
         let _ = write!(self.body, r#"<polyline class="{class}" points="{}"/>"#, points.join(" "));
@@ -83,7 +92,8 @@ impl Svg {
 
     /// As a file by itself, with its own style sheet.
     pub(super) fn into_file(mut self, style: &str) -> String {
-        self.body.insert_str(0, &format!("<style>{style}</style>"));
+        let paper = r#"<rect class="paper" width="100%" height="100%" rx="6"/>"#;
+        self.body.insert_str(0, &format!("<style>{FILE_STYLE}{style}</style>{paper}"));
         self.finish().replacen("<svg ", r#"<svg xmlns="http://www.w3.org/2000/svg" "#, 1).replace("><", ">\n<") + "\n"
     }
 

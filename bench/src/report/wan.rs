@@ -1,7 +1,7 @@
 //! The tables and plots of replication over a long line, from the results of [`wan`](crate::wan). Of two about the same, the later counts.
 
-use super::number;
 use super::svg::{Anchor, Scale, Svg};
+use super::{figure, number};
 use crate::wan::{CONTENDERS, Contender, LOSSES, OUTAGE};
 use serde_json::Value;
 use std::fmt::Write;
@@ -9,8 +9,8 @@ use std::fmt::Write;
 /// Behind this line of a page the tables stand.
 pub const MARK: &str = "<!-- figures: bench wan -->\n";
 
-/// One for each contender, told apart also without a sense of red and green.
-const COLOURS: [&str; 8] = ["#0072b2", "#56b4e9", "#009e73", "#8fbf3f", "#777777", "#bbbbbb", "#d55e00", "#e69f00"];
+/// One for each two contenders, of which the second is dashed. Distinct on light and dark backgrounds, and with colour blindness.
+const COLOURS: [&str; CONTENDERS.len() / 2] = ["#2f81f7", "#009e73", "#8c8c8c", "#e0690b"];
 
 /// The results.
 #[derive(Clone, Copy, Debug)]
@@ -20,7 +20,7 @@ fn loss_name((loss, burst): (f64, f64)) -> String {
     format!("{} %{}", loss * 100.0, if burst > 1.0 { " in bursts" } else { "" })
 }
 
-fn goodput(result: &Value) -> Option<f64> {
+pub(super) fn goodput(result: &Value) -> Option<f64> {
     result["full"]["goodput"].as_f64().map(|share| share * 100.0)
 }
 
@@ -28,16 +28,39 @@ fn quiet_p99(result: &Value) -> Option<f64> {
     result["full"]["quiet_lag_ms"][1].as_f64()
 }
 
+/// The quiet partition's lag, as "p50 / p99".
+pub(super) fn quiet_lag(result: &Value) -> Option<String> {
+    Some(format!("{} / {}", number(result["full"]["quiet_lag_ms"][0].as_f64()?), number(quiet_p99(result)?)))
+}
+
+/// The worst lag of the busy partitions, as "p50 / p99".
+pub(super) fn busy_lag(result: &Value) -> Option<String> {
+    let lags = result["half"]["lag_ms"].as_array()?;
+    let worst = |at: usize| lags.iter().skip(1).filter_map(|lag| lag[at].as_f64()).reduce(f64::max);
+    Some(format!("{} / {}", number(worst(0)?), number(worst(1)?)))
+}
+
+/// A contender's name in the manual and its plots.
+pub(super) fn label(contender: &Contender) -> &'static str {
+    match contender.name {
+        "quic" => "QUIC, stream per partition",
+        "tcp-bbr-9" => "TCP, BBR, connection per partition",
+        "tcp-cubic-9" => "TCP, CUBIC, connection per partition",
+        "mm2" => "MirrorMaker 2 defaults, CUBIC",
+        _ => contender.title,
+    }
+}
+
 fn verdict(is_met: bool) -> &'static str {
     if is_met { "met" } else { "**missed**" }
 }
 
 impl<'a> Results<'a> {
-    fn of(self, contender: &str, kind: &str) -> impl Iterator<Item = &'a Value> {
+    pub(super) fn of(self, contender: &str, kind: &str) -> impl Iterator<Item = &'a Value> {
         self.0.iter().rev().filter(move |result| result["contender"] == contender && result["kind"] == kind)
     }
 
-    fn at(self, contender: &str, (loss, burst): (f64, f64)) -> Option<&'a Value> {
+    pub(super) fn at(self, contender: &str, (loss, burst): (f64, f64)) -> Option<&'a Value> {
         self.of(contender, "line").find(|result| result["loss"] == loss && result["burst"] == burst)
     }
 
@@ -59,7 +82,7 @@ impl<'a> Results<'a> {
         }
     }
 
-    /// All figures, as Markdown.
+    /// All figures and goals, as Markdown for the terminal.
     pub fn markdown(self) -> String {
         let newest = self.0.last().map_or(&Value::Null, |result| &result["facts"]);
         let text = |key: &str| newest[key].as_str().unwrap_or("?");
@@ -73,17 +96,9 @@ impl<'a> Results<'a> {
             late * 100.0
         );
         self.goals(&mut out);
-        let pair = |p50: f64, p99: f64| format!("{} / {}", number(p50), number(p99));
         self.table(&mut out, "goodput, Mbit/s", |result| goodput(result).map(|value| format!("{value:.1}")));
-        self.table(&mut out, "quiet partition on a full line: lag p50 / p99, ms", |result| {
-            Some(pair(result["full"]["quiet_lag_ms"][0].as_f64()?, quiet_p99(result)?))
-        });
-        self.table(&mut out, "worst busy partition at 50 Mbit/s: lag p50 / p99, ms", |result| {
-            let worst = |at: usize| {
-                result["half"]["lag_ms"].as_array()?.iter().skip(1).filter_map(|lag| lag[at].as_f64()).reduce(f64::max)
-            };
-            Some(pair(worst(0)?, worst(1)?))
-        });
+        self.table(&mut out, "quiet partition on a full line: lag p50 / p99, ms", quiet_lag);
+        self.table(&mut out, "worst busy partition at 50 Mbit/s: lag p50 / p99, ms", busy_lag);
         self.table(&mut out, "processor time of both ends, s/GB", |result| {
             result["full"]["cpu_s_per_gb"].as_f64().map(number)
         });
@@ -112,7 +127,7 @@ impl<'a> Results<'a> {
     }
 
     /// Seconds, and their ratio to what the line needs.
-    fn outage(self, contender: &str) -> Option<(f64, f64)> {
+    pub(super) fn outage(self, contender: &str) -> Option<(f64, f64)> {
         let result = self.of(contender, "outage").next()?;
         Some((result["seconds"].as_f64()?, result["seconds"].as_f64()? / result["line_seconds"].as_f64()?))
     }
@@ -164,14 +179,17 @@ impl<'a> Results<'a> {
 
     /// The plots, each with the end of its file's name.
     pub fn plots(self) -> [(&'static str, String); 2] {
-        let (bottom, top) = (250.0, 30.0);
+        let (bottom, top) = (250.0, 42.0);
         [
-            ("goodput", self.plot("Goodput by loss, Mbit/s", Scale::linear(0.0, 100.0, bottom, top), goodput)),
+            (
+                "goodput",
+                self.plot("Goodput, Mbit/s (higher is better)", Scale::linear(0.0, 100.0, bottom, top), goodput),
+            ),
             (
                 "lag",
                 self.plot(
-                    "Lag p99 of a quiet partition on a full line, by loss, ms",
-                    Scale::log(50.0, 20_000.0, bottom, top),
+                    "p99 lag of a quiet partition on a saturated link, ms (log scale, lower is better)",
+                    Scale::log(50.0, 100_000.0, bottom, top),
                     quiet_p99,
                 ),
             ),
@@ -179,31 +197,28 @@ impl<'a> Results<'a> {
     }
 
     fn plot(self, title: &str, scale: Scale, value: fn(&Value) -> Option<f64>) -> String {
-        let (mut svg, x) = (Svg::new(720.0, 280.0, title), |at: usize| 60.0 + 125.0 * at as f64);
+        let (mut svg, x) = (Svg::new(760.0, 280.0, title), |at: usize| 72.0 + 121.0 * at as f64);
         let losses: Vec<_> = LOSSES.into_iter().filter(|(_, burst)| *burst <= 1.0).collect();
-        svg.rect("paper", (0.0, 0.0), (720.0, 280.0), title);
-        svg.text("", (10.0, 16.0), Anchor::Start, title);
+        svg.text("title", (14.0, 23.0), Anchor::Start, title);
         for tick in scale.ticks() {
             svg.line("grid", (x(0), scale.at(tick)), (x(losses.len() - 1), scale.at(tick)));
-            svg.text("", (x(0) - 8.0, scale.at(tick) + 4.0), Anchor::End, &tick.to_string());
+            svg.text("tick", (x(0) - 8.0, scale.at(tick) + 4.0), Anchor::End, &figure(tick));
         }
-        losses
-            .iter()
-            .enumerate()
-            .for_each(|(at, loss)| svg.text("", (x(at), 270.0), Anchor::Middle, &loss_name(*loss)));
-        let mut style =
-            "text{font:12px sans-serif;fill:#222}.paper{fill:#fff}.grid{stroke:#ddd}polyline{fill:none;stroke-width:2}"
-                .to_owned();
+        for (at, (loss, _)) in losses.iter().enumerate() {
+            svg.text("tick", (x(at), 270.0), Anchor::Middle, &format!("{}% loss", loss * 100.0));
+        }
+        let mut style = "polyline{fill:none;stroke-width:2}".to_owned();
         for (index, contender) in self.measured().enumerate() {
-            let (class, y) = (format!("c{index}"), 40.0 + 20.0 * index as f64);
+            let (class, y) = (format!("c{index}"), 52.0 + 24.0 * index as f64);
             let points = losses
                 .iter()
                 .enumerate()
                 .filter_map(|(at, loss)| Some((x(at), scale.at(value(self.at(contender.name, *loss)?)?))));
             svg.polyline(&class, &points.collect::<Vec<_>>());
             svg.polyline(&class, &[(455.0, y), (475.0, y)]);
-            svg.text("", (482.0, y + 4.0), Anchor::Start, contender.title);
-            let _ = write!(style, ".{class}{{stroke:{}}}", COLOURS[index]);
+            svg.text("", (482.0, y + 4.0), Anchor::Start, label(contender));
+            let dashes = ["none", "5 3"][index % 2];
+            let _ = write!(style, ".{class}{{stroke:{};stroke-dasharray:{dashes}}}", COLOURS[index / 2]);
         }
         svg.into_file(&style)
     }

@@ -1,0 +1,159 @@
+//! The manual must show the stored results, and a new measurement must change only its own figures.
+
+use super::*;
+use crate::report::summarize;
+use crate::results::{Pair, Results};
+use crate::scenario::table;
+use serde_json::json;
+use tempfile::TempDir;
+
+const PAGES: [&str; 3] = ["performance.md", "performance-cluster.md", "performance-wan.md"];
+const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs");
+
+/// A temporary copy of the pages and their results, without the plots.
+struct Manual(TempDir);
+
+impl Manual {
+    fn new() -> Manual {
+        let directory = tempfile::tempdir().unwrap();
+        for name in PAGES.iter().flat_map(|page| [(*page).to_owned(), page.replace(".md", ".results.jsonl")]) {
+            fs::copy(Path::new(DOCS).join(&name), directory.path().join(&name)).unwrap();
+        }
+        Manual(directory)
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.0.path().join(name)).unwrap()
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.0.path().join(name), text).unwrap();
+    }
+
+    fn publish(&self, page: &str, records: Vec<Value>) -> Result<String, String> {
+        publish(&self.0.path().join(page), records).map(|()| self.read(page))
+    }
+}
+
+fn facts() -> Value {
+    json!({"cores": 4, "cpu": "Test CPU", "memory": "8388608 kB", "kernel": "6.1.2", "commit": "abc+", "seconds": 9, "turns": 2})
+}
+
+/// The records of a scenario that was run once per `[ours, rival's]`.
+fn compared(name: &str, pairs: &[[Value; 2]]) -> Vec<Value> {
+    let (directory, scenarios) = (tempfile::tempdir().unwrap(), table::all());
+    let scenario = scenarios.iter().find(|scenario| scenario.name == name).unwrap();
+    let mut results = Results::open(&directory.path().join("results"), "session", false).unwrap();
+    for (round, figures) in pairs.iter().enumerate() {
+        let ids = [scenario.ours].into_iter().chain(scenario.rival).map(|it| it.id().to_owned());
+        let runs = ids.zip(figures.clone()).collect();
+        results.add(Pair { scenario: name.into(), round, fio_mb_per_s: Some(1000.0), runs, facts: facts() }).unwrap();
+    }
+    comparison::records(&summarize(&scenarios, &results))
+}
+
+#[track_caller]
+fn assert_contains(text: &str, expected: &[&str]) {
+    for part in expected {
+        assert!(text.contains(part), "no {part:?} in:\n{text}");
+    }
+}
+
+#[test]
+fn committed_pages_and_plots_match_the_stored_results() {
+    let manual = Manual::new();
+    for page in PAGES {
+        manual.publish(page, Vec::new()).unwrap();
+    }
+    for entry in fs::read_dir(manual.0.path()).unwrap() {
+        let name = entry.unwrap().file_name().into_string().unwrap();
+        let committed = fs::read_to_string(Path::new(DOCS).join(&name)).unwrap();
+        assert!(manual.read(&name) == committed, "docs/{name} is stale: run `bench docs docs/performance*.md`");
+    }
+}
+
+#[test]
+fn every_scenario_appears_on_one_page_without_goals() {
+    let (manual, scenarios) = (Manual::new(), table::all());
+    let mut records = Vec::new();
+    for scenario in &scenarios {
+        let figures = json!({labels::metrics(&scenario.work)[0].key: 7});
+        records.extend(compared(&scenario.name, &[[figures.clone(), figures]]));
+    }
+
+    assert!(manual.publish(PAGES[2], records.clone()).is_err(), "the WAN page has no section for them");
+    let pages = [PAGES[0], PAGES[1]].map(|page| manual.publish(page, records.clone()).unwrap());
+    for scenario in &scenarios {
+        let name = format!("(`{}`) |", scenario.name);
+        assert_eq!(pages.iter().filter(|page| page.contains(&name)).count(), 1, "{name}");
+    }
+    for word in pages.iter().flat_map(|page| page.split(|c: char| !c.is_alphabetic())) {
+        assert!(!["goal", "goals", "met", "missed"].contains(&word), "{word}");
+    }
+}
+
+#[test]
+fn a_new_result_replaces_its_own_rows_and_shows_its_losses_and_setup() {
+    let manual = Manual::new();
+    let before = manual.read(PAGES[0]);
+    let pair = |mb| [json!({"mb_per_s": mb, "p99_us": 7770, "steal": 0.2}), json!({"mb_per_s": 100, "p99_us": 3330})];
+    let after = manual.publish(PAGES[0], compared("1m-64", &[pair(200), pair(400)])).unwrap();
+
+    assert_contains(
+        &after,
+        &[
+            "(`1m-64`, 2 runs) | Throughput, MB/s | 300 | 100 | 3 [2, 4] |",
+            "| p99 latency, ms | 7.77 | **3.33** |",
+            "| Fraction of fio | 0.3 | – |",
+            "`1m-64`: 4 cores of Test CPU, 8 GiB, Linux 6.1; commit abc with local changes; 9 s per run.",
+            "CPU steal exceeded 1%",
+        ],
+    );
+    assert_eq!(after.matches("(`1m-64`").count(), 1);
+    assert_contains(&after, &Vec::from_iter(before.lines().filter(|line| line.contains("(`1m-1`"))));
+    assert_contains(&manual.read("performance.latency.svg"), &[">7.77<", ">3.33<"]);
+}
+
+#[test]
+fn a_page_with_only_the_general_marker_gets_all_single_broker_results() {
+    let manual = Manual::new();
+    manual.write("own.md", "Before.\n<!-- figures: bench -->\nold\n<!-- end of figures -->\nAfter.\n");
+    let records = compared("commits", &[[json!({"requests_per_s": 2}), json!({"requests_per_s": 1})]]);
+    let page = manual.publish("own.md", records.clone()).unwrap();
+
+    assert!(page.starts_with("Before.\n<!-- figures: bench -->\n| Workload") && page.ends_with("-->\nAfter.\n"));
+    assert!(page.contains("`commits`") && !page.contains("old"));
+    assert_eq!(manual.publish("own.md", records), Ok(page));
+}
+
+#[test]
+fn security_results_are_converted_to_the_units_of_the_table() {
+    let figures = json!({"p99_us": [500, 1500], "rules": [0.75, 0.25]});
+    let page = Manual::new().publish(PAGES[0], vec![security::record(&facts(), &figures, &Value::Null)]).unwrap();
+    assert_contains(&page, &["half load, TLS, ms | 1.5 | – |", "ACLs, % | 50 [25, 75] | – |", "medians of 2 rounds"]);
+}
+
+#[test]
+fn the_latest_wan_result_replaces_its_cell() {
+    let result = |goodput| json!({"contender": "quic", "kind": "line", "loss": 0.0, "burst": 1.0, "full": {"goodput": goodput}, "facts": facts()});
+    let page = Manual::new().publish(PAGES[2], wan::records(&[result(0.1), result(0.2)])).unwrap();
+    assert_contains(&page, &["| QUIC, stream per partition | 20.0 |", "`quic, 0% loss`: 4 cores of Test CPU"]);
+    assert_eq!(page.matches("`quic, 0% loss`").count(), 1);
+}
+
+#[test]
+fn bad_input_is_reported_and_leaves_the_page_unchanged() {
+    let check = |file: &str, edit: fn(String) -> String, expected: &str| {
+        let manual = Manual::new();
+        manual.write(file, &edit(manual.read(file)));
+        let before = manual.read(PAGES[0]);
+        let record = security::record(&facts(), &Value::Null, &Value::Null);
+        assert_contains(&manual.publish(PAGES[0], vec![record]).unwrap_err(), &[expected]);
+        assert_eq!(manual.read(PAGES[0]), before);
+    };
+    check(PAGES[0], |text| text.replace("figures: bench security", ""), "bench security");
+    check(PAGES[0], |text| text.replacen("<!-- end of figures -->", "", 1), "end of figures");
+    check("performance.results.jsonl", |text| text.replacen('{', "", 1), "record 1");
+    check("performance.results.jsonl", |text| text.replace("1m-64", "other"), "unknown scenario 'other'");
+    assert!(into_page("# Performance\n", &[]).is_err());
+}

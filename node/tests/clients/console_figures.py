@@ -1,4 +1,4 @@
-"""Measures what metrics and the console cost, and writes the page: `console_figures.py PAGE`, with `bench` beside the release build of `ringlog`."""
+"""Measures what metrics and the console cost, and updates their table: `console_figures.py PAGE`, with `bench` beside the release build of `ringlog`."""
 import json
 import os
 import pathlib
@@ -11,6 +11,7 @@ import sys
 import threading
 import time
 
+import figures
 import raw
 from ours import wait_for
 from playwright.sync_api import sync_playwright
@@ -18,7 +19,6 @@ from watched import Watched, create, http
 
 TURNS, PARTITIONS, GROUPS, TOPICS = 5, 10_000, 1_000, 10_000
 BROKER_CORE, OTHER_CORE = min(os.sched_getaffinity(0)), max(os.sched_getaffinity(0))
-VERDICTS = {True: "met", False: "**missed**", None: ""}
 UNTIL_SHOWN = """selector => new Promise(function look(done) {
     document.querySelector(selector) ? requestAnimationFrame(() => done(performance.now())) : requestAnimationFrame(() => look(done)) })"""
 
@@ -69,7 +69,7 @@ def p99_ms(broker, topic, meanwhile=None):
 def in_turns(broker, topic, meanwhile):
     turns = [(p99_ms(broker, topic), p99_ms(broker, topic, meanwhile)) for _ in range(TURNS)]
     without, beside = (statistics.median(it) for it in zip(*turns, strict=True))
-    return f"{beside:.2f} ms, without {without:.2f}", beside <= 1.1 * without
+    return f"{without:.2f} / {beside:.2f} ms"
 
 
 def scrapes():
@@ -83,9 +83,9 @@ def scrapes():
         wait_for(lambda: broker.scrape("groups").count("ringlog_group_status{") == GROUPS)
         url = f"{broker.metrics}/metrics"
         seconds, size = sorted(download(url) for _ in range(21))[10]
-        yield f"a scrape of all families, {PARTITIONS:,} partitions and {GROUPS:,} groups", "50 ms", f"{seconds * 1e3:.0f} ms", seconds <= 0.05
-        yield "its size", "20 MB", f"{size / 1e6:.1f} MB", size <= 20e6
-        yield "p99 of produce with a scrape every 5 s", "within 10 %", *in_turns(broker, "topic-0", lambda ended: (ended.wait(2) or download(url), ended.wait(3)))
+        yield f"Scrape time, {PARTITIONS:,} partitions and {GROUPS:,} groups", f"{seconds * 1e3:.0f} ms"
+        yield "Scrape size", f"{size / 1e6:.1f} MB"
+        yield "Produce p99 latency without / with a scrape every 5 s", in_turns(broker, "topic-0", lambda ended: (ended.wait(2) or download(url), ended.wait(3)))
 
 
 def searches():
@@ -95,10 +95,10 @@ def searches():
         url = f"{broker.console}/api/messages?topic=hay&from=oldest&value=needle-that-is-not-there"
         size = json.loads(http(url).text.splitlines()[-2])["progress"]["bytes"]
         rate = size / 1e6 / statistics.median(download(url)[0] for _ in range(TURNS))
-        yield f"a search through {size / 1e9:.1f} GB of 1 KB records, broker's share included", "500 MB/s", f"{rate:,.0f} MB/s", rate >= 500
-        yield "p99 of produce while it runs", "within 10 %", *in_turns(broker, "small", lambda _: download(url))
+        yield f"Message search through {size / 1e9:.1f} GB of 1 KB records", f"{rate:,.0f} MB/s"
+        yield "Produce p99 latency without / with a search", in_turns(broker, "small", lambda _: download(url))
         spin = ["taskset", "-c", str(BROKER_CORE), "nice", "-n", "10", "timeout", "1", "sha256sum", "/dev/zero"]
-        yield "for comparison, while another process fills the core at that priority", "", in_turns(broker, "small", lambda _: subprocess.run(spin, check=False))[0], None
+        yield "Produce p99 latency without / with a CPU-bound process at the search's priority", in_turns(broker, "small", lambda _: subprocess.run(spin, check=False))
 
 
 def pages(browser):
@@ -115,40 +115,23 @@ def pages(browser):
                 return page.evaluate("performance.getEntriesByName('first-contentful-paint')[0].startTime"), shown
 
         paint = statistics.median(opened("", ".card")[0] for _ in range(TURNS))
-        yield "first paint, nothing cached", "300 ms", f"{paint:.0f} ms", paint <= 300
+        yield "Console first paint, cold cache", f"{paint:.0f} ms"
         time.sleep(3)
         more = broker.resident_mb() - without
-        yield "more memory after that than without both listeners", "10 MB", f"{more:.1f} MB", more <= 10
+        yield "Memory added by the metrics and console listeners", f"{more:.1f} MB"
         create(broker.address, [f"t{n:05}" for n in range(TOPICS)])
         listed = statistics.median(opened("topics", "tbody tr")[1] for _ in range(TURNS))
-        yield f"until {TOPICS:,} topics are listed and searchable, nothing cached", "1,000 ms", f"{listed:,.0f} ms", listed <= 1000
+        yield f"Listing {TOPICS:,} topics in the console, cold cache", f"{listed:,.0f} ms"
 
 
 def main(page):
+    setup = figures.setup()
     with sync_playwright() as playwright:
         options = ["--no-sandbox", "--disable-gpu", "--disable-background-networking", "--host-resolver-rules=MAP * 127.0.0.1"]
         rows = list(pages(playwright.chromium.launch(executable_path=shutil.which("chromium"), args=options)))
     rows = [*scrapes(), *searches(), *rows]
-    table = "\n".join(f"| {what} | {goal} | {got} | {VERDICTS[is_met]} |" for what, goal, got, is_met in rows)
-    processor = pathlib.Path("/proc/cpuinfo").read_text().split("model name")[1].split("\n")[0].strip("\t :")
-    pathlib.Path(page).write_text(f"""# What metrics and the console cost
-
-| what | goal | measured | |
-|---|---|---|---|
-{table}
-
-Medians of {TURNS} turns (scrapes: 21), over loopback, on {processor}. The broker has one shard, and all its threads share that shard's core. Load,
-scraper and Chromium share another. Durability is `none`, so that no wait for the disk hides a delay. Each group has committed for the ten partitions
-of one topic. The p99 is of 2,000 requests a second, in turns of 5 s with and without. Kafka has no such listener and is not measured.
-
-Written by:
-
-```sh
-cargo build --release -p node -p bench && cargo xtask install
-.cache/venv/bin/python node/tests/clients/console_figures.py docs/performance-console.md
-```
-""")
-    print(table)
+    print(figures.table_rows(rows))
+    figures.write_section(pathlib.Path(page), "console", rows, f"{setup}; medians of {TURNS} runs and of 21 scrapes")
 
 
 if __name__ == "__main__":

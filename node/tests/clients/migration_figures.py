@@ -1,4 +1,5 @@
-"""Measures a migration and the mirror, and writes the page: `migration_figures.py PAGE`, with `bench` beside the release build of `ringlog`."""
+"""Measures a migration and the mirror, and updates their table: `migration_figures.py PAGE`, with `bench` beside the release build of `ringlog`."""
+import json
 import os
 import pathlib
 import re
@@ -9,6 +10,7 @@ import sys
 import tempfile
 import time
 
+import figures
 import servers
 from clusters import Cluster
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -19,7 +21,6 @@ BROKER_BYTES, PARTITIONS, MIRRORED_BYTES, TURNS = 10**10, 10_000, 2 * 10**9, 3
 WALKS, BACKOFF_MS = 2, 50
 FIRST_CORE, LAST_CORE = min(os.sched_getaffinity(0)), max(os.sched_getaffinity(0))
 KEPT = servers.ROOT / "target" / "migration-figures"
-VERDICTS = {True: "met", False: "**missed**", None: ""}
 # As Kafka's scripts start a JVM.
 servers.JAVA[:] = ["java", "-Xmx2g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-Xlog:disable", servers.JAVA[-1]]
 
@@ -55,14 +56,9 @@ def gaps(folder, settings):
 def gap_rows(folder):
     for name, settings in [("Kafka's defaults", {}), (f"`replica.fetch.backoff.ms={BACKOFF_MS}`", {"replica.fetch.backoff.ms": BACKOFF_MS})]:
         found = [gap for _ in range(WALKS) for gap in gaps(pathlib.Path(tempfile.mkdtemp(dir=folder)), settings)]
-        restart, step, undo = ([ms for kind, ms in found if kind == wanted] for wanted in ("restart", "step", "undo"))
-
-        def shown(all_ms):
-            return "; ".join(", ".join(f"{ms:,}" for ms in all_ms[at:at + 3]) for at in range(0, len(all_ms), 3)) + " ms"
-        yield f"**with {name}:** longest gap of a producer in each of three steps", "2,000 ms", shown(step), max(step) <= 2000
-        yield "the same against the goal for a planned shutdown, which each step has", "300 ms", f"{max(step):,} ms", max(step) <= 300
-        yield "in each step back", "2,000 ms", shown(undo), max(undo) <= 2000
-        yield "for comparison, in a rolling restart of the three Kafkas", "", shown(restart), None
+        for wanted, label in [("step", "migration step"), ("undo", "rollback step"), ("restart", "restart of a Kafka node")]:
+            pauses = [ms for kind, ms in found if kind == wanted]
+            yield f"Producer pause per {label}, {name}", f"{min(pauses):,} to {max(pauses):,} ms"
 
 
 def counted(node, name):
@@ -90,9 +86,8 @@ def copied_rows(folder):
         sent, written = counted(first, "wchar") - before, counted(second, "write_bytes")
         end = first.fetch("large", 0, 0).high_watermark
         wait_for(lambda: second.batches("large", 0, end - 1000) == first.batches("large", 0, end - 1000))
-        yield (f"all that its leader sent until a Ringlog on {had / 1e9:.1f} GB of Kafka's was in sync", f"the {missed / 1e6:.1f} MB that it missed",
-               f"{sent / 1e6:.1f} MB, in {seconds:.0f} s", missed <= sent <= (1 + 64_000 / 2**20) * missed)
-        yield "all that this Ringlog wrote to its disk meanwhile", "", f"{written / 1e6:.0f} MB", None
+        yield (f"Catch-up of a migrated broker with {had / 1e9:.1f} GB of logs, {missed / 1e6:.1f} MB behind",
+               f"{seconds:.0f} s, {sent / 1e6:.1f} MB fetched, {written / 1e6:.0f} MB written")
 
 
 def walk_rows(folder):
@@ -107,7 +102,7 @@ def walk_rows(folder):
         for node in cluster.nodes:
             print(node.migrate("step"), file=sys.stderr)
         seconds = time.monotonic() - began
-        yield f"three steps with {PARTITIONS:,} partitions of three replicas, without load", "600 s", f"{seconds:.0f} s", seconds <= 600
+        yield f"Migrating three idle nodes with {PARTITIONS:,} partitions, replication factor 3", f"{seconds:.0f} s"
 
 
 def copy_rate(source, line_for):
@@ -148,50 +143,27 @@ def mirror_rows(folder):
         turns = [[copy_rate(source, it) for it in (lambda target: command("mirror", "start", "--from", source, "-b", target), mirror_maker)] for _ in range(TURNS)]
         own, theirs = (statistics.median(it) for it in zip(*turns, strict=True))
     os.sched_setaffinity(0, {FIRST_CORE, LAST_CORE})
-    yield "the mirror on one core, against MirrorMaker 2", "3 ×", f"{own / theirs:.1f} ×: {own:,.0f} and {theirs:,.0f} MB/s", own >= 3 * theirs
+    yield "Throughput on one core, `ringlog mirror` / MirrorMaker 2", f"{own:,.0f} / {theirs:,.0f} MB/s"
 
 
 def measured(part):
     """The rows of a part; those of an earlier run, if that did not get to write the page."""
-    kept = KEPT / part.__name__
+    kept = KEPT / f"{part.__name__}.json"
     if not kept.exists():
         with tempfile.TemporaryDirectory(prefix="ringlog-figures-") as folder:
             os.environ["LOG_DIR"] = folder
-            rows = [f"| {what} | {goal} | {got} | {VERDICTS[is_met]} |" for what, goal, got, is_met in part(pathlib.Path(folder))]
+            rows = list(part(pathlib.Path(folder)))
         KEPT.mkdir(parents=True, exist_ok=True)
-        kept.write_text("\n".join(rows))
-    print(kept.read_text(), flush=True)
-    return kept.read_text()
+        kept.write_text(json.dumps(rows))
+    rows = json.loads(kept.read_text())
+    print(figures.table_rows(rows), flush=True)
+    return rows
 
 
 def main(page):
-    table = "\n".join(map(measured, (gap_rows, copied_rows, walk_rows, mirror_rows)))
-    processor = pathlib.Path("/proc/cpuinfo").read_text().split("model name")[1].split("\n")[0].strip("\t :")
-    pathlib.Path(page).write_text(f"""# What a migration costs
-
-| what | goal | measured | |
-|---|---|---|---|
-{table}
-
-On {len(os.sched_getaffinity(0))} cores of {processor}, over loopback, with one disk. Ringlog's durability is `fsync`; Kafka 4.3.1 does not flush.
-
-* **Steps.** All three nodes, each broker and controller, share those cores with the clients, so a JVM that starts slows all. The gap is the longest time in which
-  a partition acknowledged nothing to a Java producer with its defaults (`acks=all`, `retry.backoff.ms=100`) that sends every 20 ms, from before the stop
-  until the node leads again. Transactions and two groups run beside it. {WALKS} runs with each setting.
-* **Where a gap comes from.** A Kafka that asks a new leader too early, or has to truncate, can sleep for `replica.fetch.backoff.ms`, a second by default.
-  That is a matter of chance in any step that leaves two Kafkas, so with the default the goal of 2,000 ms is not met in every run.
-  Without that sleep, Kafkas still take some hundred milliseconds to change roles on these cores. Moving the leaders away before the stop gives the same gaps.
-* **Catching up.** Kafka cuts each answer of 1 MiB within a batch of 64 KB and sends that batch again, to any follower. So up to 6 % more count as met.
-* **Mirror.** {MIRRORED_BYTES / 1e9:.0f} GB of 1 KB records in batches of 64 KB and 8 partitions, not compressed, from Kafka 3.9.1 with ZooKeeper into one Ringlog. The copier has one core, and both
-  brokers share the other. MirrorMaker 2 has batches of 1 MB and polls of 5,000 records. Medians of {TURNS} turns, from the first tenth on.
-
-Written by:
-
-```sh
-cargo build --release -p node -p bench && cargo xtask install
-.cache/venv/bin/python node/tests/clients/migration_figures.py docs/performance-migration.md
-```
-""")
+    setup = figures.setup()
+    rows = [row for part in (gap_rows, copied_rows, walk_rows, mirror_rows) for row in measured(part)]
+    figures.write_section(pathlib.Path(page), "migration", rows, f"{setup}; pauses from {WALKS} runs of three steps, mirroring as the median of {TURNS} runs")
     shutil.rmtree(KEPT)
 
 

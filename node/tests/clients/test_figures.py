@@ -1,0 +1,32 @@
+"""The benchmark scripts share their pages with `bench`, so each must change only its own table."""
+import figures
+import pytest
+import servers
+
+ROWS = [("Scrape time", "7 ms")]
+TABLE = "| Metric | Result |\n|---|--:|\n| Scrape time | 7 ms |\n\nMeasured on a test machine.\n"
+
+
+@pytest.mark.parametrize(("name", "section"), [("performance.md", "console"), ("performance-cluster.md", "migration")])
+def test_only_the_scripts_own_table_changes(tmp_path, name, section):
+    page, text = tmp_path / name, (servers.ROOT / "docs" / name).read_text()
+    page.write_text(text)
+    figures.write_section(page, section, ROWS, "a test machine")
+    old = text.split(f"<!-- figures: {section} -->\n")[1].split(figures.END)[0]
+    assert page.read_text() == text.replace(old, TABLE)
+
+
+def test_a_new_page_gets_the_section_once(tmp_path):
+    page = tmp_path / "new.md"
+    for _ in range(2):
+        figures.write_section(page, "console", ROWS, "a test machine")
+    assert page.read_text().count(TABLE) == 1
+
+
+@pytest.mark.parametrize("rest", ["", f"<!-- figures: other -->\n{figures.END}\n"], ids=["last", "before_another"])
+def test_a_missing_end_marker_is_an_error(tmp_path, rest):
+    page, text = tmp_path / "page.md", "<!-- figures: console -->\nProse.\n" + rest
+    page.write_text(text)
+    with pytest.raises(ValueError, match="has no line"):
+        figures.write_section(page, "console", ROWS, "a test machine")
+    assert page.read_text() == text

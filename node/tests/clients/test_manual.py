@@ -1,0 +1,460 @@
+"""Runs the commands of docs/getting-started.md and docs/cluster.md, as read from those pages, and checks what the pages promise.
+
+A command is a line of an `sh` block, any other fenced block as a whole, or inline code that starts with `ringlog `. Each must be used by
+the test that `follows` its section, or be listed in `NOT_RUN`.
+
+Every host is a network namespace without a route to the outside, so ports and host names stay as written. Only absolute paths are
+rewritten, into the host's temporary directory.
+"""
+import functools
+import json
+import os
+import re
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+
+import needs
+import pytest
+import servers
+from ours import Running, command, wait_for
+
+pytestmark = pytest.mark.ours
+
+GETTING_STARTED, CLUSTER = "getting-started.md", "cluster.md"
+#: (page, section, command): the reason.
+NOT_RUN = {
+    (CLUSTER, "Limitations", "ringlog verify"): "names the tool; not an instruction",
+}
+#: The (page, section) pairs that have a test.
+FOLLOWED = set()
+HOSTS = ["broker.example", "client", "host1", "host2", "host3", "host4", "new1", "new2", "new3"]
+#: Added to the page's cluster configuration: an overloaded machine must not get a live broker fenced between two steps.
+LONG_SESSION = {"broker.session.timeout.ms": 60_000}
+
+
+def extract(markdown):
+    """Yields (section, command) in the order of the page."""
+    section = None
+    pattern = r"^ *(?P<fence>```|~~~)(?P<language>[^\n]*)\n(?P<block>.*?)^ *(?P=fence)|^#+ (?P<heading>[^\n]+)|`(?P<inline>[^`]+)`"
+    for found in re.finditer(pattern, markdown, re.MULTILINE | re.DOTALL):
+        if found["heading"]:
+            section = found["heading"]
+        elif found["language"] == "sh":
+            lines = (re.sub(r"(^|\s)#.*", "", line).strip() for line in found["block"].replace("\\\n", "").splitlines())
+            yield from ((section, line) for line in lines if line)
+        elif found["fence"]:
+            yield section, found["block"]
+        elif re.match(r"ringlog\s", found["inline"]):
+            yield section, " ".join(found["inline"].split())
+
+
+def commands_of(page):
+    return [(page, *found) for found in extract((servers.ROOT / "docs" / page).read_text())]
+
+
+class Page:
+    """The commands of some sections. They are taken in the page's order, so that a page with its steps swapped fails."""
+
+    def __init__(self, name, sections):
+        self.unused = [found[2] for found in commands_of(name) if found[1] in sections and found not in NOT_RUN]
+
+    def take(self, fragment):
+        assert self.unused and fragment in self.unused[0], f"expected a command with {fragment!r}; the page continues with {self.unused}"
+        return self.unused.pop(0)
+
+
+def follows(name, *sections):
+    """Passes a test these sections as its `page`, and fails it if it leaves a command unused."""
+    FOLLOWED.update((name, section) for section in sections)
+
+    def decorate(test):
+        def run(network):
+            page = Page(name, sections)
+            test(network, page)
+            assert not page.unused, f"docs/{name}: run these commands, or list them in NOT_RUN"
+        return run
+    return decorate
+
+
+def properties(block):
+    return dict(line.split("=", 1) for line in block.splitlines())
+
+
+class Host:
+    """A network namespace, a host name and a working directory, with `ringlog` on the PATH."""
+
+    def __init__(self, root, name, unshare):
+        self.name, self.home, self.started = name, root / name, []
+        self.home.mkdir()
+        script = 'mount --bind "$0" /etc/hosts && hostname "$1" && ip link set lo up && echo up && exec cat'
+        line = [*unshare, "--mount", "--uts", "sh", "-c", script, root / "hosts", name]
+        self.holder = subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        assert self.holder.stdout.readline() == b"up\n"
+
+        user = ["--user", "--preserve-credentials"] if os.geteuid() else []
+        # A broker starts a shard per CPU, which would make the test expensive on a large machine.
+        cpus = ",".join(map(str, sorted(os.sched_getaffinity(0))[:2]))
+        self.enter = ["nsenter", *user, "--net", "--mount", "--uts", "--target", str(self.holder.pid), "taskset", "-c", cpus,
+                      "env", "-C", self.home, f"PATH={root / 'bin'}:{os.environ['PATH']}"]
+
+    def localize(self, text):
+        return re.sub(r"(?<=[ =])/(?=var/|etc/)", f"{self.home}/", text)
+
+    def shell(self, line):
+        print(f"{self.name}$ {line}")
+        return [*self.enter, "bash", "-o", "pipefail", "-c", self.localize(line)]
+
+    def poll(self, line):
+        """Runs a command that may fail, for use in a wait."""
+        return subprocess.run(self.shell(line), input="", capture_output=True, text=True, timeout=servers.START_S)
+
+    def run(self, line, code=0):
+        done = self.poll(line)
+        assert done.returncode == code, (line, done.stdout, done.stderr)
+        return done.stdout
+
+    def start(self, line):
+        """Starts a command in a terminal of its own."""
+        self.started.append(Running(self.shell("exec " + line.removesuffix("&"))))
+        return self.started[-1]
+
+    def serve(self, line):
+        self.start(line).await_ready()
+        return self.started[-1]
+
+    def terminate(self):
+        self.started[-1].process.send_signal(signal.SIGTERM)
+        assert self.started[-1].wait(servers.START_S) == 0
+
+    def configure(self, settings):
+        self.settings = settings
+        (self.home / "server.properties").write_text(self.localize("".join(f"{key}={value}\n" for key, value in settings.items())))
+
+    def log_dir(self):
+        return self.home / self.settings["log.dirs"].lstrip("/")
+
+    def status(self):
+        return json.loads(self.poll("ringlog cluster status -o json").stdout or "{}")
+
+    def await_healthy(self, line="ringlog cluster status"):
+        wait_for(lambda: self.poll(line).returncode == 0, servers.START_S, every=0.3)
+
+    def topic(self, name):
+        """A topic's description, merged with that of its first partition. Empty until the broker knows the topic."""
+        done = self.poll(f"ringlog topics describe {name} -o json")
+        if done.returncode:
+            return {}
+        [topic] = json.loads(done.stdout)["topics"]
+        return topic | topic["partitions"][0]
+
+    def await_topic(self, name, **expected):
+        wait_for(lambda: expected.items() <= self.topic(name).items())
+
+    def await_records(self, topic, values):
+        """A new leader's high watermark can lag behind what was acknowledged."""
+        wait_for(lambda: self.poll(f"ringlog consume {topic} --exit").stdout.split() == values)
+
+    def udp_received(self):
+        return int(re.search(r"Udp: (\d+)", self.run("cat /proc/net/snmp"))[1])
+
+    def close(self):
+        for running in self.started:
+            # SIGKILL would orphan the nodes of a local cluster.
+            if "cluster start" in running.process.args[-1]:
+                running.interrupt()
+            running.stop()
+            print(f"--- {self.name}: {running.process.args[-1]}", *running.errors[-30:], sep="\n")
+        self.holder.communicate()
+
+
+@pytest.fixture
+def network(tmp_path):
+    """A function from a name in `HOSTS` to that host, which is created on first use and connected to the others."""
+    needs.program("ip"), needs.program("nsenter")
+    (tmp_path / "hosts").write_text("127.0.0.1 localhost\n" + "".join(f"10.0.{n}.2 {name}\n" for n, name in enumerate(HOSTS)))
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin" / "ringlog").symlink_to(os.path.abspath(command()[0]))
+    router = Host(tmp_path, "router", needs.network_namespace())
+    router.run("echo 1 > /proc/sys/net/ipv4/ip_forward")
+    hosts = [router]
+
+    @functools.cache
+    def connect(name):
+        n, host = HOSTS.index(name), Host(tmp_path, name, [*router.enter, "unshare", "--net"])
+        hosts.append(host)
+        router.run(f"ip link add to{n} up type veth peer name eth0 netns {host.holder.pid} && ip address add 10.0.{n}.1/24 dev to{n}")
+        host.run(f"ip address add 10.0.{n}.2/24 dev eth0 && ip link set eth0 up && ip route add default via 10.0.{n}.1")
+        return host
+
+    yield connect
+    for host in hosts:
+        host.close()
+
+
+def node_settings(settings, host):
+    """The first node's settings, with another host's own id and advertised host."""
+    advertised = re.sub(r"//\w+", f"//{host.name}", settings["advertised.listeners"])
+    return settings | LONG_SESSION | {"node.id": host.name[-1], "advertised.listeners": advertised}
+
+
+def set_up_cluster(network, page=None, prefix="host"):
+    page = page or Page(CLUSTER, ["Set up a cluster"])
+    hosts = [network(f"{prefix}{n}") for n in (1, 2, 3)]
+    settings = properties(page.take("node.id").replace("host", prefix))
+    for host in hosts:
+        host.configure(node_settings(settings, host))
+
+    hosts[0].run(page.take("format"))
+    start = page.take("server.properties")
+    for node in [host.start(start) for host in reversed(hosts)]:
+        node.await_ready()
+    for host in hosts:
+        await_vote(host)
+    hosts[0].await_healthy(page.take("status"))
+    return hosts
+
+
+def create_orders(hosts, replicas):
+    """Creates `orders` with one partition on these brokers, and one record."""
+    assignment = ":".join(map(str, replicas))
+    hosts[0].run(f"ringlog kafka-topics --bootstrap-server localhost:9092 --create --topic orders --replica-assignment {assignment}")
+    for host in hosts:
+        host.await_topic("orders", replicas=replicas)
+    hosts[0].run("echo book | ringlog produce orders")
+
+
+def reassign(host, page):
+    host.run(page.take("plan.json"))
+    host.run(page.take("--execute"))
+    verify = page.take("--verify")
+    wait_for(lambda: "orders-0 is completed" in host.poll(verify).stdout)
+    host.await_topic("orders", replicas=[1, 2, 3])
+
+
+def rolling_restart(hosts, status="ringlog cluster status"):
+    hosts[0].await_healthy(status)
+    for host in hosts:
+        host.terminate()
+        host.serve("ringlog server.properties")
+        # Another broker's metadata could still be from before this restart.
+        host.await_healthy(status)
+
+
+def await_vote(host, describe="ringlog kafka-metadata-quorum --bootstrap-server localhost:9092 describe --status"):
+    """Waits until the host is a voter with its current disk."""
+    directory = re.search(r"directory.id=(.*)", (host.log_dir() / "meta.properties").read_text())[1]
+    wait_for(lambda: re.search(f"CurrentVoters:.*{directory}", host.poll(describe).stdout))
+
+
+def test_every_command_is_run_or_has_a_reason():
+    commands = commands_of(GETTING_STARTED) + commands_of(CLUSTER)
+    assert [found for found in commands if found[:2] not in FOLLOWED and found not in NOT_RUN] == []
+    assert set(NOT_RUN) <= set(commands)
+    assert FOLLOWED <= {found[:2] for found in commands}
+
+
+def test_commands_are_found_in_every_kind_of_markup():
+    markdown = "# A\n`x` and `ringlog\none`\n```sh\n# note\ntwo \\\n2  # why\n```\n## B\n* item\n  ```\n  three\n  ```\n"
+    assert list(extract(markdown)) == [("A", "ringlog one"), ("A", "two 2"), ("B", "  three\n")]
+
+
+@follows(GETTING_STARTED, "Start a broker", "Produce and consume", "Use Kafka's clients and tools", "Accept remote clients")
+def test_a_first_broker(network, page):
+    needs.program("kcat")
+    host, client = network("broker.example"), network("client")
+    broker = host.serve(page.take("ringlog"))
+    assert (host.home / "ringlog-data" / "meta.properties").exists()
+    get = "import urllib.request as r; print(r.urlopen('http://127.0.0.1:9644').headers.get_content_type())"
+    assert host.run(shlex.join([sys.executable, "-c", get])) == "text/html\n"
+
+    client.configure(servers.kafka_properties(9092, 9093, "kafka-logs"))
+    assert client.serve(page.take("server.properties")).interrupt() == 0
+    assert (client.home / "kafka-logs" / "meta.properties").exists()
+
+    host.run(page.take("topics create"))
+    host.run(page.take("produce"))
+    assert sorted(re.findall(r"Partition:\d\t(.*)", host.run(page.take("consume")))) == ["alice\tbook", "bob\tlamp"]
+    rows = [line.split() for line in host.run(page.take("groups describe")).splitlines() if line.startswith("orders")]
+    assert sum(int(offset) for _, _, offset, *_ in rows) == 2
+    assert {lag for _, _, _, _, lag, *_ in rows} == {"0"}
+
+    assert sorted(host.run(page.take("kcat")).split()) == ["book", "lamp"]
+    assert "PartitionCount: 3" in host.run(page.take("kafka-topics"))
+
+    remote = "ringlog consume orders --exit -b broker.example:9092"
+    client.run(remote, code=3)
+    assert broker.interrupt() == 0
+    host.serve(page.take("advertised.listeners"))
+    assert sorted(client.run(remote).split()) == ["book", "lamp"]
+
+
+@follows(GETTING_STARTED, "Try a failover")
+def test_a_failover_on_one_machine(network, page):
+    host = network("host1")
+    cluster = host.serve(page.take("cluster start"))
+    host.run(page.take("--create"))
+    host.await_topic("events", replicas=[2, 1, 3])
+    host.run(page.take("before"))
+    host.await_healthy()
+
+    host.run(page.take("kill"))
+    host.run(page.take("after"))
+    assert host.run(page.take("consume")) == "before\nafter\n"
+    status = page.take("status")
+    wait_for(lambda: re.search(r"(?ms)^ +2 [^\n]* down .*^events-0 +under-replicated +[13] ", host.run(status, code=1)))
+
+    restarted = host.serve(page.take("ringlog start"))
+    host.await_healthy()
+    assert cluster.interrupt() == 0
+    assert restarted.wait() == 0
+    assert " 0A " not in host.run("cat /proc/net/tcp"), "a socket is still listening"
+
+
+@follows(CLUSTER, "Set up a cluster", "Rolling restart", "Reassign partitions", "Change the replication factor")
+def test_set_up_restart_and_reassign(network, page):
+    first, *_ = hosts = set_up_cluster(network, page)
+    create_orders(hosts, [2, 3])
+    # The page sets the value that the cluster already has, so start from another one.
+    first.run("ringlog configs set broker default min.insync.replicas=1")
+    first.await_topic("orders", configs={"min.insync.replicas": "1"})
+    first.run(page.take("configs set broker"))
+    first.await_topic("orders", configs={"min.insync.replicas": "2"})
+
+    # The preferred leader restarts last, which leaves the election something to do.
+    rolling_restart([hosts[0], hosts[2], hosts[1]], page.take("status"))
+    first.run(page.take("preferred"))
+    first.await_topic("orders", leader=2)
+
+    reassign(first, page)
+    first.run(page.take("configs set topic"))
+    first.await_topic("orders", configs={"min.insync.replicas": "1"})
+    first.await_records("orders", ["book"])
+
+
+@pytest.mark.full
+@follows(CLUSTER, "Existing Kafka configurations")
+def test_existing_kafka_configurations(network, page):
+    settings = properties(Page(CLUSTER, ["Set up a cluster"]).take("node.id"))
+    controllers = re.sub(r"\d@", "", settings.pop("controller.quorum.voters"))
+    hosts = [network(f"host{n}") for n in (1, 2, 3)]
+    for host in hosts:
+        host.configure(node_settings(settings, host) | {"controller.quorum.bootstrap.servers": controllers})
+    hosts[0].run(page.take("--standalone").replace("FILE", "server.properties"))
+    for host in hosts:
+        host.serve("ringlog server.properties")
+        await_vote(host)
+
+    combined, broker = network("new1"), network("new2")
+    settings["controller.quorum.voters"] = "1@new1:9093"
+    combined.configure(node_settings(settings, combined))
+    broker.configure(node_settings(settings, broker) | {"process.roles": "broker", "listeners": "PLAINTEXT://:9092"})
+    combined.run(page.take("format").replace("FILE", "server.properties"))
+    for host in (combined, broker):
+        host.serve("ringlog server.properties")
+    create_orders([combined, broker], [1, 2])
+
+
+@pytest.mark.full
+@follows(CLUSTER, "Add or remove nodes")
+def test_add_and_remove_a_broker(network, page):
+    first, *_ = hosts = set_up_cluster(network)
+    added = network("host4")
+    added.configure(node_settings(first.settings, added) | {"process.roles": "broker", "listeners": "PLAINTEXT://:9092"})
+    added.serve("ringlog server.properties")
+    create_orders([*hosts, added], [4, 1])
+
+    added.run("ringlog configs set broker 4 'cordoned.log.dirs=*'")
+    reassign(first, Page(CLUSTER, ["Reassign partitions"]))
+    added.terminate()
+    first.run(page.take("unregister"))
+    # The status lists a quorum observer for some seconds after its last fetch.
+    wait_for(lambda: [node["id"] for node in first.status().get("nodes", [])] == [1, 2, 3], every=0.5)
+    first.await_healthy()
+    first.await_records("orders", ["book"])
+
+
+@pytest.mark.full
+@follows(CLUSTER, "Failover", "Replace a failed disk or broker")
+def test_an_unclean_election_and_a_replaced_disk(network, page):
+    first, second, third = hosts = set_up_cluster(network)
+    create_orders(hosts, [2, 3])
+    first.run("ringlog configs set topic orders min.insync.replicas=1")
+    second.await_topic("orders", configs={"min.insync.replicas": "1"})
+
+    # Node 3 misses a record, and returns when the only complete replica is gone.
+    third.terminate()
+    first.await_topic("orders", isr=[2])
+    first.run("echo lost | ringlog produce orders")
+    second.terminate()
+    third.serve("ringlog server.properties")
+    wait_for(lambda: [it["state"] for it in first.status().get("unhealthy_partitions", [])] == ["offline"])
+    first.run(page.take("unclean"))
+    first.await_topic("orders", leader=3)
+    first.await_records("orders", ["book"])
+
+    second.serve("ringlog server.properties")
+    status = page.take("status")
+    first.await_healthy(status)
+    third.terminate()
+    shutil.rmtree(third.log_dir())
+    third.serve("ringlog server.properties")
+    await_vote(third, page.take("kafka-metadata-quorum"))
+    third.await_healthy(status)
+
+    # Without node 2, this takes both the vote and the replica of the rebuilt node.
+    second.terminate()
+    first.run("ringlog configs set topic orders retention.ms=-1")
+    first.await_topic("orders", leader=3)
+    first.await_records("orders", ["book"])
+
+
+@pytest.mark.full
+@follows(CLUSTER, "If two of three disks are lost")
+def test_salvage_from_the_last_disk(network, page):
+    *lost, survivor = hosts = set_up_cluster(network)
+    create_orders(hosts, [1, 2, 3])
+    assert survivor.run("ringlog consume orders --group billing --offset start --exit") == "book\n"
+    survivor.await_healthy()
+    for host in lost:
+        host.started[-1].stop()
+    survivor.terminate()
+    new, *_ = set_up_cluster(network, prefix="new")
+
+    survivor.run(page.take("cp"))
+    survivor.run(page.take("hand-back"))
+    survivor.serve(page.take("--data-dir"))
+    survivor.start(page.take("mirror start"))
+    wait_for(lambda: len(new.topic("orders").get("replicas", [])) == 3)
+    new.await_records("orders", ["book"])
+
+    survivor.run("ringlog mirror cutover --from 127.0.0.1:9092 -b new1:9092")
+    new.run("echo lamp | ringlog produce orders")
+    assert new.run("ringlog consume orders --group billing --offset start --exit") == "lamp\n"
+
+
+@pytest.mark.full
+@follows(CLUSTER, "Replication over QUIC")
+def test_a_rolling_restart_switches_to_quic(network, page):
+    needs.program("openssl")
+    first, *_ = hosts = set_up_cluster(network)
+    create_orders(hosts, [1, 2, 3])
+    first.run(page.take("openssl"))
+    settings = properties(page.take("inter.broker.transport"))
+    for host in hosts:
+        host.run("install -D ../host1/nodes.pem /etc/ringlog/nodes.pem")
+        host.configure(host.settings | settings)
+        assert host.udp_received() == 0
+
+    rolling_restart(hosts)
+    first.run("echo lamp | ringlog produce orders")
+    first.await_records("orders", ["book", "lamp"])
+    assert all(host.udp_received() for host in hosts)
+
+    local = network("client")
+    cluster = local.serve(page.take("cluster start"))
+    local.await_healthy()
+    assert local.udp_received()
+    assert cluster.interrupt() == 0

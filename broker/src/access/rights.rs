@@ -42,35 +42,35 @@ impl Rights {
     pub const fn of(key: ApiKey) -> Rights {
         use ApiKey as Key;
         const WRITTEN: Rights = Rights { transactional_id: Some(Write), ..NONE };
-        const CONFIGS: &str = "the same on the cluster for brokers, loggers and client metrics";
+        const CONFIGS: &str = "Checked on the cluster for brokers, loggers and client metrics";
         match key {
             Key::ApiVersions | Key::SaslHandshake | Key::SaslAuthenticate => NONE,
             Key::Produce => {
-                Rights { topic: Some(Write), also: "the id counts only for batches of a transaction", ..WRITTEN }
+                Rights { topic: Some(Write), also: "The id is checked only for transactional batches", ..WRITTEN }
             }
-            Key::Fetch => Rights { also: "a follower needs CLUSTER_ACTION on the cluster in its place", ..topic(Read) },
+            Key::Fetch => Rights { also: "A follower needs CLUSTER_ACTION on the cluster instead", ..topic(Read) },
             Key::ListOffsets | Key::DescribeTopicPartitions => topic(Describe),
             Key::Metadata => {
-                Rights { also: "CREATE on the cluster or the topic, for one that is to be made", ..topic(Describe) }
+                Rights { also: "Topic auto-creation needs CREATE on the cluster or the topic", ..topic(Describe) }
             }
             Key::OffsetCommit => Rights { topic: Some(Read), ..group(Read) },
             Key::OffsetFetch | Key::ConsumerGroupDescribe => Rights { topic: Some(Describe), ..group(Describe) },
             Key::FindCoordinator => Rights { transactional_id: Some(Describe), ..group(Describe) },
             Key::JoinGroup | Key::Heartbeat | Key::LeaveGroup | Key::SyncGroup => group(Read),
             Key::DescribeGroups => group(Describe),
-            Key::ListGroups => Rights { also: "DESCRIBE on the cluster shows all", ..group(Describe) },
+            Key::ListGroups => Rights { also: "DESCRIBE on the cluster lists all groups", ..group(Describe) },
             Key::CreateTopics => {
-                Rights { instead: &[Create], also: "DESCRIBE_CONFIGS to be told what was made", ..topic(Create) }
+                Rights { instead: &[Create], also: "DESCRIBE_CONFIGS to return the configuration", ..topic(Create) }
             }
-            Key::DeleteTopics => Rights { instead: &[Delete], also: "DESCRIBE on the topic", ..topic(Delete) },
+            Key::DeleteTopics => Rights { instead: &[Delete], also: "Also DESCRIBE on the topic", ..topic(Delete) },
             Key::DeleteRecords => topic(Delete),
             Key::InitProducerId => {
-                Rights { also: "without an id: IDEMPOTENT_WRITE on the cluster, or WRITE on any topic", ..WRITTEN }
+                Rights { also: "Without an id: IDEMPOTENT_WRITE on the cluster, or WRITE on any topic", ..WRITTEN }
             }
             Key::OffsetForLeaderEpoch => Rights { instead: &[ClusterAction], ..topic(Describe) },
             Key::AddPartitionsToTxn => Rights {
                 topic: Some(Write),
-                also: "from version 4 on CLUSTER_ACTION on the cluster in their place",
+                also: "Version 4 and later need CLUSTER_ACTION on the cluster instead",
                 ..WRITTEN
             },
             Key::AddOffsetsToTxn => Rights { group: Some(Read), ..WRITTEN },
@@ -82,16 +82,16 @@ impl Rights {
                 Rights { topic: Some(AlterConfigs), also: CONFIGS, ..group(AlterConfigs) }
             }
             Key::CreatePartitions => topic(Alter),
-            Key::CreateDelegationToken => Rights { also: "CREATE_TOKENS on the user, for another one", ..NONE },
+            Key::CreateDelegationToken => Rights { also: "For another owner: CREATE_TOKENS on that user", ..NONE },
             Key::RenewDelegationToken | Key::ExpireDelegationToken => {
-                Rights { also: "only for its owner and renewers", ..NONE }
+                Rights { also: "Only the token's owner and renewers", ..NONE }
             }
             Key::DescribeDelegationToken => {
-                Rights { also: "for those of others DESCRIBE on the token, or DESCRIBE_TOKENS on its owner", ..NONE }
+                Rights { also: "Other users' tokens: DESCRIBE on the token, or DESCRIBE_TOKENS on its owner", ..NONE }
             }
             Key::DeleteGroups => group(Delete),
             Key::OffsetDelete => Rights { topic: Some(Read), ..group(Delete) },
-            Key::DescribeCluster => Rights { also: "ALTER on the cluster at a controller", ..NONE },
+            Key::DescribeCluster => Rights { also: "On a controller listener: ALTER on the cluster", ..NONE },
             Key::DescribeProducers => topic(Read),
             Key::DescribeTransactions => Rights { topic: Some(Describe), transactional_id: Some(Describe), ..NONE },
             Key::ListTransactions => Rights { transactional_id: Some(Describe), ..NONE },

@@ -263,8 +263,8 @@ fn time_partitions_and_connections_have_quotas_too() {
 
 #[test]
 fn the_page_of_rights_is_the_table() {
-    let mut page = "# What each request needs\n\nThe rights that [access rules](security.md#access-rules) have to give, from the table that the broker decides by.\n\n\
-                    | request | cluster | topic | group | transactional id | also |\n|---|---|---|---|---|---|\n"
+    let mut page = "# ACL permissions by request\n\nThe operations that [ACLs](security.md#acls) must allow on each resource. Generated from the broker's authorization table.\n\n\
+                    | Request | Cluster | Topic | Group | Transactional id | Notes |\n|---|---|---|---|---|---|\n"
         .to_owned();
     let mut world = World::new(1, 1);
     let conn = world.connect(0);
@@ -287,7 +287,7 @@ fn the_page_of_rights_is_the_table() {
         let [topic, group, id] = [topic, group, transactional_id].map(|it| any(it.as_slice()));
         page += &format!("| {} | {} | {topic}{or_cluster} | {group} | {id} | {also} |\n", key.name(), any(cluster));
     }
-    page += "\nWhat only nodes ask each other needs CLUSTER_ACTION on the cluster.\n";
+    page += "\nOn the cluster, AddRaftVoter and RemoveRaftVoter need ALTER; inter-node APIs need CLUSTER_ACTION.\n";
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/security-rights.md");
     if std::env::var_os("RINGLOG_WRITE_DOCS").is_some() {
         std::fs::write(path, &page).unwrap();

@@ -73,9 +73,10 @@ impl<'a> Reader<'a> {
 
     #[inline]
     fn array_of<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
-        let at = self.position;
-        let rest = &self.frame[at..];
-        let bytes = rest.first_chunk().ok_or(DecodeError::Truncated { at, needed: N, left: rest.len() })?;
+        // No slice index here: its panic path would be inlined into every field of every message.
+        let Some(bytes) = self.frame.get(self.position..).and_then(<[u8]>::first_chunk) else {
+            return Err(DecodeError::Truncated { at: self.position, needed: N, left: self.remaining() });
+        };
         self.position += N;
         Ok(*bytes)
     }

@@ -9,6 +9,7 @@ use crate::io::{Origin, ReplyPart, ShardId};
 use crate::request::{Disconnect, Header, Request};
 use crate::store::{Chunk, Store};
 use protocol::header::ResponseHeader;
+use protocol::writer::FrameStart;
 use protocol::{EncodeError, ErrorCode, Piece, Writer};
 
 impl<S: Store> Broker<S> {
@@ -102,14 +103,20 @@ pub(super) fn frame(
     header: &Header,
     encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
 ) -> Result<Writer, EncodeError> {
+    let (mut writer, start) = begin_frame(header)?;
+    encode(&mut writer)?;
+    writer.end_frame(start)?;
+    Ok(writer)
+}
+
+/// The part of [`frame`] that is the same for every API, and so is compiled once.
+fn begin_frame(header: &Header) -> Result<(Writer, FrameStart), EncodeError> {
     // Most answers fit, and would else grow four times.
     let mut writer = Writer::from_vec(Vec::with_capacity(96));
     writer.throttle(header.throttle_ms);
     let start = writer.begin_frame();
     ResponseHeader { correlation_id: header.correlation_id }.encode(&mut writer, header.key, header.version)?;
-    encode(&mut writer)?;
-    writer.end_frame(start)?;
-    Ok(writer)
+    Ok((writer, start))
 }
 
 fn into_parts<C: Chunk>(pieces: Vec<Piece>, records: &[Vec<C>]) -> Vec<ReplyPart<C>> {

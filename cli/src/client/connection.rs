@@ -4,6 +4,7 @@
 use super::address::Address;
 use super::error::Error;
 use super::versions::{Served, spoken};
+use protocol::ApiKey;
 use protocol::client::{Answer, AnswerError, Api, InFlight, Incoming};
 use security::client::Stream;
 use std::io::{self, Read};
@@ -67,7 +68,8 @@ impl Connection {
     /// Sends a request that has no answer: a Produce with `acks=0`.
     pub fn tell<Q: Api>(&mut self, request: &Q, within: Duration) -> Result<(), Error> {
         let version = self.version_for::<Q>()?;
-        self.send(request, version, Instant::now() + within).map(|_| ())
+        let asked = InFlight { key: Q::KEY, version, correlation_id: self.next };
+        self.send(frame(&asked, request, &self.client_id, &self.address)?, Instant::now() + within)
     }
 
     /// The version that a request would be sent in.
@@ -83,14 +85,10 @@ impl Connection {
     pub(super) fn ask_in<Q: Api>(&mut self, request: &Q, version: i16, within: Duration) -> Result<Answer<Q>, Error> {
         // What the broker said it would not read is no part of the time that it has for an answer.
         let end = Instant::now().max(self.muted_until) + within;
-        let asked = self.send(request, version, end)?;
-        let late = |address: &Address| Error::Late { address: address.clone(), api: Q::KEY, after: within };
+        let asked = InFlight { key: Q::KEY, version, correlation_id: self.next };
+        self.send(frame(&asked, request, &self.client_id, &self.address)?, end)?;
         loop {
-            let frame = match self.receive(end) {
-                Err(error) if is_timeout(&error) => return Err(late(&self.address)),
-                Err(cause) => return Err(Error::Lost { address: self.address.clone(), cause }),
-                Ok(frame) => frame,
-            };
+            let frame = self.receive(end).map_err(|cause| self.receive_error(cause, Q::KEY, within))?;
             if let Some(answer) = self.answer(frame, &asked)? {
                 self.muted_until = Instant::now() + answer.throttled();
                 return Ok(answer);
@@ -103,13 +101,11 @@ impl Connection {
         match Answer::new(asked, frame) {
             Ok(answer) => Ok(Some(answer)),
             Err(AnswerError::OtherRequest { got, expected }) if (0..expected).contains(&got) => Ok(None),
-            Err(error) => Err(no_answer::<Q>(&self.address, error)),
+            Err(error) => Err(no_answer(Q::KEY, &self.address, error)),
         }
     }
 
-    fn send<Q: Api>(&mut self, request: &Q, version: i16, end: Instant) -> Result<InFlight, Error> {
-        let asked = InFlight { key: Q::KEY, version, correlation_id: self.next };
-        let frame = frame(&asked, request, &self.client_id, &self.address)?;
+    fn send(&mut self, frame: Vec<u8>, end: Instant) -> Result<(), Error> {
         self.next += 1;
         let sent = set_timeouts(&self.stream.socket, end).and_then(|()| {
             if self.stream.is_expiring() {
@@ -117,8 +113,12 @@ impl Connection {
             }
             self.stream.send(frame)
         });
-        sent.map_err(|cause| Error::Lost { address: self.address.clone(), cause })?;
-        Ok(asked)
+        sent.map_err(|cause| Error::Lost { address: self.address.clone(), cause })
+    }
+
+    fn receive_error(&self, cause: io::Error, api: ApiKey, after: Duration) -> Error {
+        let address = self.address.clone();
+        if is_timeout(&cause) { Error::Late { address, api, after } } else { Error::Lost { address, cause } }
     }
 
     /// The next frame.
@@ -140,10 +140,10 @@ pub(super) fn frame<Q: Api>(
 }
 
 /// What it means that a frame is not the answer that is due.
-pub(super) fn no_answer<Q: Api>(address: &Address, error: AnswerError) -> Error {
+pub(super) fn no_answer(api: ApiKey, address: &Address, error: AnswerError) -> Error {
     let address = address.clone();
     match error {
-        AnswerError::Unreadable(cause) => Error::Unreadable { address, api: Q::KEY, cause },
+        AnswerError::Unreadable(cause) => Error::Unreadable { address, api, cause },
         AnswerError::OtherRequest { got, .. } => {
             let cause = io::Error::new(io::ErrorKind::InvalidData, format!("an answer to request {got}"));
             Error::Lost { address, cause }

@@ -107,15 +107,16 @@ fn refusal(what: &str, code: ErrorCode, message: &Option<String>) -> String {
 impl Error {
     /// `Ok` for code 0, otherwise the refusal that a response field stands for.
     pub fn check(code: i16, message: Option<&str>, what: impl FnOnce() -> String) -> Result<(), Error> {
-        if code == 0 {
-            return Ok(());
-        }
+        if code == 0 { Ok(()) } else { Err(Error::from_code(code, message, what())) }
+    }
+
+    fn from_code(code: i16, message: Option<&str>, what: String) -> Error {
         // A code from a newer Kafka is still an error: it keeps its number in the words.
         let (code, message) = match ErrorCode::try_from(code) {
             Ok(known) => (known, message.map(str::to_owned)),
             Err(unknown) => (ErrorCode::UnknownServerError, Some(unknown.to_string())),
         };
-        Err(Error::Refused { what: what(), code, message })
+        Error::Refused { what, code, message }
     }
 
     /// Kafka's error, where the cluster gave one.

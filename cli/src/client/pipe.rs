@@ -193,10 +193,10 @@ impl<Q: Api> Pipe<Q> {
     fn take(&mut self, frame: Vec<u8>) -> Result<(i32, Answer<Q>), Error> {
         let Some(asked) = self.asked.pop_front() else {
             let nothing_asked = AnswerError::OtherRequest { got: -1, expected: self.next };
-            return Err(no_answer::<Q>(&self.address, nothing_asked));
+            return Err(no_answer(Q::KEY, &self.address, nothing_asked));
         };
         let answer = Answer::<Q>::new(&self.in_flight(asked.number), frame);
-        let answer = answer.map_err(|error| no_answer::<Q>(&self.address, error))?;
+        let answer = answer.map_err(|error| no_answer(Q::KEY, &self.address, error))?;
         self.muted(answer.throttled());
         Ok((asked.number, answer))
     }

@@ -19,6 +19,13 @@ impl Client {
     /// # Errors
     /// The last attempt's.
     pub fn retrying<T>(&mut self, mut attempt: impl FnMut(&mut Client) -> Result<T, Error>) -> Result<T, Error> {
+        let mut value = None;
+        self.retry(&mut |client| attempt(client).map(|result| value = Some(result)))?;
+        Ok(value.unwrap_or_else(|| unreachable!("the successful attempt stored its result")))
+    }
+
+    /// Not generic, so that all callers share one copy of the loop.
+    fn retry(&mut self, attempt: &mut dyn FnMut(&mut Client) -> Result<(), Error>) -> Result<(), Error> {
         let begun = Instant::now();
         let end = begun + self.settings().request_timeout;
         let mut pause = PAUSE_MIN;

@@ -320,7 +320,9 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
     let mut responses: Vec<FetchableTopicResponse<'_>> = Vec::with_capacity(1);
     let mut slot = 0;
     for topic in &gather.topics {
-        let (mut partitions, own) = (Vec::new(), slot..slot + topic.partitions.len());
+        let own = slot..slot + topic.partitions.len();
+        // An incremental fetch response usually has few of the session's partitions.
+        let mut partitions = Vec::with_capacity(if told.is_none() { own.len() } else { 0 });
         if let Some(counts) = broker.counters.of(&broker.image, topic.id, &topic.name) {
             let bytes: u64 = records[own.clone()].iter().flatten().map(|piece| piece.len() as u64).sum();
             if wait.is_replica {
@@ -409,7 +411,7 @@ fn read_on<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>, mut wait
 }
 
 /// The records of each slot that fit the answer: the first set whole, of the others what stays below the limit.
-fn within<C: Chunk>(gather: &Gather<C>, bytes_max: usize) -> Vec<Vec<C>> {
+fn within<C: Chunk>(gather: &Gather<C>, bytes_max: usize) -> SmallVec<[Vec<C>; 8]> {
     let mut taken = 0;
     let fits = |slot: &Option<Tell<C>>| {
         let Some(fetched) = fetched_of(slot) else { return Vec::new() };

@@ -21,6 +21,7 @@ use follower_wait::FollowerWait;
 use heartbeat_wait::OpenHeartbeat;
 use login::Login;
 use protocol::ApiKey;
+use rustc_hash::FxHashMap;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use traffic::Traffic;
@@ -79,7 +80,7 @@ impl Conn {
 /// The connections of one shard.
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
-    pub(crate) by_id: BTreeMap<ConnId, Conn>,
+    pub(crate) by_id: FxHashMap<ConnId, Conn>,
     /// What happens to them when, in monotonic milliseconds.
     pub(crate) dues: BTreeMap<(u64, ConnId), Due>,
     /// How many have reached us at each address.

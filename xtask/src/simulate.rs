@@ -34,12 +34,13 @@ pub(crate) fn brief(root: &Path) -> Result<(), String> {
     QUICK.iter().try_for_each(|options| run(root, &simulator, options, &[]))
 }
 
-/// New seeds, on a release build.
+/// New seeds. They share the optimized build of the planted bugs, none of which is enabled.
 pub(crate) fn fresh_seeds(root: &Path) -> Result<(), String> {
     // A consumer whose fetch needs several disk reads; too long for the quick tier.
-    run(root, "cargo", &[RUN_RELEASE, &["--seed", "266", "--seeds", "1"]].concat(), &[])?;
+    run_planted_build(root, &["--seed", "266", "--seeds", "1"])?;
+
     let first = fresh_seed();
-    FULL.iter().try_for_each(|options| run(root, "cargo", &[RUN_RELEASE, options, &["--seed", &first]].concat(), &[]))
+    FULL.iter().try_for_each(|options| run_planted_build(root, &[*options, &["--seed", &first]].concat()))
 }
 
 /// Draws a seed and prints it, so that a failure can be reproduced.
@@ -56,8 +57,11 @@ pub(crate) fn all_planted(root: &Path) -> Result<(), String> {
 
 /// Plants every bug whose name contains `name`.
 pub(crate) fn planted(root: &Path, name: &str, rest: &[&str]) -> Result<(), String> {
+    run_planted_build(root, &[&["--planted", name], rest].concat())
+}
+
+fn run_planted_build(root: &Path, options: &[&str]) -> Result<(), String> {
     let env = PLANTED.env(root)?;
     let env: Vec<_> = env.iter().map(|(name, value)| (*name, value.as_str())).collect();
-    let args = [RUN_RELEASE, &["--planted", name], rest].concat();
-    run(root, "cargo", &args, &env)
+    run(root, "cargo", &[RUN_RELEASE, options].concat(), &env)
 }

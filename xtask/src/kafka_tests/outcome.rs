@@ -7,8 +7,9 @@ pub(super) enum Status {
     Passed,
     /// Passed without a cluster, so it says nothing about the broker.
     Unit,
-    /// By Kafka itself: `@Disabled`, `@Flaky` or a failed assumption.
+    /// By Kafka itself: `@Disabled` or `@Flaky`.
     Disabled,
+    /// Includes a failed assumption, which the broker may have caused.
     Failed,
     /// A node or the JVM crashed or hung. This is never an expected failure.
     Broken,

@@ -84,7 +84,8 @@ final class Report implements TestExecutionListener {
         if (!observed.crashes().isEmpty()) {
             event("broken", name(test), observed.crashes().get(0));
         } else if (error != null) {
-            event(result.getStatus() == TestExecutionResult.Status.ABORTED ? "disabled" : "failed", name(test), describe(error));
+            // This includes aborted tests: an assumption can fail because of the broker.
+            event("failed", name(test), describe(error));
         } else if (test.isTest()) {
             String status = observed.usedCluster() || NodeProcess.BINARY == null ? "passed" : "unit";
             event(status, name(test), TimeUnit.NANOSECONDS.toMillis(System.nanoTime() - startNanos) + " ms");

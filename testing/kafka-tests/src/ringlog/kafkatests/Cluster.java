@@ -11,6 +11,7 @@ import java.util.TreeSet;
 import java.util.concurrent.Callable;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.common.utils.Utils;
+import org.apache.kafka.server.common.KRaftVersion;
 
 /** The Ringlog processes of one test. Calling order: format, start, any number of role changes, close. */
 public final class Cluster implements AutoCloseable {
@@ -45,6 +46,7 @@ public final class Cluster implements AutoCloseable {
             awaitController(id);
         }
         awaitBrokers();
+        awaitKraftVersion();
     }
 
     /** Waits until every running broker lists every running broker. */
@@ -118,6 +120,19 @@ public final class Cluster implements AutoCloseable {
 
     private void awaitController(int id) throws Exception {
         await("controller " + id, () -> client(id, Role.CONTROLLER).apiVersions().finalizedFeaturesEpoch() >= 0);
+    }
+
+    /** Ringlog upgrades a static quorum shortly after its controllers have registered. Tests must not race with that. */
+    private void awaitKraftVersion() throws Exception {
+        if (!topology.nodes().bootstrapMetadata().metadataVersion().isControllerRegistrationSupported()) {
+            return;
+        }
+        for (Role role : Role.values()) {
+            for (int id : topology.ids(role)) {
+                await("kraft.version 1 on node " + id,
+                    () -> client(id, role).apiVersions().finalizedFeatures().find(KRaftVersion.FEATURE_NAME) != null);
+            }
+        }
     }
 
     /** Polls through connection errors, but gives up as soon as a node has exited. */

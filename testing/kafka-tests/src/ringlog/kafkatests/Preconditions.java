@@ -13,7 +13,7 @@ import org.junit.jupiter.api.extension.ExtensionContext;
 import org.junit.jupiter.api.extension.InvocationInterceptor;
 import org.junit.jupiter.api.extension.ReflectiveInvocationContext;
 
-/** A JUnit extension for tests that need not start: Kafka's quarantined ones, and those of an API that is not served. */
+/** A JUnit extension for tests that need not start: quarantined by Kafka, or unable to run against Ringlog. */
 public final class Preconditions implements ExecutionCondition, BeforeEachCallback, InvocationInterceptor {
     /** Some of these classes start a Streams application in {@code @BeforeAll}, which never returns without the API. */
     private static final Pattern STREAMS_GROUP_TOOL = Pattern.compile("^\\w+StreamsGroup(Offset)?Test");
@@ -30,6 +30,9 @@ public final class Preconditions implements ExecutionCondition, BeforeEachCallba
             "STREAMS protocol",
             "(useNewProtocol|streams(Rebalance)?ProtocolEnabled)=true")));
 
+    /** Sends CreateTopics, then waits for the topic to be absent. Over a socket the outcome would be random. */
+    private static final String RACES_WITH_CREATE_TOPICS = "ProducerFailureHandlingTest#testCannotSendToInternalTopic ";
+
     private static ApiVersionsResponseData served;
 
     /** Kafka's build leaves {@code @Flaky} tests out of its main suite by a filter. Disabled, they are counted. */
@@ -44,6 +47,9 @@ public final class Preconditions implements ExecutionCondition, BeforeEachCallba
     public void beforeEach(ExtensionContext context) throws Exception {
         String test = "%s#%s %s".formatted(Report.shortName(context.getRequiredTestClass().getName()),
             context.getRequiredTestMethod().getName(), context.getDisplayName());
+        if (NodeProcess.BINARY != null && test.startsWith(RACES_WITH_CREATE_TOPICS)) {
+            throw new Facade.NeedsBrokerJvm("not started: its reads must finish before a concurrent CreateTopics");
+        }
         for (var entry : TESTS_BY_API.entrySet()) {
             if (entry.getValue().matcher(test).find() && isMissing(entry.getKey())) {
                 throw new UnsupportedOperationException("the broker does not advertise " + entry.getKey().name);

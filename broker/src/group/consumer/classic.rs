@@ -207,8 +207,14 @@ impl Group {
         if member.epoch != request.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
+
+        // While the next target assignment is deferred, rejoining would only return the same generation. Kafka always
+        // compares with the assignment epoch. But removing a member schedules no assignment, and in a group of only
+        // classic members it takes a JoinGroup to compute one.
+        let is_deferred = fx.timers.is_set(&Timer::Assign(self.id.clone()));
+        let reachable_epoch = if is_deferred { state.assignment_epoch } else { state.epoch };
         let may_have_more = member.progress == Progress::Unreleased && !state.waits_for_others(&request.member, member);
-        if member.epoch < state.epoch || member.progress == Progress::Unrevoked || may_have_more {
+        if member.epoch < reachable_epoch || member.progress == Progress::Unrevoked || may_have_more {
             state.await_join(fx, &self.id, &request.member, member);
             return Err(ErrorCode::RebalanceInProgress);
         }

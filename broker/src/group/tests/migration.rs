@@ -241,6 +241,35 @@ fn a_classic_member_syncs_while_the_next_assignment_is_pending() {
 }
 
 #[test]
+fn a_classic_member_rejoins_only_after_a_deferred_assignment() {
+    let mut s = Scene::with_topics(&[("t", 4)]);
+    s.coordinator.fx.settings.consumer.group.assignment_interval_ms = 1_000;
+    s.ask(Beat::join("n")).unwrap();
+    let (id, _) = s.enter(join(&[]));
+    s.sync(&id, 2, &[]);
+
+    s.wait(999);
+    assert_eq!((s.heartbeat(&id, 2), s.consumer_state()), (Ok(()), "Assigning"));
+    s.wait(1);
+    assert_eq!(rejoin(&mut s, &id, 2, &[]).0, 3);
+}
+
+#[test]
+fn a_consumer_group_of_only_classic_members_rebalances_after_a_member_leaves() {
+    let mut s = Scene::with_topics(&[("t", 4)]);
+    s.coordinator.fx.settings.consumer.group.assignment_interval_ms = 0;
+    s.coordinator.fx.settings.consumer.migration.downgrades = false;
+    let id = classic(&mut s);
+    s.ask(Beat::join("n")).unwrap();
+    let (generation, share) = rejoin(&mut s, &id, 1, &[0, 1, 2, 3]);
+    let (generation, share) = rejoin(&mut s, &id, generation, &share);
+    assert_eq!((s.heartbeat(&id, generation), share.len()), (Ok(()), 2));
+
+    s.ask(Beat::at("n", -1)).unwrap();
+    assert_eq!(rejoin(&mut s, &id, generation, &share).1, [0, 1, 2, 3]);
+}
+
+#[test]
 fn replacing_the_last_consumer_member_downgrades_and_rebalances() {
     let mut s = Scene::with_topics(&[("t", 4)]);
     classic(&mut s);

@@ -12,6 +12,7 @@ import java.util.concurrent.Callable;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.common.utils.Utils;
 import org.apache.kafka.server.common.KRaftVersion;
+import org.apache.kafka.server.common.MetadataVersion;
 
 /** The Ringlog processes of one test. Calling order: format, start, any number of role changes, close. */
 public final class Cluster implements AutoCloseable {
@@ -124,7 +125,9 @@ public final class Cluster implements AutoCloseable {
 
     /** Ringlog upgrades a static quorum shortly after its controllers have registered. Tests must not race with that. */
     private void awaitKraftVersion() throws Exception {
-        if (!topology.nodes().bootstrapMetadata().metadataVersion().isControllerRegistrationSupported()) {
+        // One test bootstraps with a level that MetadataVersion no longer has. Controllers register from 3.7.
+        short level = topology.nodes().bootstrapMetadata().featureLevel(MetadataVersion.FEATURE_NAME);
+        if (level < MetadataVersion.IBP_3_7_IV0.featureLevel()) {
             return;
         }
         for (Role role : Role.values()) {

@@ -11,6 +11,8 @@ import java.util.TreeSet;
 import java.util.concurrent.Callable;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.common.utils.Utils;
+import org.apache.kafka.server.common.KRaftVersion;
+import org.apache.kafka.server.common.MetadataVersion;
 
 /** The Ringlog processes of one test. Calling order: format, start, any number of role changes, close. */
 public final class Cluster implements AutoCloseable {
@@ -45,6 +47,7 @@ public final class Cluster implements AutoCloseable {
             awaitController(id);
         }
         awaitBrokers();
+        awaitKraftVersion();
     }
 
     /** Waits until every running broker lists every running broker. */
@@ -118,6 +121,21 @@ public final class Cluster implements AutoCloseable {
 
     private void awaitController(int id) throws Exception {
         await("controller " + id, () -> client(id, Role.CONTROLLER).apiVersions().finalizedFeaturesEpoch() >= 0);
+    }
+
+    /** Ringlog upgrades a static quorum shortly after its controllers have registered. Tests must not race with that. */
+    private void awaitKraftVersion() throws Exception {
+        // One test bootstraps with a level that MetadataVersion no longer has. Controllers register from 3.7.
+        short level = topology.nodes().bootstrapMetadata().featureLevel(MetadataVersion.FEATURE_NAME);
+        if (level < MetadataVersion.IBP_3_7_IV0.featureLevel()) {
+            return;
+        }
+        for (Role role : Role.values()) {
+            for (int id : topology.ids(role)) {
+                await("kraft.version 1 on node " + id,
+                    () -> client(id, role).apiVersions().finalizedFeatures().find(KRaftVersion.FEATURE_NAME) != null);
+            }
+        }
     }
 
     /** Polls through connection errors, but gives up as soon as a node has exited. */

@@ -304,9 +304,12 @@ fn settings(
     })
 }
 
-/// Fetches can ask for much more than they are.
+/// The requests that a connection serves one at a time. Fetch is one because its response can be very large.
+///
+/// ListOffsets must wait for an earlier Fetch. Otherwise its response, which arrives later, could carry an older high
+/// watermark. The Java consumer then computes a negative lag, and Kafka Streams can stall the task.
 pub fn is_large_ask(frame: &[u8]) -> bool {
-    frame.starts_with(&(ApiKey::Fetch as i16).to_be_bytes())
+    [ApiKey::Fetch, ApiKey::ListOffsets].into_iter().any(|key| frame.starts_with(&(key as i16).to_be_bytes()))
 }
 
 /// ApiVersions depends on no request before it. With it a follower ends the wait of its fetches.

@@ -168,7 +168,7 @@ mod tests {
         for (chain, key, said) in [
             (key, key, "no certificate in it"),
             (chain, chain, "no private key in it"),
-            (chain, &encrypted, "needs ssl.key.password"),
+            (chain, &encrypted, "requires ssl.key.password"),
             (&chain[..chain.len() - 30], key, "damaged"),
             (chain, &other, "does not match the first certificate"),
         ] {

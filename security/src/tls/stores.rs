@@ -159,7 +159,7 @@ mod tests {
     fn what_does_not_go_together_is_named() {
         assert_eq!(read(&[]), Ok(Stores::default()));
         for (pairs, said) in [
-            (&[(KEY, "k")][..], "ssl.keystore.key: it needs ssl.keystore.certificate.chain"),
+            (&[(KEY, "k")][..], "ssl.keystore.key: it also requires ssl.keystore.certificate.chain"),
             (&[(KEY, "k"), (KEYSTORE, "f")], "ssl.keystore.location: ssl.keystore.key is set too"),
             (&[(KEY, "k"), (CHAIN, "c")], "ssl.keystore.certificate.chain: there is no certificate"),
             (&[(TRUSTSTORE, "/no/such/file")], "ssl.truststore.location: it cannot be read"),

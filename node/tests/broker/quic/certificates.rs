@@ -101,10 +101,10 @@ fn what_cannot_be_followed_stops_the_start() {
     let files = folder();
     let keystore = |name, bytes: &[u8]| format!("ssl.keystore.location={}", write(files.path(), name, bytes));
     for (transport, setting, complaint) in [
-        ("quic", keystore("a.jks", &[0xFE, 0xED, 0xFE, 0xED]), "a.jks: it needs ssl.keystore.password"),
+        ("quic", keystore("a.jks", &[0xFE, 0xED, 0xFE, 0xED]), "a.jks: it also requires ssl.keystore.password"),
         ("quic", keystore("a.p12", &[0x30, 0x82, 1, 1]), "a.p12: it is damaged"),
         ("quic", keystore("a.pem", b""), "no certificate in it"),
-        ("quic", "ssl.keystore.key=hunter2".to_owned(), "ssl.keystore.key=(secret): it needs"),
+        ("quic", "ssl.keystore.key=hunter2".to_owned(), "ssl.keystore.key=(secret): it also requires"),
         ("quic", "ssl.client.auth=required".to_owned(), "ssl.truststore.location"),
         ("quic", "listener.name.typo.ssl.client.auth=required".to_owned(), "no listener is called typo"),
         ("tcp,quic", "ssl.client.auth=required".to_owned(), "would let every client in over TCP"),

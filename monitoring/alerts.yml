@@ -7,116 +7,116 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not answer Prometheus."
-          action: "See whether the process runs, and the last lines of its log. Its partitions have other leaders only if they have replicas."
+          summary: "{{ $labels.instance }} cannot be scraped."
+          action: "Check the process and the end of its log. Its partitions fail over only if their replication factor is above 1."
       - alert: RinglogNotServing
         expr: ringlog_serving == 0
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has not finished its start, or a shard does not answer."
-          action: "Its log says what a start waits for. A shard that hangs mostly waits for its disk; look at dmesg."
+          summary: "{{ $labels.instance }} is still starting, or a shard is unresponsive."
+          action: "The log says what startup is waiting for. An unresponsive shard is usually blocked on its disk; check dmesg."
       - alert: RinglogRestarts
         expr: changes(process_start_time_seconds[30m]) > 2 and on (instance) ringlog_build_info
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} starts again and again."
+          summary: "{{ $labels.instance }} keeps restarting."
           action: "Read the log before each start, and look for the OOM killer in dmesg."
       - alert: RinglogNoController
         expr: ringlog_controller_known == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} knows of no active controller."
+          summary: "{{ $labels.instance }} has no active controller."
           action: "Start a majority of the voters and let them reach each other. `ringlog cluster status` says which are missing."
       - alert: RinglogBrokerFenced
         expr: max by (job) (ringlog_fenced_brokers) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} brokers are down or cut off."
-          action: "Start them. One that is gone for good is removed by `kafka-cluster unregister`, once its replicas have moved."
+          summary: "{{ $value }} brokers are fenced: down or unreachable."
+          action: "Start them. To decommission one, reassign its replicas, then run `kafka-cluster unregister`."
       - alert: RinglogOfflinePartitions
         expr: max by (job) (ringlog_offline_partitions) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions have no leader."
+          summary: "{{ $value }} partitions are offline: they have no leader."
           action: "`ringlog cluster status` names the brokers that can lead without loss; start one of them."
       - alert: RinglogUnderMinIsr
         expr: max by (job) (ringlog_under_min_isr_partitions) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions refuse acks=all."
-          action: "Bring back the brokers that `ringlog cluster status` names. Lowering min.insync.replicas trades safety for service."
+          summary: "{{ $value }} partitions are under min ISR and reject acks=all."
+          action: "Bring back the brokers that `ringlog cluster status` names. Lowering min.insync.replicas trades durability for availability."
       - alert: RinglogUnderReplicated
         expr: max by (job) (ringlog_under_replicated_partitions) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} partitions have a replica out of sync."
-          action: "Look at the disk and the network of the broker that is behind, and for a throttle that a reassignment has left."
+          summary: "{{ $value }} partitions are under-replicated."
+          action: "Check the lagging broker's disk and network, and look for a throttle left by a reassignment."
       - alert: RinglogUncleanElection
         expr: increase(kafka_controller_controllerstats_uncleanleaderelections_total[15m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "A replica that was not in sync has become a leader."
+          summary: "An unclean leader election chose a replica outside the ISR."
           action: "Acknowledged records may be lost; tell the owners of the topic. unclean.leader.election.enable=false prevents it."
       - alert: RinglogAilingReplicas
         expr: ringlog_ailing_replicas > 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has replicas that are damaged or take no records."
+          summary: "{{ $labels.instance }} has replicas that are corrupt or not writable."
           action: "Its log names the file. Stop the broker and run `ringlog verify`; docs/data-folders.md has each case."
       - alert: RinglogFolderOffline
         expr: ringlog_disk_online == 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.folder }} of {{ $labels.instance }} is out of service."
+          summary: "{{ $labels.folder }} of {{ $labels.instance }} is offline."
           action: "Mount or replace the disk, then restart the broker."
       - alert: RinglogDiskFailures
         expr: sum by (instance) (increase(ringlog_disk_failures_total[10m])) > 0
         labels: {severity: critical}
         annotations:
           summary: "Writes have failed on {{ $labels.instance }}."
-          action: "If the disk is full, make room and it goes on by itself. Else check the device, then restart."
+          action: "If the disk is full, free space and writes resume. Otherwise check the device, then restart."
       - alert: RinglogDiskNearlyFull
         expr: ringlog_disk_free_bytes / ringlog_disk_size_bytes < 0.1
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.folder }} of {{ $labels.instance }} has less than a tenth left."
+          summary: "{{ $labels.folder }} of {{ $labels.instance }} has less than 10 % free."
           action: "`ringlog log-dirs --partitions` shows what is large. Lower its retention, or add space."
       - alert: RinglogDiskFills
         expr: predict_linear(ringlog_disk_free_bytes[1h], 6 * 3600) < 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.folder }} of {{ $labels.instance }} is full within six hours at this pace."
+          summary: "{{ $labels.folder }} of {{ $labels.instance }} will be full within six hours at this rate."
           action: "Find the producer that has sped up, or set retention.bytes on its topic."
       - alert: RinglogSlowProduce
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(ringlog_request_duration_seconds_bucket{api="Produce"}[5m]))) > 0.25
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "One produce in a hundred takes {{ $labels.instance }} over 250 ms."
-          action: "A high ringlog_disk_unwritten_bytes points to its own disk; else look at the followers."
+          summary: "The p99 produce latency of {{ $labels.instance }} is above 250 ms."
+          action: "A high ringlog_disk_unwritten_bytes points to its own disk; otherwise check the followers."
       - alert: RinglogShardBusy
         expr: rate(ringlog_shard_cpu_seconds_total[5m]) > 0.9
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Shard {{ $labels.shard }} of {{ $labels.instance }} has no time to spare."
-          action: "If the others are idle, give the busiest topic more partitions. Else add cores, or let producers make larger batches."
+          summary: "Shard {{ $labels.shard }} of {{ $labels.instance }} is above 90 % CPU."
+          action: "If the others are idle, give the busiest topic more partitions. Otherwise add cores, or raise the producers' batch.size and linger.ms."
       - alert: RinglogMemoryBudgetSpent
         expr: ringlog_memory_bytes{use="connections"} / ringlog_memory_budget_bytes > 0.9
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Connections hold all memory that a shard of {{ $labels.instance }} has for them."
-          action: "Clients are read more slowly now. Look for consumers that ask for much and take little, or give the broker more memory."
+          summary: "A shard of {{ $labels.instance }} has used 90 % of its connection memory."
+          action: "Clients see backpressure. Look for consumers that read large fetch responses slowly, or give the broker more memory."
       - alert: RinglogConnectionsNearlyAll
         expr: sum by (instance) (ringlog_connections) / on (instance) ringlog_connections_max > 0.9
         for: 5m
@@ -129,32 +129,32 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires within two weeks."
-          action: "Put a new one into its file. No restart is needed."
+          action: "Replace the key store file. No restart is needed."
       - alert: RinglogFailedLogins
         expr: sum by (instance) (rate(ringlog_failed_logins_total[5m])) > 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Logins keep failing at {{ $labels.instance }}."
+          summary: "Authentication keeps failing on {{ $labels.instance }}."
           action: "Its log has the address and the user: a client with an old password, or one that guesses."
       - alert: RinglogGroupStuck
         expr: max by (cluster, group) (ringlog_group_status) == 3
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "Group {{ $labels.group }} has stopped, stalled or gone back."
-          action: "`ringlog groups status GROUP` names the partition and the reason. Restart its consumer; delete a group that is no longer used, or with `groups delete-offsets` a topic that it has left."
+          summary: "Group {{ $labels.group }} has stopped, stalled or rewound."
+          action: "`ringlog groups status GROUP` names the partition and the reason. Restart its consumer; delete a group that is no longer used, or run `groups delete-offsets` for a topic that it no longer reads."
       - alert: RinglogGroupFallsBehind
         expr: max by (cluster, group) (ringlog_group_status) == 2
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Group {{ $labels.group }} reads more slowly than records come."
+          summary: "The consumer lag of group {{ $labels.group }} is growing."
           action: "Add consumers, up to one for each partition, or make them faster."
       - alert: RinglogLagUnknown
         expr: time() - max by (cluster) (ringlog_cluster_seen_timestamp_seconds) > 300
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The groups of cluster {{ $labels.cluster }} are not being judged."
-          action: "The log of the node says why. With access rules the nodes must be super users."
+          summary: "Consumer lag is not being monitored for cluster {{ $labels.cluster }}."
+          action: "The node's log says why. With ACLs, the nodes must be super users."

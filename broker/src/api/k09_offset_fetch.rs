@@ -11,6 +11,7 @@
 use crate::access::Access;
 use crate::group::ask::{GroupAnswer, GroupQuestion, OffsetsAnswer, OffsetsQuestion, OffsetsTopic};
 use crate::group::offsets::{Committed, TopicPartition};
+use crate::io::Origin;
 use crate::request::{Disconnect, Request};
 use crate::serve::group_gather::GroupGather;
 use crate::{Broker, Store};
@@ -35,7 +36,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let body = request.body(OffsetFetchRequest::decode)?;
     let version = request.header.version;
     let asks = if version >= GROUPS_SINCE {
-        body.groups.iter().map(|group| ask_group(broker, group, version, body.require_stable)).collect()
+        body.groups.iter().map(|group| ask_group(broker, request.origin, group, version, body.require_stable)).collect()
     } else {
         let topics = body.topics.as_ref().map(|topics| {
             let topic = topics.iter().map(|t| OffsetsTopic {
@@ -46,6 +47,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             topic.collect()
         });
         vec![OffsetsQuestion {
+            origin: request.origin,
             group: (&*body.group_id).into(),
             reader: None,
             topics,
@@ -60,6 +62,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 
 fn ask_group<S: Store>(
     broker: &Broker<S>,
+    origin: Origin,
     group: &OffsetFetchRequestGroup<'_>,
     version: i16,
     require_stable: bool,
@@ -77,7 +80,7 @@ fn ask_group<S: Store>(
         topic.collect()
     });
     let reader = group.member_id.as_deref().map(|member| (member.into(), group.member_epoch));
-    OffsetsQuestion { group: (&*group.group_id).into(), reader, topics, require_stable }
+    OffsetsQuestion { origin, group: (&*group.group_id).into(), reader, topics, require_stable }
 }
 
 /// Answers once every group was looked up.

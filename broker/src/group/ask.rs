@@ -4,6 +4,7 @@ use super::consumer::describe::DescribedConsumerGroup;
 use super::describe::{DescribedGroup, ListedGroup, Undescribed};
 use super::ids::{GroupId, MemberId};
 use super::offsets::{Committed, TopicPartition};
+use crate::io::Origin;
 use protocol::ErrorCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -78,6 +79,8 @@ pub(crate) enum GroupAnswer {
 /// Offsets of one group that are wanted.
 #[derive(Clone, Debug)]
 pub(crate) struct OffsetsQuestion {
+    /// The request, which must see the earlier commits of its connection.
+    pub(crate) origin: Origin,
     /// Which group.
     pub(crate) group: GroupId,
     /// Who asks, where it says so (KIP-848).

@@ -59,7 +59,7 @@ impl<S: Store> Broker<S> {
     /// Answers a question about a group here.
     pub(crate) fn group_asked(&mut self, ticket: PartTicket, GroupAsk(ask): GroupAsk) {
         let tell = match ask {
-            GroupQuestion::Fetch(ask) => GroupAnswer::Fetched(self.fetch_offsets(ask)),
+            GroupQuestion::Fetch(ask) => return self.fetch_offsets_in_order(ticket, ask),
             GroupQuestion::Describe { group, operations } => {
                 let described = self.groups.coordinator.explain(&group, self.groups.coordinator.describe(&group));
                 GroupAnswer::Described { group, operations, described }
@@ -83,7 +83,7 @@ impl<S: Store> Broker<S> {
         self.tell_group(ticket, tell);
     }
 
-    fn fetch_offsets(&self, ask: OffsetsQuestion) -> OffsetsAnswer {
+    pub(super) fn fetch_offsets(&self, ask: OffsetsQuestion) -> OffsetsAnswer {
         let coordinator = &self.groups.coordinator;
         if let Err(error) =
             coordinator.check_active(&ask.group).and_then(|()| coordinator.check_reader(&ask.group, ask.reader.clone()))

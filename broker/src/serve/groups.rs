@@ -1,7 +1,7 @@
 //! The coordinator inside the broker: which shard a group belongs to, where its records go, and who gets its answers.
 
 use crate::connections::heartbeat_wait::{Ending, HeartbeatWait, OpenHeartbeat};
-use crate::group::ask::GroupAnswer;
+use crate::group::ask::{GroupAnswer, OffsetsQuestion};
 use crate::group::classic::heartbeat::HeartbeatRequest;
 use crate::group::coordinator::Coordinator;
 use crate::group::effects::{GroupOutput, Reply};
@@ -18,8 +18,8 @@ use crate::serve::group_gather::GroupGather;
 use crate::settings::BrokerSettings;
 use crate::store::Store;
 use crate::{Broker, Message};
-use protocol::ErrorCode;
-use std::collections::{BTreeSet, HashMap};
+use protocol::{ApiKey, ErrorCode};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -40,6 +40,8 @@ pub(crate) struct Groups {
     waiting: HashMap<RequestTicket, Waiting>,
     /// The heartbeat that each connection waits with, as far as it waits for news.
     held: HashMap<(ShardId, ConnId), RequestTicket>,
+    /// The OffsetCommit requests in progress, each with the OffsetFetch requests that wait for it.
+    commits: BTreeMap<Origin, Vec<(PartTicket, OffsetsQuestion)>>,
     next_ticket: u64,
     next_gather: u64,
 }
@@ -53,6 +55,7 @@ impl Groups {
             gathers: HashMap::new(),
             waiting: HashMap::new(),
             held: HashMap::new(),
+            commits: BTreeMap::new(),
             next_ticket: 0,
             next_gather: 0,
         }
@@ -104,7 +107,24 @@ impl<S: Store> Broker<S> {
 
     /// Remembers who waits for the coordinator's answer to a request.
     pub(crate) fn wait_for_group(&mut self, request: &Request<S::Chunk>) -> RequestTicket {
+        if request.header.key == ApiKey::OffsetCommit {
+            self.groups.commits.entry(request.origin).or_default();
+        }
         self.groups.wait(Waiting::Request(request.origin, request.header.clone()))
+    }
+
+    /// Serves an OffsetFetch once the earlier commits of its connection are complete.
+    ///
+    /// Kafka serves one request per connection at a time, so a consumer reads its own asynchronous commits. Only the read waits here,
+    /// which lets pipelined commits share a flush.
+    pub(super) fn fetch_offsets_in_order(&mut self, ticket: PartTicket, ask: OffsetsQuestion) {
+        let first = Origin { seq: 0, ..ask.origin };
+        if let Some((_, fetches)) = self.groups.commits.range_mut(first..ask.origin).next_back() {
+            fetches.push((ticket, ask));
+            return;
+        }
+        let offsets = self.fetch_offsets(ask);
+        self.tell_group(ticket, GroupAnswer::Fetched(offsets));
     }
 
     /// Lets a heartbeat wait for news.
@@ -181,6 +201,9 @@ impl<S: Store> Broker<S> {
                     self.groups.held.remove(&at);
                 }
                 super::group_answers::answered(self, origin, &header, reply);
+                for (ticket, ask) in self.groups.commits.remove(&origin).unwrap_or_default() {
+                    self.fetch_offsets_in_order(ticket, ask);
+                }
             }
             (Some(Waiting::Delete(ticket, group)), Reply::Deleted(error)) => {
                 self.tell_group(ticket, GroupAnswer::Deleted(group, error));

@@ -69,7 +69,7 @@ def p99_ms(broker, topic, meanwhile=None):
 def in_turns(broker, topic, meanwhile):
     turns = [(p99_ms(broker, topic), p99_ms(broker, topic, meanwhile)) for _ in range(TURNS)]
     without, beside = (statistics.median(it) for it in zip(*turns, strict=True))
-    return f"{without:.2f} / {beside:.2f} ms"
+    return f"{without:.2f} / {beside:.2f} ms", f"{beside:.2f} ms, without {without:.2f}", beside <= 1.1 * without
 
 
 def scrapes():
@@ -83,9 +83,13 @@ def scrapes():
         wait_for(lambda: broker.scrape("groups").count("ringlog_group_status{") == GROUPS)
         url = f"{broker.metrics}/metrics"
         seconds, size = sorted(download(url) for _ in range(21))[10]
+        yield figures.verdict(f"a scrape of all families, {PARTITIONS:,} partitions and {GROUPS:,} groups", "50 ms", f"{seconds * 1e3:.0f} ms", seconds <= 0.05)
         yield f"Scrape time, {PARTITIONS:,} partitions and {GROUPS:,} groups", f"{seconds * 1e3:.0f} ms"
+        yield figures.verdict("its size", "20 MB", f"{size / 1e6:.1f} MB", size <= 20e6)
         yield "Scrape size", f"{size / 1e6:.1f} MB"
-        yield "Produce p99 latency without / with a scrape every 5 s", in_turns(broker, "topic-0", lambda ended: (ended.wait(2) or download(url), ended.wait(3)))
+        result, printed, is_met = in_turns(broker, "topic-0", lambda ended: (ended.wait(2) or download(url), ended.wait(3)))
+        yield figures.verdict("p99 of produce with a scrape every 5 s", "within 10 %", printed, is_met)
+        yield "Produce p99 latency without / with a scrape every 5 s", result
 
 
 def searches():
@@ -95,10 +99,15 @@ def searches():
         url = f"{broker.console}/api/messages?topic=hay&from=oldest&value=needle-that-is-not-there"
         size = json.loads(http(url).text.splitlines()[-2])["progress"]["bytes"]
         rate = size / 1e6 / statistics.median(download(url)[0] for _ in range(TURNS))
+        yield figures.verdict(f"a search through {size / 1e9:.1f} GB of 1 KB records, broker's share included", "500 MB/s", f"{rate:,.0f} MB/s", rate >= 500)
         yield f"Message search through {size / 1e9:.1f} GB of 1 KB records", f"{rate:,.0f} MB/s"
-        yield "Produce p99 latency without / with a search", in_turns(broker, "small", lambda _: download(url))
+        result, printed, is_met = in_turns(broker, "small", lambda _: download(url))
+        yield figures.verdict("p99 of produce while it runs", "within 10 %", printed, is_met)
+        yield "Produce p99 latency without / with a search", result
         spin = ["taskset", "-c", str(BROKER_CORE), "nice", "-n", "10", "timeout", "1", "sha256sum", "/dev/zero"]
-        yield "Produce p99 latency without / with a CPU-bound process at the search's priority", in_turns(broker, "small", lambda _: subprocess.run(spin, check=False))
+        result, printed, _ = in_turns(broker, "small", lambda _: subprocess.run(spin, check=False))
+        yield figures.verdict("for comparison, while another process fills the core at that priority", "", printed, None)
+        yield "Produce p99 latency without / with a CPU-bound process at the search's priority", result
 
 
 def pages(browser):
@@ -115,12 +124,15 @@ def pages(browser):
                 return page.evaluate("performance.getEntriesByName('first-contentful-paint')[0].startTime"), shown
 
         paint = statistics.median(opened("", ".card")[0] for _ in range(TURNS))
+        yield figures.verdict("first paint, nothing cached", "300 ms", f"{paint:.0f} ms", paint <= 300)
         yield "Console first paint, cold cache", f"{paint:.0f} ms"
         time.sleep(3)
         more = broker.resident_mb() - without
+        yield figures.verdict("more memory after that than without both listeners", "10 MB", f"{more:.1f} MB", more <= 10)
         yield "Memory added by the metrics and console listeners", f"{more:.1f} MB"
         create(broker.address, [f"t{n:05}" for n in range(TOPICS)])
         listed = statistics.median(opened("topics", "tbody tr")[1] for _ in range(TURNS))
+        yield figures.verdict(f"until {TOPICS:,} topics are listed and searchable, nothing cached", "1,000 ms", f"{listed:,.0f} ms", listed <= 1000)
         yield f"Listing {TOPICS:,} topics in the console, cold cache", f"{listed:,.0f} ms"
 
 
@@ -130,7 +142,7 @@ def main(page):
         options = ["--no-sandbox", "--disable-gpu", "--disable-background-networking", "--host-resolver-rules=MAP * 127.0.0.1"]
         rows = list(pages(playwright.chromium.launch(executable_path=shutil.which("chromium"), args=options)))
     rows = [*scrapes(), *searches(), *rows]
-    print(figures.table_rows(rows))
+    print(figures.verdicts(rows))
     figures.write_section(pathlib.Path(page), "console", rows, f"{setup}; medians of {TURNS} runs and of 21 scrapes")
 
 

@@ -5,6 +5,7 @@ import subprocess
 from collections.abc import Iterable, Sequence
 
 END = "<!-- end of figures -->"
+VERDICTS = {True: "met", False: "**missed**", None: ""}
 
 
 def setup() -> str:
@@ -16,8 +17,17 @@ def setup() -> str:
     return f"{len(os.sched_getaffinity(0))} cores of {cpu}; commit {commit or 'unknown'}"
 
 
+def verdict(what: str, goal: str, measured: str, is_met: bool | None) -> str:
+    """A line of standard output, whose format is released. Scripts yield these among the (metric, result) rows of the page."""
+    return f"| {what} | {goal} | {measured} | {VERDICTS[is_met]} |"
+
+
+def verdicts(rows: Iterable[Sequence[str]]) -> str:
+    return "\n".join(row for row in rows if isinstance(row, str))
+
+
 def table_rows(rows: Iterable[Sequence[str]]) -> str:
-    return "\n".join(f"| {metric} | {result} |" for metric, result in rows)
+    return "\n".join(f"| {row[0]} | {row[1]} |" for row in rows if not isinstance(row, str))
 
 
 def write_section(page: pathlib.Path, section: str, rows: Iterable[Sequence[str]], measured_on: str) -> None:

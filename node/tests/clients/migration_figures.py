@@ -56,6 +56,14 @@ def gaps(folder, settings):
 def gap_rows(folder):
     for name, settings in [("Kafka's defaults", {}), (f"`replica.fetch.backoff.ms={BACKOFF_MS}`", {"replica.fetch.backoff.ms": BACKOFF_MS})]:
         found = [gap for _ in range(WALKS) for gap in gaps(pathlib.Path(tempfile.mkdtemp(dir=folder)), settings)]
+        restart, step, undo = ([ms for kind, ms in found if kind == wanted] for wanted in ("restart", "step", "undo"))
+
+        def shown(all_ms):
+            return "; ".join(", ".join(f"{ms:,}" for ms in all_ms[at:at + 3]) for at in range(0, len(all_ms), 3)) + " ms"
+        yield figures.verdict(f"**with {name}:** longest gap of a producer in each of three steps", "2,000 ms", shown(step), max(step) <= 2000)
+        yield figures.verdict("the same against the goal for a planned shutdown, which each step has", "300 ms", f"{max(step):,} ms", max(step) <= 300)
+        yield figures.verdict("in each step back", "2,000 ms", shown(undo), max(undo) <= 2000)
+        yield figures.verdict("for comparison, in a rolling restart of the three Kafkas", "", shown(restart), None)
         for wanted, label in [("step", "migration step"), ("undo", "rollback step"), ("restart", "restart of a Kafka node")]:
             pauses = [ms for kind, ms in found if kind == wanted]
             yield f"Producer pause per {label}, {name}", f"{min(pauses):,} to {max(pauses):,} ms"
@@ -86,6 +94,9 @@ def copied_rows(folder):
         sent, written = counted(first, "wchar") - before, counted(second, "write_bytes")
         end = first.fetch("large", 0, 0).high_watermark
         wait_for(lambda: second.batches("large", 0, end - 1000) == first.batches("large", 0, end - 1000))
+        yield figures.verdict(f"all that its leader sent until a Ringlog on {had / 1e9:.1f} GB of Kafka's was in sync", f"the {missed / 1e6:.1f} MB that it missed",
+                              f"{sent / 1e6:.1f} MB, in {seconds:.0f} s", missed <= sent <= (1 + 64_000 / 2**20) * missed)
+        yield figures.verdict("all that this Ringlog wrote to its disk meanwhile", "", f"{written / 1e6:.0f} MB", None)
         yield (f"Catch-up of a migrated broker with {had / 1e9:.1f} GB of logs, {missed / 1e6:.1f} MB behind",
                f"{seconds:.0f} s, {sent / 1e6:.1f} MB fetched, {written / 1e6:.0f} MB written")
 
@@ -102,6 +113,7 @@ def walk_rows(folder):
         for node in cluster.nodes:
             print(node.migrate("step"), file=sys.stderr)
         seconds = time.monotonic() - began
+        yield figures.verdict(f"three steps with {PARTITIONS:,} partitions of three replicas, without load", "600 s", f"{seconds:.0f} s", seconds <= 600)
         yield f"Migrating three idle nodes with {PARTITIONS:,} partitions, replication factor 3", f"{seconds:.0f} s"
 
 
@@ -143,6 +155,7 @@ def mirror_rows(folder):
         turns = [[copy_rate(source, it) for it in (lambda target: command("mirror", "start", "--from", source, "-b", target), mirror_maker)] for _ in range(TURNS)]
         own, theirs = (statistics.median(it) for it in zip(*turns, strict=True))
     os.sched_setaffinity(0, {FIRST_CORE, LAST_CORE})
+    yield figures.verdict("the mirror on one core, against MirrorMaker 2", "3 ×", f"{own / theirs:.1f} ×: {own:,.0f} and {theirs:,.0f} MB/s", own >= 3 * theirs)
     yield "Throughput on one core, `ringlog mirror` / MirrorMaker 2", f"{own:,.0f} / {theirs:,.0f} MB/s"
 
 
@@ -156,7 +169,7 @@ def measured(part):
         KEPT.mkdir(parents=True, exist_ok=True)
         kept.write_text(json.dumps(rows))
     rows = json.loads(kept.read_text())
-    print(figures.table_rows(rows), flush=True)
+    print(figures.verdicts(rows), flush=True)
     return rows
 
 

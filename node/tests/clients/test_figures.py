@@ -30,3 +30,9 @@ def test_a_missing_end_marker_is_an_error(tmp_path, rest):
     with pytest.raises(ValueError, match="has no line"):
         figures.write_section(page, "console", ROWS, "a test machine")
     assert page.read_text() == text
+
+
+def test_verdicts_are_printed_and_stay_off_the_page():
+    rows = [figures.verdict("its size", "20 MB", "21.0 MB", False), *ROWS]
+    assert figures.verdicts(rows) == "| its size | 20 MB | 21.0 MB | **missed** |"
+    assert figures.table_rows(rows) == "| Scrape time | 7 ms |"

@@ -11,13 +11,16 @@ pub(super) const JAVA_TLS: &str = "it is for Java's TLS";
 pub(super) const KERBEROS: &str = "GSSAPI is not supported";
 pub(super) const METADATA: &str = "the metadata log has its own sizes";
 pub(super) const METRICS: &str = "metrics are built in and need no Java classes";
+// `ringlog migrate plan` prints the NO_ reasons to standard output, so their text is released.
 pub(super) const NO_ASSERTIONS: &str = "nodes get their tokens by a client id and a secret, or from a file";
 pub(super) const NO_CLASS: &str =
-    "Java classes cannot be loaded, and ignoring this one would change authentication or authorization";
-pub(super) const NO_POLICY: &str = "Java policy classes cannot be loaded, and ignoring one would allow what it forbids";
+    "classes of Java cannot run here, and going on without this one would change who gets in or may do what";
+pub(super) const NO_POLICY: &str =
+    "policies in Java classes cannot run here, and going on without one would allow what it forbids";
 pub(super) const NO_SUCH_PROTECTION: &str =
-    "there is no such setting of TLS or SASL, and ignoring it might remove protection";
-pub(super) const NO_TIER: &str = "tiered storage is not supported, and ignoring it would keep or delete the wrong data";
+    "there is no such setting of TLS or SASL, and going on without it might remove protection";
+pub(super) const NO_TIER: &str =
+    "tiered storage is not there yet, and going on without it would keep or delete the wrong data";
 pub(super) const OFFSETS: &str = "offsets are written through the same log as everything else";
 pub(super) const OWN_LOGINS: &str = "a node fetches its token when three quarters of the last one's life are over";
 pub(super) const PEERS: &str = "nodes use their own sizes and times for this";

@@ -171,12 +171,14 @@ impl<S: Store> Broker<S> {
         let is_muted = |throttle: &mut Option<Box<Throttle>>| {
             throttle.as_mut().is_some_and(|it| it.muted_until_ms.take().is_some())
         };
-        let muted: Vec<ConnId> = self
+        let mut muted: Vec<ConnId> = self
             .connections
             .by_id
             .iter_mut()
             .filter_map(|(id, conn)| is_muted(&mut conn.throttle).then_some(*id))
             .collect();
+        // The order of effects must not depend on the hash function.
+        muted.sort_unstable();
         muted.into_iter().for_each(|conn| self.unmute(conn));
     }
 }

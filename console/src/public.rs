@@ -25,7 +25,7 @@ pub(crate) fn read(console: &Arc<Console>, request: &Request) -> Response {
         "/livez" | "/readyz" => match console.node.health() {
             Health::Ready => text(true, "ok\n"),
             Health::Unready(why) => text(request.path == "/livez", &format!("{why}\n")),
-            Health::Stuck => text(false, "a shard is not responding\n"),
+            Health::Stuck => text(false, "a shard does not answer\n"),
         },
         "/burrow/admin" => text(true, "GOOD"),
         "/burrow/admin/ready" if console.node.health() == Health::Ready => text(true, "READY"),

@@ -155,7 +155,7 @@ impl Node for Observed {
         match running.probes.read(false) {
             None => Health::Stuck,
             Some(readings) if readings.is_fenced() => {
-                Health::Unready("fenced: the controller receives no heartbeats from this broker")
+                Health::Unready("fenced: the controller does not hear from this broker")
             }
             Some(_) => Health::Ready,
         }

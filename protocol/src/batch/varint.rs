@@ -101,7 +101,7 @@ impl<R: BufRead> Cursor<R> {
         Ok(self.source.fill_buf().map_err(Stop::Source)?.is_empty())
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn varint(&mut self) -> Result<i32, Stop> {
         let raw = self.unsigned(LEN_MAX_32)?;
         let raw = u32::try_from(raw).map_err(|_| Stop::Overlong)?;
@@ -115,7 +115,7 @@ impl<R: BufRead> Cursor<R> {
     }
 
     /// A varint out of the buffered bytes where it lies there whole, which is nearly always.
-    #[inline]
+    #[inline(always)]
     fn unsigned(&mut self, len_max: u32) -> Result<u64, Stop> {
         let buffered = self.source.fill_buf().map_err(Stop::Source)?;
         let (value, len) = match *buffered {

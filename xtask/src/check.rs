@@ -85,7 +85,7 @@ pub(crate) fn step(name: &str, what: impl FnOnce() -> Result<(), String>) -> Res
 /// A command in `root`. If it is cargo, it builds in `target/`, where the other commands look for binaries.
 pub(crate) fn command(root: &Path, program: &str) -> Command {
     let mut command = Command::new(program);
-    command.current_dir(root).env("CARGO_TARGET_DIR", root.join("target"));
+    command.current_dir(root).env("CARGO_TARGET_DIR", root.join("target")).env_remove("CARGO_BUILD_TARGET");
     command
 }
 

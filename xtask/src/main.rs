@@ -114,5 +114,10 @@ fn main() -> ExitCode {
 
 /// The workspace's folder.
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().map_or_else(PathBuf::new, Path::to_path_buf)
+    // Checkouts that share a target directory share this binary, so the path compiled into it may be that of another one.
+    let from_cargo = std::env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from).filter(|path| path.ends_with("xtask"));
+    from_cargo
+        .unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into())
+        .parent()
+        .map_or_else(PathBuf::new, Path::to_path_buf)
 }

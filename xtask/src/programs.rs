@@ -41,8 +41,17 @@ pub(crate) fn build(root: &Path) -> Result<(), String> {
     if !output.status.success() {
         return Err(format!("the tests do not build: {}", output.status));
     }
+    check_location(&String::from_utf8_lossy(&output.stdout))?;
     let list = list(root);
     fs::write(&list, output.stdout).map_err(|error| format!("{}: {error}", list.display()))
+}
+
+/// With `build.target` in cargo's configuration, the other parts would test whatever old binaries `target/debug` holds.
+fn check_location(messages: &str) -> Result<(), String> {
+    if messages.contains("/target/debug/ringlog\"") {
+        return Ok(());
+    }
+    Err("cargo did not build target/debug/ringlog; remove `build.target` from its configuration".to_owned())
 }
 
 fn list(root: &Path) -> PathBuf {
@@ -132,5 +141,34 @@ fn execute(program: &Program, args: &[&str], env: &[(&str, &str)]) -> std::io::R
     let mut command = Command::new("timeout");
     command.args(["--foreground", "--verbose", HANG_TIMEOUT]).arg(&program.path).arg("--quiet").args(args);
     command.envs(env.iter().copied()).current_dir(&program.folder).stdout(log.try_clone()?).stderr(log);
-    Ok((command.status()?.success(), String::from_utf8_lossy(&fs::read(path)?).into_owned()))
+    let status = command.status()?;
+    let output = String::from_utf8_lossy(&fs::read(path)?).into_owned();
+
+    // Code under test that calls `exit(0)` ends the binary before its other tests have run.
+    if !output.contains("test result: ") {
+        return Ok((false, format!("{output}\nended before its summary, with {status}")));
+    }
+    Ok((status.success(), output))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn success_needs_the_summary_line() {
+        let directory = tempfile::tempdir().unwrap();
+        let program =
+            Program { name: String::new(), path: directory.path().join("echo"), folder: directory.path().into() };
+        std::os::unix::fs::symlink("/bin/echo", &program.path).unwrap();
+
+        assert!(execute(&program, &["test result: ok. 5 passed"], &[]).unwrap().0);
+        assert!(!execute(&program, &["running 5 tests"], &[]).unwrap().0);
+    }
+
+    #[test]
+    fn a_build_in_another_directory_fails() {
+        assert!(check_location(r#"{"executable":"/a b/target/debug/ringlog"}"#).is_ok());
+        assert!(check_location(r#"{"executable":"/a b/target/x86_64-unknown-linux-gnu/debug/ringlog"}"#).is_err());
+    }
 }

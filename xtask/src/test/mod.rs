@@ -3,6 +3,7 @@
 //! What runs depends on the arguments alone, never on elapsed time, and nothing is retried. What a machine cannot run is recorded
 //! in [`skipped`].
 
+mod environment;
 pub(crate) mod report;
 mod resume;
 mod runner;
@@ -14,6 +15,10 @@ use std::fs;
 use std::path::Path;
 use std::time::Instant;
 use tiers::{FULL, Part, QUICK};
+
+const LOGS: &str = "target/parts";
+/// Every running part holds a shared lock on this file in [`LOGS`].
+const PARTS_LOCK: &str = "parts.lock";
 
 /// Runs a tier, or the named parts, with the builds that they need.
 pub(crate) fn test(root: &Path, args: &[&str]) -> Result<(), String> {
@@ -31,7 +36,7 @@ pub(crate) fn test(root: &Path, args: &[&str]) -> Result<(), String> {
         return Ok(());
     }
 
-    let logs = root.join("target/parts");
+    let logs = root.join(LOGS);
     fs::create_dir_all(&logs).map_err(|error| format!("{}: {error}", logs.display()))?;
     let _lock = lock(&logs)?;
     let passed = Passed::new(root, &logs);
@@ -39,6 +44,11 @@ pub(crate) fn test(root: &Path, args: &[&str]) -> Result<(), String> {
         for part in wanted.extract_if(.., |part| passed.contains(part)) {
             eprintln!("{}: already passed on these sources", part.name);
         }
+    }
+
+    let ignored = environment::ignored();
+    if !ignored.is_empty() {
+        eprintln!("ignoring environment variables: {}", ignored.join(", "));
     }
 
     let started = Instant::now();
@@ -49,6 +59,7 @@ pub(crate) fn test(root: &Path, args: &[&str]) -> Result<(), String> {
 
 /// Runs one part in this process, without its prerequisites.
 pub(crate) fn part(root: &Path, name: &str) -> Result<(), String> {
+    let _lock = lock_as_part(&root.join(LOGS));
     (find(name)?.run)(root)
 }
 
@@ -84,7 +95,16 @@ fn with_prerequisites(wanted: &[&Part]) -> Vec<&'static Part> {
 fn lock(logs: &Path) -> Result<fs::File, String> {
     let file = fs::File::create(logs.join("lock")).map_err(|error| format!("{}: {error}", logs.display()))?;
     file.try_lock().map_err(|_| "another `cargo xtask test` is running in this checkout; wait for it to finish")?;
+
+    // A signal that reaches only the runner leaves its parts running.
+    let parts = fs::File::create(logs.join(PARTS_LOCK)).map_err(|error| format!("{}: {error}", logs.display()))?;
+    parts.try_lock().map_err(|_| "parts of an earlier run are still running; `pgrep -af 'exe part'` lists them")?;
     Ok(file)
+}
+
+/// `None` if no runner has created the file.
+fn lock_as_part(logs: &Path) -> Option<fs::File> {
+    fs::File::open(logs.join(PARTS_LOCK)).ok().filter(|file| file.lock_shared().is_ok())
 }
 
 #[cfg(test)]
@@ -99,6 +119,14 @@ mod tests {
                 assert!(all().take(index).any(|it| it.name == *need && it.lane.builds()), "{}: {need}", part.name);
             }
         }
+    }
+
+    #[test]
+    fn a_part_that_outlives_its_runner_blocks_the_next_run() {
+        let logs = tempfile::tempdir().unwrap();
+        fs::write(logs.path().join(PARTS_LOCK), "").unwrap();
+        let _part = lock_as_part(logs.path()).unwrap();
+        assert!(lock(logs.path()).unwrap_err().contains("still running"));
     }
 
     #[test]

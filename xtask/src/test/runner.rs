@@ -1,6 +1,7 @@
 //! Runs parts as child processes, as many at a time as their lanes allow.
 
-use super::report::clock;
+use super::environment;
+use super::report::{clock, reported};
 use super::skipped::{self, Skip};
 use super::tiers::{Lane, Part};
 use std::fs::{self, File};
@@ -90,19 +91,29 @@ fn execute(part: &Part, logs: &Path) -> std::io::Result<Outcome> {
     // Not by path: a build may have replaced this binary.
     let mut command = Command::new("/proc/self/exe");
     command.args(["part", part.name]).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-    // The tier chooses the binary and the tests, whatever is left in the caller's shell.
-    command.env(skipped::VARIABLE, &skips_path).env_remove("RINGLOG_BIN").env_remove("PYTEST_ADDOPTS");
+    environment::isolate(&mut command);
+    command.env(skipped::VARIABLE, &skips_path);
 
     let started = Instant::now();
     let mut child = command.spawn()?;
     let cpu = cpu_time_at_exit(&child);
-    Ok(Outcome {
+    let mut outcome = Outcome {
         succeeded: child.wait()?.success(),
         elapsed: started.elapsed(),
         cpu,
         skips: skipped::parse(&fs::read_to_string(skips_path)?),
         output: String::from_utf8_lossy(&fs::read(log_path)?).into_owned(),
-    })
+    };
+    if outcome.succeeded && ran_no_tests(&outcome.output) {
+        outcome.succeeded = false;
+        outcome.output.push_str("no test ran\n");
+    }
+    Ok(outcome)
+}
+
+/// `cargo test` succeeds when a filter or a `cfg` leaves it nothing to run.
+fn ran_no_tests(output: &str) -> bool {
+    output.contains("test result: ok. 0 passed") && reported(output, "passed") == 0
 }
 
 /// Waits until the process has exited. The kernel keeps its times until it is reaped.
@@ -131,6 +142,13 @@ mod tests {
     fn next_of<const N: usize>(table: [(Lane, State); N]) -> Option<usize> {
         let parts = table.map(|(lane, _)| part("", lane, &[], |_| Ok(())));
         next(&parts.each_ref(), &table.map(|(_, state)| state))
+    }
+
+    #[test]
+    fn one_of_the_test_binaries_must_have_tests() {
+        assert!(ran_no_tests("test result: ok. 0 passed; 0 failed\n"));
+        assert!(!ran_no_tests("test result: ok. 0 passed; 0 failed\ntest result: ok. 2 passed; 0 failed\n"));
+        assert!(!ran_no_tests("the output of a build\n"));
     }
 
     #[test]

@@ -11,7 +11,9 @@ const SUITE: &str = "node/tests/clients";
 const INSTALL: &str = "node/tests/clients/install.sh";
 
 /// Workers mostly wait, so there are more of them than cores. `conftest.py` keeps tests that share a fixture on one worker.
-const PARALLEL: &[&str] = &["-n", "4", "--dist", "loadgroup", "--no-loadscope-reorder", "--durations", "25"];
+/// The replacement of a crashed worker would run its test again.
+const PARALLEL: &[&str] =
+    &["-n", "4", "--dist", "loadgroup", "--no-loadscope-reorder", "--max-worker-restart=0", "--durations", "25"];
 
 const JAVA: &[Need] = &[
     Need::Program { name: "javac", package: "default-jdk-headless" },

@@ -21,9 +21,12 @@ has() { command -v "$1" >/dev/null; }
 has_venv() { python3 -c 'import ensurepip' 2>/dev/null; }
 # From 1.21 on, Go downloads the toolchain that a module requires.
 has_go() { has go && [ -n "$(go env GOTOOLCHAIN)" ]; }
+# An upgrade of Python breaks the virtual environments that it created.
+is_usable() { "$1/bin/python" -c 'import pip' 2>/dev/null; }
 report() { echo "install.sh: missing: $*" >&2; }
 
-# A part is done when its stamp holds the checksum of the files that describe it.
+# A part is done when its stamp holds the checksum of the files that describe it. The stamp is removed before an update,
+# which may be interrupted.
 checksum() { cat "$@" | sha256sum; }
 current() { [ -f "$cache/$1.stamp" ] && [ "$(cat "$cache/$1.stamp")" = "$(checksum "${@:2}")" ]; }
 stamp() { checksum "${@:2}" >"$cache/$1.stamp"; }
@@ -48,8 +51,8 @@ system_tools() {
 
 # jars STAMP POM DIRECTORY GOAL [OPTION…]
 jars() {
-  if current "$1" "$here/$2"; then return; fi
-  rm -rf "${cache:?}/$3"
+  if current "$1" "$here/$2" && [ -d "$cache/$3" ]; then return; fi
+  rm -rf "$cache/$1.stamp" "${cache:?}/$3"
   # The class archive is valid only for the jars that it was built from.
   [ "$1" != kafka ] || rm -f "$cache/kafka/classes.jsa"
   MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS:-}" mvn -q -B -f "$here/$2" "${@:4}" -DoutputDirectory="$cache/$3"
@@ -67,17 +70,20 @@ with_maven() {
 
 # An existing environment is updated in place, because a test run may be using it.
 environment() {
-  "$1/bin/python" -c 'import pip' 2>/dev/null || python3 -m venv --clear "$1"
-  "$1/bin/pip" install -q --disable-pip-version-check --no-compile -r "$2"
+  is_usable "$1" || python3 -m venv --clear "$1"
+  # The script bin/pip names the path at which the environment was created.
+  "$1/bin/python" -m pip install -q --disable-pip-version-check --no-compile -r "$2"
 }
 
 with_pip() {
   has_venv || return 0
-  if ! current python "$here/requirements.txt"; then
+  if ! current python "$here/requirements.txt" || ! is_usable "$cache/venv"; then
+    rm -f "$cache/python.stamp"
     environment "$cache/venv" "$here/requirements.txt"
     stamp python "$here/requirements.txt"
   fi
-  if ! current legacy-python "$here/legacy/requirements.txt"; then
+  if ! current legacy-python "$here/legacy/requirements.txt" || ! is_usable "$cache/legacy/venv"; then
+    rm -f "$cache/legacy-python.stamp"
     environment "$cache/legacy/venv" "$here/legacy/requirements.txt"
     # From Python 3.12 on the six that comes with kafka-python 1.4.7 cannot be imported; six itself takes its place.
     "$cache/legacy/venv/bin/python" -c 'import kafka' 2>/dev/null ||
@@ -87,7 +93,9 @@ with_pip() {
 }
 
 with_npm() {
-  if ! has npm || current npm "$here/package.json"; then return; fi
+  has npm || return 0
+  if current npm "$here/package.json" && [ -d "$cache/npm/node_modules" ]; then return; fi
+  rm -f "$cache/npm.stamp"
   mkdir -p "$cache/npm"
   cp "$here/package.json" "$cache/npm/"
   npm install --include=dev --prefix "$cache/npm" --no-audit --no-fund --loglevel=error >/dev/null
@@ -95,7 +103,9 @@ with_npm() {
 }
 
 with_go() {
-  if ! $full || ! has go || current franz-go "$here"/go/*; then return; fi
+  $full && has go || return 0
+  if current franz-go "$here"/go/* && [ -d "$cache/franz-go/bin" ]; then return; fi
+  rm -f "$cache/franz-go.stamp"
   has_go || { report "Go 1.21 or later, for franz-go"; return; }
   mkdir -p "$cache/franz-go"
   cd "$cache/franz-go"
@@ -109,6 +119,8 @@ with_go() {
 # because installing it would start a service.
 server() {
   local package=$1 directory=$cache/$2 program
+  # The package is removed last, so one that remains was not unpacked completely.
+  if ls "$directory/$package"_*.deb &>/dev/null; then rm -rf "$directory"; fi
   [ ! -x "$directory/usr/bin/$3" ] || return 0
   if type "${@:3}" &>/dev/null; then
     mkdir -p "$directory/usr/bin"
@@ -136,6 +148,13 @@ servers() {
 }
 
 system_tools
+# Checkouts may share a cache.
+exec 9>"$cache/install.lock"
+if has flock && ! flock -n 9; then
+  echo "install.sh: waiting for another install into $cache" >&2
+  flock 9
+fi
+
 pids=()
 for part in with_maven with_pip with_npm with_go servers; do
   "$part" &

@@ -91,6 +91,9 @@ def isolation(tmp_path_factory):
         for name in list(os.environ):
             if name.startswith("KAFKA_") or name.lower().endswith("_proxy") or name in ("CLUSTER_ID", "LOG_DIR", "NOTIFY_SOCKET", "RUST_LOG"):
                 patch.delenv(name)
+        # A JVM reports these on standard error, which tests compare.
+        for name in ("JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"):
+            patch.delenv(name, raising=False)
         # One test runs a broker as another user.
         os.chmod(scratch, 0o711)
         patch.setenv("TMPDIR", scratch)
@@ -113,6 +116,12 @@ def broker(request):
     server = servers.Kafka([setting]) if request.config.getoption("--against") == "kafka" else servers.Ringlog(["--override", setting])
     yield server
     server.stop()
+
+
+@pytest.fixture
+def needs_java():
+    """Skips before the test starts, where a later skip would leave a shared broker stopped or consumers running."""
+    servers.jvm()
 
 
 _names = itertools.count()

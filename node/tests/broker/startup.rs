@@ -90,9 +90,12 @@ fn a_folder_that_cannot_be_written_is_named() {
 
 #[test]
 fn bad_arguments_are_refused_before_anything_is_touched() {
+    // The installed binary lacks the two drivers that exist for comparison.
+    let is_installed = std::env::var_os("RINGLOG_BIN").is_some();
+    let drivers = if is_installed { "auto, uring, posix" } else { "auto, uring, posix, tokio-uring, glommio" };
     for (args, said) in [
         (&["--shards", "0"][..], "--shards"),
-        (&["--io", "kqueue"][..], "auto, uring, posix, tokio-uring, glommio"),
+        (&["--io", "kqueue"][..], drivers),
         (&["--listen", "nonsense"][..], "HOST:PORT"),
         (&["--override", "no-equals-sign"][..], "KEY=VALUE"),
     ] {

@@ -107,6 +107,7 @@ def described(broker, group, *flags):
     return out
 
 
+@pytest.mark.usefixtures("needs_java")
 def test_members_come_and_go(brisk, shared_topic):
     fill(brisk, shared_topic)
     group = f"g-{shared_topic}"
@@ -137,6 +138,7 @@ def test_every_record_is_seen_while_members_change(brisk, shared_topic):
 
 
 @pytest.mark.parametrize("assignor", ["uniform", "range"])
+@pytest.mark.usefixtures("needs_java")
 def test_both_assignors(brisk, topic_name, assignor):
     topics = [f"{topic_name}-a", f"{topic_name}-b"]
     [make_topic(brisk, topic, 4) for topic in topics]
@@ -277,6 +279,7 @@ def test_the_java_consumer(brisk, shared_topic):
         first.process.wait()
 
 
+@pytest.mark.usefixtures("needs_java")
 def test_offsets_of_topics_that_are_read_cannot_be_deleted(brisk, shared_topic):
     group = f"od-{shared_topic}"
     fill(brisk, shared_topic)
@@ -292,6 +295,7 @@ def test_offsets_of_topics_that_are_read_cannot_be_deleted(brisk, shared_topic):
 
 
 @pytest.mark.ours
+@pytest.mark.usefixtures("needs_java")
 def test_a_killed_broker_keeps_the_group(topic_name):
     # No session ends while the members reconnect.
     broker = brisk_ringlog({"group.consumer.session.timeout.ms": "60000"})
@@ -319,6 +323,7 @@ def test_a_killed_broker_keeps_the_group(topic_name):
 
 
 @pytest.mark.ours
+@pytest.mark.usefixtures("needs_java")
 def test_kafkas_dump_log_reads_the_records(topic_name):
     """Every kind of record of such a group, as Kafka's own decoder understands it."""
     broker = brisk_ringlog()

@@ -109,6 +109,7 @@ def test_records_of_internal_topics(kafka, decoder, topic, kinds):
     same(files, decoder, "--skip-record-metadata")
 
 
+@pytest.mark.usefixtures("needs_java")
 def test_groups_of_ours(tmp_path, topic_name):
     broker = servers.Ringlog(["--override", "group.initial.rebalance.delay.ms=0"], data=tmp_path / "data")
     try:

@@ -28,7 +28,9 @@ def dumped(files):
 def test_kafkas_tools_read_it(before, tmp_path):
     if before != "nothing":
         with tarfile.open(servers.HERE / "released" / f"{before}.tar.xz") as packed:
-            packed.extractall(tmp_path, filter="data")
+            # Debian 12's Python has no filters.
+            packed.extraction_filter = getattr(tarfile, "data_filter", None)
+            packed.extractall(tmp_path)
     broker = servers.Ringlog(data=tmp_path / "data")
     try:
         at = ["-b", broker.address]

@@ -28,7 +28,9 @@ def archives(*kinds):
 
 def unpack(archive, into):
     with tarfile.open(RELEASED / archive) as packed:
-        packed.extractall(into, filter="data")
+        # Debian 12's Python has no filters.
+        packed.extraction_filter = getattr(tarfile, "data_filter", None)
+        packed.extractall(into)
 
 
 def newest(records):

@@ -207,6 +207,7 @@ def test_files_of_deleted_segments_stay_for_the_delay(own, topic_name):
     assert [file for file in folder(own, slow).iterdir() if file.name.startswith(first)], "it waits under another name"
 
 
+@pytest.mark.usefixtures("needs_java")
 def test_codecs_and_their_levels(own, topic_name):
     chance = random.Random(7)
     words = ["".join(chance.choices("etaoinshrdlu", k=chance.randint(2, 9))) for _ in range(400)]

@@ -144,7 +144,8 @@ public class Waits {
         System.out.println("noticed " + (first.revokedAt - begin) / 1_000_000);
         until(() -> first.owned.size() == 2 && second.owned.size() == 2, "the second assignment");
         System.out.println("shared " + ms(begin));
-        rest();
+        // A static classic member's heartbeats are never held, so the second member alone must idle for several intervals.
+        for (int i = 0; i < 3; i++) rest();
         begin = System.nanoTime();
         second.close();
         until(() -> first.owned.size() == 4, "all partitions again");

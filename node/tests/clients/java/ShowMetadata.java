@@ -4,6 +4,8 @@
 // The shell itself races with its loader thread: it may answer from a part of the file, or hang.
 
 import java.util.TreeSet;
+import org.apache.kafka.common.metadata.BeginTransactionRecord;
+import org.apache.kafka.common.metadata.EndTransactionRecord;
 import org.apache.kafka.image.MetadataDelta;
 import org.apache.kafka.image.MetadataImage;
 import org.apache.kafka.image.MetadataProvenance;
@@ -21,7 +23,11 @@ public class ShowMetadata {
                 var next = reader.next();
                 if (next.isControl()) continue;
                 MetadataDelta delta = new MetadataDelta.Builder().setImage(image).build();
-                next.batch().records().forEach(record -> delta.replay(record.message()));
+                for (var record : next.batch().records()) {
+                    // Kafka's loader consumes these markers itself. An aborted transaction still fails the replay.
+                    var message = record.message();
+                    if (!(message instanceof BeginTransactionRecord || message instanceof EndTransactionRecord)) delta.replay(message);
+                }
                 image = delta.apply(MetadataProvenance.EMPTY);
             }
         }

@@ -16,7 +16,7 @@ mod tests;
 use super::markdown::between;
 use super::{Row, figure};
 use serde_json::Value;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 /// Adds the `new` records that belong on `page` to its stored results, then rewrites its tables and plots.
@@ -24,6 +24,7 @@ use std::{fs, io};
 /// A record replaces the one with the same section and name, so measuring one scenario leaves the others in place.
 /// Nothing is written if the page or its stored results are malformed.
 pub fn publish(page: &Path, new: Vec<Value>) -> Result<(), String> {
+    let page = &current_path(page);
     let failed = |path: &Path, why: String| format!("{}: {why}", path.display());
     let store = page.with_extension("results.jsonl");
     let text = fs::read_to_string(page).map_err(|error| failed(page, error.to_string()))?;
@@ -62,6 +63,13 @@ pub fn publish(page: &Path, new: Vec<Value>) -> Result<(), String> {
 pub fn into_page(text: &str, rows: &[Row<'_>]) -> Result<String, String> {
     comparison::check_page(text)?;
     render(text, &comparison::records(rows))
+}
+
+/// Released commands name pages that are now sections of `performance.md`.
+fn current_path(page: &Path) -> PathBuf {
+    let merged = ["disk", "quic", "security", "transactions"].map(|name| format!("performance-{name}.md"));
+    let is_merged = !page.exists() && merged.iter().any(|name| page.ends_with(name));
+    if is_merged { page.with_file_name("performance.md") } else { page.to_owned() }
 }
 
 fn load(store: &Path) -> Result<Vec<Value>, String> {

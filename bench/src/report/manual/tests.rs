@@ -73,6 +73,14 @@ fn committed_pages_and_plots_match_the_stored_results() {
 }
 
 #[test]
+fn a_merged_page_is_still_accepted() {
+    let manual = Manual::new();
+    publish(&manual.0.path().join("performance-disk.md"), Vec::new()).unwrap();
+    assert_contains(&manual.read("performance.latency.svg"), &["<svg"]);
+    assert!(manual.publish("performance-typo.md", Vec::new()).is_err());
+}
+
+#[test]
 fn every_scenario_appears_on_one_page_without_goals() {
     let (manual, scenarios) = (Manual::new(), table::all());
     let mut records = Vec::new();

@@ -193,6 +193,29 @@ fn a_broken_connection_fails_its_receive() {
     assert_eq!(err(&mut driver, Op::Recv { conn, into: RecvInto::Any }), 104);
 }
 
+#[test]
+fn a_shutdown_ends_a_receive_during_a_network_partition() {
+    let world = SimWorld::new(3);
+    let mut driver = world.driver();
+    let listener = driver.listen(SocketAddr::from(([127, 0, 0, 1], 9092)));
+    let peer = world.connect(listener).expect("it listens");
+    let conn = ConnId(ok(&mut driver, Op::Accept { listener, peer: None, local: None }));
+
+    let healed = world.now().plus_millis(20_000);
+    driver.submit(Token::new(Owner::Node, 1), Op::Recv { conn, into: RecvInto::Any });
+    peer.write(b"delayed");
+    peer.hold(healed, healed);
+    world.advance_to(world.now().plus_millis(1_000));
+
+    driver.submit(Token::new(Owner::Node, 2), Op::Shutdown { conn });
+    let mut done = Vec::new();
+    while done.len() < 2 {
+        driver.park(None);
+        driver.reap(&mut done);
+    }
+    assert!(world.now() < healed);
+}
+
 /// A bit of everything, and the world's trace of it.
 fn trace(seed: u64) -> u64 {
     let (world, mut driver, file) = with_file(seed);

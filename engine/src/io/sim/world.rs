@@ -192,7 +192,12 @@ impl World {
                 self.call(Pending { driver, token, op, covered: Covered::Nothing, fails })
             }
             Op::Shutdown { conn } => {
-                self.net.conn(conn).node_closed = true;
+                let state = self.net.conn(conn);
+                state.node_closed = true;
+                // A shutdown ends waiting operations locally: it must not wait for a step planned for the end of a partition.
+                if state.to_node_held.max(state.to_peer_held) > self.now {
+                    state.planned = false;
+                }
                 self.plan_step(conn);
                 self.send_on(conn);
                 self.complete(driver, Done { token, result: Ok(0), op });

@@ -21,6 +21,9 @@ const FULL: &[&[&str]] = &[
     &["--nodes", "--regions", "--seeds", "50"],
 ];
 
+/// Too long for the quick tier: a fetch that needs several disk reads, and a group member with a large lag.
+const REGRESSIONS: [&str; 2] = ["266", "697781497"];
+
 const RUN_RELEASE: &[&str] = &["run", "--quiet", "--release", "-p", "sim", "--"];
 
 /// A campaign of so many minutes on all cores.
@@ -36,8 +39,9 @@ pub(crate) fn brief(root: &Path) -> Result<(), String> {
 
 /// New seeds. They share the optimized build of the planted bugs, none of which is enabled.
 pub(crate) fn fresh_seeds(root: &Path) -> Result<(), String> {
-    // A consumer whose fetch needs several disk reads; too long for the quick tier.
-    run_planted_build(root, &["--seed", "266", "--seeds", "1"])?;
+    for seed in REGRESSIONS {
+        run_planted_build(root, &["--seed", seed, "--seeds", "1"])?;
+    }
 
     let first = fresh_seed();
     FULL.iter().try_for_each(|options| run_planted_build(root, &[*options, &["--seed", &first]].concat()))

@@ -17,7 +17,9 @@ impl Member {
             fetch_offset: *next,
             last_fetched_epoch: -1,
             log_start_offset: -1,
-            partition_max_bytes: 20_000,
+            // A member pauses, commits and waits for heartbeats between fetches. At one large batch per fetch, it could not
+            // work off its lag in the time that the progress check allows.
+            partition_max_bytes: if ctx.is_calm { 1 << 20 } else { 20_000 },
             ..Default::default()
         });
         let topic = ctx.truth.topics[self.topic].name.clone().into();

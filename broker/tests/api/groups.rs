@@ -247,9 +247,18 @@ fn a_commit_waits_for_the_disk() {
         let seq = send!(world, conn, OffsetCommit, 8, commit_request("g", ("t", id), 0, 5));
         world.run();
         assert_eq!(world.outcome(conn, seq), None);
-        assert_eq!(committed(&mut world, conn, "g", ("t", id), 8), -1);
+        let other = world.connect(0);
+        assert_eq!(committed(&mut world, other, "g", ("t", id), 8), -1);
+
+        // On the committing connection, the read waits for the commit.
+        let request = OffsetFetchRequest { group_id: "g".into(), topics: None, ..Default::default() };
+        let read = send!(world, conn, OffsetFetch, 7, request);
+        world.run();
+        assert_eq!(world.outcome(conn, read), None);
         world.flush();
         world.run();
+        let offsets = answer!(world, conn, OffsetFetch, 7, read => OffsetFetchResponse);
+        assert_eq!(offsets.topics[0].partitions[0].committed_offset, 5);
         let response = answer!(world, conn, OffsetCommit, 8, seq => OffsetCommitResponse);
         assert_eq!(response.topics[0].partitions[0].error_code, NONE);
         assert_eq!(committed(&mut world, conn, "g", ("t", id), 8), 5);

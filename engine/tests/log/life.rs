@@ -111,8 +111,7 @@ fn old_data_is_read_from_disk() {
             assert!(bases.first().is_none_or(|(base, last)| (*base..=*last).contains(&from)), "{from}: {bases:?}");
         }
         // An idle log holds no chunk at all, and goes on where it was.
-        rig.pass(500);
-        assert_eq!(rig.set().held_bytes(), 0);
+        rig.until("the idle log to release its tail", |rig| rig.set().held_bytes() == 0);
         rig.append(id, 1, 700).unwrap();
         rig.until_durable(id);
         rig.check_whole(id);
@@ -187,7 +186,7 @@ fn delete_records_moves_the_start_and_frees_whole_segments() {
         assert!(matches!(rig.set().read(id, 149, 1, i64::MAX, true), Read::OutOfRange));
         assert!(rig.set().segments(id).len() < before);
         rig.check_whole(id);
-        rig.pass(300);
+        rig.pass_and_finish(300);
         drop(rig);
         let mut rig = Rig::boot(driver(), data, &small(), limits());
         let id = rig.logs["t-0"];
@@ -248,7 +247,7 @@ fn a_log_whose_records_are_all_old_keeps_its_end() {
         let id = rig.create("t-0", LogConfig { retention_ms: 1000, ..small() });
         (0..50).for_each(|_| _ = rig.append_at(id, 1, 2000, 5).unwrap());
         rig.until("all old segments to go", |rig| rig.set().offsets(id).start == 50);
-        rig.pass(300);
+        rig.pass_and_finish(300);
         rig.append_at(id, 1, 2000, i64::MAX).unwrap();
         rig.until_durable(id);
         assert_eq!(rig.read_all(id), [(50, 50)]);
@@ -290,11 +289,7 @@ fn snapshots_come_back_with_what_follows_them() {
                 rig.until_durable(id);
                 let upto = rig.set().offsets(id).end;
                 rig.set().put_snapshot(id, upto, format!("state at {upto}").into_bytes());
-                rig.pass(20);
-                // A real disk that others keep busy takes its time.
-                while data.exists() && !data.join(format!("t-0/{upto:020}.rsnap")).exists() {
-                    rig.pass(20);
-                }
+                rig.pass_and_finish(20);
             }
         }
         rig.until_durable(id);
@@ -320,19 +315,19 @@ fn a_snapshot_that_the_log_has_left_behind_is_not_handed_back() {
             if n == 10 {
                 rig.until_durable(id);
                 rig.set().put_snapshot(id, 11, b"state at 11".to_vec());
-                rig.pass(20);
+                rig.pass_and_finish(20);
             }
         }
         rig.until_durable(id);
         rig.set().advance_start(id, 50);
-        rig.pass(200);
+        rig.pass_and_finish(200);
         drop(rig);
         let mut rig = Rig::boot(driver(), data, &small(), limits());
         let (snapshot, behind) = &rig.recovered["t-0"];
         assert!(snapshot.is_none() && behind[0] > 11 && behind[0] <= 50, "{snapshot:?} {behind:?}");
         let id = rig.logs["t-0"];
         rig.set().put_snapshot(id, 60, b"state at 60".to_vec());
-        rig.pass(20);
+        rig.pass_and_finish(20);
         rig.shutdown();
         let rig = Rig::boot(driver(), data, &small(), limits());
         assert_eq!(rig.recovered["t-0"], (Some((60, b"state at 60".to_vec())), Vec::new()));

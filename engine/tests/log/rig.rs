@@ -193,6 +193,12 @@ impl Rig {
         self.turn();
     }
 
+    /// Lets `ms` pass, then waits for the background work that began meanwhile, which a real disk can delay without bound.
+    pub(crate) fn pass_and_finish(&mut self, ms: u64) {
+        self.pass(ms);
+        self.until("background tasks", |rig| rig.io.tasks_running() == 0);
+    }
+
     /// Appends the batch that belongs at the log's end: `records` records, about `bytes` bytes.
     pub(crate) fn append(&mut self, id: LogId, records: i32, bytes: usize) -> Result<AppendInfo, AppendError> {
         self.append_at(id, records, bytes, 1000)

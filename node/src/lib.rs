@@ -32,6 +32,7 @@ pub mod metrics;
 pub mod output;
 pub mod peer_log;
 pub mod place;
+mod process;
 pub mod quic;
 pub mod recover;
 pub mod renewal;

@@ -3,7 +3,7 @@
 
 use crate::args::{Cli, StartArgs};
 use crate::config::Config;
-use crate::{identity, sys};
+use crate::{identity, process, sys};
 use clap::{Args, ValueEnum};
 use cli::exit::Exit;
 use cli::failure::{Failure, Outcome};
@@ -75,7 +75,7 @@ pub(super) fn run(args: &ServerStopArgs, io: &mut Io<'_>) -> Outcome {
     let begun = Instant::now();
     for broker @ Broker { pid, .. } in &brokers {
         let _progress = Progress::begin(signs(io), format!("waiting for the broker, process {pid}, to stop"));
-        while program_of(*pid).is_some() {
+        while process::is_running(*pid) {
             if begun.elapsed() > ENDS_WITHIN {
                 let text = format!(
                     "process {pid} was signalled to stop and is still writing after {} s",

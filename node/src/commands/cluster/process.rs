@@ -6,7 +6,7 @@
 use super::at;
 use super::layout::NodeFiles;
 use crate::args::Cli;
-use crate::sys;
+use crate::{process, sys};
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
 use std::ffi::OsStr;
@@ -80,7 +80,7 @@ impl Process {
     pub(super) fn runs(&mut self) -> bool {
         match &mut self.state {
             State::Child(child) => matches!(child.try_wait(), Ok(None)),
-            State::Alone { pid } => serving(&self.files) == Some(*pid),
+            State::Alone { pid } => serving(&self.files) == Some(*pid) || process::is_exiting(*pid),
             State::Ended => false,
         }
     }

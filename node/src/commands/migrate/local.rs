@@ -305,12 +305,6 @@ fn words_of(pid: i32) -> Vec<String> {
     String::from_utf8_lossy(&line).split_terminator('\0').map(str::to_owned).collect()
 }
 
-/// Whether a process still has its ports and files. One that nobody has waited for has none.
-pub(super) fn runs(pid: i32) -> bool {
-    let has_files = |task: fs::DirEntry| fs::read(task.path().join("cmdline")).is_ok_and(|line| !line.is_empty());
-    fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().any(has_files)
-}
-
 /// The systemd unit that a process belongs to, unless this one does too. It may start it again, or end whatever else is started in its name.
 pub(super) fn unit_of(pid: i32) -> Option<String> {
     let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;

@@ -3,6 +3,7 @@
 
 use super::local::{self, Holder, Local};
 use super::{StepArgs, judge, say, show};
+use crate::process::is_running;
 use crate::sys;
 use cli::client::{Client, Program};
 use cli::cluster::survey::{Node, Survey, Surveyor};
@@ -219,7 +220,7 @@ fn stop(args: &StepArgs, local: &Local, to: Program, surveyor: &mut Option<Surve
         }
     }
     args.wait(io, |_| {
-        let is_there = holder.pid.is_some_and(local::runs) || local.holder()?.is_some_and(|now| now.program != to);
+        let is_there = holder.pid.is_some_and(is_running) || local.holder()?.is_some_and(|now| now.program != to);
         Ok(is_there.then(|| format!("{} has not ended", holder.program)))
     })
 }

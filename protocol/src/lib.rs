@@ -13,11 +13,13 @@
 //! describes their language.
 
 pub mod batch;
+pub mod btree;
 pub mod client;
 pub mod compress;
 pub mod crc;
 pub mod error;
 pub mod error_code;
+mod field_reader;
 pub mod header;
 pub mod large_produce;
 pub mod limits;
@@ -25,6 +27,7 @@ pub mod messages;
 pub mod metadata_record;
 pub mod reader;
 pub mod shape;
+pub mod sickness;
 pub mod types;
 pub mod uuid;
 pub mod version;

@@ -225,7 +225,7 @@ impl<'a> Reader<'a> {
 
     /// The number of items in a list, charged to the budget. Not inlined: the decoders have hundreds of lists.
     #[inline(never)]
-    fn count(&mut self, flexible: bool, item_bytes: usize, item_size: usize) -> LengthResult {
+    pub(crate) fn count(&mut self, flexible: bool, item_bytes: usize, item_size: usize) -> LengthResult {
         let at = self.position;
         let Some(count) = self.length(flexible, Self::i32)? else { return Ok(None) };
         self.charge(at, count, item_bytes, item_size)?;

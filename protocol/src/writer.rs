@@ -131,6 +131,11 @@ impl Writer {
         Ok(())
     }
 
+    /// Appends bytes that are already encoded.
+    pub fn put_encoded(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
+    }
+
     /// Encodes `message`: measured, reserved for, written. Both passes share one copy of its code, at an indirect call per field.
     pub(crate) fn message(&mut self, message: &impl Wire, version: i16) -> Result<(), EncodeError> {
         self.measure_and_write(&|sink| message.write(sink, version))

@@ -5,9 +5,9 @@
 
 use std::fmt::Write as _;
 
-use crate::codegen_model::{Api, Field, File, Kind, Message, Range, Struct, Type, snake};
+use crate::codegen_model::{Field, File, Kind, Message, Range, Struct, Type, snake};
 
-/// Messages that are encoded for every batch. All others share their field encoders, which compiles faster.
+/// Messages that are on the path of every batch. All others share their field encoders and decoders, which compiles faster.
 const HOT: [&str; 6] =
     ["RequestHeader", "ResponseHeader", "ProduceRequest", "ProduceResponse", "FetchRequest", "FetchResponse"];
 
@@ -20,6 +20,15 @@ pub(crate) struct Scope<'f> {
 }
 
 impl Scope<'_> {
+    fn is_hot(self) -> bool {
+        self.file.messages.iter().any(|message| HOT.contains(&message.body.name.as_str()))
+    }
+
+    /// What follows the call that reads a field. A `FieldReader` keeps the error instead of returning it.
+    fn check(self) -> &'static str {
+        if self.is_hot() { "?" } else { "" }
+    }
+
     /// Rust for "this version is flexible"; a constant where all or none are.
     fn flexible(self, field: &Field) -> &'static str {
         if field.inflexible { "false" } else { self.flexible_struct() }
@@ -83,6 +92,9 @@ fn imports(body: &str) -> String {
     if !types.is_empty() {
         let _ = writeln!(out, "use crate::types::{{{}}};", types.join(", "));
     }
+    if word("FieldReader") {
+        out.push_str("use crate::field_reader::FieldReader;\n");
+    }
     if word("Uuid") {
         out.push_str("use crate::uuid::Uuid;\n");
     }
@@ -103,7 +115,7 @@ fn emit_struct(out: &mut String, scope: Scope<'_>, s: &Struct, message: Option<&
     let (generics, lifetime, reader) = if borrows { ("<'a>", "<'a>", "'a") } else { ("", "", "'_") };
     let _ = writeln!(out, "impl{generics} {}{lifetime} {{", s.name);
     match message {
-        Some(m) => public_face(out, scope.file.api.as_ref(), m, reader),
+        Some(m) => public_face(out, scope, m, reader),
         None => item_bytes(out, scope, s),
     }
     read_fn(out, scope, s, reader);
@@ -270,8 +282,8 @@ fn differs(f: &Field) -> String {
     }
 }
 
-fn public_face(out: &mut String, api: Option<&Api>, m: &Message, reader: &str) {
-    if let (Kind::Request | Kind::Response, Some(api)) = (&m.kind, api) {
+fn public_face(out: &mut String, scope: Scope<'_>, m: &Message, reader: &str) {
+    if let (Kind::Request | Kind::Response, Some(api)) = (&m.kind, &scope.file.api) {
         let _ = writeln!(out, "/// The API.\npub const KEY: ApiKey = ApiKey::{};", api.name);
     }
     if let Kind::Data(Some(record)) = m.kind {
@@ -281,7 +293,10 @@ fn public_face(out: &mut String, api: Option<&Api>, m: &Message, reader: &str) {
         );
     }
     let Range { min, max } = m.body.versions;
-    let encoder = if HOT.contains(&m.body.name.as_str()) { "hot_message" } else { "message" };
+    let (encoder, read) = match scope.is_hot() {
+        true => ("hot_message", "Self::read(r, version)"),
+        false => ("message", "FieldReader::run(r, |r| Self::read(r, version))"),
+    };
     let _ = writeln!(
         out,
         "/// Versions that can be decoded and encoded.
@@ -292,7 +307,7 @@ fn public_face(out: &mut String, api: Option<&Api>, m: &Message, reader: &str) {
             if !Self::VERSIONS.contains(version) {{
                 return Err(DecodeError::Version {{ got: version, known: Self::VERSIONS }});
             }}
-            Self::read(r, version)
+            {read}
         }}
 
         /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -360,12 +375,13 @@ fn read_fn(out: &mut String, scope: Scope<'_>, s: &Struct, reader: &str) {
     }
     read_tags(&mut body, scope, s);
     let names: Vec<String> = s.fields.iter().map(|f| snake(&f.name)).collect();
-    let _ = writeln!(body, "Ok(Self {{ {} }})", names.join(", "));
-    let (version, flexible) = used(scope, &body);
-    let _ = writeln!(
-        out,
-        "fn read(r: &mut Reader<{reader}>, {version}: i16) -> Result<Self, DecodeError> {{\n{flexible}{body}}}"
-    );
+    let value = format!("Self {{ {} }}", names.join(", "));
+    let (version, flexible) = used(scope, &(body.clone() + &value));
+    let (reader, result, value) = match scope.is_hot() {
+        true => (format!("Reader<{reader}>"), "Result<Self, DecodeError>", format!("Ok({value})")),
+        false => (format!("FieldReader<'_, {reader}>"), "Self", value),
+    };
+    let _ = writeln!(out, "fn read(r: &mut {reader}, {version}: i16) -> {result} {{\n{flexible}{body}{value}\n}}");
 }
 
 /// The name of the version parameter, and the line that says whether it is flexible, as far as `body` uses them.
@@ -380,13 +396,15 @@ fn used(scope: Scope<'_>, body: &str) -> (&'static str, String) {
 
 /// Rust that reads the field in a version that has it.
 fn read_value(scope: Scope<'_>, f: &Field) -> String {
-    let flexible = scope.flexible(f);
-    let Some(nullable) = f.nullable.filter(|_| f.ty != Type::Records) else { return read_bare(&f.ty, flexible, "") };
-    let bare = read_bare(&f.ty, flexible, "");
+    let (flexible, check) = (scope.flexible(f), scope.check());
+    let bare = read_bare(scope, &f.ty, flexible, "") + check;
+    let Some(nullable) = f.nullable.filter(|_| f.ty != Type::Records) else { return bare };
     let opt = match f.ty {
-        Type::Struct(_) if f.tag.is_some() => format!("if r.present_in_tag()? {{ Some({bare}) }} else {{ None }}"),
-        Type::Struct(_) => format!("if r.present()? {{ Some({bare}) }} else {{ None }}"),
-        _ => read_bare(&f.ty, flexible, "_opt"),
+        Type::Struct(_) => {
+            let present = if f.tag.is_some() { "present_in_tag" } else { "present" };
+            format!("if r.{present}(){check} {{ Some({bare}) }} else {{ None }}")
+        }
+        _ => read_bare(scope, &f.ty, flexible, "_opt") + check,
     };
     match nullable.condition(f.versions) {
         None => opt,
@@ -394,33 +412,33 @@ fn read_value(scope: Scope<'_>, f: &Field) -> String {
     }
 }
 
-fn read_bare(ty: &Type, flexible: &str, opt: &str) -> String {
+fn read_bare(scope: Scope<'_>, ty: &Type, flexible: &str, opt: &str) -> String {
     match ty {
-        Type::Bool => "r.bool()?".into(),
-        Type::I8 => "r.i8()?".into(),
-        Type::I16 => "r.i16()?".into(),
-        Type::U16 => "r.u16()?".into(),
-        Type::I32 => "r.i32()?".into(),
-        Type::I64 => "r.i64()?".into(),
-        Type::F64 => "r.f64()?".into(),
-        Type::Uuid => "r.uuid()?".into(),
-        Type::String => format!("r.string{opt}({flexible})?"),
-        Type::Bytes => format!("r.bytes{opt}({flexible})?"),
-        Type::Records => format!("r.records({flexible})?"),
-        Type::Struct(name) => format!("{name}::read(r, version)?"),
+        Type::Bool => "r.bool()".into(),
+        Type::I8 => "r.i8()".into(),
+        Type::I16 => "r.i16()".into(),
+        Type::U16 => "r.u16()".into(),
+        Type::I32 => "r.i32()".into(),
+        Type::I64 => "r.i64()".into(),
+        Type::F64 => "r.f64()".into(),
+        Type::Uuid => "r.uuid()".into(),
+        Type::String => format!("r.string{opt}({flexible})"),
+        Type::Bytes => format!("r.bytes{opt}({flexible})"),
+        Type::Records => format!("r.records({flexible})"),
+        Type::Struct(name) => format!("{name}::read(r, version)"),
         Type::Array(item) => {
+            let read = read_bare(scope, item, flexible, "");
             let (bytes, read) = match &**item {
-                Type::Struct(name) => (format!("{name}::BYTES_MIN"), format!("|r| {name}::read(r, version)")),
-                item if matches!(item, Type::String | Type::Bytes) => {
-                    let read = read_bare(item, flexible, "");
-                    (type_bytes(item, flexible != "false").to_string(), format!("|r| {}", read.trim_end_matches('?')))
+                Type::Struct(name) => (format!("{name}::BYTES_MIN"), format!("|r| {read}")),
+                Type::String | Type::Bytes => {
+                    (type_bytes(item, flexible != "false").to_string(), format!("|r| {read}"))
                 }
                 item => {
-                    let read = read_bare(item, flexible, "").replace("r.", "Reader::");
-                    (type_bytes(item, true).to_string(), read.replace("()?", ""))
+                    let reader = if scope.is_hot() { "Reader::" } else { "FieldReader::" };
+                    (type_bytes(item, true).to_string(), read.replace("r.", reader).replace("()", ""))
                 }
             };
-            format!("r.array{opt}({flexible}, {bytes}, {read})?")
+            format!("r.array{opt}({flexible}, {bytes}, {read})")
         }
     }
 }
@@ -432,14 +450,16 @@ fn read_tags(body: &mut String, scope: Scope<'_>, s: &Struct) {
     }
     let mut tagged: Vec<&Field> = s.fields.iter().filter(|f| f.tag.is_some()).collect();
     tagged.sort_by_key(|f| f.tag);
-    let mut tags = String::from("r.skip_tags()?;");
+    let mut tags = format!("r.skip_tags(){};", scope.check());
     if !tagged.is_empty() {
-        tags = String::from("r.tags(|r, tag| { match tag {\n");
+        let (borrow, unknown, known) =
+            if scope.is_hot() { ("", "Ok(false)", "Ok(true)") } else { ("&mut ", "false", "true") };
+        tags = format!("r.tags({borrow}|r, tag| {{ match tag {{\n");
         for f in tagged {
             let guard = f.versions.condition(scope.versions).map_or_else(String::new, |c| format!(" if {c}"));
             let _ = writeln!(tags, "{}{guard} => {} = {},", f.tag.unwrap_or(0), snake(&f.name), read_value(scope, f));
         }
-        tags.push_str("_ => return Ok(false),\n}\nOk(true)\n})?;");
+        let _ = write!(tags, "_ => return {unknown},\n}}\n{known}\n}}){};", scope.check());
     }
     let _ = if flexible == "true" { writeln!(body, "{tags}") } else { writeln!(body, "if flexible {{\n{tags}\n}}") };
 }

@@ -8,6 +8,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -39,7 +40,7 @@ impl<'a> AddPartitionsToTxnRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -50,33 +51,33 @@ impl<'a> AddPartitionsToTxnRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 3;
         let transactions = if version >= 4 {
             r.array(flexible, AddPartitionsToTxnTransaction::BYTES_MIN, |r| {
                 AddPartitionsToTxnTransaction::read(r, version)
-            })?
+            })
         } else {
             Vec::new()
         };
-        let v3_and_below_transactional_id = if version <= 3 { r.string(flexible)? } else { Str::Borrowed("") };
-        let v3_and_below_producer_id = if version <= 3 { r.i64()? } else { 0 };
-        let v3_and_below_producer_epoch = if version <= 3 { r.i16()? } else { 0 };
+        let v3_and_below_transactional_id = if version <= 3 { r.string(flexible) } else { Str::Borrowed("") };
+        let v3_and_below_producer_id = if version <= 3 { r.i64() } else { 0 };
+        let v3_and_below_producer_epoch = if version <= 3 { r.i16() } else { 0 };
         let v3_and_below_topics = if version <= 3 {
-            r.array(flexible, AddPartitionsToTxnTopic::BYTES_MIN, |r| AddPartitionsToTxnTopic::read(r, version))?
+            r.array(flexible, AddPartitionsToTxnTopic::BYTES_MIN, |r| AddPartitionsToTxnTopic::read(r, version))
         } else {
             Vec::new()
         };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self {
+        Self {
             transactions,
             v3_and_below_transactional_id,
             v3_and_below_producer_id,
             v3_and_below_producer_epoch,
             v3_and_below_topics,
-        })
+        }
     }
 }
 
@@ -145,7 +146,7 @@ impl<'a> AddPartitionsToTxnResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -156,26 +157,26 @@ impl<'a> AddPartitionsToTxnResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 3;
-        let throttle_time_ms = r.i32()?;
-        let error_code = if version >= 4 { r.i16()? } else { 0 };
+        let throttle_time_ms = r.i32();
+        let error_code = if version >= 4 { r.i16() } else { 0 };
         let results_by_transaction = if version >= 4 {
-            r.array(flexible, AddPartitionsToTxnResult::BYTES_MIN, |r| AddPartitionsToTxnResult::read(r, version))?
+            r.array(flexible, AddPartitionsToTxnResult::BYTES_MIN, |r| AddPartitionsToTxnResult::read(r, version))
         } else {
             Vec::new()
         };
         let results_by_topic_v3_and_below = if version <= 3 {
             r.array(flexible, AddPartitionsToTxnTopicResult::BYTES_MIN, |r| {
                 AddPartitionsToTxnTopicResult::read(r, version)
-            })?
+            })
         } else {
             Vec::new()
         };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, error_code, results_by_transaction, results_by_topic_v3_and_below })
+        Self { throttle_time_ms, error_code, results_by_transaction, results_by_topic_v3_and_below }
     }
 }
 
@@ -222,14 +223,14 @@ impl<'a> AddPartitionsToTxnTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 3;
-        let name = r.string(flexible)?;
-        let partitions = r.array(flexible, 4, Reader::i32)?;
+        let name = r.string(flexible);
+        let partitions = r.array(flexible, 4, FieldReader::i32);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, partitions })
+        Self { name, partitions }
     }
 }
 
@@ -261,14 +262,14 @@ impl AddPartitionsToTxnPartitionResult {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 3;
-        let partition_index = r.i32()?;
-        let partition_error_code = r.i16()?;
+        let partition_index = r.i32();
+        let partition_error_code = r.i16();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { partition_index, partition_error_code })
+        Self { partition_index, partition_error_code }
     }
 }
 
@@ -297,16 +298,16 @@ impl<'a> AddPartitionsToTxnTopicResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 3;
-        let name = r.string(flexible)?;
+        let name = r.string(flexible);
         let results_by_partition = r.array(flexible, AddPartitionsToTxnPartitionResult::BYTES_MIN, |r| {
             AddPartitionsToTxnPartitionResult::read(r, version)
-        })?;
+        });
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, results_by_partition })
+        Self { name, results_by_partition }
     }
 }
 
@@ -344,15 +345,14 @@ impl<'a> AddPartitionsToTxnTransaction<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 14;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let transactional_id = r.string(true)?;
-        let producer_id = r.i64()?;
-        let producer_epoch = r.i16()?;
-        let verify_only = r.bool()?;
-        let topics =
-            r.array(true, AddPartitionsToTxnTopic::BYTES_MIN, |r| AddPartitionsToTxnTopic::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { transactional_id, producer_id, producer_epoch, verify_only, topics })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let transactional_id = r.string(true);
+        let producer_id = r.i64();
+        let producer_epoch = r.i16();
+        let verify_only = r.bool();
+        let topics = r.array(true, AddPartitionsToTxnTopic::BYTES_MIN, |r| AddPartitionsToTxnTopic::read(r, version));
+        r.skip_tags();
+        Self { transactional_id, producer_id, producer_epoch, verify_only, topics }
     }
 }
 
@@ -384,13 +384,12 @@ impl<'a> AddPartitionsToTxnResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let transactional_id = r.string(true)?;
-        let topic_results = r.array(true, AddPartitionsToTxnTopicResult::BYTES_MIN, |r| {
-            AddPartitionsToTxnTopicResult::read(r, version)
-        })?;
-        r.skip_tags()?;
-        Ok(Self { transactional_id, topic_results })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let transactional_id = r.string(true);
+        let topic_results = r
+            .array(true, AddPartitionsToTxnTopicResult::BYTES_MIN, |r| AddPartitionsToTxnTopicResult::read(r, version));
+        r.skip_tags();
+        Self { transactional_id, topic_results }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -53,7 +54,7 @@ impl<'a> AddRaftVoterRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -64,15 +65,15 @@ impl<'a> AddRaftVoterRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let cluster_id = r.string_opt(true)?;
-        let timeout_ms = r.i32()?;
-        let voter_id = r.i32()?;
-        let voter_directory_id = r.uuid()?;
-        let listeners = r.array(true, Listener::BYTES_MIN, |r| Listener::read(r, version))?;
-        let ack_when_committed = if version == 1 { r.bool()? } else { true };
-        r.skip_tags()?;
-        Ok(Self { cluster_id, timeout_ms, voter_id, voter_directory_id, listeners, ack_when_committed })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let cluster_id = r.string_opt(true);
+        let timeout_ms = r.i32();
+        let voter_id = r.i32();
+        let voter_directory_id = r.uuid();
+        let listeners = r.array(true, Listener::BYTES_MIN, |r| Listener::read(r, version));
+        let ack_when_committed = if version == 1 { r.bool() } else { true };
+        r.skip_tags();
+        Self { cluster_id, timeout_ms, voter_id, voter_directory_id, listeners, ack_when_committed }
     }
 }
 
@@ -129,7 +130,7 @@ impl<'a> AddRaftVoterResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -140,12 +141,12 @@ impl<'a> AddRaftVoterResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, error_code, error_message })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        r.skip_tags();
+        Self { throttle_time_ms, error_code, error_message }
     }
 }
 
@@ -179,12 +180,12 @@ impl<'a> Listener<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 5;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let host = r.string(true)?;
-        let port = r.u16()?;
-        r.skip_tags()?;
-        Ok(Self { name, host, port })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let name = r.string(true);
+        let host = r.string(true);
+        let port = r.u16();
+        r.skip_tags();
+        Self { name, host, port }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::version::VersionRange;
 use crate::writer::{Sink, Wire, Writer};
@@ -36,7 +37,7 @@ impl AllocateProducerIdsRequest {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -47,11 +48,11 @@ impl AllocateProducerIdsRequest {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let broker_id = r.i32()?;
-        let broker_epoch = r.i64()?;
-        r.skip_tags()?;
-        Ok(Self { broker_id, broker_epoch })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let broker_id = r.i32();
+        let broker_epoch = r.i64();
+        r.skip_tags();
+        Self { broker_id, broker_epoch }
     }
 }
 
@@ -88,7 +89,7 @@ impl AllocateProducerIdsResponse {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -99,13 +100,13 @@ impl AllocateProducerIdsResponse {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let producer_id_start = r.i64()?;
-        let producer_id_len = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, error_code, producer_id_start, producer_id_len })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let producer_id_start = r.i64();
+        let producer_id_len = r.i32();
+        r.skip_tags();
+        Self { throttle_time_ms, error_code, producer_id_start, producer_id_len }
     }
 }
 

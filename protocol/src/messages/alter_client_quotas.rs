@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -31,7 +32,7 @@ impl<'a> AlterClientQuotasRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -42,14 +43,14 @@ impl<'a> AlterClientQuotasRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let entries = r.array(flexible, EntryData::BYTES_MIN, |r| EntryData::read(r, version))?;
-        let validate_only = r.bool()?;
+        let entries = r.array(flexible, EntryData::BYTES_MIN, |r| EntryData::read(r, version));
+        let validate_only = r.bool();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { entries, validate_only })
+        Self { entries, validate_only }
     }
 }
 
@@ -88,7 +89,7 @@ impl<'a> AlterClientQuotasResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -99,14 +100,14 @@ impl<'a> AlterClientQuotasResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let throttle_time_ms = r.i32()?;
-        let entries = r.array(flexible, AnsweredEntry::BYTES_MIN, |r| AnsweredEntry::read(r, version))?;
+        let throttle_time_ms = r.i32();
+        let entries = r.array(flexible, AnsweredEntry::BYTES_MIN, |r| AnsweredEntry::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, entries })
+        Self { throttle_time_ms, entries }
     }
 }
 
@@ -138,14 +139,14 @@ impl<'a> EntryData<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let entity = r.array(flexible, EntityData::BYTES_MIN, |r| EntityData::read(r, version))?;
-        let ops = r.array(flexible, OpData::BYTES_MIN, |r| OpData::read(r, version))?;
+        let entity = r.array(flexible, EntityData::BYTES_MIN, |r| EntityData::read(r, version));
+        let ops = r.array(flexible, OpData::BYTES_MIN, |r| OpData::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { entity, ops })
+        Self { entity, ops }
     }
 }
 
@@ -186,14 +187,14 @@ impl<'a> EntityData<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let entity_type = r.string(flexible)?;
-        let entity_name = r.string_opt(flexible)?;
+        let entity_type = r.string(flexible);
+        let entity_name = r.string_opt(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { entity_type, entity_name })
+        Self { entity_type, entity_name }
     }
 }
 
@@ -229,15 +230,15 @@ impl<'a> OpData<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 11;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let key = r.string(flexible)?;
-        let value = r.f64()?;
-        let remove = r.bool()?;
+        let key = r.string(flexible);
+        let value = r.f64();
+        let remove = r.bool();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { key, value, remove })
+        Self { key, value, remove }
     }
 }
 
@@ -275,15 +276,15 @@ impl<'a> AnsweredEntry<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 5;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(flexible)?;
-        let entity = r.array(flexible, EntityData::BYTES_MIN, |r| EntityData::read(r, version))?;
+        let error_code = r.i16();
+        let error_message = r.string_opt(flexible);
+        let entity = r.array(flexible, EntityData::BYTES_MIN, |r| EntityData::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { error_code, error_message, entity })
+        Self { error_code, error_message, entity }
     }
 }
 

@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -32,7 +33,7 @@ impl<'a> AlterConfigsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -43,15 +44,14 @@ impl<'a> AlterConfigsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let resources =
-            r.array(flexible, AlterConfigsResource::BYTES_MIN, |r| AlterConfigsResource::read(r, version))?;
-        let validate_only = r.bool()?;
+        let resources = r.array(flexible, AlterConfigsResource::BYTES_MIN, |r| AlterConfigsResource::read(r, version));
+        let validate_only = r.bool();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { resources, validate_only })
+        Self { resources, validate_only }
     }
 }
 
@@ -90,7 +90,7 @@ impl<'a> AlterConfigsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -101,16 +101,16 @@ impl<'a> AlterConfigsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let throttle_time_ms = r.i32()?;
+        let throttle_time_ms = r.i32();
         let responses = r.array(flexible, AlterConfigsResourceResponse::BYTES_MIN, |r| {
             AlterConfigsResourceResponse::read(r, version)
-        })?;
+        });
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, responses })
+        Self { throttle_time_ms, responses }
     }
 }
 
@@ -144,15 +144,15 @@ impl<'a> AlterConfigsResource<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 4;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let resource_type = r.i8()?;
-        let resource_name = r.string(flexible)?;
-        let configs = r.array(flexible, AlterableConfig::BYTES_MIN, |r| AlterableConfig::read(r, version))?;
+        let resource_type = r.i8();
+        let resource_name = r.string(flexible);
+        let configs = r.array(flexible, AlterableConfig::BYTES_MIN, |r| AlterableConfig::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { resource_type, resource_name, configs })
+        Self { resource_type, resource_name, configs }
     }
 }
 
@@ -191,14 +191,14 @@ impl<'a> AlterableConfig<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let name = r.string(flexible)?;
-        let value = r.string_opt(flexible)?;
+        let name = r.string(flexible);
+        let value = r.string_opt(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, value })
+        Self { name, value }
     }
 }
 
@@ -247,16 +247,16 @@ impl<'a> AlterConfigsResourceResponse<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(flexible)?;
-        let resource_type = r.i8()?;
-        let resource_name = r.string(flexible)?;
+        let error_code = r.i16();
+        let error_message = r.string_opt(flexible);
+        let resource_type = r.i8();
+        let resource_name = r.string(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { error_code, error_message, resource_type, resource_name })
+        Self { error_code, error_message, resource_type, resource_name }
     }
 }
 

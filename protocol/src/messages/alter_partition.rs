@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::uuid::Uuid;
 use crate::version::VersionRange;
@@ -40,7 +41,7 @@ impl AlterPartitionRequest {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -51,12 +52,12 @@ impl AlterPartitionRequest {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let broker_id = r.i32()?;
-        let broker_epoch = r.i64()?;
-        let topics = r.array(true, TopicData::BYTES_MIN, |r| TopicData::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { broker_id, broker_epoch, topics })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let broker_id = r.i32();
+        let broker_epoch = r.i64();
+        let topics = r.array(true, TopicData::BYTES_MIN, |r| TopicData::read(r, version));
+        r.skip_tags();
+        Self { broker_id, broker_epoch, topics }
     }
 }
 
@@ -95,7 +96,7 @@ impl AlterPartitionResponse {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -106,12 +107,12 @@ impl AlterPartitionResponse {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let topics = r.array(true, TopicResult::BYTES_MIN, |r| TopicResult::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, error_code, topics })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let topics = r.array(true, TopicResult::BYTES_MIN, |r| TopicResult::read(r, version));
+        r.skip_tags();
+        Self { throttle_time_ms, error_code, topics }
     }
 }
 
@@ -141,11 +142,11 @@ impl TopicData {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.array(true, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_id, partitions })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let topic_id = r.uuid();
+        let partitions = r.array(true, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version));
+        r.skip_tags();
+        Self { topic_id, partitions }
     }
 }
 
@@ -182,19 +183,19 @@ impl PartitionData {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 15;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let new_isr = if version == 2 { r.array(true, 4, Reader::i32)? } else { Vec::new() };
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let partition_index = r.i32();
+        let leader_epoch = r.i32();
+        let new_isr = if version == 2 { r.array(true, 4, FieldReader::i32) } else { Vec::new() };
         let new_isr_with_epochs = if version == 3 {
-            r.array(true, BrokerState::BYTES_MIN, |r| BrokerState::read(r, version))?
+            r.array(true, BrokerState::BYTES_MIN, |r| BrokerState::read(r, version))
         } else {
             Vec::new()
         };
-        let leader_recovery_state = r.i8()?;
-        let partition_epoch = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self { partition_index, leader_epoch, new_isr, new_isr_with_epochs, leader_recovery_state, partition_epoch })
+        let leader_recovery_state = r.i8();
+        let partition_epoch = r.i32();
+        r.skip_tags();
+        Self { partition_index, leader_epoch, new_isr, new_isr_with_epochs, leader_recovery_state, partition_epoch }
     }
 }
 
@@ -244,11 +245,11 @@ impl BrokerState {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 13;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let broker_id = r.i32()?;
-        let broker_epoch = r.i64()?;
-        r.skip_tags()?;
-        Ok(Self { broker_id, broker_epoch })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let broker_id = r.i32();
+        let broker_epoch = r.i64();
+        r.skip_tags();
+        Self { broker_id, broker_epoch }
     }
 }
 
@@ -274,11 +275,11 @@ impl TopicResult {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.array(true, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_id, partitions })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let topic_id = r.uuid();
+        let partitions = r.array(true, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version));
+        r.skip_tags();
+        Self { topic_id, partitions }
     }
 }
 
@@ -317,16 +318,16 @@ impl PartitionResult {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 21;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let isr = r.array(true, 4, Reader::i32)?;
-        let leader_recovery_state = r.i8()?;
-        let partition_epoch = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self { partition_index, error_code, leader_id, leader_epoch, isr, leader_recovery_state, partition_epoch })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let partition_index = r.i32();
+        let error_code = r.i16();
+        let leader_id = r.i32();
+        let leader_epoch = r.i32();
+        let isr = r.array(true, 4, FieldReader::i32);
+        let leader_recovery_state = r.i8();
+        let partition_epoch = r.i32();
+        r.skip_tags();
+        Self { partition_index, error_code, leader_id, leader_epoch, isr, leader_recovery_state, partition_epoch }
     }
 }
 

@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -40,7 +41,7 @@ impl<'a> AlterPartitionReassignmentsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -51,12 +52,12 @@ impl<'a> AlterPartitionReassignmentsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let timeout_ms = r.i32()?;
-        let allow_replication_factor_change = if version == 1 { r.bool()? } else { true };
-        let topics = r.array(true, ReassignableTopic::BYTES_MIN, |r| ReassignableTopic::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { timeout_ms, allow_replication_factor_change, topics })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let timeout_ms = r.i32();
+        let allow_replication_factor_change = if version == 1 { r.bool() } else { true };
+        let topics = r.array(true, ReassignableTopic::BYTES_MIN, |r| ReassignableTopic::read(r, version));
+        r.skip_tags();
+        Self { timeout_ms, allow_replication_factor_change, topics }
     }
 }
 
@@ -115,7 +116,7 @@ impl<'a> AlterPartitionReassignmentsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -126,15 +127,15 @@ impl<'a> AlterPartitionReassignmentsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let allow_replication_factor_change = if version == 1 { r.bool()? } else { true };
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let allow_replication_factor_change = if version == 1 { r.bool() } else { true };
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
         let responses =
-            r.array(true, ReassignableTopicResponse::BYTES_MIN, |r| ReassignableTopicResponse::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, allow_replication_factor_change, error_code, error_message, responses })
+            r.array(true, ReassignableTopicResponse::BYTES_MIN, |r| ReassignableTopicResponse::read(r, version));
+        r.skip_tags();
+        Self { throttle_time_ms, allow_replication_factor_change, error_code, error_message, responses }
     }
 }
 
@@ -173,12 +174,11 @@ impl<'a> ReassignableTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let partitions =
-            r.array(true, ReassignablePartition::BYTES_MIN, |r| ReassignablePartition::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { name, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let name = r.string(true);
+        let partitions = r.array(true, ReassignablePartition::BYTES_MIN, |r| ReassignablePartition::read(r, version));
+        r.skip_tags();
+        Self { name, partitions }
     }
 }
 
@@ -207,11 +207,11 @@ impl ReassignablePartition {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let replicas = r.array_opt(true, 4, Reader::i32)?;
-        r.skip_tags()?;
-        Ok(Self { partition_index, replicas })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let partition_index = r.i32();
+        let replicas = r.array_opt(true, 4, FieldReader::i32);
+        r.skip_tags();
+        Self { partition_index, replicas }
     }
 }
 
@@ -245,13 +245,12 @@ impl<'a> ReassignableTopicResponse<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let partitions = r.array(true, ReassignablePartitionResponse::BYTES_MIN, |r| {
-            ReassignablePartitionResponse::read(r, version)
-        })?;
-        r.skip_tags()?;
-        Ok(Self { name, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let name = r.string(true);
+        let partitions = r
+            .array(true, ReassignablePartitionResponse::BYTES_MIN, |r| ReassignablePartitionResponse::read(r, version));
+        r.skip_tags();
+        Self { name, partitions }
     }
 }
 
@@ -288,12 +287,12 @@ impl<'a> ReassignablePartitionResponse<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 8;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        r.skip_tags()?;
-        Ok(Self { partition_index, error_code, error_message })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let partition_index = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        r.skip_tags();
+        Self { partition_index, error_code, error_message }
     }
 }
 

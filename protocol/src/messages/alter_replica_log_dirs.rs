@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -30,7 +31,7 @@ impl<'a> AlterReplicaLogDirsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -41,13 +42,13 @@ impl<'a> AlterReplicaLogDirsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let dirs = r.array(flexible, AlterReplicaLogDir::BYTES_MIN, |r| AlterReplicaLogDir::read(r, version))?;
+        let dirs = r.array(flexible, AlterReplicaLogDir::BYTES_MIN, |r| AlterReplicaLogDir::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { dirs })
+        Self { dirs }
     }
 }
 
@@ -85,7 +86,7 @@ impl<'a> AlterReplicaLogDirsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -96,16 +97,16 @@ impl<'a> AlterReplicaLogDirsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let throttle_time_ms = r.i32()?;
+        let throttle_time_ms = r.i32();
         let results = r.array(flexible, AlterReplicaLogDirTopicResult::BYTES_MIN, |r| {
             AlterReplicaLogDirTopicResult::read(r, version)
-        })?;
+        });
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, results })
+        Self { throttle_time_ms, results }
     }
 }
 
@@ -137,15 +138,15 @@ impl<'a> AlterReplicaLogDir<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let path = r.string(flexible)?;
+        let path = r.string(flexible);
         let topics =
-            r.array(flexible, AlterReplicaLogDirTopic::BYTES_MIN, |r| AlterReplicaLogDirTopic::read(r, version))?;
+            r.array(flexible, AlterReplicaLogDirTopic::BYTES_MIN, |r| AlterReplicaLogDirTopic::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { path, topics })
+        Self { path, topics }
     }
 }
 
@@ -177,14 +178,14 @@ impl<'a> AlterReplicaLogDirTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let name = r.string(flexible)?;
-        let partitions = r.array(flexible, 4, Reader::i32)?;
+        let name = r.string(flexible);
+        let partitions = r.array(flexible, 4, FieldReader::i32);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, partitions })
+        Self { name, partitions }
     }
 }
 
@@ -216,16 +217,16 @@ impl<'a> AlterReplicaLogDirTopicResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let topic_name = r.string(flexible)?;
+        let topic_name = r.string(flexible);
         let partitions = r.array(flexible, AlterReplicaLogDirPartitionResult::BYTES_MIN, |r| {
             AlterReplicaLogDirPartitionResult::read(r, version)
-        })?;
+        });
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { topic_name, partitions })
+        Self { topic_name, partitions }
     }
 }
 
@@ -257,14 +258,14 @@ impl AlterReplicaLogDirPartitionResult {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 2;
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
+        let partition_index = r.i32();
+        let error_code = r.i16();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { partition_index, error_code })
+        Self { partition_index, error_code }
     }
 }
 

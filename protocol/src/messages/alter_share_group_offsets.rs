@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -32,7 +33,7 @@ impl<'a> AlterShareGroupOffsetsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -43,13 +44,13 @@ impl<'a> AlterShareGroupOffsetsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.string(true)?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let group_id = r.string(true);
         let topics = r.array(true, AlterShareGroupOffsetsRequestTopic::BYTES_MIN, |r| {
             AlterShareGroupOffsetsRequestTopic::read(r, version)
-        })?;
-        r.skip_tags()?;
-        Ok(Self { group_id, topics })
+        });
+        r.skip_tags();
+        Self { group_id, topics }
     }
 }
 
@@ -89,7 +90,7 @@ impl<'a> AlterShareGroupOffsetsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -100,15 +101,15 @@ impl<'a> AlterShareGroupOffsetsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
         let responses = r.array(true, AlterShareGroupOffsetsResponseTopic::BYTES_MIN, |r| {
             AlterShareGroupOffsetsResponseTopic::read(r, version)
-        })?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, error_code, error_message, responses })
+        });
+        r.skip_tags();
+        Self { throttle_time_ms, error_code, error_message, responses }
     }
 }
 
@@ -144,13 +145,13 @@ impl<'a> AlterShareGroupOffsetsRequestTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.string(true)?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let topic_name = r.string(true);
         let partitions = r.array(true, AlterShareGroupOffsetsRequestPartition::BYTES_MIN, |r| {
             AlterShareGroupOffsetsRequestPartition::read(r, version)
-        })?;
-        r.skip_tags()?;
-        Ok(Self { topic_name, partitions })
+        });
+        r.skip_tags();
+        Self { topic_name, partitions }
     }
 }
 
@@ -179,11 +180,11 @@ impl AlterShareGroupOffsetsRequestPartition {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 13;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let start_offset = r.i64()?;
-        r.skip_tags()?;
-        Ok(Self { partition_index, start_offset })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let partition_index = r.i32();
+        let start_offset = r.i64();
+        r.skip_tags();
+        Self { partition_index, start_offset }
     }
 }
 
@@ -211,14 +212,14 @@ impl<'a> AlterShareGroupOffsetsResponseTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 19;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.string(true)?;
-        let topic_id = r.uuid()?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let topic_name = r.string(true);
+        let topic_id = r.uuid();
         let partitions = r.array(true, AlterShareGroupOffsetsResponsePartition::BYTES_MIN, |r| {
             AlterShareGroupOffsetsResponsePartition::read(r, version)
-        })?;
-        r.skip_tags()?;
-        Ok(Self { topic_name, topic_id, partitions })
+        });
+        r.skip_tags();
+        Self { topic_name, topic_id, partitions }
     }
 }
 
@@ -250,12 +251,12 @@ impl<'a> AlterShareGroupOffsetsResponsePartition<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 8;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        r.skip_tags()?;
-        Ok(Self { partition_index, error_code, error_message })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let partition_index = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        r.skip_tags();
+        Self { partition_index, error_code, error_message }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::{Bytes, Str};
 use crate::version::VersionRange;
@@ -31,7 +32,7 @@ impl<'a> AlterUserScramCredentialsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -42,13 +43,13 @@ impl<'a> AlterUserScramCredentialsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let deletions =
-            r.array(true, ScramCredentialDeletion::BYTES_MIN, |r| ScramCredentialDeletion::read(r, version))?;
+            r.array(true, ScramCredentialDeletion::BYTES_MIN, |r| ScramCredentialDeletion::read(r, version));
         let upsertions =
-            r.array(true, ScramCredentialUpsertion::BYTES_MIN, |r| ScramCredentialUpsertion::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { deletions, upsertions })
+            r.array(true, ScramCredentialUpsertion::BYTES_MIN, |r| ScramCredentialUpsertion::read(r, version));
+        r.skip_tags();
+        Self { deletions, upsertions }
     }
 }
 
@@ -87,7 +88,7 @@ impl<'a> AlterUserScramCredentialsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -98,13 +99,13 @@ impl<'a> AlterUserScramCredentialsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
         let results = r.array(true, AlterUserScramCredentialsResult::BYTES_MIN, |r| {
             AlterUserScramCredentialsResult::read(r, version)
-        })?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, results })
+        });
+        r.skip_tags();
+        Self { throttle_time_ms, results }
     }
 }
 
@@ -133,11 +134,11 @@ impl<'a> ScramCredentialDeletion<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let mechanism = r.i8()?;
-        r.skip_tags()?;
-        Ok(Self { name, mechanism })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let name = r.string(true);
+        let mechanism = r.i8();
+        r.skip_tags();
+        Self { name, mechanism }
     }
 }
 
@@ -169,14 +170,14 @@ impl<'a> ScramCredentialUpsertion<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 9;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let mechanism = r.i8()?;
-        let iterations = r.i32()?;
-        let salt = r.bytes(true)?;
-        let salted_password = r.bytes(true)?;
-        r.skip_tags()?;
-        Ok(Self { name, mechanism, iterations, salt, salted_password })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let name = r.string(true);
+        let mechanism = r.i8();
+        let iterations = r.i32();
+        let salt = r.bytes(true);
+        let salted_password = r.bytes(true);
+        r.skip_tags();
+        Self { name, mechanism, iterations, salt, salted_password }
     }
 }
 
@@ -213,12 +214,12 @@ impl<'a> AlterUserScramCredentialsResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 5;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let user = r.string(true)?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        r.skip_tags()?;
-        Ok(Self { user, error_code, error_message })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let user = r.string(true);
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        r.skip_tags();
+        Self { user, error_code, error_message }
     }
 }
 

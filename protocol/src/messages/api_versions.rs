@@ -9,6 +9,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -34,7 +35,7 @@ impl<'a> ApiVersionsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -45,14 +46,14 @@ impl<'a> ApiVersionsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 3;
-        let client_software_name = if version >= 3 { r.string(flexible)? } else { Str::Borrowed("") };
-        let client_software_version = if version >= 3 { r.string(flexible)? } else { Str::Borrowed("") };
+        let client_software_name = if version >= 3 { r.string(flexible) } else { Str::Borrowed("") };
+        let client_software_version = if version >= 3 { r.string(flexible) } else { Str::Borrowed("") };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { client_software_name, client_software_version })
+        Self { client_software_name, client_software_version }
     }
 }
 
@@ -119,7 +120,7 @@ impl<'a> ApiVersionsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -130,38 +131,36 @@ impl<'a> ApiVersionsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 3;
-        let error_code = r.i16()?;
-        let api_keys = r.array(flexible, ApiVersion::BYTES_MIN, |r| ApiVersion::read(r, version))?;
-        let throttle_time_ms = if version >= 1 { r.i32()? } else { 0 };
+        let error_code = r.i16();
+        let api_keys = r.array(flexible, ApiVersion::BYTES_MIN, |r| ApiVersion::read(r, version));
+        let throttle_time_ms = if version >= 1 { r.i32() } else { 0 };
         let mut supported_features = Vec::new();
         let mut finalized_features_epoch = -1;
         let mut finalized_features = Vec::new();
         let mut zk_migration_ready = false;
         let mut ringlog = 0;
         if flexible {
-            r.tags(|r, tag| {
+            r.tags(&mut |r, tag| {
                 match tag {
                     0 if version >= 3 => {
-                        supported_features = r.array(flexible, SupportedFeatureKey::BYTES_MIN, |r| {
-                            SupportedFeatureKey::read(r, version)
-                        })?
+                        supported_features =
+                            r.array(flexible, SupportedFeatureKey::BYTES_MIN, |r| SupportedFeatureKey::read(r, version))
                     }
-                    1 if version >= 3 => finalized_features_epoch = r.i64()?,
+                    1 if version >= 3 => finalized_features_epoch = r.i64(),
                     2 if version >= 3 => {
-                        finalized_features = r.array(flexible, FinalizedFeatureKey::BYTES_MIN, |r| {
-                            FinalizedFeatureKey::read(r, version)
-                        })?
+                        finalized_features =
+                            r.array(flexible, FinalizedFeatureKey::BYTES_MIN, |r| FinalizedFeatureKey::read(r, version))
                     }
-                    3 if version >= 3 => zk_migration_ready = r.bool()?,
-                    7000 if version >= 3 => ringlog = r.i8()?,
-                    _ => return Ok(false),
+                    3 if version >= 3 => zk_migration_ready = r.bool(),
+                    7000 if version >= 3 => ringlog = r.i8(),
+                    _ => return false,
                 }
-                Ok(true)
-            })?;
+                true
+            });
         }
-        Ok(Self {
+        Self {
             error_code,
             api_keys,
             throttle_time_ms,
@@ -170,7 +169,7 @@ impl<'a> ApiVersionsResponse<'a> {
             finalized_features,
             zk_migration_ready,
             ringlog,
-        })
+        }
     }
 }
 
@@ -245,15 +244,15 @@ impl ApiVersion {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 3;
-        let api_key = r.i16()?;
-        let min_version = r.i16()?;
-        let max_version = r.i16()?;
+        let api_key = r.i16();
+        let min_version = r.i16();
+        let max_version = r.i16();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { api_key, min_version, max_version })
+        Self { api_key, min_version, max_version }
     }
 }
 
@@ -285,12 +284,12 @@ impl<'a> SupportedFeatureKey<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let min_version = r.i16()?;
-        let max_version = r.i16()?;
-        r.skip_tags()?;
-        Ok(Self { name, min_version, max_version })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let name = r.string(true);
+        let min_version = r.i16();
+        let max_version = r.i16();
+        r.skip_tags();
+        Self { name, min_version, max_version }
     }
 }
 
@@ -319,12 +318,12 @@ impl<'a> FinalizedFeatureKey<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let max_version_level = r.i16()?;
-        let min_version_level = r.i16()?;
-        r.skip_tags()?;
-        Ok(Self { name, max_version_level, min_version_level })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let name = r.string(true);
+        let max_version_level = r.i16();
+        let min_version_level = r.i16();
+        r.skip_tags();
+        Self { name, max_version_level, min_version_level }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::uuid::Uuid;
 use crate::version::VersionRange;
@@ -39,7 +40,7 @@ impl AssignReplicasToDirsRequest {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -50,12 +51,12 @@ impl AssignReplicasToDirsRequest {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let broker_id = r.i32()?;
-        let broker_epoch = r.i64()?;
-        let directories = r.array(true, DirectoryData::BYTES_MIN, |r| DirectoryData::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { broker_id, broker_epoch, directories })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let broker_id = r.i32();
+        let broker_epoch = r.i64();
+        let directories = r.array(true, DirectoryData::BYTES_MIN, |r| DirectoryData::read(r, version));
+        r.skip_tags();
+        Self { broker_id, broker_epoch, directories }
     }
 }
 
@@ -94,7 +95,7 @@ impl AssignReplicasToDirsResponse {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -105,12 +106,12 @@ impl AssignReplicasToDirsResponse {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let directories = r.array(true, DirectoryResult::BYTES_MIN, |r| DirectoryResult::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, error_code, directories })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let directories = r.array(true, DirectoryResult::BYTES_MIN, |r| DirectoryResult::read(r, version));
+        r.skip_tags();
+        Self { throttle_time_ms, error_code, directories }
     }
 }
 
@@ -140,11 +141,11 @@ impl DirectoryData {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let id = r.uuid()?;
-        let topics = r.array(true, TopicData::BYTES_MIN, |r| TopicData::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { id, topics })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let id = r.uuid();
+        let topics = r.array(true, TopicData::BYTES_MIN, |r| TopicData::read(r, version));
+        r.skip_tags();
+        Self { id, topics }
     }
 }
 
@@ -173,11 +174,11 @@ impl TopicData {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.array(true, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_id, partitions })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let topic_id = r.uuid();
+        let partitions = r.array(true, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version));
+        r.skip_tags();
+        Self { topic_id, partitions }
     }
 }
 
@@ -204,10 +205,10 @@ impl PartitionData {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 5;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self { partition_index })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let partition_index = r.i32();
+        r.skip_tags();
+        Self { partition_index }
     }
 }
 
@@ -232,11 +233,11 @@ impl DirectoryResult {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let id = r.uuid()?;
-        let topics = r.array(true, TopicResult::BYTES_MIN, |r| TopicResult::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { id, topics })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let id = r.uuid();
+        let topics = r.array(true, TopicResult::BYTES_MIN, |r| TopicResult::read(r, version));
+        r.skip_tags();
+        Self { id, topics }
     }
 }
 
@@ -265,11 +266,11 @@ impl TopicResult {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.array(true, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_id, partitions })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let topic_id = r.uuid();
+        let partitions = r.array(true, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version));
+        r.skip_tags();
+        Self { topic_id, partitions }
     }
 }
 
@@ -298,11 +299,11 @@ impl PartitionResult {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 7;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        r.skip_tags()?;
-        Ok(Self { partition_index, error_code })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let partition_index = r.i32();
+        let error_code = r.i16();
+        r.skip_tags();
+        Self { partition_index, error_code }
     }
 }
 

@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -43,7 +44,7 @@ impl<'a> BeginQuorumEpochRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -54,20 +55,20 @@ impl<'a> BeginQuorumEpochRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let cluster_id = r.string_opt(flexible)?;
-        let voter_id = if version == 1 { r.i32()? } else { -1 };
-        let topics = r.array(flexible, TopicData::BYTES_MIN, |r| TopicData::read(r, version))?;
+        let cluster_id = r.string_opt(flexible);
+        let voter_id = if version == 1 { r.i32() } else { -1 };
+        let topics = r.array(flexible, TopicData::BYTES_MIN, |r| TopicData::read(r, version));
         let leader_endpoints = if version == 1 {
-            r.array(flexible, LeaderEndpoint::BYTES_MIN, |r| LeaderEndpoint::read(r, version))?
+            r.array(flexible, LeaderEndpoint::BYTES_MIN, |r| LeaderEndpoint::read(r, version))
         } else {
             Vec::new()
         };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { cluster_id, voter_id, topics, leader_endpoints })
+        Self { cluster_id, voter_id, topics, leader_endpoints }
     }
 }
 
@@ -122,7 +123,7 @@ impl<'a> BeginQuorumEpochResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -133,24 +134,23 @@ impl<'a> BeginQuorumEpochResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let error_code = r.i16()?;
-        let topics = r.array(flexible, TopicResult::BYTES_MIN, |r| TopicResult::read(r, version))?;
+        let error_code = r.i16();
+        let topics = r.array(flexible, TopicResult::BYTES_MIN, |r| TopicResult::read(r, version));
         let mut node_endpoints = Vec::new();
         if flexible {
-            r.tags(|r, tag| {
+            r.tags(&mut |r, tag| {
                 match tag {
                     0 if version == 1 => {
-                        node_endpoints =
-                            r.array(flexible, NodeEndpoint::BYTES_MIN, |r| NodeEndpoint::read(r, version))?
+                        node_endpoints = r.array(flexible, NodeEndpoint::BYTES_MIN, |r| NodeEndpoint::read(r, version))
                     }
-                    _ => return Ok(false),
+                    _ => return false,
                 }
-                Ok(true)
-            })?;
+                true
+            });
         }
-        Ok(Self { error_code, topics, node_endpoints })
+        Self { error_code, topics, node_endpoints }
     }
 }
 
@@ -193,14 +193,14 @@ impl<'a> TopicData<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let topic_name = r.string(flexible)?;
-        let partitions = r.array(flexible, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version))?;
+        let topic_name = r.string(flexible);
+        let partitions = r.array(flexible, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { topic_name, partitions })
+        Self { topic_name, partitions }
     }
 }
 
@@ -236,16 +236,16 @@ impl PartitionData {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 12;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 1;
-        let partition_index = r.i32()?;
-        let voter_directory_id = if version == 1 { r.uuid()? } else { Uuid::ZERO };
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
+        let partition_index = r.i32();
+        let voter_directory_id = if version == 1 { r.uuid() } else { Uuid::ZERO };
+        let leader_id = r.i32();
+        let leader_epoch = r.i32();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { partition_index, voter_directory_id, leader_id, leader_epoch })
+        Self { partition_index, voter_directory_id, leader_id, leader_epoch }
     }
 }
 
@@ -280,12 +280,12 @@ impl<'a> LeaderEndpoint<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 5;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let host = r.string(true)?;
-        let port = r.u16()?;
-        r.skip_tags()?;
-        Ok(Self { name, host, port })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let name = r.string(true);
+        let host = r.string(true);
+        let port = r.u16();
+        r.skip_tags();
+        Self { name, host, port }
     }
 }
 
@@ -312,14 +312,14 @@ impl<'a> TopicResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let topic_name = r.string(flexible)?;
-        let partitions = r.array(flexible, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version))?;
+        let topic_name = r.string(flexible);
+        let partitions = r.array(flexible, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { topic_name, partitions })
+        Self { topic_name, partitions }
     }
 }
 
@@ -355,16 +355,16 @@ impl PartitionResult {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 14;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 1;
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
+        let partition_index = r.i32();
+        let error_code = r.i16();
+        let leader_id = r.i32();
+        let leader_epoch = r.i32();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { partition_index, error_code, leader_id, leader_epoch })
+        Self { partition_index, error_code, leader_id, leader_epoch }
     }
 }
 
@@ -397,12 +397,12 @@ impl<'a> NodeEndpoint<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 8;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let node_id = r.i32()?;
-        let host = r.string(true)?;
-        let port = r.u16()?;
-        r.skip_tags()?;
-        Ok(Self { node_id, host, port })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let node_id = r.i32();
+        let host = r.string(true);
+        let port = r.u16();
+        r.skip_tags();
+        Self { node_id, host, port }
     }
 }
 

@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::uuid::Uuid;
 use crate::version::VersionRange;
@@ -56,7 +57,7 @@ impl BrokerHeartbeatRequest {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -67,23 +68,23 @@ impl BrokerHeartbeatRequest {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let broker_id = r.i32()?;
-        let broker_epoch = r.i64()?;
-        let current_metadata_offset = r.i64()?;
-        let want_fence = r.bool()?;
-        let want_shut_down = r.bool()?;
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let broker_id = r.i32();
+        let broker_epoch = r.i64();
+        let current_metadata_offset = r.i64();
+        let want_fence = r.bool();
+        let want_shut_down = r.bool();
         let mut offline_log_dirs = Vec::new();
         let mut cordoned_log_dirs = None;
-        r.tags(|r, tag| {
+        r.tags(&mut |r, tag| {
             match tag {
-                0 if version >= 1 => offline_log_dirs = r.array(true, 16, Reader::uuid)?,
-                1 if version == 2 => cordoned_log_dirs = r.array_opt(true, 16, Reader::uuid)?,
-                _ => return Ok(false),
+                0 if version >= 1 => offline_log_dirs = r.array(true, 16, FieldReader::uuid),
+                1 if version == 2 => cordoned_log_dirs = r.array_opt(true, 16, FieldReader::uuid),
+                _ => return false,
             }
-            Ok(true)
-        })?;
-        Ok(Self {
+            true
+        });
+        Self {
             broker_id,
             broker_epoch,
             current_metadata_offset,
@@ -91,7 +92,7 @@ impl BrokerHeartbeatRequest {
             want_shut_down,
             offline_log_dirs,
             cordoned_log_dirs,
-        })
+        }
     }
 }
 
@@ -170,7 +171,7 @@ impl BrokerHeartbeatResponse {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -181,14 +182,14 @@ impl BrokerHeartbeatResponse {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let is_caught_up = r.bool()?;
-        let is_fenced = r.bool()?;
-        let should_shut_down = r.bool()?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, error_code, is_caught_up, is_fenced, should_shut_down })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let is_caught_up = r.bool();
+        let is_fenced = r.bool();
+        let should_shut_down = r.bool();
+        r.skip_tags();
+        Self { throttle_time_ms, error_code, is_caught_up, is_fenced, should_shut_down }
     }
 }
 

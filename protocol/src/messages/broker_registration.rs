@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -63,7 +64,7 @@ impl<'a> BrokerRegistrationRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -74,18 +75,18 @@ impl<'a> BrokerRegistrationRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let broker_id = r.i32()?;
-        let cluster_id = r.string(true)?;
-        let incarnation_id = r.uuid()?;
-        let listeners = r.array(true, Listener::BYTES_MIN, |r| Listener::read(r, version))?;
-        let features = r.array(true, Feature::BYTES_MIN, |r| Feature::read(r, version))?;
-        let rack = r.string_opt(true)?;
-        let is_migrating_zk_broker = if version >= 1 { r.bool()? } else { false };
-        let log_dirs = if version >= 2 { r.array(true, 16, Reader::uuid)? } else { Vec::new() };
-        let previous_broker_epoch = if version >= 3 { r.i64()? } else { -1 };
-        r.skip_tags()?;
-        Ok(Self {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let broker_id = r.i32();
+        let cluster_id = r.string(true);
+        let incarnation_id = r.uuid();
+        let listeners = r.array(true, Listener::BYTES_MIN, |r| Listener::read(r, version));
+        let features = r.array(true, Feature::BYTES_MIN, |r| Feature::read(r, version));
+        let rack = r.string_opt(true);
+        let is_migrating_zk_broker = if version >= 1 { r.bool() } else { false };
+        let log_dirs = if version >= 2 { r.array(true, 16, FieldReader::uuid) } else { Vec::new() };
+        let previous_broker_epoch = if version >= 3 { r.i64() } else { -1 };
+        r.skip_tags();
+        Self {
             broker_id,
             cluster_id,
             incarnation_id,
@@ -95,7 +96,7 @@ impl<'a> BrokerRegistrationRequest<'a> {
             is_migrating_zk_broker,
             log_dirs,
             previous_broker_epoch,
-        })
+        }
     }
 }
 
@@ -165,7 +166,7 @@ impl BrokerRegistrationResponse {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -176,12 +177,12 @@ impl BrokerRegistrationResponse {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let broker_epoch = r.i64()?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, error_code, broker_epoch })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let broker_epoch = r.i64();
+        r.skip_tags();
+        Self { throttle_time_ms, error_code, broker_epoch }
     }
 }
 
@@ -212,13 +213,13 @@ impl<'a> Listener<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 7;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let host = r.string(true)?;
-        let port = r.u16()?;
-        let security_protocol = r.i16()?;
-        r.skip_tags()?;
-        Ok(Self { name, host, port, security_protocol })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let name = r.string(true);
+        let host = r.string(true);
+        let port = r.u16();
+        let security_protocol = r.i16();
+        r.skip_tags();
+        Self { name, host, port, security_protocol }
     }
 }
 
@@ -248,12 +249,12 @@ impl<'a> Feature<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let min_supported_version = r.i16()?;
-        let max_supported_version = r.i16()?;
-        r.skip_tags()?;
-        Ok(Self { name, min_supported_version, max_supported_version })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let name = r.string(true);
+        let min_supported_version = r.i16();
+        let max_supported_version = r.i16();
+        r.skip_tags();
+        Self { name, min_supported_version, max_supported_version }
     }
 }
 

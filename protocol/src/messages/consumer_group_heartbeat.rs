@@ -8,6 +8,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -67,7 +68,7 @@ impl<'a> ConsumerGroupHeartbeatRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -78,19 +79,19 @@ impl<'a> ConsumerGroupHeartbeatRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.string(true)?;
-        let member_id = r.string(true)?;
-        let member_epoch = r.i32()?;
-        let instance_id = r.string_opt(true)?;
-        let rack_id = r.string_opt(true)?;
-        let rebalance_timeout_ms = r.i32()?;
-        let subscribed_topic_names = r.array_opt(true, 1, |r| r.string(true))?;
-        let subscribed_topic_regex = if version == 1 { r.string_opt(true)? } else { None };
-        let server_assignor = r.string_opt(true)?;
-        let topic_partitions = r.array_opt(true, TopicPartitions::BYTES_MIN, |r| TopicPartitions::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let group_id = r.string(true);
+        let member_id = r.string(true);
+        let member_epoch = r.i32();
+        let instance_id = r.string_opt(true);
+        let rack_id = r.string_opt(true);
+        let rebalance_timeout_ms = r.i32();
+        let subscribed_topic_names = r.array_opt(true, 1, |r| r.string(true));
+        let subscribed_topic_regex = if version == 1 { r.string_opt(true) } else { None };
+        let server_assignor = r.string_opt(true);
+        let topic_partitions = r.array_opt(true, TopicPartitions::BYTES_MIN, |r| TopicPartitions::read(r, version));
+        r.skip_tags();
+        Self {
             group_id,
             member_id,
             member_epoch,
@@ -101,7 +102,7 @@ impl<'a> ConsumerGroupHeartbeatRequest<'a> {
             subscribed_topic_regex,
             server_assignor,
             topic_partitions,
-        })
+        }
     }
 }
 
@@ -192,7 +193,7 @@ impl<'a> ConsumerGroupHeartbeatResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -203,24 +204,16 @@ impl<'a> ConsumerGroupHeartbeatResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        let member_id = r.string_opt(true)?;
-        let member_epoch = r.i32()?;
-        let heartbeat_interval_ms = r.i32()?;
-        let assignment = if r.present()? { Some(Assignment::read(r, version)?) } else { None };
-        r.skip_tags()?;
-        Ok(Self {
-            throttle_time_ms,
-            error_code,
-            error_message,
-            member_id,
-            member_epoch,
-            heartbeat_interval_ms,
-            assignment,
-        })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        let member_id = r.string_opt(true);
+        let member_epoch = r.i32();
+        let heartbeat_interval_ms = r.i32();
+        let assignment = if r.present() { Some(Assignment::read(r, version)) } else { None };
+        r.skip_tags();
+        Self { throttle_time_ms, error_code, error_message, member_id, member_epoch, heartbeat_interval_ms, assignment }
     }
 }
 
@@ -267,11 +260,11 @@ impl TopicPartitions {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.array(true, 4, Reader::i32)?;
-        r.skip_tags()?;
-        Ok(Self { topic_id, partitions })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let topic_id = r.uuid();
+        let partitions = r.array(true, 4, FieldReader::i32);
+        r.skip_tags();
+        Self { topic_id, partitions }
     }
 }
 
@@ -295,10 +288,10 @@ pub struct Assignment {
 }
 
 impl Assignment {
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let topic_partitions = r.array(true, TopicPartitions::BYTES_MIN, |r| TopicPartitions::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_partitions })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let topic_partitions = r.array(true, TopicPartitions::BYTES_MIN, |r| TopicPartitions::read(r, version));
+        r.skip_tags();
+        Self { topic_partitions }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -38,7 +39,7 @@ impl<'a> ControllerRegistrationRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -49,14 +50,14 @@ impl<'a> ControllerRegistrationRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let controller_id = r.i32()?;
-        let incarnation_id = r.uuid()?;
-        let zk_migration_ready = r.bool()?;
-        let listeners = r.array(true, Listener::BYTES_MIN, |r| Listener::read(r, version))?;
-        let features = r.array(true, Feature::BYTES_MIN, |r| Feature::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { controller_id, incarnation_id, zk_migration_ready, listeners, features })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let controller_id = r.i32();
+        let incarnation_id = r.uuid();
+        let zk_migration_ready = r.bool();
+        let listeners = r.array(true, Listener::BYTES_MIN, |r| Listener::read(r, version));
+        let features = r.array(true, Feature::BYTES_MIN, |r| Feature::read(r, version));
+        r.skip_tags();
+        Self { controller_id, incarnation_id, zk_migration_ready, listeners, features }
     }
 }
 
@@ -106,7 +107,7 @@ impl<'a> ControllerRegistrationResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -117,12 +118,12 @@ impl<'a> ControllerRegistrationResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, error_code, error_message })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        r.skip_tags();
+        Self { throttle_time_ms, error_code, error_message }
     }
 }
 
@@ -158,13 +159,13 @@ impl<'a> Listener<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 7;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let host = r.string(true)?;
-        let port = r.u16()?;
-        let security_protocol = r.i16()?;
-        r.skip_tags()?;
-        Ok(Self { name, host, port, security_protocol })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let name = r.string(true);
+        let host = r.string(true);
+        let port = r.u16();
+        let security_protocol = r.i16();
+        r.skip_tags();
+        Self { name, host, port, security_protocol }
     }
 }
 
@@ -194,12 +195,12 @@ impl<'a> Feature<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let min_supported_version = r.i16()?;
-        let max_supported_version = r.i16()?;
-        r.skip_tags()?;
-        Ok(Self { name, min_supported_version, max_supported_version })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let name = r.string(true);
+        let min_supported_version = r.i16();
+        let max_supported_version = r.i16();
+        r.skip_tags();
+        Self { name, min_supported_version, max_supported_version }
     }
 }
 

@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -30,7 +31,7 @@ impl<'a> CreateAclsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -41,13 +42,13 @@ impl<'a> CreateAclsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let creations = r.array(flexible, AclCreation::BYTES_MIN, |r| AclCreation::read(r, version))?;
+        let creations = r.array(flexible, AclCreation::BYTES_MIN, |r| AclCreation::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { creations })
+        Self { creations }
     }
 }
 
@@ -85,7 +86,7 @@ impl<'a> CreateAclsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -96,14 +97,14 @@ impl<'a> CreateAclsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let throttle_time_ms = r.i32()?;
-        let results = r.array(flexible, AclCreationResult::BYTES_MIN, |r| AclCreationResult::read(r, version))?;
+        let throttle_time_ms = r.i32();
+        let results = r.array(flexible, AclCreationResult::BYTES_MIN, |r| AclCreationResult::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, results })
+        Self { throttle_time_ms, results }
     }
 }
 
@@ -159,19 +160,19 @@ impl<'a> AclCreation<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 8;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let resource_type = r.i8()?;
-        let resource_name = r.string(flexible)?;
-        let resource_pattern_type = if version >= 1 { r.i8()? } else { 3 };
-        let principal = r.string(flexible)?;
-        let host = r.string(flexible)?;
-        let operation = r.i8()?;
-        let permission_type = r.i8()?;
+        let resource_type = r.i8();
+        let resource_name = r.string(flexible);
+        let resource_pattern_type = if version >= 1 { r.i8() } else { 3 };
+        let principal = r.string(flexible);
+        let host = r.string(flexible);
+        let operation = r.i8();
+        let permission_type = r.i8();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { resource_type, resource_name, resource_pattern_type, principal, host, operation, permission_type })
+        Self { resource_type, resource_name, resource_pattern_type, principal, host, operation, permission_type }
     }
 }
 
@@ -215,14 +216,14 @@ impl<'a> AclCreationResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 4;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(flexible)?;
+        let error_code = r.i16();
+        let error_message = r.string_opt(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { error_code, error_message })
+        Self { error_code, error_message }
     }
 }
 

@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::{Bytes, Str};
 use crate::version::VersionRange;
@@ -47,7 +48,7 @@ impl<'a> CreateDelegationTokenRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -58,16 +59,16 @@ impl<'a> CreateDelegationTokenRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let owner_principal_type = if version == 3 { r.string_opt(flexible)? } else { Some(Str::Borrowed("")) };
-        let owner_principal_name = if version == 3 { r.string_opt(flexible)? } else { Some(Str::Borrowed("")) };
-        let renewers = r.array(flexible, CreatableRenewers::BYTES_MIN, |r| CreatableRenewers::read(r, version))?;
-        let max_lifetime_ms = r.i64()?;
+        let owner_principal_type = if version == 3 { r.string_opt(flexible) } else { Some(Str::Borrowed("")) };
+        let owner_principal_name = if version == 3 { r.string_opt(flexible) } else { Some(Str::Borrowed("")) };
+        let renewers = r.array(flexible, CreatableRenewers::BYTES_MIN, |r| CreatableRenewers::read(r, version));
+        let max_lifetime_ms = r.i64();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { owner_principal_type, owner_principal_name, renewers, max_lifetime_ms })
+        Self { owner_principal_type, owner_principal_name, renewers, max_lifetime_ms }
     }
 }
 
@@ -144,7 +145,7 @@ impl<'a> CreateDelegationTokenResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -155,23 +156,23 @@ impl<'a> CreateDelegationTokenResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let error_code = r.i16()?;
-        let principal_type = r.string(flexible)?;
-        let principal_name = r.string(flexible)?;
-        let token_requester_principal_type = if version == 3 { r.string(flexible)? } else { Str::Borrowed("") };
-        let token_requester_principal_name = if version == 3 { r.string(flexible)? } else { Str::Borrowed("") };
-        let issue_timestamp_ms = r.i64()?;
-        let expiry_timestamp_ms = r.i64()?;
-        let max_timestamp_ms = r.i64()?;
-        let token_id = r.string(flexible)?;
-        let hmac = r.bytes(flexible)?;
-        let throttle_time_ms = r.i32()?;
+        let error_code = r.i16();
+        let principal_type = r.string(flexible);
+        let principal_name = r.string(flexible);
+        let token_requester_principal_type = if version == 3 { r.string(flexible) } else { Str::Borrowed("") };
+        let token_requester_principal_name = if version == 3 { r.string(flexible) } else { Str::Borrowed("") };
+        let issue_timestamp_ms = r.i64();
+        let expiry_timestamp_ms = r.i64();
+        let max_timestamp_ms = r.i64();
+        let token_id = r.string(flexible);
+        let hmac = r.bytes(flexible);
+        let throttle_time_ms = r.i32();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self {
+        Self {
             error_code,
             principal_type,
             principal_name,
@@ -183,7 +184,7 @@ impl<'a> CreateDelegationTokenResponse<'a> {
             token_id,
             hmac,
             throttle_time_ms,
-        })
+        }
     }
 }
 
@@ -229,14 +230,14 @@ impl<'a> CreatableRenewers<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let principal_type = r.string(flexible)?;
-        let principal_name = r.string(flexible)?;
+        let principal_type = r.string(flexible);
+        let principal_name = r.string(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { principal_type, principal_name })
+        Self { principal_type, principal_name }
     }
 }
 

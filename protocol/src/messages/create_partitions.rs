@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -34,7 +35,7 @@ impl<'a> CreatePartitionsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -45,16 +46,15 @@ impl<'a> CreatePartitionsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let topics =
-            r.array(flexible, CreatePartitionsTopic::BYTES_MIN, |r| CreatePartitionsTopic::read(r, version))?;
-        let timeout_ms = r.i32()?;
-        let validate_only = r.bool()?;
+        let topics = r.array(flexible, CreatePartitionsTopic::BYTES_MIN, |r| CreatePartitionsTopic::read(r, version));
+        let timeout_ms = r.i32();
+        let validate_only = r.bool();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { topics, timeout_ms, validate_only })
+        Self { topics, timeout_ms, validate_only }
     }
 }
 
@@ -94,7 +94,7 @@ impl<'a> CreatePartitionsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -105,16 +105,15 @@ impl<'a> CreatePartitionsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let throttle_time_ms = r.i32()?;
-        let results = r.array(flexible, CreatePartitionsTopicResult::BYTES_MIN, |r| {
-            CreatePartitionsTopicResult::read(r, version)
-        })?;
+        let throttle_time_ms = r.i32();
+        let results = r
+            .array(flexible, CreatePartitionsTopicResult::BYTES_MIN, |r| CreatePartitionsTopicResult::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, results })
+        Self { throttle_time_ms, results }
     }
 }
 
@@ -154,17 +153,17 @@ impl<'a> CreatePartitionsTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 7;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let name = r.string(flexible)?;
-        let count = r.i32()?;
+        let name = r.string(flexible);
+        let count = r.i32();
         let assignments = r.array_opt(flexible, CreatePartitionsAssignment::BYTES_MIN, |r| {
             CreatePartitionsAssignment::read(r, version)
-        })?;
+        });
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, count, assignments })
+        Self { name, count, assignments }
     }
 }
 
@@ -200,13 +199,13 @@ impl CreatePartitionsAssignment {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 2;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 2;
-        let broker_ids = r.array(flexible, 4, Reader::i32)?;
+        let broker_ids = r.array(flexible, 4, FieldReader::i32);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { broker_ids })
+        Self { broker_ids }
     }
 }
 
@@ -239,15 +238,15 @@ impl<'a> CreatePartitionsTopicResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 5;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let name = r.string(flexible)?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(flexible)?;
+        let name = r.string(flexible);
+        let error_code = r.i16();
+        let error_message = r.string_opt(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, error_code, error_message })
+        Self { name, error_code, error_message }
     }
 }
 

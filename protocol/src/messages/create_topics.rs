@@ -9,6 +9,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -43,7 +44,7 @@ impl<'a> CreateTopicsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -54,15 +55,15 @@ impl<'a> CreateTopicsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 5;
-        let topics = r.array(flexible, CreatableTopic::BYTES_MIN, |r| CreatableTopic::read(r, version))?;
-        let timeout_ms = r.i32()?;
-        let validate_only = if version >= 1 { r.bool()? } else { false };
+        let topics = r.array(flexible, CreatableTopic::BYTES_MIN, |r| CreatableTopic::read(r, version));
+        let timeout_ms = r.i32();
+        let validate_only = if version >= 1 { r.bool() } else { false };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { topics, timeout_ms, validate_only })
+        Self { topics, timeout_ms, validate_only }
     }
 }
 
@@ -106,7 +107,7 @@ impl<'a> CreateTopicsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -117,14 +118,14 @@ impl<'a> CreateTopicsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 5;
-        let throttle_time_ms = if version >= 2 { r.i32()? } else { 0 };
-        let topics = r.array(flexible, CreatableTopicResult::BYTES_MIN, |r| CreatableTopicResult::read(r, version))?;
+        let throttle_time_ms = if version >= 2 { r.i32() } else { 0 };
+        let topics = r.array(flexible, CreatableTopicResult::BYTES_MIN, |r| CreatableTopicResult::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, topics })
+        Self { throttle_time_ms, topics }
     }
 }
 
@@ -164,18 +165,18 @@ impl<'a> CreatableTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 10;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 5;
-        let name = r.string(flexible)?;
-        let num_partitions = r.i32()?;
-        let replication_factor = r.i16()?;
+        let name = r.string(flexible);
+        let num_partitions = r.i32();
+        let replication_factor = r.i16();
         let assignments =
-            r.array(flexible, CreatableReplicaAssignment::BYTES_MIN, |r| CreatableReplicaAssignment::read(r, version))?;
-        let configs = r.array(flexible, CreatableTopicConfig::BYTES_MIN, |r| CreatableTopicConfig::read(r, version))?;
+            r.array(flexible, CreatableReplicaAssignment::BYTES_MIN, |r| CreatableReplicaAssignment::read(r, version));
+        let configs = r.array(flexible, CreatableTopicConfig::BYTES_MIN, |r| CreatableTopicConfig::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, num_partitions, replication_factor, assignments, configs })
+        Self { name, num_partitions, replication_factor, assignments, configs }
     }
 }
 
@@ -213,14 +214,14 @@ impl CreatableReplicaAssignment {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 5;
-        let partition_index = r.i32()?;
-        let broker_ids = r.array(flexible, 4, Reader::i32)?;
+        let partition_index = r.i32();
+        let broker_ids = r.array(flexible, 4, FieldReader::i32);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { partition_index, broker_ids })
+        Self { partition_index, broker_ids }
     }
 }
 
@@ -258,14 +259,14 @@ impl<'a> CreatableTopicConfig<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 5;
-        let name = r.string(flexible)?;
-        let value = r.string_opt(flexible)?;
+        let name = r.string(flexible);
+        let value = r.string_opt(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, value })
+        Self { name, value }
     }
 }
 
@@ -326,30 +327,30 @@ impl<'a> CreatableTopicResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 4;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 5;
-        let name = r.string(flexible)?;
-        let topic_id = if version == 7 { r.uuid()? } else { Uuid::ZERO };
-        let error_code = r.i16()?;
-        let error_message = if version >= 1 { r.string_opt(flexible)? } else { Some(Str::Borrowed("")) };
+        let name = r.string(flexible);
+        let topic_id = if version == 7 { r.uuid() } else { Uuid::ZERO };
+        let error_code = r.i16();
+        let error_message = if version >= 1 { r.string_opt(flexible) } else { Some(Str::Borrowed("")) };
         let mut topic_config_error_code = 0;
-        let num_partitions = if version >= 5 { r.i32()? } else { -1 };
-        let replication_factor = if version >= 5 { r.i16()? } else { -1 };
+        let num_partitions = if version >= 5 { r.i32() } else { -1 };
+        let replication_factor = if version >= 5 { r.i16() } else { -1 };
         let configs = if version >= 5 {
-            r.array_opt(flexible, CreatableTopicConfigs::BYTES_MIN, |r| CreatableTopicConfigs::read(r, version))?
+            r.array_opt(flexible, CreatableTopicConfigs::BYTES_MIN, |r| CreatableTopicConfigs::read(r, version))
         } else {
             Some(Vec::new())
         };
         if flexible {
-            r.tags(|r, tag| {
+            r.tags(&mut |r, tag| {
                 match tag {
-                    0 if version >= 5 => topic_config_error_code = r.i16()?,
-                    _ => return Ok(false),
+                    0 if version >= 5 => topic_config_error_code = r.i16(),
+                    _ => return false,
                 }
-                Ok(true)
-            })?;
+                true
+            });
         }
-        Ok(Self {
+        Self {
             name,
             topic_id,
             error_code,
@@ -358,7 +359,7 @@ impl<'a> CreatableTopicResult<'a> {
             num_partitions,
             replication_factor,
             configs,
-        })
+        }
     }
 }
 
@@ -439,14 +440,14 @@ impl<'a> CreatableTopicConfigs<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let value = r.string_opt(true)?;
-        let read_only = r.bool()?;
-        let config_source = r.i8()?;
-        let is_sensitive = r.bool()?;
-        r.skip_tags()?;
-        Ok(Self { name, value, read_only, config_source, is_sensitive })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let name = r.string(true);
+        let value = r.string_opt(true);
+        let read_only = r.bool();
+        let config_source = r.i8();
+        let is_sensitive = r.bool();
+        r.skip_tags();
+        Self { name, value, read_only, config_source, is_sensitive }
     }
 }
 

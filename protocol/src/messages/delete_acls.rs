@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -30,7 +31,7 @@ impl<'a> DeleteAclsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -41,13 +42,13 @@ impl<'a> DeleteAclsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let filters = r.array(flexible, DeleteAclsFilter::BYTES_MIN, |r| DeleteAclsFilter::read(r, version))?;
+        let filters = r.array(flexible, DeleteAclsFilter::BYTES_MIN, |r| DeleteAclsFilter::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { filters })
+        Self { filters }
     }
 }
 
@@ -85,7 +86,7 @@ impl<'a> DeleteAclsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -96,15 +97,15 @@ impl<'a> DeleteAclsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let throttle_time_ms = r.i32()?;
+        let throttle_time_ms = r.i32();
         let filter_results =
-            r.array(flexible, DeleteAclsFilterResult::BYTES_MIN, |r| DeleteAclsFilterResult::read(r, version))?;
+            r.array(flexible, DeleteAclsFilterResult::BYTES_MIN, |r| DeleteAclsFilterResult::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, filter_results })
+        Self { throttle_time_ms, filter_results }
     }
 }
 
@@ -160,19 +161,19 @@ impl<'a> DeleteAclsFilter<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 8;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let resource_type_filter = r.i8()?;
-        let resource_name_filter = r.string_opt(flexible)?;
-        let pattern_type_filter = if version >= 1 { r.i8()? } else { 3 };
-        let principal_filter = r.string_opt(flexible)?;
-        let host_filter = r.string_opt(flexible)?;
-        let operation = r.i8()?;
-        let permission_type = r.i8()?;
+        let resource_type_filter = r.i8();
+        let resource_name_filter = r.string_opt(flexible);
+        let pattern_type_filter = if version >= 1 { r.i8() } else { 3 };
+        let principal_filter = r.string_opt(flexible);
+        let host_filter = r.string_opt(flexible);
+        let operation = r.i8();
+        let permission_type = r.i8();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self {
+        Self {
             resource_type_filter,
             resource_name_filter,
             pattern_type_filter,
@@ -180,7 +181,7 @@ impl<'a> DeleteAclsFilter<'a> {
             host_filter,
             operation,
             permission_type,
-        })
+        }
     }
 }
 
@@ -241,16 +242,16 @@ impl<'a> DeleteAclsFilterResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 5;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(flexible)?;
+        let error_code = r.i16();
+        let error_message = r.string_opt(flexible);
         let matching_acls =
-            r.array(flexible, DeleteAclsMatchingAcl::BYTES_MIN, |r| DeleteAclsMatchingAcl::read(r, version))?;
+            r.array(flexible, DeleteAclsMatchingAcl::BYTES_MIN, |r| DeleteAclsMatchingAcl::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { error_code, error_message, matching_acls })
+        Self { error_code, error_message, matching_acls }
     }
 }
 
@@ -318,21 +319,21 @@ impl<'a> DeleteAclsMatchingAcl<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 11;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(flexible)?;
-        let resource_type = r.i8()?;
-        let resource_name = r.string(flexible)?;
-        let pattern_type = if version >= 1 { r.i8()? } else { 3 };
-        let principal = r.string(flexible)?;
-        let host = r.string(flexible)?;
-        let operation = r.i8()?;
-        let permission_type = r.i8()?;
+        let error_code = r.i16();
+        let error_message = r.string_opt(flexible);
+        let resource_type = r.i8();
+        let resource_name = r.string(flexible);
+        let pattern_type = if version >= 1 { r.i8() } else { 3 };
+        let principal = r.string(flexible);
+        let host = r.string(flexible);
+        let operation = r.i8();
+        let permission_type = r.i8();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self {
+        Self {
             error_code,
             error_message,
             resource_type,
@@ -342,7 +343,7 @@ impl<'a> DeleteAclsMatchingAcl<'a> {
             host,
             operation,
             permission_type,
-        })
+        }
     }
 }
 

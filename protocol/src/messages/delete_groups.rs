@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -29,7 +30,7 @@ impl<'a> DeleteGroupsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -40,13 +41,13 @@ impl<'a> DeleteGroupsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let groups_names = r.array(flexible, 1, |r| r.string(flexible))?;
+        let groups_names = r.array(flexible, 1, |r| r.string(flexible));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { groups_names })
+        Self { groups_names }
     }
 }
 
@@ -84,7 +85,7 @@ impl<'a> DeleteGroupsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -95,14 +96,14 @@ impl<'a> DeleteGroupsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let throttle_time_ms = r.i32()?;
-        let results = r.array(flexible, DeletableGroupResult::BYTES_MIN, |r| DeletableGroupResult::read(r, version))?;
+        let throttle_time_ms = r.i32();
+        let results = r.array(flexible, DeletableGroupResult::BYTES_MIN, |r| DeletableGroupResult::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, results })
+        Self { throttle_time_ms, results }
     }
 }
 
@@ -134,14 +135,14 @@ impl<'a> DeletableGroupResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 4;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let group_id = r.string(flexible)?;
-        let error_code = r.i16()?;
+        let group_id = r.string(flexible);
+        let error_code = r.i16();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { group_id, error_code })
+        Self { group_id, error_code }
     }
 }
 

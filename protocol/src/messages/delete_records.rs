@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -31,7 +32,7 @@ impl<'a> DeleteRecordsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -42,14 +43,14 @@ impl<'a> DeleteRecordsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let topics = r.array(flexible, DeleteRecordsTopic::BYTES_MIN, |r| DeleteRecordsTopic::read(r, version))?;
-        let timeout_ms = r.i32()?;
+        let topics = r.array(flexible, DeleteRecordsTopic::BYTES_MIN, |r| DeleteRecordsTopic::read(r, version));
+        let timeout_ms = r.i32();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { topics, timeout_ms })
+        Self { topics, timeout_ms }
     }
 }
 
@@ -88,7 +89,7 @@ impl<'a> DeleteRecordsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -99,15 +100,15 @@ impl<'a> DeleteRecordsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let throttle_time_ms = r.i32()?;
+        let throttle_time_ms = r.i32();
         let topics =
-            r.array(flexible, DeleteRecordsTopicResult::BYTES_MIN, |r| DeleteRecordsTopicResult::read(r, version))?;
+            r.array(flexible, DeleteRecordsTopicResult::BYTES_MIN, |r| DeleteRecordsTopicResult::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, topics })
+        Self { throttle_time_ms, topics }
     }
 }
 
@@ -139,15 +140,15 @@ impl<'a> DeleteRecordsTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let name = r.string(flexible)?;
+        let name = r.string(flexible);
         let partitions =
-            r.array(flexible, DeleteRecordsPartition::BYTES_MIN, |r| DeleteRecordsPartition::read(r, version))?;
+            r.array(flexible, DeleteRecordsPartition::BYTES_MIN, |r| DeleteRecordsPartition::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, partitions })
+        Self { name, partitions }
     }
 }
 
@@ -179,14 +180,14 @@ impl DeleteRecordsPartition {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 12;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 2;
-        let partition_index = r.i32()?;
-        let offset = r.i64()?;
+        let partition_index = r.i32();
+        let offset = r.i64();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { partition_index, offset })
+        Self { partition_index, offset }
     }
 }
 
@@ -215,16 +216,16 @@ impl<'a> DeleteRecordsTopicResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let name = r.string(flexible)?;
+        let name = r.string(flexible);
         let partitions = r.array(flexible, DeleteRecordsPartitionResult::BYTES_MIN, |r| {
             DeleteRecordsPartitionResult::read(r, version)
-        })?;
+        });
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, partitions })
+        Self { name, partitions }
     }
 }
 
@@ -258,15 +259,15 @@ impl DeleteRecordsPartitionResult {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 14;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 2;
-        let partition_index = r.i32()?;
-        let low_watermark = r.i64()?;
-        let error_code = r.i16()?;
+        let partition_index = r.i32();
+        let low_watermark = r.i64();
+        let error_code = r.i16();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { partition_index, low_watermark, error_code })
+        Self { partition_index, low_watermark, error_code }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -32,7 +33,7 @@ impl<'a> DeleteShareGroupOffsetsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -43,13 +44,13 @@ impl<'a> DeleteShareGroupOffsetsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.string(true)?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let group_id = r.string(true);
         let topics = r.array(true, DeleteShareGroupOffsetsRequestTopic::BYTES_MIN, |r| {
             DeleteShareGroupOffsetsRequestTopic::read(r, version)
-        })?;
-        r.skip_tags()?;
-        Ok(Self { group_id, topics })
+        });
+        r.skip_tags();
+        Self { group_id, topics }
     }
 }
 
@@ -89,7 +90,7 @@ impl<'a> DeleteShareGroupOffsetsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -100,15 +101,15 @@ impl<'a> DeleteShareGroupOffsetsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
         let responses = r.array(true, DeleteShareGroupOffsetsResponseTopic::BYTES_MIN, |r| {
             DeleteShareGroupOffsetsResponseTopic::read(r, version)
-        })?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, error_code, error_message, responses })
+        });
+        r.skip_tags();
+        Self { throttle_time_ms, error_code, error_message, responses }
     }
 }
 
@@ -142,10 +143,10 @@ impl<'a> DeleteShareGroupOffsetsRequestTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 2;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.string(true)?;
-        r.skip_tags()?;
-        Ok(Self { topic_name })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let topic_name = r.string(true);
+        r.skip_tags();
+        Self { topic_name }
     }
 }
 
@@ -174,13 +175,13 @@ impl<'a> DeleteShareGroupOffsetsResponseTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 21;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.string(true)?;
-        let topic_id = r.uuid()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        r.skip_tags()?;
-        Ok(Self { topic_name, topic_id, error_code, error_message })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let topic_name = r.string(true);
+        let topic_id = r.uuid();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        r.skip_tags();
+        Self { topic_name, topic_id, error_code, error_message }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -32,7 +33,7 @@ impl<'a> DeleteShareGroupStateRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -43,11 +44,11 @@ impl<'a> DeleteShareGroupStateRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.string(true)?;
-        let topics = r.array(true, DeleteStateData::BYTES_MIN, |r| DeleteStateData::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { group_id, topics })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let group_id = r.string(true);
+        let topics = r.array(true, DeleteStateData::BYTES_MIN, |r| DeleteStateData::read(r, version));
+        r.skip_tags();
+        Self { group_id, topics }
     }
 }
 
@@ -81,7 +82,7 @@ impl<'a> DeleteShareGroupStateResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -92,10 +93,10 @@ impl<'a> DeleteShareGroupStateResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let results = r.array(true, DeleteStateResult::BYTES_MIN, |r| DeleteStateResult::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { results })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let results = r.array(true, DeleteStateResult::BYTES_MIN, |r| DeleteStateResult::read(r, version));
+        r.skip_tags();
+        Self { results }
     }
 }
 
@@ -123,11 +124,11 @@ impl DeleteStateData {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.array(true, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_id, partitions })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let topic_id = r.uuid();
+        let partitions = r.array(true, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version));
+        r.skip_tags();
+        Self { topic_id, partitions }
     }
 }
 
@@ -154,10 +155,10 @@ impl PartitionData {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 5;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let partition = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self { partition })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let partition = r.i32();
+        r.skip_tags();
+        Self { partition }
     }
 }
 
@@ -182,11 +183,11 @@ impl<'a> DeleteStateResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.array(true, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_id, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let topic_id = r.uuid();
+        let partitions = r.array(true, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version));
+        r.skip_tags();
+        Self { topic_id, partitions }
     }
 }
 
@@ -217,12 +218,12 @@ impl<'a> PartitionResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 8;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let partition = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        r.skip_tags()?;
-        Ok(Self { partition, error_code, error_message })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let partition = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        r.skip_tags();
+        Self { partition, error_code, error_message }
     }
 }
 

@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -35,7 +36,7 @@ impl<'a> DeleteTopicsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -46,19 +47,19 @@ impl<'a> DeleteTopicsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
         let topics = if version == 6 {
-            r.array(flexible, DeleteTopicState::BYTES_MIN, |r| DeleteTopicState::read(r, version))?
+            r.array(flexible, DeleteTopicState::BYTES_MIN, |r| DeleteTopicState::read(r, version))
         } else {
             Vec::new()
         };
-        let topic_names = if version <= 5 { r.array(flexible, 1, |r| r.string(flexible))? } else { Vec::new() };
-        let timeout_ms = r.i32()?;
+        let topic_names = if version <= 5 { r.array(flexible, 1, |r| r.string(flexible)) } else { Vec::new() };
+        let timeout_ms = r.i32();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { topics, topic_names, timeout_ms })
+        Self { topics, topic_names, timeout_ms }
     }
 }
 
@@ -107,7 +108,7 @@ impl<'a> DeleteTopicsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -118,15 +119,14 @@ impl<'a> DeleteTopicsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
-        let throttle_time_ms = if version >= 1 { r.i32()? } else { 0 };
-        let responses =
-            r.array(flexible, DeletableTopicResult::BYTES_MIN, |r| DeletableTopicResult::read(r, version))?;
+        let throttle_time_ms = if version >= 1 { r.i32() } else { 0 };
+        let responses = r.array(flexible, DeletableTopicResult::BYTES_MIN, |r| DeletableTopicResult::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, responses })
+        Self { throttle_time_ms, responses }
     }
 }
 
@@ -160,11 +160,11 @@ impl<'a> DeleteTopicState<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let name = r.string_opt(true)?;
-        let topic_id = r.uuid()?;
-        r.skip_tags()?;
-        Ok(Self { name, topic_id })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let name = r.string_opt(true);
+        let topic_id = r.uuid();
+        r.skip_tags();
+        Self { name, topic_id }
     }
 }
 
@@ -205,16 +205,16 @@ impl<'a> DeletableTopicResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 4;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
-        let name = if version == 6 { r.string_opt(flexible)? } else { Some(r.string(flexible)?) };
-        let topic_id = if version == 6 { r.uuid()? } else { Uuid::ZERO };
-        let error_code = r.i16()?;
-        let error_message = if version >= 5 { r.string_opt(flexible)? } else { None };
+        let name = if version == 6 { r.string_opt(flexible) } else { Some(r.string(flexible)) };
+        let topic_id = if version == 6 { r.uuid() } else { Uuid::ZERO };
+        let error_code = r.i16();
+        let error_message = if version >= 5 { r.string_opt(flexible) } else { None };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, topic_id, error_code, error_message })
+        Self { name, topic_id, error_code, error_message }
     }
 }
 

@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -56,7 +57,7 @@ impl<'a> DescribeAclsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -67,19 +68,19 @@ impl<'a> DescribeAclsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let resource_type_filter = r.i8()?;
-        let resource_name_filter = r.string_opt(flexible)?;
-        let pattern_type_filter = if version >= 1 { r.i8()? } else { 3 };
-        let principal_filter = r.string_opt(flexible)?;
-        let host_filter = r.string_opt(flexible)?;
-        let operation = r.i8()?;
-        let permission_type = r.i8()?;
+        let resource_type_filter = r.i8();
+        let resource_name_filter = r.string_opt(flexible);
+        let pattern_type_filter = if version >= 1 { r.i8() } else { 3 };
+        let principal_filter = r.string_opt(flexible);
+        let host_filter = r.string_opt(flexible);
+        let operation = r.i8();
+        let permission_type = r.i8();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self {
+        Self {
             resource_type_filter,
             resource_name_filter,
             pattern_type_filter,
@@ -87,7 +88,7 @@ impl<'a> DescribeAclsRequest<'a> {
             host_filter,
             operation,
             permission_type,
-        })
+        }
     }
 }
 
@@ -157,7 +158,7 @@ impl<'a> DescribeAclsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -168,17 +169,16 @@ impl<'a> DescribeAclsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(flexible)?;
-        let resources =
-            r.array(flexible, DescribeAclsResource::BYTES_MIN, |r| DescribeAclsResource::read(r, version))?;
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(flexible);
+        let resources = r.array(flexible, DescribeAclsResource::BYTES_MIN, |r| DescribeAclsResource::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, error_code, error_message, resources })
+        Self { throttle_time_ms, error_code, error_message, resources }
     }
 }
 
@@ -227,16 +227,16 @@ impl<'a> DescribeAclsResource<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 5;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let resource_type = r.i8()?;
-        let resource_name = r.string(flexible)?;
-        let pattern_type = if version >= 1 { r.i8()? } else { 3 };
-        let acls = r.array(flexible, AclDescription::BYTES_MIN, |r| AclDescription::read(r, version))?;
+        let resource_type = r.i8();
+        let resource_name = r.string(flexible);
+        let pattern_type = if version >= 1 { r.i8() } else { 3 };
+        let acls = r.array(flexible, AclDescription::BYTES_MIN, |r| AclDescription::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { resource_type, resource_name, pattern_type, acls })
+        Self { resource_type, resource_name, pattern_type, acls }
     }
 }
 
@@ -278,16 +278,16 @@ impl<'a> AclDescription<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 5;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let principal = r.string(flexible)?;
-        let host = r.string(flexible)?;
-        let operation = r.i8()?;
-        let permission_type = r.i8()?;
+        let principal = r.string(flexible);
+        let host = r.string(flexible);
+        let operation = r.i8();
+        let permission_type = r.i8();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { principal, host, operation, permission_type })
+        Self { principal, host, operation, permission_type }
     }
 }
 

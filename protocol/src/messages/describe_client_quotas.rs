@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -31,7 +32,7 @@ impl<'a> DescribeClientQuotasRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -42,14 +43,14 @@ impl<'a> DescribeClientQuotasRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let components = r.array(flexible, ComponentData::BYTES_MIN, |r| ComponentData::read(r, version))?;
-        let strict = r.bool()?;
+        let components = r.array(flexible, ComponentData::BYTES_MIN, |r| ComponentData::read(r, version));
+        let strict = r.bool();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { components, strict })
+        Self { components, strict }
     }
 }
 
@@ -98,7 +99,7 @@ impl<'a> DescribeClientQuotasResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -109,16 +110,16 @@ impl<'a> DescribeClientQuotasResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(flexible)?;
-        let entries = r.array_opt(flexible, EntryData::BYTES_MIN, |r| EntryData::read(r, version))?;
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(flexible);
+        let entries = r.array_opt(flexible, EntryData::BYTES_MIN, |r| EntryData::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, error_code, error_message, entries })
+        Self { throttle_time_ms, error_code, error_message, entries }
     }
 }
 
@@ -170,15 +171,15 @@ impl<'a> ComponentData<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 4;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let entity_type = r.string(flexible)?;
-        let match_type = r.i8()?;
-        let match_ = r.string_opt(flexible)?;
+        let entity_type = r.string(flexible);
+        let match_type = r.i8();
+        let match_ = r.string_opt(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { entity_type, match_type, match_ })
+        Self { entity_type, match_type, match_ }
     }
 }
 
@@ -213,14 +214,14 @@ impl<'a> EntryData<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let entity = r.array(flexible, EntityData::BYTES_MIN, |r| EntityData::read(r, version))?;
-        let values = r.array(flexible, ValueData::BYTES_MIN, |r| ValueData::read(r, version))?;
+        let entity = r.array(flexible, EntityData::BYTES_MIN, |r| EntityData::read(r, version));
+        let values = r.array(flexible, ValueData::BYTES_MIN, |r| ValueData::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { entity, values })
+        Self { entity, values }
     }
 }
 
@@ -261,14 +262,14 @@ impl<'a> EntityData<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let entity_type = r.string(flexible)?;
-        let entity_name = r.string_opt(flexible)?;
+        let entity_type = r.string(flexible);
+        let entity_name = r.string_opt(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { entity_type, entity_name })
+        Self { entity_type, entity_name }
     }
 }
 
@@ -302,14 +303,14 @@ impl<'a> ValueData<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 10;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let key = r.string(flexible)?;
-        let value = r.f64()?;
+        let key = r.string(flexible);
+        let value = r.f64();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { key, value })
+        Self { key, value }
     }
 }
 

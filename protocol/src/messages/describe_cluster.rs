@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -40,7 +41,7 @@ impl DescribeClusterRequest {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -51,12 +52,12 @@ impl DescribeClusterRequest {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let include_cluster_authorized_operations = r.bool()?;
-        let endpoint_type = if version >= 1 { r.i8()? } else { 1 };
-        let include_fenced_brokers = if version == 2 { r.bool()? } else { false };
-        r.skip_tags()?;
-        Ok(Self { include_cluster_authorized_operations, endpoint_type, include_fenced_brokers })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let include_cluster_authorized_operations = r.bool();
+        let endpoint_type = if version >= 1 { r.i8() } else { 1 };
+        let include_fenced_brokers = if version == 2 { r.bool() } else { false };
+        r.skip_tags();
+        Self { include_cluster_authorized_operations, endpoint_type, include_fenced_brokers }
     }
 }
 
@@ -125,7 +126,7 @@ impl<'a> DescribeClusterResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -136,17 +137,17 @@ impl<'a> DescribeClusterResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        let endpoint_type = if version >= 1 { r.i8()? } else { 1 };
-        let cluster_id = r.string(true)?;
-        let controller_id = r.i32()?;
-        let brokers = r.array(true, DescribeClusterBroker::BYTES_MIN, |r| DescribeClusterBroker::read(r, version))?;
-        let cluster_authorized_operations = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        let endpoint_type = if version >= 1 { r.i8() } else { 1 };
+        let cluster_id = r.string(true);
+        let controller_id = r.i32();
+        let brokers = r.array(true, DescribeClusterBroker::BYTES_MIN, |r| DescribeClusterBroker::read(r, version));
+        let cluster_authorized_operations = r.i32();
+        r.skip_tags();
+        Self {
             throttle_time_ms,
             error_code,
             error_message,
@@ -155,7 +156,7 @@ impl<'a> DescribeClusterResponse<'a> {
             controller_id,
             brokers,
             cluster_authorized_operations,
-        })
+        }
     }
 }
 
@@ -205,14 +206,14 @@ impl<'a> DescribeClusterBroker<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 11;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let broker_id = r.i32()?;
-        let host = r.string(true)?;
-        let port = r.i32()?;
-        let rack = r.string_opt(true)?;
-        let is_fenced = if version == 2 { r.bool()? } else { false };
-        r.skip_tags()?;
-        Ok(Self { broker_id, host, port, rack, is_fenced })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let broker_id = r.i32();
+        let host = r.string(true);
+        let port = r.i32();
+        let rack = r.string_opt(true);
+        let is_fenced = if version == 2 { r.bool() } else { false };
+        r.skip_tags();
+        Self { broker_id, host, port, rack, is_fenced }
     }
 }
 

@@ -8,6 +8,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -35,7 +36,7 @@ impl<'a> DescribeConfigsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -46,16 +47,16 @@ impl<'a> DescribeConfigsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
         let resources =
-            r.array(flexible, DescribeConfigsResource::BYTES_MIN, |r| DescribeConfigsResource::read(r, version))?;
-        let include_synonyms = if version >= 1 { r.bool()? } else { false };
-        let include_documentation = if version >= 3 { r.bool()? } else { false };
+            r.array(flexible, DescribeConfigsResource::BYTES_MIN, |r| DescribeConfigsResource::read(r, version));
+        let include_synonyms = if version >= 1 { r.bool() } else { false };
+        let include_documentation = if version >= 3 { r.bool() } else { false };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { resources, include_synonyms, include_documentation })
+        Self { resources, include_synonyms, include_documentation }
     }
 }
 
@@ -103,7 +104,7 @@ impl<'a> DescribeConfigsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -114,15 +115,14 @@ impl<'a> DescribeConfigsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
-        let throttle_time_ms = r.i32()?;
-        let results =
-            r.array(flexible, DescribeConfigsResult::BYTES_MIN, |r| DescribeConfigsResult::read(r, version))?;
+        let throttle_time_ms = r.i32();
+        let results = r.array(flexible, DescribeConfigsResult::BYTES_MIN, |r| DescribeConfigsResult::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, results })
+        Self { throttle_time_ms, results }
     }
 }
 
@@ -162,15 +162,15 @@ impl<'a> DescribeConfigsResource<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 4;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
-        let resource_type = r.i8()?;
-        let resource_name = r.string(flexible)?;
-        let configuration_keys = r.array_opt(flexible, 1, |r| r.string(flexible))?;
+        let resource_type = r.i8();
+        let resource_name = r.string(flexible);
+        let configuration_keys = r.array_opt(flexible, 1, |r| r.string(flexible));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { resource_type, resource_name, configuration_keys })
+        Self { resource_type, resource_name, configuration_keys }
     }
 }
 
@@ -226,19 +226,19 @@ impl<'a> DescribeConfigsResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 7;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(flexible)?;
-        let resource_type = r.i8()?;
-        let resource_name = r.string(flexible)?;
+        let error_code = r.i16();
+        let error_message = r.string_opt(flexible);
+        let resource_type = r.i8();
+        let resource_name = r.string(flexible);
         let configs = r.array(flexible, DescribeConfigsResourceResult::BYTES_MIN, |r| {
             DescribeConfigsResourceResult::read(r, version)
-        })?;
+        });
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { error_code, error_message, resource_type, resource_name, configs })
+        Self { error_code, error_message, resource_type, resource_name, configs }
     }
 }
 
@@ -308,35 +308,25 @@ impl<'a> DescribeConfigsResourceResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 7;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
-        let name = r.string(flexible)?;
-        let value = r.string_opt(flexible)?;
-        let read_only = r.bool()?;
-        let is_default = if version == 0 { r.bool()? } else { false };
-        let config_source = if version >= 1 { r.i8()? } else { -1 };
-        let is_sensitive = r.bool()?;
+        let name = r.string(flexible);
+        let value = r.string_opt(flexible);
+        let read_only = r.bool();
+        let is_default = if version == 0 { r.bool() } else { false };
+        let config_source = if version >= 1 { r.i8() } else { -1 };
+        let is_sensitive = r.bool();
         let synonyms = if version >= 1 {
-            r.array(flexible, DescribeConfigsSynonym::BYTES_MIN, |r| DescribeConfigsSynonym::read(r, version))?
+            r.array(flexible, DescribeConfigsSynonym::BYTES_MIN, |r| DescribeConfigsSynonym::read(r, version))
         } else {
             Vec::new()
         };
-        let config_type = if version >= 3 { r.i8()? } else { 0 };
-        let documentation = if version >= 3 { r.string_opt(flexible)? } else { Some(Str::Borrowed("")) };
+        let config_type = if version >= 3 { r.i8() } else { 0 };
+        let documentation = if version >= 3 { r.string_opt(flexible) } else { Some(Str::Borrowed("")) };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self {
-            name,
-            value,
-            read_only,
-            is_default,
-            config_source,
-            is_sensitive,
-            synonyms,
-            config_type,
-            documentation,
-        })
+        Self { name, value, read_only, is_default, config_source, is_sensitive, synonyms, config_type, documentation }
     }
 }
 
@@ -405,15 +395,15 @@ impl<'a> DescribeConfigsSynonym<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 4;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
-        let name = r.string(flexible)?;
-        let value = r.string_opt(flexible)?;
-        let source = r.i8()?;
+        let name = r.string(flexible);
+        let value = r.string_opt(flexible);
+        let source = r.i8();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, value, source })
+        Self { name, value, source }
     }
 }
 

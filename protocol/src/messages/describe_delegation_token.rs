@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::{Bytes, Str};
 use crate::version::VersionRange;
@@ -36,7 +37,7 @@ impl<'a> DescribeDelegationTokenRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -47,15 +48,15 @@ impl<'a> DescribeDelegationTokenRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
         let owners = r.array_opt(flexible, DescribeDelegationTokenOwner::BYTES_MIN, |r| {
             DescribeDelegationTokenOwner::read(r, version)
-        })?;
+        });
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { owners })
+        Self { owners }
     }
 }
 
@@ -100,7 +101,7 @@ impl<'a> DescribeDelegationTokenResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -111,16 +112,16 @@ impl<'a> DescribeDelegationTokenResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let error_code = r.i16()?;
+        let error_code = r.i16();
         let tokens =
-            r.array(flexible, DescribedDelegationToken::BYTES_MIN, |r| DescribedDelegationToken::read(r, version))?;
-        let throttle_time_ms = r.i32()?;
+            r.array(flexible, DescribedDelegationToken::BYTES_MIN, |r| DescribedDelegationToken::read(r, version));
+        let throttle_time_ms = r.i32();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { error_code, tokens, throttle_time_ms })
+        Self { error_code, tokens, throttle_time_ms }
     }
 }
 
@@ -153,14 +154,14 @@ impl<'a> DescribeDelegationTokenOwner<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let principal_type = r.string(flexible)?;
-        let principal_name = r.string(flexible)?;
+        let principal_type = r.string(flexible);
+        let principal_name = r.string(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { principal_type, principal_name })
+        Self { principal_type, principal_name }
     }
 }
 
@@ -205,24 +206,24 @@ impl<'a> DescribedDelegationToken<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 30;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let principal_type = r.string(flexible)?;
-        let principal_name = r.string(flexible)?;
-        let token_requester_principal_type = if version == 3 { r.string(flexible)? } else { Str::Borrowed("") };
-        let token_requester_principal_name = if version == 3 { r.string(flexible)? } else { Str::Borrowed("") };
-        let issue_timestamp = r.i64()?;
-        let expiry_timestamp = r.i64()?;
-        let max_timestamp = r.i64()?;
-        let token_id = r.string(flexible)?;
-        let hmac = r.bytes(flexible)?;
+        let principal_type = r.string(flexible);
+        let principal_name = r.string(flexible);
+        let token_requester_principal_type = if version == 3 { r.string(flexible) } else { Str::Borrowed("") };
+        let token_requester_principal_name = if version == 3 { r.string(flexible) } else { Str::Borrowed("") };
+        let issue_timestamp = r.i64();
+        let expiry_timestamp = r.i64();
+        let max_timestamp = r.i64();
+        let token_id = r.string(flexible);
+        let hmac = r.bytes(flexible);
         let renewers = r.array(flexible, DescribedDelegationTokenRenewer::BYTES_MIN, |r| {
             DescribedDelegationTokenRenewer::read(r, version)
-        })?;
+        });
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self {
+        Self {
             principal_type,
             principal_name,
             token_requester_principal_type,
@@ -233,7 +234,7 @@ impl<'a> DescribedDelegationToken<'a> {
             token_id,
             hmac,
             renewers,
-        })
+        }
     }
 }
 
@@ -281,14 +282,14 @@ impl<'a> DescribedDelegationTokenRenewer<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let principal_type = r.string(flexible)?;
-        let principal_name = r.string(flexible)?;
+        let principal_type = r.string(flexible);
+        let principal_name = r.string(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { principal_type, principal_name })
+        Self { principal_type, principal_name }
     }
 }
 

@@ -8,6 +8,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::{Bytes, Str};
 use crate::version::VersionRange;
@@ -33,7 +34,7 @@ impl<'a> DescribeGroupsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -44,14 +45,14 @@ impl<'a> DescribeGroupsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 5;
-        let groups = r.array(flexible, 1, |r| r.string(flexible))?;
-        let include_authorized_operations = if version >= 3 { r.bool()? } else { false };
+        let groups = r.array(flexible, 1, |r| r.string(flexible));
+        let include_authorized_operations = if version >= 3 { r.bool() } else { false };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { groups, include_authorized_operations })
+        Self { groups, include_authorized_operations }
     }
 }
 
@@ -94,7 +95,7 @@ impl<'a> DescribeGroupsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -105,14 +106,14 @@ impl<'a> DescribeGroupsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 5;
-        let throttle_time_ms = if version >= 1 { r.i32()? } else { 0 };
-        let groups = r.array(flexible, DescribedGroup::BYTES_MIN, |r| DescribedGroup::read(r, version))?;
+        let throttle_time_ms = if version >= 1 { r.i32() } else { 0 };
+        let groups = r.array(flexible, DescribedGroup::BYTES_MIN, |r| DescribedGroup::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, groups })
+        Self { throttle_time_ms, groups }
     }
 }
 
@@ -173,20 +174,20 @@ impl<'a> DescribedGroup<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 12;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 5;
-        let error_code = r.i16()?;
-        let error_message = if version == 6 { r.string_opt(flexible)? } else { None };
-        let group_id = r.string(flexible)?;
-        let group_state = r.string(flexible)?;
-        let protocol_type = r.string(flexible)?;
-        let protocol_data = r.string(flexible)?;
-        let members = r.array(flexible, DescribedGroupMember::BYTES_MIN, |r| DescribedGroupMember::read(r, version))?;
-        let authorized_operations = if version >= 3 { r.i32()? } else { i32::MIN };
+        let error_code = r.i16();
+        let error_message = if version == 6 { r.string_opt(flexible) } else { None };
+        let group_id = r.string(flexible);
+        let group_state = r.string(flexible);
+        let protocol_type = r.string(flexible);
+        let protocol_data = r.string(flexible);
+        let members = r.array(flexible, DescribedGroupMember::BYTES_MIN, |r| DescribedGroupMember::read(r, version));
+        let authorized_operations = if version >= 3 { r.i32() } else { i32::MIN };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self {
+        Self {
             error_code,
             error_message,
             group_id,
@@ -195,7 +196,7 @@ impl<'a> DescribedGroup<'a> {
             protocol_data,
             members,
             authorized_operations,
-        })
+        }
     }
 }
 
@@ -254,18 +255,18 @@ impl<'a> DescribedGroupMember<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 7;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 5;
-        let member_id = r.string(flexible)?;
-        let group_instance_id = if version >= 4 { r.string_opt(flexible)? } else { None };
-        let client_id = r.string(flexible)?;
-        let client_host = r.string(flexible)?;
-        let member_metadata = r.bytes(flexible)?;
-        let member_assignment = r.bytes(flexible)?;
+        let member_id = r.string(flexible);
+        let group_instance_id = if version >= 4 { r.string_opt(flexible) } else { None };
+        let client_id = r.string(flexible);
+        let client_host = r.string(flexible);
+        let member_metadata = r.bytes(flexible);
+        let member_assignment = r.bytes(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { member_id, group_instance_id, client_id, client_host, member_metadata, member_assignment })
+        Self { member_id, group_instance_id, client_id, client_host, member_metadata, member_assignment }
     }
 }
 

@@ -8,6 +8,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -37,7 +38,7 @@ impl<'a> DescribeLogDirsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -48,14 +49,14 @@ impl<'a> DescribeLogDirsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
         let topics =
-            r.array_opt(flexible, DescribableLogDirTopic::BYTES_MIN, |r| DescribableLogDirTopic::read(r, version))?;
+            r.array_opt(flexible, DescribableLogDirTopic::BYTES_MIN, |r| DescribableLogDirTopic::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { topics })
+        Self { topics }
     }
 }
 
@@ -100,7 +101,7 @@ impl<'a> DescribeLogDirsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -111,16 +112,15 @@ impl<'a> DescribeLogDirsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let throttle_time_ms = r.i32()?;
-        let error_code = if version >= 3 { r.i16()? } else { 0 };
-        let results =
-            r.array(flexible, DescribeLogDirsResult::BYTES_MIN, |r| DescribeLogDirsResult::read(r, version))?;
+        let throttle_time_ms = r.i32();
+        let error_code = if version >= 3 { r.i16() } else { 0 };
+        let results = r.array(flexible, DescribeLogDirsResult::BYTES_MIN, |r| DescribeLogDirsResult::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, error_code, results })
+        Self { throttle_time_ms, error_code, results }
     }
 }
 
@@ -155,14 +155,14 @@ impl<'a> DescribableLogDirTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let topic = r.string(flexible)?;
-        let partitions = r.array(flexible, 4, Reader::i32)?;
+        let topic = r.string(flexible);
+        let partitions = r.array(flexible, 4, FieldReader::i32);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { topic, partitions })
+        Self { topic, partitions }
     }
 }
 
@@ -215,18 +215,18 @@ impl<'a> DescribeLogDirsResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 5;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let error_code = r.i16()?;
-        let log_dir = r.string(flexible)?;
-        let topics = r.array(flexible, DescribeLogDirsTopic::BYTES_MIN, |r| DescribeLogDirsTopic::read(r, version))?;
-        let total_bytes = if version >= 4 { r.i64()? } else { -1 };
-        let usable_bytes = if version >= 4 { r.i64()? } else { -1 };
-        let is_cordoned = if version == 5 { r.bool()? } else { false };
+        let error_code = r.i16();
+        let log_dir = r.string(flexible);
+        let topics = r.array(flexible, DescribeLogDirsTopic::BYTES_MIN, |r| DescribeLogDirsTopic::read(r, version));
+        let total_bytes = if version >= 4 { r.i64() } else { -1 };
+        let usable_bytes = if version >= 4 { r.i64() } else { -1 };
+        let is_cordoned = if version == 5 { r.bool() } else { false };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { error_code, log_dir, topics, total_bytes, usable_bytes, is_cordoned })
+        Self { error_code, log_dir, topics, total_bytes, usable_bytes, is_cordoned }
     }
 }
 
@@ -268,15 +268,15 @@ impl<'a> DescribeLogDirsTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let name = r.string(flexible)?;
+        let name = r.string(flexible);
         let partitions =
-            r.array(flexible, DescribeLogDirsPartition::BYTES_MIN, |r| DescribeLogDirsPartition::read(r, version))?;
+            r.array(flexible, DescribeLogDirsPartition::BYTES_MIN, |r| DescribeLogDirsPartition::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, partitions })
+        Self { name, partitions }
     }
 }
 
@@ -335,29 +335,29 @@ impl DescribeLogDirsPartition {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 21;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 2;
-        let partition_index = r.i32()?;
-        let partition_size = r.i64()?;
-        let offset_lag = r.i64()?;
-        let is_future_key = r.bool()?;
+        let partition_index = r.i32();
+        let partition_size = r.i64();
+        let offset_lag = r.i64();
+        let is_future_key = r.bool();
         let mut observed_end = -1;
         let mut peer_end = -1;
         let mut tail_start = -1;
         let mut peer_silent_ms = -1;
         if flexible {
-            r.tags(|r, tag| {
+            r.tags(&mut |r, tag| {
                 match tag {
-                    7000 if version >= 4 => observed_end = r.i64()?,
-                    7001 if version >= 4 => peer_end = r.i64()?,
-                    7002 if version >= 4 => tail_start = r.i64()?,
-                    7003 if version >= 4 => peer_silent_ms = r.i64()?,
-                    _ => return Ok(false),
+                    7000 if version >= 4 => observed_end = r.i64(),
+                    7001 if version >= 4 => peer_end = r.i64(),
+                    7002 if version >= 4 => tail_start = r.i64(),
+                    7003 if version >= 4 => peer_silent_ms = r.i64(),
+                    _ => return false,
                 }
-                Ok(true)
-            })?;
+                true
+            });
         }
-        Ok(Self {
+        Self {
             partition_index,
             partition_size,
             offset_lag,
@@ -366,7 +366,7 @@ impl DescribeLogDirsPartition {
             peer_end,
             tail_start,
             peer_silent_ms,
-        })
+        }
     }
 }
 

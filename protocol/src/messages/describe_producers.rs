@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -29,7 +30,7 @@ impl<'a> DescribeProducersRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -40,10 +41,10 @@ impl<'a> DescribeProducersRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let topics = r.array(true, TopicRequest::BYTES_MIN, |r| TopicRequest::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topics })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let topics = r.array(true, TopicRequest::BYTES_MIN, |r| TopicRequest::read(r, version));
+        r.skip_tags();
+        Self { topics }
     }
 }
 
@@ -78,7 +79,7 @@ impl<'a> DescribeProducersResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -89,11 +90,11 @@ impl<'a> DescribeProducersResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let topics = r.array(true, TopicResponse::BYTES_MIN, |r| TopicResponse::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, topics })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let topics = r.array(true, TopicResponse::BYTES_MIN, |r| TopicResponse::read(r, version));
+        r.skip_tags();
+        Self { throttle_time_ms, topics }
     }
 }
 
@@ -122,11 +123,11 @@ impl<'a> TopicRequest<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let partition_indexes = r.array(true, 4, Reader::i32)?;
-        r.skip_tags()?;
-        Ok(Self { name, partition_indexes })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let name = r.string(true);
+        let partition_indexes = r.array(true, 4, FieldReader::i32);
+        r.skip_tags();
+        Self { name, partition_indexes }
     }
 }
 
@@ -155,11 +156,11 @@ impl<'a> TopicResponse<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let partitions = r.array(true, PartitionResponse::BYTES_MIN, |r| PartitionResponse::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { name, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let name = r.string(true);
+        let partitions = r.array(true, PartitionResponse::BYTES_MIN, |r| PartitionResponse::read(r, version));
+        r.skip_tags();
+        Self { name, partitions }
     }
 }
 
@@ -192,13 +193,13 @@ impl<'a> PartitionResponse<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 9;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        let active_producers = r.array(true, ProducerState::BYTES_MIN, |r| ProducerState::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { partition_index, error_code, error_message, active_producers })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let partition_index = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        let active_producers = r.array(true, ProducerState::BYTES_MIN, |r| ProducerState::read(r, version));
+        r.skip_tags();
+        Self { partition_index, error_code, error_message, active_producers }
     }
 }
 
@@ -255,22 +256,15 @@ impl ProducerState {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 37;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let producer_id = r.i64()?;
-        let producer_epoch = r.i32()?;
-        let last_sequence = r.i32()?;
-        let last_timestamp = r.i64()?;
-        let coordinator_epoch = r.i32()?;
-        let current_txn_start_offset = r.i64()?;
-        r.skip_tags()?;
-        Ok(Self {
-            producer_id,
-            producer_epoch,
-            last_sequence,
-            last_timestamp,
-            coordinator_epoch,
-            current_txn_start_offset,
-        })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let producer_id = r.i64();
+        let producer_epoch = r.i32();
+        let last_sequence = r.i32();
+        let last_timestamp = r.i64();
+        let coordinator_epoch = r.i32();
+        let current_txn_start_offset = r.i64();
+        r.skip_tags();
+        Self { producer_id, producer_epoch, last_sequence, last_timestamp, coordinator_epoch, current_txn_start_offset }
     }
 }
 

@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -31,7 +32,7 @@ impl<'a> DescribeQuorumRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -42,10 +43,10 @@ impl<'a> DescribeQuorumRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let topics = r.array(true, TopicData::BYTES_MIN, |r| TopicData::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topics })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let topics = r.array(true, TopicData::BYTES_MIN, |r| TopicData::read(r, version));
+        r.skip_tags();
+        Self { topics }
     }
 }
 
@@ -90,7 +91,7 @@ impl<'a> DescribeQuorumResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -101,13 +102,13 @@ impl<'a> DescribeQuorumResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let error_code = r.i16()?;
-        let error_message = if version == 2 { r.string_opt(true)? } else { Some(Str::Borrowed("")) };
-        let topics = r.array(true, TopicState::BYTES_MIN, |r| TopicState::read(r, version))?;
-        let nodes = if version == 2 { r.array(true, Node::BYTES_MIN, |r| Node::read(r, version))? } else { Vec::new() };
-        r.skip_tags()?;
-        Ok(Self { error_code, error_message, topics, nodes })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let error_code = r.i16();
+        let error_message = if version == 2 { r.string_opt(true) } else { Some(Str::Borrowed("")) };
+        let topics = r.array(true, TopicState::BYTES_MIN, |r| TopicState::read(r, version));
+        let nodes = if version == 2 { r.array(true, Node::BYTES_MIN, |r| Node::read(r, version)) } else { Vec::new() };
+        r.skip_tags();
+        Self { error_code, error_message, topics, nodes }
     }
 }
 
@@ -152,11 +153,11 @@ impl<'a> TopicData<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.string(true)?;
-        let partitions = r.array(true, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_name, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let topic_name = r.string(true);
+        let partitions = r.array(true, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version));
+        r.skip_tags();
+        Self { topic_name, partitions }
     }
 }
 
@@ -183,10 +184,10 @@ impl PartitionData {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 5;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self { partition_index })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let partition_index = r.i32();
+        r.skip_tags();
+        Self { partition_index }
     }
 }
 
@@ -211,11 +212,11 @@ impl<'a> TopicState<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.string(true)?;
-        let partitions = r.array(true, PartitionState::BYTES_MIN, |r| PartitionState::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_name, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let topic_name = r.string(true);
+        let partitions = r.array(true, PartitionState::BYTES_MIN, |r| PartitionState::read(r, version));
+        r.skip_tags();
+        Self { topic_name, partitions }
     }
 }
 
@@ -271,17 +272,17 @@ impl<'a> PartitionState<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 25;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = if version == 2 { r.string_opt(true)? } else { Some(Str::Borrowed("")) };
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let high_watermark = r.i64()?;
-        let current_voters = r.array(true, ReplicaState::BYTES_MIN, |r| ReplicaState::read(r, version))?;
-        let observers = r.array(true, ReplicaState::BYTES_MIN, |r| ReplicaState::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let partition_index = r.i32();
+        let error_code = r.i16();
+        let error_message = if version == 2 { r.string_opt(true) } else { Some(Str::Borrowed("")) };
+        let leader_id = r.i32();
+        let leader_epoch = r.i32();
+        let high_watermark = r.i64();
+        let current_voters = r.array(true, ReplicaState::BYTES_MIN, |r| ReplicaState::read(r, version));
+        let observers = r.array(true, ReplicaState::BYTES_MIN, |r| ReplicaState::read(r, version));
+        r.skip_tags();
+        Self {
             partition_index,
             error_code,
             error_message,
@@ -290,7 +291,7 @@ impl<'a> PartitionState<'a> {
             high_watermark,
             current_voters,
             observers,
-        })
+        }
     }
 }
 
@@ -353,14 +354,14 @@ impl ReplicaState {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 13;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let replica_id = r.i32()?;
-        let replica_directory_id = if version == 2 { r.uuid()? } else { Uuid::ZERO };
-        let log_end_offset = r.i64()?;
-        let last_fetch_timestamp = if version >= 1 { r.i64()? } else { -1 };
-        let last_caught_up_timestamp = if version >= 1 { r.i64()? } else { -1 };
-        r.skip_tags()?;
-        Ok(Self { replica_id, replica_directory_id, log_end_offset, last_fetch_timestamp, last_caught_up_timestamp })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let replica_id = r.i32();
+        let replica_directory_id = if version == 2 { r.uuid() } else { Uuid::ZERO };
+        let log_end_offset = r.i64();
+        let last_fetch_timestamp = if version >= 1 { r.i64() } else { -1 };
+        let last_caught_up_timestamp = if version >= 1 { r.i64() } else { -1 };
+        r.skip_tags();
+        Self { replica_id, replica_directory_id, log_end_offset, last_fetch_timestamp, last_caught_up_timestamp }
     }
 }
 
@@ -397,11 +398,11 @@ impl<'a> Node<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let node_id = r.i32()?;
-        let listeners = r.array(true, Listener::BYTES_MIN, |r| Listener::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { node_id, listeners })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let node_id = r.i32();
+        let listeners = r.array(true, Listener::BYTES_MIN, |r| Listener::read(r, version));
+        r.skip_tags();
+        Self { node_id, listeners }
     }
 }
 
@@ -432,12 +433,12 @@ impl<'a> Listener<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 5;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let host = r.string(true)?;
-        let port = r.u16()?;
-        r.skip_tags()?;
-        Ok(Self { name, host, port })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let name = r.string(true);
+        let host = r.string(true);
+        let port = r.u16();
+        r.skip_tags();
+        Self { name, host, port }
     }
 }
 

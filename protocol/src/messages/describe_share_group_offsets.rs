@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -30,7 +31,7 @@ impl<'a> DescribeShareGroupOffsetsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -41,12 +42,12 @@ impl<'a> DescribeShareGroupOffsetsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let groups = r.array(true, DescribeShareGroupOffsetsRequestGroup::BYTES_MIN, |r| {
             DescribeShareGroupOffsetsRequestGroup::read(r, version)
-        })?;
-        r.skip_tags()?;
-        Ok(Self { groups })
+        });
+        r.skip_tags();
+        Self { groups }
     }
 }
 
@@ -81,7 +82,7 @@ impl<'a> DescribeShareGroupOffsetsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -92,13 +93,13 @@ impl<'a> DescribeShareGroupOffsetsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
         let groups = r.array(true, DescribeShareGroupOffsetsResponseGroup::BYTES_MIN, |r| {
             DescribeShareGroupOffsetsResponseGroup::read(r, version)
-        })?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, groups })
+        });
+        r.skip_tags();
+        Self { throttle_time_ms, groups }
     }
 }
 
@@ -133,13 +134,13 @@ impl<'a> DescribeShareGroupOffsetsRequestGroup<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.string(true)?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let group_id = r.string(true);
         let topics = r.array_opt(true, DescribeShareGroupOffsetsRequestTopic::BYTES_MIN, |r| {
             DescribeShareGroupOffsetsRequestTopic::read(r, version)
-        })?;
-        r.skip_tags()?;
-        Ok(Self { group_id, topics })
+        });
+        r.skip_tags();
+        Self { group_id, topics }
     }
 }
 
@@ -173,11 +174,11 @@ impl<'a> DescribeShareGroupOffsetsRequestTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.string(true)?;
-        let partitions = r.array(true, 4, Reader::i32)?;
-        r.skip_tags()?;
-        Ok(Self { topic_name, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let topic_name = r.string(true);
+        let partitions = r.array(true, 4, FieldReader::i32);
+        r.skip_tags();
+        Self { topic_name, partitions }
     }
 }
 
@@ -210,15 +211,15 @@ impl<'a> DescribeShareGroupOffsetsResponseGroup<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.string(true)?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let group_id = r.string(true);
         let topics = r.array(true, DescribeShareGroupOffsetsResponseTopic::BYTES_MIN, |r| {
             DescribeShareGroupOffsetsResponseTopic::read(r, version)
-        })?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        r.skip_tags()?;
-        Ok(Self { group_id, topics, error_code, error_message })
+        });
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        r.skip_tags();
+        Self { group_id, topics, error_code, error_message }
     }
 }
 
@@ -256,14 +257,14 @@ impl<'a> DescribeShareGroupOffsetsResponseTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 19;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.string(true)?;
-        let topic_id = r.uuid()?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let topic_name = r.string(true);
+        let topic_id = r.uuid();
         let partitions = r.array(true, DescribeShareGroupOffsetsResponsePartition::BYTES_MIN, |r| {
             DescribeShareGroupOffsetsResponsePartition::read(r, version)
-        })?;
-        r.skip_tags()?;
-        Ok(Self { topic_name, topic_id, partitions })
+        });
+        r.skip_tags();
+        Self { topic_name, topic_id, partitions }
     }
 }
 
@@ -307,15 +308,15 @@ impl<'a> DescribeShareGroupOffsetsResponsePartition<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 20;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let start_offset = r.i64()?;
-        let leader_epoch = r.i32()?;
-        let lag = if version == 1 { r.i64()? } else { -1 };
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        r.skip_tags()?;
-        Ok(Self { partition_index, start_offset, leader_epoch, lag, error_code, error_message })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let partition_index = r.i32();
+        let start_offset = r.i64();
+        let leader_epoch = r.i32();
+        let lag = if version == 1 { r.i64() } else { -1 };
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        r.skip_tags();
+        Self { partition_index, start_offset, leader_epoch, lag, error_code, error_message }
     }
 }
 

@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -41,7 +42,7 @@ impl<'a> DescribeTopicPartitionsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -52,12 +53,12 @@ impl<'a> DescribeTopicPartitionsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let topics = r.array(true, TopicRequest::BYTES_MIN, |r| TopicRequest::read(r, version))?;
-        let response_partition_limit = r.i32()?;
-        let cursor = if r.present()? { Some(Cursor::read(r, version)?) } else { None };
-        r.skip_tags()?;
-        Ok(Self { topics, response_partition_limit, cursor })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let topics = r.array(true, TopicRequest::BYTES_MIN, |r| TopicRequest::read(r, version));
+        let response_partition_limit = r.i32();
+        let cursor = if r.present() { Some(Cursor::read(r, version)) } else { None };
+        r.skip_tags();
+        Self { topics, response_partition_limit, cursor }
     }
 }
 
@@ -102,7 +103,7 @@ impl<'a> DescribeTopicPartitionsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -113,14 +114,14 @@ impl<'a> DescribeTopicPartitionsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
         let topics = r.array(true, DescribeTopicPartitionsResponseTopic::BYTES_MIN, |r| {
             DescribeTopicPartitionsResponseTopic::read(r, version)
-        })?;
-        let next_cursor = if r.present()? { Some(Cursor::read(r, version)?) } else { None };
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, topics, next_cursor })
+        });
+        let next_cursor = if r.present() { Some(Cursor::read(r, version)) } else { None };
+        r.skip_tags();
+        Self { throttle_time_ms, topics, next_cursor }
     }
 }
 
@@ -154,10 +155,10 @@ impl<'a> TopicRequest<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 2;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        r.skip_tags()?;
-        Ok(Self { name })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let name = r.string(true);
+        r.skip_tags();
+        Self { name }
     }
 }
 
@@ -179,11 +180,11 @@ pub struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.string(true)?;
-        let partition_index = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self { topic_name, partition_index })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let topic_name = r.string(true);
+        let partition_index = r.i32();
+        r.skip_tags();
+        Self { topic_name, partition_index }
     }
 }
 
@@ -230,17 +231,17 @@ impl<'a> DescribeTopicPartitionsResponseTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 26;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let error_code = r.i16()?;
-        let name = r.string_opt(true)?;
-        let topic_id = r.uuid()?;
-        let is_internal = r.bool()?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let error_code = r.i16();
+        let name = r.string_opt(true);
+        let topic_id = r.uuid();
+        let is_internal = r.bool();
         let partitions = r.array(true, DescribeTopicPartitionsResponsePartition::BYTES_MIN, |r| {
             DescribeTopicPartitionsResponsePartition::read(r, version)
-        })?;
-        let topic_authorized_operations = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self { error_code, name, topic_id, is_internal, partitions, topic_authorized_operations })
+        });
+        let topic_authorized_operations = r.i32();
+        r.skip_tags();
+        Self { error_code, name, topic_id, is_internal, partitions, topic_authorized_operations }
     }
 }
 
@@ -308,18 +309,18 @@ impl DescribeTopicPartitionsResponsePartition {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 20;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let error_code = r.i16()?;
-        let partition_index = r.i32()?;
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let replica_nodes = r.array(true, 4, Reader::i32)?;
-        let isr_nodes = r.array(true, 4, Reader::i32)?;
-        let eligible_leader_replicas = r.array_opt(true, 4, Reader::i32)?;
-        let last_known_elr = r.array_opt(true, 4, Reader::i32)?;
-        let offline_replicas = r.array(true, 4, Reader::i32)?;
-        r.skip_tags()?;
-        Ok(Self {
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let error_code = r.i16();
+        let partition_index = r.i32();
+        let leader_id = r.i32();
+        let leader_epoch = r.i32();
+        let replica_nodes = r.array(true, 4, FieldReader::i32);
+        let isr_nodes = r.array(true, 4, FieldReader::i32);
+        let eligible_leader_replicas = r.array_opt(true, 4, FieldReader::i32);
+        let last_known_elr = r.array_opt(true, 4, FieldReader::i32);
+        let offline_replicas = r.array(true, 4, FieldReader::i32);
+        r.skip_tags();
+        Self {
             error_code,
             partition_index,
             leader_id,
@@ -329,7 +330,7 @@ impl DescribeTopicPartitionsResponsePartition {
             eligible_leader_replicas,
             last_known_elr,
             offline_replicas,
-        })
+        }
     }
 }
 

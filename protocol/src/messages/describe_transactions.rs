@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -29,7 +30,7 @@ impl<'a> DescribeTransactionsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -40,10 +41,10 @@ impl<'a> DescribeTransactionsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let transactional_ids = r.array(true, 1, |r| r.string(true))?;
-        r.skip_tags()?;
-        Ok(Self { transactional_ids })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let transactional_ids = r.array(true, 1, |r| r.string(true));
+        r.skip_tags();
+        Self { transactional_ids }
     }
 }
 
@@ -78,7 +79,7 @@ impl<'a> DescribeTransactionsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -89,11 +90,11 @@ impl<'a> DescribeTransactionsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let transaction_states = r.array(true, TransactionState::BYTES_MIN, |r| TransactionState::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, transaction_states })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let transaction_states = r.array(true, TransactionState::BYTES_MIN, |r| TransactionState::read(r, version));
+        r.skip_tags();
+        Self { throttle_time_ms, transaction_states }
     }
 }
 
@@ -134,17 +135,17 @@ impl<'a> TransactionState<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 28;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let error_code = r.i16()?;
-        let transactional_id = r.string(true)?;
-        let transaction_state = r.string(true)?;
-        let transaction_timeout_ms = r.i32()?;
-        let transaction_start_time_ms = r.i64()?;
-        let producer_id = r.i64()?;
-        let producer_epoch = r.i16()?;
-        let topics = r.array(true, TopicData::BYTES_MIN, |r| TopicData::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let error_code = r.i16();
+        let transactional_id = r.string(true);
+        let transaction_state = r.string(true);
+        let transaction_timeout_ms = r.i32();
+        let transaction_start_time_ms = r.i64();
+        let producer_id = r.i64();
+        let producer_epoch = r.i16();
+        let topics = r.array(true, TopicData::BYTES_MIN, |r| TopicData::read(r, version));
+        r.skip_tags();
+        Self {
             error_code,
             transactional_id,
             transaction_state,
@@ -153,7 +154,7 @@ impl<'a> TransactionState<'a> {
             producer_id,
             producer_epoch,
             topics,
-        })
+        }
     }
 }
 
@@ -188,11 +189,11 @@ impl<'a> TopicData<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let topic = r.string(true)?;
-        let partitions = r.array(true, 4, Reader::i32)?;
-        r.skip_tags()?;
-        Ok(Self { topic, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let topic = r.string(true);
+        let partitions = r.array(true, 4, FieldReader::i32);
+        r.skip_tags();
+        Self { topic, partitions }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -35,7 +36,7 @@ impl<'a> DescribeUserScramCredentialsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -46,10 +47,10 @@ impl<'a> DescribeUserScramCredentialsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let users = r.array_opt(true, UserName::BYTES_MIN, |r| UserName::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { users })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let users = r.array_opt(true, UserName::BYTES_MIN, |r| UserName::read(r, version));
+        r.skip_tags();
+        Self { users }
     }
 }
 
@@ -99,7 +100,7 @@ impl<'a> DescribeUserScramCredentialsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -110,15 +111,15 @@ impl<'a> DescribeUserScramCredentialsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
         let results = r.array(true, DescribeUserScramCredentialsResult::BYTES_MIN, |r| {
             DescribeUserScramCredentialsResult::read(r, version)
-        })?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, error_code, error_message, results })
+        });
+        r.skip_tags();
+        Self { throttle_time_ms, error_code, error_message, results }
     }
 }
 
@@ -152,10 +153,10 @@ impl<'a> UserName<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 2;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        r.skip_tags()?;
-        Ok(Self { name })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let name = r.string(true);
+        r.skip_tags();
+        Self { name }
     }
 }
 
@@ -195,13 +196,13 @@ impl<'a> DescribeUserScramCredentialsResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let user = r.string(true)?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        let credential_infos = r.array(true, CredentialInfo::BYTES_MIN, |r| CredentialInfo::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { user, error_code, error_message, credential_infos })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let user = r.string(true);
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        let credential_infos = r.array(true, CredentialInfo::BYTES_MIN, |r| CredentialInfo::read(r, version));
+        r.skip_tags();
+        Self { user, error_code, error_message, credential_infos }
     }
 }
 
@@ -237,11 +238,11 @@ impl CredentialInfo {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let mechanism = r.i8()?;
-        let iterations = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self { mechanism, iterations })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let mechanism = r.i8();
+        let iterations = r.i32();
+        r.skip_tags();
+        Self { mechanism, iterations }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -39,7 +40,7 @@ impl<'a> ElectLeadersRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -50,16 +51,15 @@ impl<'a> ElectLeadersRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let election_type = if version >= 1 { r.i8()? } else { 0 };
-        let topic_partitions =
-            r.array_opt(flexible, TopicPartitions::BYTES_MIN, |r| TopicPartitions::read(r, version))?;
-        let timeout_ms = r.i32()?;
+        let election_type = if version >= 1 { r.i8() } else { 0 };
+        let topic_partitions = r.array_opt(flexible, TopicPartitions::BYTES_MIN, |r| TopicPartitions::read(r, version));
+        let timeout_ms = r.i32();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { election_type, topic_partitions, timeout_ms })
+        Self { election_type, topic_partitions, timeout_ms }
     }
 }
 
@@ -110,7 +110,7 @@ impl<'a> ElectLeadersResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -121,16 +121,16 @@ impl<'a> ElectLeadersResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let throttle_time_ms = r.i32()?;
-        let error_code = if version >= 1 { r.i16()? } else { 0 };
+        let throttle_time_ms = r.i32();
+        let error_code = if version >= 1 { r.i16() } else { 0 };
         let replica_election_results =
-            r.array(flexible, ReplicaElectionResult::BYTES_MIN, |r| ReplicaElectionResult::read(r, version))?;
+            r.array(flexible, ReplicaElectionResult::BYTES_MIN, |r| ReplicaElectionResult::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, error_code, replica_election_results })
+        Self { throttle_time_ms, error_code, replica_election_results }
     }
 }
 
@@ -167,14 +167,14 @@ impl<'a> TopicPartitions<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let topic = r.string(flexible)?;
-        let partitions = r.array(flexible, 4, Reader::i32)?;
+        let topic = r.string(flexible);
+        let partitions = r.array(flexible, 4, FieldReader::i32);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { topic, partitions })
+        Self { topic, partitions }
     }
 }
 
@@ -206,14 +206,14 @@ impl<'a> ReplicaElectionResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let topic = r.string(flexible)?;
-        let partition_result = r.array(flexible, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version))?;
+        let topic = r.string(flexible);
+        let partition_result = r.array(flexible, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { topic, partition_result })
+        Self { topic, partition_result }
     }
 }
 
@@ -253,15 +253,15 @@ impl<'a> PartitionResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 8;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let partition_id = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(flexible)?;
+        let partition_id = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { partition_id, error_code, error_message })
+        Self { partition_id, error_code, error_message }
     }
 }
 

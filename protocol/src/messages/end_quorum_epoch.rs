@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -35,7 +36,7 @@ impl<'a> EndQuorumEpochRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -46,19 +47,19 @@ impl<'a> EndQuorumEpochRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let cluster_id = r.string_opt(flexible)?;
-        let topics = r.array(flexible, TopicData::BYTES_MIN, |r| TopicData::read(r, version))?;
+        let cluster_id = r.string_opt(flexible);
+        let topics = r.array(flexible, TopicData::BYTES_MIN, |r| TopicData::read(r, version));
         let leader_endpoints = if version == 1 {
-            r.array(flexible, LeaderEndpoint::BYTES_MIN, |r| LeaderEndpoint::read(r, version))?
+            r.array(flexible, LeaderEndpoint::BYTES_MIN, |r| LeaderEndpoint::read(r, version))
         } else {
             Vec::new()
         };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { cluster_id, topics, leader_endpoints })
+        Self { cluster_id, topics, leader_endpoints }
     }
 }
 
@@ -110,7 +111,7 @@ impl<'a> EndQuorumEpochResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -121,24 +122,23 @@ impl<'a> EndQuorumEpochResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let error_code = r.i16()?;
-        let topics = r.array(flexible, TopicResult::BYTES_MIN, |r| TopicResult::read(r, version))?;
+        let error_code = r.i16();
+        let topics = r.array(flexible, TopicResult::BYTES_MIN, |r| TopicResult::read(r, version));
         let mut node_endpoints = Vec::new();
         if flexible {
-            r.tags(|r, tag| {
+            r.tags(&mut |r, tag| {
                 match tag {
                     0 if version == 1 => {
-                        node_endpoints =
-                            r.array(flexible, NodeEndpoint::BYTES_MIN, |r| NodeEndpoint::read(r, version))?
+                        node_endpoints = r.array(flexible, NodeEndpoint::BYTES_MIN, |r| NodeEndpoint::read(r, version))
                     }
-                    _ => return Ok(false),
+                    _ => return false,
                 }
-                Ok(true)
-            })?;
+                true
+            });
         }
-        Ok(Self { error_code, topics, node_endpoints })
+        Self { error_code, topics, node_endpoints }
     }
 }
 
@@ -181,14 +181,14 @@ impl<'a> TopicData<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let topic_name = r.string(flexible)?;
-        let partitions = r.array(flexible, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version))?;
+        let topic_name = r.string(flexible);
+        let partitions = r.array(flexible, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { topic_name, partitions })
+        Self { topic_name, partitions }
     }
 }
 
@@ -226,21 +226,21 @@ impl PartitionData {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 14;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 1;
-        let partition_index = r.i32()?;
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let preferred_successors = if version == 0 { r.array(flexible, 4, Reader::i32)? } else { Vec::new() };
+        let partition_index = r.i32();
+        let leader_id = r.i32();
+        let leader_epoch = r.i32();
+        let preferred_successors = if version == 0 { r.array(flexible, 4, FieldReader::i32) } else { Vec::new() };
         let preferred_candidates = if version == 1 {
-            r.array(flexible, ReplicaInfo::BYTES_MIN, |r| ReplicaInfo::read(r, version))?
+            r.array(flexible, ReplicaInfo::BYTES_MIN, |r| ReplicaInfo::read(r, version))
         } else {
             Vec::new()
         };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { partition_index, leader_id, leader_epoch, preferred_successors, preferred_candidates })
+        Self { partition_index, leader_id, leader_epoch, preferred_successors, preferred_candidates }
     }
 }
 
@@ -282,11 +282,11 @@ impl ReplicaInfo {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 21;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let candidate_id = r.i32()?;
-        let candidate_directory_id = r.uuid()?;
-        r.skip_tags()?;
-        Ok(Self { candidate_id, candidate_directory_id })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let candidate_id = r.i32();
+        let candidate_directory_id = r.uuid();
+        r.skip_tags();
+        Self { candidate_id, candidate_directory_id }
     }
 }
 
@@ -314,12 +314,12 @@ impl<'a> LeaderEndpoint<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 5;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let host = r.string(true)?;
-        let port = r.u16()?;
-        r.skip_tags()?;
-        Ok(Self { name, host, port })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let name = r.string(true);
+        let host = r.string(true);
+        let port = r.u16();
+        r.skip_tags();
+        Self { name, host, port }
     }
 }
 
@@ -346,14 +346,14 @@ impl<'a> TopicResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let topic_name = r.string(flexible)?;
-        let partitions = r.array(flexible, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version))?;
+        let topic_name = r.string(flexible);
+        let partitions = r.array(flexible, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { topic_name, partitions })
+        Self { topic_name, partitions }
     }
 }
 
@@ -389,16 +389,16 @@ impl PartitionResult {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 14;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 1;
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
+        let partition_index = r.i32();
+        let error_code = r.i16();
+        let leader_id = r.i32();
+        let leader_epoch = r.i32();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { partition_index, error_code, leader_id, leader_epoch })
+        Self { partition_index, error_code, leader_id, leader_epoch }
     }
 }
 
@@ -431,12 +431,12 @@ impl<'a> NodeEndpoint<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 8;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let node_id = r.i32()?;
-        let host = r.string(true)?;
-        let port = r.u16()?;
-        r.skip_tags()?;
-        Ok(Self { node_id, host, port })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let node_id = r.i32();
+        let host = r.string(true);
+        let port = r.u16();
+        r.skip_tags();
+        Self { node_id, host, port }
     }
 }
 

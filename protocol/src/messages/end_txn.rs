@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -36,7 +37,7 @@ impl<'a> EndTxnRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -47,16 +48,16 @@ impl<'a> EndTxnRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 3;
-        let transactional_id = r.string(flexible)?;
-        let producer_id = r.i64()?;
-        let producer_epoch = r.i16()?;
-        let committed = r.bool()?;
+        let transactional_id = r.string(flexible);
+        let producer_id = r.i64();
+        let producer_epoch = r.i16();
+        let committed = r.bool();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { transactional_id, producer_id, producer_epoch, committed })
+        Self { transactional_id, producer_id, producer_epoch, committed }
     }
 }
 
@@ -104,7 +105,7 @@ impl EndTxnResponse {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -115,16 +116,16 @@ impl EndTxnResponse {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 3;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let producer_id = if version == 5 { r.i64()? } else { -1 };
-        let producer_epoch = if version == 5 { r.i16()? } else { -1 };
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let producer_id = if version == 5 { r.i64() } else { -1 };
+        let producer_epoch = if version == 5 { r.i16() } else { -1 };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, error_code, producer_id, producer_epoch })
+        Self { throttle_time_ms, error_code, producer_id, producer_epoch }
     }
 }
 

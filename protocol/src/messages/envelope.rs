@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Bytes;
 use crate::version::VersionRange;
@@ -43,7 +44,7 @@ impl<'a> EnvelopeRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -54,12 +55,12 @@ impl<'a> EnvelopeRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let request_data = r.bytes(true)?;
-        let request_principal = r.bytes_opt(true)?;
-        let client_host_address = r.bytes(true)?;
-        r.skip_tags()?;
-        Ok(Self { request_data, request_principal, client_host_address })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let request_data = r.bytes(true);
+        let request_principal = r.bytes_opt(true);
+        let client_host_address = r.bytes(true);
+        r.skip_tags();
+        Self { request_data, request_principal, client_host_address }
     }
 }
 
@@ -98,7 +99,7 @@ impl<'a> EnvelopeResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -109,11 +110,11 @@ impl<'a> EnvelopeResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let response_data = r.bytes_opt(true)?;
-        let error_code = r.i16()?;
-        r.skip_tags()?;
-        Ok(Self { response_data, error_code })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let response_data = r.bytes_opt(true);
+        let error_code = r.i16();
+        r.skip_tags();
+        Self { response_data, error_code }
     }
 }
 

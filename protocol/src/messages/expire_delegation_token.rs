@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Bytes;
 use crate::version::VersionRange;
@@ -31,7 +32,7 @@ impl<'a> ExpireDelegationTokenRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -42,14 +43,14 @@ impl<'a> ExpireDelegationTokenRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let hmac = r.bytes(flexible)?;
-        let expiry_time_period_ms = r.i64()?;
+        let hmac = r.bytes(flexible);
+        let expiry_time_period_ms = r.i64();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { hmac, expiry_time_period_ms })
+        Self { hmac, expiry_time_period_ms }
     }
 }
 
@@ -87,7 +88,7 @@ impl ExpireDelegationTokenResponse {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -98,15 +99,15 @@ impl ExpireDelegationTokenResponse {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 2;
-        let error_code = r.i16()?;
-        let expiry_timestamp_ms = r.i64()?;
-        let throttle_time_ms = r.i32()?;
+        let error_code = r.i16();
+        let expiry_timestamp_ms = r.i64();
+        let throttle_time_ms = r.i32();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { error_code, expiry_timestamp_ms, throttle_time_ms })
+        Self { error_code, expiry_timestamp_ms, throttle_time_ms }
     }
 }
 

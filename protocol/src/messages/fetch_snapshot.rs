@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::{Records, Str};
 use crate::uuid::Uuid;
@@ -43,7 +44,7 @@ impl<'a> FetchSnapshotRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -54,19 +55,19 @@ impl<'a> FetchSnapshotRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let mut cluster_id = None;
-        let replica_id = r.i32()?;
-        let max_bytes = r.i32()?;
-        let topics = r.array(true, TopicSnapshot::BYTES_MIN, |r| TopicSnapshot::read(r, version))?;
-        r.tags(|r, tag| {
+        let replica_id = r.i32();
+        let max_bytes = r.i32();
+        let topics = r.array(true, TopicSnapshot::BYTES_MIN, |r| TopicSnapshot::read(r, version));
+        r.tags(&mut |r, tag| {
             match tag {
-                0 => cluster_id = r.string_opt(true)?,
-                _ => return Ok(false),
+                0 => cluster_id = r.string_opt(true),
+                _ => return false,
             }
-            Ok(true)
-        })?;
-        Ok(Self { cluster_id, replica_id, max_bytes, topics })
+            true
+        });
+        Self { cluster_id, replica_id, max_bytes, topics }
     }
 }
 
@@ -118,7 +119,7 @@ impl<'a> FetchSnapshotResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -129,21 +130,21 @@ impl<'a> FetchSnapshotResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let topics = r.array(true, TopicResult::BYTES_MIN, |r| TopicResult::read(r, version))?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let topics = r.array(true, TopicResult::BYTES_MIN, |r| TopicResult::read(r, version));
         let mut node_endpoints = Vec::new();
-        r.tags(|r, tag| {
+        r.tags(&mut |r, tag| {
             match tag {
                 0 if version == 1 => {
-                    node_endpoints = r.array(true, NodeEndpoint::BYTES_MIN, |r| NodeEndpoint::read(r, version))?
+                    node_endpoints = r.array(true, NodeEndpoint::BYTES_MIN, |r| NodeEndpoint::read(r, version))
                 }
-                _ => return Ok(false),
+                _ => return false,
             }
-            Ok(true)
-        })?;
-        Ok(Self { throttle_time_ms, error_code, topics, node_endpoints })
+            true
+        });
+        Self { throttle_time_ms, error_code, topics, node_endpoints }
     }
 }
 
@@ -185,11 +186,11 @@ impl<'a> TopicSnapshot<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let partitions = r.array(true, PartitionSnapshot::BYTES_MIN, |r| PartitionSnapshot::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { name, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let name = r.string(true);
+        let partitions = r.array(true, PartitionSnapshot::BYTES_MIN, |r| PartitionSnapshot::read(r, version));
+        r.skip_tags();
+        Self { name, partitions }
     }
 }
 
@@ -224,20 +225,20 @@ impl PartitionSnapshot {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 30;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let partition = r.i32()?;
-        let current_leader_epoch = r.i32()?;
-        let snapshot_id = SnapshotId::read(r, version)?;
-        let position = r.i64()?;
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let partition = r.i32();
+        let current_leader_epoch = r.i32();
+        let snapshot_id = SnapshotId::read(r, version);
+        let position = r.i64();
         let mut replica_directory_id = Uuid::ZERO;
-        r.tags(|r, tag| {
+        r.tags(&mut |r, tag| {
             match tag {
-                0 if version == 1 => replica_directory_id = r.uuid()?,
-                _ => return Ok(false),
+                0 if version == 1 => replica_directory_id = r.uuid(),
+                _ => return false,
             }
-            Ok(true)
-        })?;
-        Ok(Self { partition, current_leader_epoch, snapshot_id, position, replica_directory_id })
+            true
+        });
+        Self { partition, current_leader_epoch, snapshot_id, position, replica_directory_id }
     }
 }
 
@@ -269,11 +270,11 @@ pub struct SnapshotId {
 }
 
 impl SnapshotId {
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let end_offset = r.i64()?;
-        let epoch = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self { end_offset, epoch })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let end_offset = r.i64();
+        let epoch = r.i32();
+        r.skip_tags();
+        Self { end_offset, epoch }
     }
 }
 
@@ -299,11 +300,11 @@ impl<'a> TopicResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let partitions = r.array(true, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { name, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let name = r.string(true);
+        let partitions = r.array(true, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version));
+        r.skip_tags();
+        Self { name, partitions }
     }
 }
 
@@ -342,22 +343,22 @@ impl<'a> PartitionResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 37;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let index = r.i32()?;
-        let error_code = r.i16()?;
-        let snapshot_id = SnapshotId::read(r, version)?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let index = r.i32();
+        let error_code = r.i16();
+        let snapshot_id = SnapshotId::read(r, version);
         let mut current_leader = LeaderIdAndEpoch::default();
-        let size = r.i64()?;
-        let position = r.i64()?;
-        let unaligned_records = r.records(true)?;
-        r.tags(|r, tag| {
+        let size = r.i64();
+        let position = r.i64();
+        let unaligned_records = r.records(true);
+        r.tags(&mut |r, tag| {
             match tag {
-                0 => current_leader = LeaderIdAndEpoch::read(r, version)?,
-                _ => return Ok(false),
+                0 => current_leader = LeaderIdAndEpoch::read(r, version),
+                _ => return false,
             }
-            Ok(true)
-        })?;
-        Ok(Self { index, error_code, snapshot_id, current_leader, size, position, unaligned_records })
+            true
+        });
+        Self { index, error_code, snapshot_id, current_leader, size, position, unaligned_records }
     }
 }
 
@@ -390,11 +391,11 @@ pub struct LeaderIdAndEpoch {
 }
 
 impl LeaderIdAndEpoch {
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self { leader_id, leader_epoch })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let leader_id = r.i32();
+        let leader_epoch = r.i32();
+        r.skip_tags();
+        Self { leader_id, leader_epoch }
     }
 }
 
@@ -422,12 +423,12 @@ impl<'a> NodeEndpoint<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 8;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let node_id = r.i32()?;
-        let host = r.string(true)?;
-        let port = r.u16()?;
-        r.skip_tags()?;
-        Ok(Self { node_id, host, port })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let node_id = r.i32();
+        let host = r.string(true);
+        let port = r.u16();
+        r.skip_tags();
+        Self { node_id, host, port }
     }
 }
 

@@ -8,6 +8,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -35,7 +36,7 @@ impl<'a> FindCoordinatorRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -46,15 +47,15 @@ impl<'a> FindCoordinatorRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 3;
-        let key = if version <= 3 { r.string(flexible)? } else { Str::Borrowed("") };
-        let key_type = if version >= 1 { r.i8()? } else { 0 };
-        let coordinator_keys = if version >= 4 { r.array(flexible, 1, |r| r.string(flexible))? } else { Vec::new() };
+        let key = if version <= 3 { r.string(flexible) } else { Str::Borrowed("") };
+        let key_type = if version >= 1 { r.i8() } else { 0 };
+        let coordinator_keys = if version >= 4 { r.array(flexible, 1, |r| r.string(flexible)) } else { Vec::new() };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { key, key_type, coordinator_keys })
+        Self { key, key_type, coordinator_keys }
     }
 }
 
@@ -130,7 +131,7 @@ impl<'a> FindCoordinatorResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -141,23 +142,23 @@ impl<'a> FindCoordinatorResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 3;
-        let throttle_time_ms = if version >= 1 { r.i32()? } else { 0 };
-        let error_code = if version <= 3 { r.i16()? } else { 0 };
-        let error_message = if (1..=3).contains(&version) { r.string_opt(flexible)? } else { Some(Str::Borrowed("")) };
-        let node_id = if version <= 3 { r.i32()? } else { 0 };
-        let host = if version <= 3 { r.string(flexible)? } else { Str::Borrowed("") };
-        let port = if version <= 3 { r.i32()? } else { 0 };
+        let throttle_time_ms = if version >= 1 { r.i32() } else { 0 };
+        let error_code = if version <= 3 { r.i16() } else { 0 };
+        let error_message = if (1..=3).contains(&version) { r.string_opt(flexible) } else { Some(Str::Borrowed("")) };
+        let node_id = if version <= 3 { r.i32() } else { 0 };
+        let host = if version <= 3 { r.string(flexible) } else { Str::Borrowed("") };
+        let port = if version <= 3 { r.i32() } else { 0 };
         let coordinators = if version >= 4 {
-            r.array(flexible, Coordinator::BYTES_MIN, |r| Coordinator::read(r, version))?
+            r.array(flexible, Coordinator::BYTES_MIN, |r| Coordinator::read(r, version))
         } else {
             Vec::new()
         };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, error_code, error_message, node_id, host, port, coordinators })
+        Self { throttle_time_ms, error_code, error_message, node_id, host, port, coordinators }
     }
 }
 
@@ -244,15 +245,15 @@ impl<'a> Coordinator<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 14;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let key = r.string(true)?;
-        let node_id = r.i32()?;
-        let host = r.string(true)?;
-        let port = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        r.skip_tags()?;
-        Ok(Self { key, node_id, host, port, error_code, error_message })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let key = r.string(true);
+        let node_id = r.i32();
+        let host = r.string(true);
+        let port = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        r.skip_tags();
+        Self { key, node_id, host, port, error_code, error_message }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -30,7 +31,7 @@ impl GetTelemetrySubscriptionsRequest {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -41,10 +42,10 @@ impl GetTelemetrySubscriptionsRequest {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let client_instance_id = r.uuid()?;
-        r.skip_tags()?;
-        Ok(Self { client_instance_id })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let client_instance_id = r.uuid();
+        r.skip_tags();
+        Self { client_instance_id }
     }
 }
 
@@ -90,7 +91,7 @@ impl<'a> GetTelemetrySubscriptionsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -101,18 +102,18 @@ impl<'a> GetTelemetrySubscriptionsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let client_instance_id = r.uuid()?;
-        let subscription_id = r.i32()?;
-        let accepted_compression_types = r.array(true, 1, Reader::i8)?;
-        let push_interval_ms = r.i32()?;
-        let telemetry_max_bytes = r.i32()?;
-        let delta_temporality = r.bool()?;
-        let requested_metrics = r.array(true, 1, |r| r.string(true))?;
-        r.skip_tags()?;
-        Ok(Self {
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let client_instance_id = r.uuid();
+        let subscription_id = r.i32();
+        let accepted_compression_types = r.array(true, 1, FieldReader::i8);
+        let push_interval_ms = r.i32();
+        let telemetry_max_bytes = r.i32();
+        let delta_temporality = r.bool();
+        let requested_metrics = r.array(true, 1, |r| r.string(true));
+        r.skip_tags();
+        Self {
             throttle_time_ms,
             error_code,
             client_instance_id,
@@ -122,7 +123,7 @@ impl<'a> GetTelemetrySubscriptionsResponse<'a> {
             telemetry_max_bytes,
             delta_temporality,
             requested_metrics,
-        })
+        }
     }
 }
 

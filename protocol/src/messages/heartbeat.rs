@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -36,7 +37,7 @@ impl<'a> HeartbeatRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -47,16 +48,16 @@ impl<'a> HeartbeatRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
-        let group_id = r.string(flexible)?;
-        let generation_id = r.i32()?;
-        let member_id = r.string(flexible)?;
-        let group_instance_id = if version >= 3 { r.string_opt(flexible)? } else { None };
+        let group_id = r.string(flexible);
+        let generation_id = r.i32();
+        let member_id = r.string(flexible);
+        let group_instance_id = if version >= 3 { r.string_opt(flexible) } else { None };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { group_id, generation_id, member_id, group_instance_id })
+        Self { group_id, generation_id, member_id, group_instance_id }
     }
 }
 
@@ -103,7 +104,7 @@ impl HeartbeatResponse {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -114,14 +115,14 @@ impl HeartbeatResponse {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 4;
-        let throttle_time_ms = if version >= 1 { r.i32()? } else { 0 };
-        let error_code = r.i16()?;
+        let throttle_time_ms = if version >= 1 { r.i32() } else { 0 };
+        let error_code = r.i16();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, error_code })
+        Self { throttle_time_ms, error_code }
     }
 }
 

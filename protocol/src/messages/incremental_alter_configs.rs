@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -31,7 +32,7 @@ impl<'a> IncrementalAlterConfigsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -42,15 +43,14 @@ impl<'a> IncrementalAlterConfigsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let resources =
-            r.array(flexible, AlterConfigsResource::BYTES_MIN, |r| AlterConfigsResource::read(r, version))?;
-        let validate_only = r.bool()?;
+        let resources = r.array(flexible, AlterConfigsResource::BYTES_MIN, |r| AlterConfigsResource::read(r, version));
+        let validate_only = r.bool();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { resources, validate_only })
+        Self { resources, validate_only }
     }
 }
 
@@ -89,7 +89,7 @@ impl<'a> IncrementalAlterConfigsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -100,16 +100,16 @@ impl<'a> IncrementalAlterConfigsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let throttle_time_ms = r.i32()?;
+        let throttle_time_ms = r.i32();
         let responses = r.array(flexible, AlterConfigsResourceResponse::BYTES_MIN, |r| {
             AlterConfigsResourceResponse::read(r, version)
-        })?;
+        });
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, responses })
+        Self { throttle_time_ms, responses }
     }
 }
 
@@ -143,15 +143,15 @@ impl<'a> AlterConfigsResource<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 4;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let resource_type = r.i8()?;
-        let resource_name = r.string(flexible)?;
-        let configs = r.array(flexible, AlterableConfig::BYTES_MIN, |r| AlterableConfig::read(r, version))?;
+        let resource_type = r.i8();
+        let resource_name = r.string(flexible);
+        let configs = r.array(flexible, AlterableConfig::BYTES_MIN, |r| AlterableConfig::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { resource_type, resource_name, configs })
+        Self { resource_type, resource_name, configs }
     }
 }
 
@@ -192,15 +192,15 @@ impl<'a> AlterableConfig<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 4;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let name = r.string(flexible)?;
-        let config_operation = r.i8()?;
-        let value = r.string_opt(flexible)?;
+        let name = r.string(flexible);
+        let config_operation = r.i8();
+        let value = r.string_opt(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, config_operation, value })
+        Self { name, config_operation, value }
     }
 }
 
@@ -250,16 +250,16 @@ impl<'a> AlterConfigsResourceResponse<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(flexible)?;
-        let resource_type = r.i8()?;
-        let resource_name = r.string(flexible)?;
+        let error_code = r.i16();
+        let error_message = r.string_opt(flexible);
+        let resource_type = r.i8();
+        let resource_name = r.string(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { error_code, error_message, resource_type, resource_name })
+        Self { error_code, error_message, resource_type, resource_name }
     }
 }
 

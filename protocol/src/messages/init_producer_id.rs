@@ -8,6 +8,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -54,7 +55,7 @@ impl<'a> InitProducerIdRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -65,25 +66,18 @@ impl<'a> InitProducerIdRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let transactional_id = r.string_opt(flexible)?;
-        let transaction_timeout_ms = r.i32()?;
-        let producer_id = if version >= 3 { r.i64()? } else { -1 };
-        let producer_epoch = if version >= 3 { r.i16()? } else { -1 };
-        let enable2_pc = if version == 6 { r.bool()? } else { false };
-        let keep_prepared_txn = if version == 6 { r.bool()? } else { false };
+        let transactional_id = r.string_opt(flexible);
+        let transaction_timeout_ms = r.i32();
+        let producer_id = if version >= 3 { r.i64() } else { -1 };
+        let producer_epoch = if version >= 3 { r.i16() } else { -1 };
+        let enable2_pc = if version == 6 { r.bool() } else { false };
+        let keep_prepared_txn = if version == 6 { r.bool() } else { false };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self {
-            transactional_id,
-            transaction_timeout_ms,
-            producer_id,
-            producer_epoch,
-            enable2_pc,
-            keep_prepared_txn,
-        })
+        Self { transactional_id, transaction_timeout_ms, producer_id, producer_epoch, enable2_pc, keep_prepared_txn }
     }
 }
 
@@ -165,7 +159,7 @@ impl InitProducerIdResponse {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -176,25 +170,25 @@ impl InitProducerIdResponse {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 2;
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let producer_id = r.i64()?;
-        let producer_epoch = r.i16()?;
-        let ongoing_txn_producer_id = if version == 6 { r.i64()? } else { -1 };
-        let ongoing_txn_producer_epoch = if version == 6 { r.i16()? } else { -1 };
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let producer_id = r.i64();
+        let producer_epoch = r.i16();
+        let ongoing_txn_producer_id = if version == 6 { r.i64() } else { -1 };
+        let ongoing_txn_producer_epoch = if version == 6 { r.i16() } else { -1 };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self {
+        Self {
             throttle_time_ms,
             error_code,
             producer_id,
             producer_epoch,
             ongoing_txn_producer_id,
             ongoing_txn_producer_epoch,
-        })
+        }
     }
 }
 

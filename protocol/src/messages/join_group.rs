@@ -10,6 +10,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::{Bytes, Str};
 use crate::version::VersionRange;
@@ -62,7 +63,7 @@ impl<'a> JoinGroupRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -73,21 +74,21 @@ impl<'a> JoinGroupRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 6;
-        let group_id = r.string(flexible)?;
-        let session_timeout_ms = r.i32()?;
-        let rebalance_timeout_ms = if version >= 1 { r.i32()? } else { -1 };
-        let member_id = r.string(flexible)?;
-        let group_instance_id = if version >= 5 { r.string_opt(flexible)? } else { None };
-        let protocol_type = r.string(flexible)?;
+        let group_id = r.string(flexible);
+        let session_timeout_ms = r.i32();
+        let rebalance_timeout_ms = if version >= 1 { r.i32() } else { -1 };
+        let member_id = r.string(flexible);
+        let group_instance_id = if version >= 5 { r.string_opt(flexible) } else { None };
+        let protocol_type = r.string(flexible);
         let protocols =
-            r.array(flexible, JoinGroupRequestProtocol::BYTES_MIN, |r| JoinGroupRequestProtocol::read(r, version))?;
-        let reason = if version >= 8 { r.string_opt(flexible)? } else { None };
+            r.array(flexible, JoinGroupRequestProtocol::BYTES_MIN, |r| JoinGroupRequestProtocol::read(r, version));
+        let reason = if version >= 8 { r.string_opt(flexible) } else { None };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self {
+        Self {
             group_id,
             session_timeout_ms,
             rebalance_timeout_ms,
@@ -96,7 +97,7 @@ impl<'a> JoinGroupRequest<'a> {
             protocol_type,
             protocols,
             reason,
-        })
+        }
     }
 }
 
@@ -189,7 +190,7 @@ impl<'a> JoinGroupResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -200,22 +201,22 @@ impl<'a> JoinGroupResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 6;
-        let throttle_time_ms = if version >= 2 { r.i32()? } else { 0 };
-        let error_code = r.i16()?;
-        let generation_id = r.i32()?;
-        let protocol_type = if version >= 7 { r.string_opt(flexible)? } else { None };
-        let protocol_name = if version >= 7 { r.string_opt(flexible)? } else { Some(r.string(flexible)?) };
-        let leader = r.string(flexible)?;
-        let skip_assignment = if version == 9 { r.bool()? } else { false };
-        let member_id = r.string(flexible)?;
+        let throttle_time_ms = if version >= 2 { r.i32() } else { 0 };
+        let error_code = r.i16();
+        let generation_id = r.i32();
+        let protocol_type = if version >= 7 { r.string_opt(flexible) } else { None };
+        let protocol_name = if version >= 7 { r.string_opt(flexible) } else { Some(r.string(flexible)) };
+        let leader = r.string(flexible);
+        let skip_assignment = if version == 9 { r.bool() } else { false };
+        let member_id = r.string(flexible);
         let members =
-            r.array(flexible, JoinGroupResponseMember::BYTES_MIN, |r| JoinGroupResponseMember::read(r, version))?;
+            r.array(flexible, JoinGroupResponseMember::BYTES_MIN, |r| JoinGroupResponseMember::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self {
+        Self {
             throttle_time_ms,
             error_code,
             generation_id,
@@ -225,7 +226,7 @@ impl<'a> JoinGroupResponse<'a> {
             skip_assignment,
             member_id,
             members,
-        })
+        }
     }
 }
 
@@ -283,14 +284,14 @@ impl<'a> JoinGroupRequestProtocol<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 6;
-        let name = r.string(flexible)?;
-        let metadata = r.bytes(flexible)?;
+        let name = r.string(flexible);
+        let metadata = r.bytes(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, metadata })
+        Self { name, metadata }
     }
 }
 
@@ -321,15 +322,15 @@ impl<'a> JoinGroupResponseMember<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 4;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 6;
-        let member_id = r.string(flexible)?;
-        let group_instance_id = if version >= 5 { r.string_opt(flexible)? } else { None };
-        let metadata = r.bytes(flexible)?;
+        let member_id = r.string(flexible);
+        let group_instance_id = if version >= 5 { r.string_opt(flexible) } else { None };
+        let metadata = r.bytes(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { member_id, group_instance_id, metadata })
+        Self { member_id, group_instance_id, metadata }
     }
 }
 

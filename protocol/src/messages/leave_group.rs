@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -34,7 +35,7 @@ impl<'a> LeaveGroupRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -45,19 +46,19 @@ impl<'a> LeaveGroupRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
-        let group_id = r.string(flexible)?;
-        let member_id = if version <= 2 { r.string(flexible)? } else { Str::Borrowed("") };
+        let group_id = r.string(flexible);
+        let member_id = if version <= 2 { r.string(flexible) } else { Str::Borrowed("") };
         let members = if version >= 3 {
-            r.array(flexible, MemberIdentity::BYTES_MIN, |r| MemberIdentity::read(r, version))?
+            r.array(flexible, MemberIdentity::BYTES_MIN, |r| MemberIdentity::read(r, version))
         } else {
             Vec::new()
         };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { group_id, member_id, members })
+        Self { group_id, member_id, members }
     }
 }
 
@@ -107,7 +108,7 @@ impl<'a> LeaveGroupResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -118,19 +119,19 @@ impl<'a> LeaveGroupResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
-        let throttle_time_ms = if version >= 1 { r.i32()? } else { 0 };
-        let error_code = r.i16()?;
+        let throttle_time_ms = if version >= 1 { r.i32() } else { 0 };
+        let error_code = r.i16();
         let members = if version >= 3 {
-            r.array(flexible, MemberResponse::BYTES_MIN, |r| MemberResponse::read(r, version))?
+            r.array(flexible, MemberResponse::BYTES_MIN, |r| MemberResponse::read(r, version))
         } else {
             Vec::new()
         };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, error_code, members })
+        Self { throttle_time_ms, error_code, members }
     }
 }
 
@@ -171,15 +172,15 @@ impl<'a> MemberIdentity<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
-        let member_id = r.string(flexible)?;
-        let group_instance_id = r.string_opt(flexible)?;
-        let reason = if version == 5 { r.string_opt(flexible)? } else { None };
+        let member_id = r.string(flexible);
+        let group_instance_id = r.string_opt(flexible);
+        let reason = if version == 5 { r.string_opt(flexible) } else { None };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { member_id, group_instance_id, reason })
+        Self { member_id, group_instance_id, reason }
     }
 }
 
@@ -229,15 +230,15 @@ impl<'a> MemberResponse<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 5;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
-        let member_id = r.string(flexible)?;
-        let group_instance_id = r.string_opt(flexible)?;
-        let error_code = r.i16()?;
+        let member_id = r.string(flexible);
+        let group_instance_id = r.string_opt(flexible);
+        let error_code = r.i16();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { member_id, group_instance_id, error_code })
+        Self { member_id, group_instance_id, error_code }
     }
 }
 

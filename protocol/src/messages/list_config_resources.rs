@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -30,7 +31,7 @@ impl ListConfigResourcesRequest {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -41,10 +42,10 @@ impl ListConfigResourcesRequest {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let resource_types = if version == 1 { r.array(true, 1, Reader::i8)? } else { Vec::new() };
-        r.skip_tags()?;
-        Ok(Self { resource_types })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let resource_types = if version == 1 { r.array(true, 1, FieldReader::i8) } else { Vec::new() };
+        r.skip_tags();
+        Self { resource_types }
     }
 }
 
@@ -85,7 +86,7 @@ impl<'a> ListConfigResourcesResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -96,12 +97,12 @@ impl<'a> ListConfigResourcesResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let config_resources = r.array(true, ConfigResource::BYTES_MIN, |r| ConfigResource::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, error_code, config_resources })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let config_resources = r.array(true, ConfigResource::BYTES_MIN, |r| ConfigResource::read(r, version));
+        r.skip_tags();
+        Self { throttle_time_ms, error_code, config_resources }
     }
 }
 
@@ -137,11 +138,11 @@ impl<'a> ConfigResource<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 2;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let resource_name = r.string(true)?;
-        let resource_type = if version == 1 { r.i8()? } else { 16 };
-        r.skip_tags()?;
-        Ok(Self { resource_name, resource_type })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let resource_name = r.string(true);
+        let resource_type = if version == 1 { r.i8() } else { 16 };
+        r.skip_tags();
+        Self { resource_name, resource_type }
     }
 }
 

@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -32,7 +33,7 @@ impl<'a> ListGroupsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -43,14 +44,14 @@ impl<'a> ListGroupsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 3;
-        let states_filter = if version >= 4 { r.array(flexible, 1, |r| r.string(flexible))? } else { Vec::new() };
-        let types_filter = if version == 5 { r.array(flexible, 1, |r| r.string(flexible))? } else { Vec::new() };
+        let states_filter = if version >= 4 { r.array(flexible, 1, |r| r.string(flexible)) } else { Vec::new() };
+        let types_filter = if version == 5 { r.array(flexible, 1, |r| r.string(flexible)) } else { Vec::new() };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { states_filter, types_filter })
+        Self { states_filter, types_filter }
     }
 }
 
@@ -102,7 +103,7 @@ impl<'a> ListGroupsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -113,15 +114,15 @@ impl<'a> ListGroupsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 3;
-        let throttle_time_ms = if version >= 1 { r.i32()? } else { 0 };
-        let error_code = r.i16()?;
-        let groups = r.array(flexible, ListedGroup::BYTES_MIN, |r| ListedGroup::read(r, version))?;
+        let throttle_time_ms = if version >= 1 { r.i32() } else { 0 };
+        let error_code = r.i16();
+        let groups = r.array(flexible, ListedGroup::BYTES_MIN, |r| ListedGroup::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, error_code, groups })
+        Self { throttle_time_ms, error_code, groups }
     }
 }
 
@@ -160,16 +161,16 @@ impl<'a> ListedGroup<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 3;
-        let group_id = r.string(flexible)?;
-        let protocol_type = r.string(flexible)?;
-        let group_state = if version >= 4 { r.string(flexible)? } else { Str::Borrowed("") };
-        let group_type = if version == 5 { r.string(flexible)? } else { Str::Borrowed("") };
+        let group_id = r.string(flexible);
+        let protocol_type = r.string(flexible);
+        let group_state = if version >= 4 { r.string(flexible) } else { Str::Borrowed("") };
+        let group_type = if version == 5 { r.string(flexible) } else { Str::Borrowed("") };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { group_id, protocol_type, group_state, group_type })
+        Self { group_id, protocol_type, group_state, group_type }
     }
 }
 

@@ -10,6 +10,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -39,7 +40,7 @@ impl<'a> ListOffsetsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -50,16 +51,16 @@ impl<'a> ListOffsetsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 6;
-        let replica_id = r.i32()?;
-        let isolation_level = if version >= 2 { r.i8()? } else { 0 };
-        let topics = r.array(flexible, ListOffsetsTopic::BYTES_MIN, |r| ListOffsetsTopic::read(r, version))?;
-        let timeout_ms = if version >= 10 { r.i32()? } else { 0 };
+        let replica_id = r.i32();
+        let isolation_level = if version >= 2 { r.i8() } else { 0 };
+        let topics = r.array(flexible, ListOffsetsTopic::BYTES_MIN, |r| ListOffsetsTopic::read(r, version));
+        let timeout_ms = if version >= 10 { r.i32() } else { 0 };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { replica_id, isolation_level, topics, timeout_ms })
+        Self { replica_id, isolation_level, topics, timeout_ms }
     }
 }
 
@@ -106,7 +107,7 @@ impl<'a> ListOffsetsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -117,15 +118,15 @@ impl<'a> ListOffsetsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 6;
-        let throttle_time_ms = if version >= 2 { r.i32()? } else { 0 };
+        let throttle_time_ms = if version >= 2 { r.i32() } else { 0 };
         let topics =
-            r.array(flexible, ListOffsetsTopicResponse::BYTES_MIN, |r| ListOffsetsTopicResponse::read(r, version))?;
+            r.array(flexible, ListOffsetsTopicResponse::BYTES_MIN, |r| ListOffsetsTopicResponse::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, topics })
+        Self { throttle_time_ms, topics }
     }
 }
 
@@ -159,15 +160,14 @@ impl<'a> ListOffsetsTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 6;
-        let name = r.string(flexible)?;
-        let partitions =
-            r.array(flexible, ListOffsetsPartition::BYTES_MIN, |r| ListOffsetsPartition::read(r, version))?;
+        let name = r.string(flexible);
+        let partitions = r.array(flexible, ListOffsetsPartition::BYTES_MIN, |r| ListOffsetsPartition::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, partitions })
+        Self { name, partitions }
     }
 }
 
@@ -209,16 +209,16 @@ impl ListOffsetsPartition {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 12;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 6;
-        let partition_index = r.i32()?;
-        let current_leader_epoch = if version >= 4 { r.i32()? } else { -1 };
-        let timestamp = r.i64()?;
-        let max_num_offsets = if version == 0 { r.i32()? } else { 1 };
+        let partition_index = r.i32();
+        let current_leader_epoch = if version >= 4 { r.i32() } else { -1 };
+        let timestamp = r.i64();
+        let max_num_offsets = if version == 0 { r.i32() } else { 1 };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { partition_index, current_leader_epoch, timestamp, max_num_offsets })
+        Self { partition_index, current_leader_epoch, timestamp, max_num_offsets }
     }
 }
 
@@ -255,16 +255,16 @@ impl<'a> ListOffsetsTopicResponse<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 6;
-        let name = r.string(flexible)?;
+        let name = r.string(flexible);
         let partitions = r.array(flexible, ListOffsetsPartitionResponse::BYTES_MIN, |r| {
             ListOffsetsPartitionResponse::read(r, version)
-        })?;
+        });
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, partitions })
+        Self { name, partitions }
     }
 }
 
@@ -317,18 +317,18 @@ impl ListOffsetsPartitionResponse {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 10;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 6;
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let old_style_offsets = if version == 0 { r.array(flexible, 8, Reader::i64)? } else { Vec::new() };
-        let timestamp = if version >= 1 { r.i64()? } else { -1 };
-        let offset = if version >= 1 { r.i64()? } else { -1 };
-        let leader_epoch = if version >= 4 { r.i32()? } else { -1 };
+        let partition_index = r.i32();
+        let error_code = r.i16();
+        let old_style_offsets = if version == 0 { r.array(flexible, 8, FieldReader::i64) } else { Vec::new() };
+        let timestamp = if version >= 1 { r.i64() } else { -1 };
+        let offset = if version >= 1 { r.i64() } else { -1 };
+        let leader_epoch = if version >= 4 { r.i32() } else { -1 };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { partition_index, error_code, old_style_offsets, timestamp, offset, leader_epoch })
+        Self { partition_index, error_code, old_style_offsets, timestamp, offset, leader_epoch }
     }
 }
 

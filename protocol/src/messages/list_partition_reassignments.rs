@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -37,7 +38,7 @@ impl<'a> ListPartitionReassignmentsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -48,13 +49,13 @@ impl<'a> ListPartitionReassignmentsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let timeout_ms = r.i32()?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let timeout_ms = r.i32();
         let topics = r.array_opt(true, ListPartitionReassignmentsTopics::BYTES_MIN, |r| {
             ListPartitionReassignmentsTopics::read(r, version)
-        })?;
-        r.skip_tags()?;
-        Ok(Self { timeout_ms, topics })
+        });
+        r.skip_tags();
+        Self { timeout_ms, topics }
     }
 }
 
@@ -105,7 +106,7 @@ impl<'a> ListPartitionReassignmentsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -116,14 +117,13 @@ impl<'a> ListPartitionReassignmentsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        let topics =
-            r.array(true, OngoingTopicReassignment::BYTES_MIN, |r| OngoingTopicReassignment::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, error_code, error_message, topics })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        let topics = r.array(true, OngoingTopicReassignment::BYTES_MIN, |r| OngoingTopicReassignment::read(r, version));
+        r.skip_tags();
+        Self { throttle_time_ms, error_code, error_message, topics }
     }
 }
 
@@ -159,11 +159,11 @@ impl<'a> ListPartitionReassignmentsTopics<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let partition_indexes = r.array(true, 4, Reader::i32)?;
-        r.skip_tags()?;
-        Ok(Self { name, partition_indexes })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let name = r.string(true);
+        let partition_indexes = r.array(true, 4, FieldReader::i32);
+        r.skip_tags();
+        Self { name, partition_indexes }
     }
 }
 
@@ -192,12 +192,12 @@ impl<'a> OngoingTopicReassignment<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let name = r.string(true);
         let partitions =
-            r.array(true, OngoingPartitionReassignment::BYTES_MIN, |r| OngoingPartitionReassignment::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { name, partitions })
+            r.array(true, OngoingPartitionReassignment::BYTES_MIN, |r| OngoingPartitionReassignment::read(r, version));
+        r.skip_tags();
+        Self { name, partitions }
     }
 }
 
@@ -230,13 +230,13 @@ impl OngoingPartitionReassignment {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 8;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let replicas = r.array(true, 4, Reader::i32)?;
-        let adding_replicas = r.array(true, 4, Reader::i32)?;
-        let removing_replicas = r.array(true, 4, Reader::i32)?;
-        r.skip_tags()?;
-        Ok(Self { partition_index, replicas, adding_replicas, removing_replicas })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let partition_index = r.i32();
+        let replicas = r.array(true, 4, FieldReader::i32);
+        let adding_replicas = r.array(true, 4, FieldReader::i32);
+        let removing_replicas = r.array(true, 4, FieldReader::i32);
+        r.skip_tags();
+        Self { partition_index, replicas, adding_replicas, removing_replicas }
     }
 }
 

@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -47,7 +48,7 @@ impl<'a> ListTransactionsRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -58,13 +59,13 @@ impl<'a> ListTransactionsRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let state_filters = r.array(true, 1, |r| r.string(true))?;
-        let producer_id_filters = r.array(true, 8, Reader::i64)?;
-        let duration_filter = if version >= 1 { r.i64()? } else { -1 };
-        let transactional_id_pattern = if version == 2 { r.string_opt(true)? } else { None };
-        r.skip_tags()?;
-        Ok(Self { state_filters, producer_id_filters, duration_filter, transactional_id_pattern })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let state_filters = r.array(true, 1, |r| r.string(true));
+        let producer_id_filters = r.array(true, 8, FieldReader::i64);
+        let duration_filter = if version >= 1 { r.i64() } else { -1 };
+        let transactional_id_pattern = if version == 2 { r.string_opt(true) } else { None };
+        r.skip_tags();
+        Self { state_filters, producer_id_filters, duration_filter, transactional_id_pattern }
     }
 }
 
@@ -122,7 +123,7 @@ impl<'a> ListTransactionsResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -133,13 +134,13 @@ impl<'a> ListTransactionsResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let unknown_state_filters = r.array(true, 1, |r| r.string(true))?;
-        let transaction_states = r.array(true, TransactionState::BYTES_MIN, |r| TransactionState::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, error_code, unknown_state_filters, transaction_states })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let unknown_state_filters = r.array(true, 1, |r| r.string(true));
+        let transaction_states = r.array(true, TransactionState::BYTES_MIN, |r| TransactionState::read(r, version));
+        r.skip_tags();
+        Self { throttle_time_ms, error_code, unknown_state_filters, transaction_states }
     }
 }
 
@@ -175,12 +176,12 @@ impl<'a> TransactionState<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 11;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let transactional_id = r.string(true)?;
-        let producer_id = r.i64()?;
-        let transaction_state = r.string(true)?;
-        r.skip_tags()?;
-        Ok(Self { transactional_id, producer_id, transaction_state })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let transactional_id = r.string(true);
+        let producer_id = r.i64();
+        let transaction_state = r.string(true);
+        r.skip_tags();
+        Self { transactional_id, producer_id, transaction_state }
     }
 }
 

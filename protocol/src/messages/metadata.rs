@@ -10,6 +10,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -51,7 +52,7 @@ impl<'a> MetadataRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -62,25 +63,25 @@ impl<'a> MetadataRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 9;
         let topics = if version >= 1 {
-            r.array_opt(flexible, MetadataRequestTopic::BYTES_MIN, |r| MetadataRequestTopic::read(r, version))?
+            r.array_opt(flexible, MetadataRequestTopic::BYTES_MIN, |r| MetadataRequestTopic::read(r, version))
         } else {
-            Some(r.array(flexible, MetadataRequestTopic::BYTES_MIN, |r| MetadataRequestTopic::read(r, version))?)
+            Some(r.array(flexible, MetadataRequestTopic::BYTES_MIN, |r| MetadataRequestTopic::read(r, version)))
         };
-        let allow_auto_topic_creation = if version >= 4 { r.bool()? } else { true };
-        let include_cluster_authorized_operations = if (8..=10).contains(&version) { r.bool()? } else { false };
-        let include_topic_authorized_operations = if version >= 8 { r.bool()? } else { false };
+        let allow_auto_topic_creation = if version >= 4 { r.bool() } else { true };
+        let include_cluster_authorized_operations = if (8..=10).contains(&version) { r.bool() } else { false };
+        let include_topic_authorized_operations = if version >= 8 { r.bool() } else { false };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self {
+        Self {
             topics,
             allow_auto_topic_creation,
             include_cluster_authorized_operations,
             include_topic_authorized_operations,
-        })
+        }
     }
 }
 
@@ -163,7 +164,7 @@ impl<'a> MetadataResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -174,29 +175,20 @@ impl<'a> MetadataResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 9;
-        let throttle_time_ms = if version >= 3 { r.i32()? } else { 0 };
+        let throttle_time_ms = if version >= 3 { r.i32() } else { 0 };
         let brokers =
-            r.array(flexible, MetadataResponseBroker::BYTES_MIN, |r| MetadataResponseBroker::read(r, version))?;
-        let cluster_id = if version >= 2 { r.string_opt(flexible)? } else { None };
-        let controller_id = if version >= 1 { r.i32()? } else { -1 };
-        let topics =
-            r.array(flexible, MetadataResponseTopic::BYTES_MIN, |r| MetadataResponseTopic::read(r, version))?;
-        let cluster_authorized_operations = if (8..=10).contains(&version) { r.i32()? } else { i32::MIN };
-        let error_code = if version == 13 { r.i16()? } else { 0 };
+            r.array(flexible, MetadataResponseBroker::BYTES_MIN, |r| MetadataResponseBroker::read(r, version));
+        let cluster_id = if version >= 2 { r.string_opt(flexible) } else { None };
+        let controller_id = if version >= 1 { r.i32() } else { -1 };
+        let topics = r.array(flexible, MetadataResponseTopic::BYTES_MIN, |r| MetadataResponseTopic::read(r, version));
+        let cluster_authorized_operations = if (8..=10).contains(&version) { r.i32() } else { i32::MIN };
+        let error_code = if version == 13 { r.i16() } else { 0 };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self {
-            throttle_time_ms,
-            brokers,
-            cluster_id,
-            controller_id,
-            topics,
-            cluster_authorized_operations,
-            error_code,
-        })
+        Self { throttle_time_ms, brokers, cluster_id, controller_id, topics, cluster_authorized_operations, error_code }
     }
 }
 
@@ -259,14 +251,14 @@ impl<'a> MetadataRequestTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 2;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 9;
-        let topic_id = if version >= 10 { r.uuid()? } else { Uuid::ZERO };
-        let name = if version >= 10 { r.string_opt(flexible)? } else { Some(r.string(flexible)?) };
+        let topic_id = if version >= 10 { r.uuid() } else { Uuid::ZERO };
+        let name = if version >= 10 { r.string_opt(flexible) } else { Some(r.string(flexible)) };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { topic_id, name })
+        Self { topic_id, name }
     }
 }
 
@@ -307,16 +299,16 @@ impl<'a> MetadataResponseBroker<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 10;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 9;
-        let node_id = r.i32()?;
-        let host = r.string(flexible)?;
-        let port = r.i32()?;
-        let rack = if version >= 1 { r.string_opt(flexible)? } else { None };
+        let node_id = r.i32();
+        let host = r.string(flexible);
+        let port = r.i32();
+        let rack = if version >= 1 { r.string_opt(flexible) } else { None };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { node_id, host, port, rack })
+        Self { node_id, host, port, rack }
     }
 }
 
@@ -375,19 +367,19 @@ impl<'a> MetadataResponseTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 8;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 9;
-        let error_code = r.i16()?;
-        let name = if version >= 12 { r.string_opt(flexible)? } else { Some(r.string(flexible)?) };
-        let topic_id = if version >= 10 { r.uuid()? } else { Uuid::ZERO };
-        let is_internal = if version >= 1 { r.bool()? } else { false };
+        let error_code = r.i16();
+        let name = if version >= 12 { r.string_opt(flexible) } else { Some(r.string(flexible)) };
+        let topic_id = if version >= 10 { r.uuid() } else { Uuid::ZERO };
+        let is_internal = if version >= 1 { r.bool() } else { false };
         let partitions =
-            r.array(flexible, MetadataResponsePartition::BYTES_MIN, |r| MetadataResponsePartition::read(r, version))?;
-        let topic_authorized_operations = if version >= 8 { r.i32()? } else { i32::MIN };
+            r.array(flexible, MetadataResponsePartition::BYTES_MIN, |r| MetadataResponsePartition::read(r, version));
+        let topic_authorized_operations = if version >= 8 { r.i32() } else { i32::MIN };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { error_code, name, topic_id, is_internal, partitions, topic_authorized_operations })
+        Self { error_code, name, topic_id, is_internal, partitions, topic_authorized_operations }
     }
 }
 
@@ -461,19 +453,19 @@ impl MetadataResponsePartition {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 9;
-        let error_code = r.i16()?;
-        let partition_index = r.i32()?;
-        let leader_id = r.i32()?;
-        let leader_epoch = if version >= 7 { r.i32()? } else { -1 };
-        let replica_nodes = r.array(flexible, 4, Reader::i32)?;
-        let isr_nodes = r.array(flexible, 4, Reader::i32)?;
-        let offline_replicas = if version >= 5 { r.array(flexible, 4, Reader::i32)? } else { Vec::new() };
+        let error_code = r.i16();
+        let partition_index = r.i32();
+        let leader_id = r.i32();
+        let leader_epoch = if version >= 7 { r.i32() } else { -1 };
+        let replica_nodes = r.array(flexible, 4, FieldReader::i32);
+        let isr_nodes = r.array(flexible, 4, FieldReader::i32);
+        let offline_replicas = if version >= 5 { r.array(flexible, 4, FieldReader::i32) } else { Vec::new() };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { error_code, partition_index, leader_id, leader_epoch, replica_nodes, isr_nodes, offline_replicas })
+        Self { error_code, partition_index, leader_id, leader_epoch, replica_nodes, isr_nodes, offline_replicas }
     }
 }
 

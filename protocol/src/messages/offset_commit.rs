@@ -10,6 +10,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -57,7 +58,7 @@ impl<'a> OffsetCommitRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -68,19 +69,19 @@ impl<'a> OffsetCommitRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 8;
-        let group_id = r.string(flexible)?;
-        let generation_id_or_member_epoch = if version >= 1 { r.i32()? } else { -1 };
-        let member_id = if version >= 1 { r.string(flexible)? } else { Str::Borrowed("") };
-        let group_instance_id = if version >= 7 { r.string_opt(flexible)? } else { None };
-        let retention_time_ms = if (2..=4).contains(&version) { r.i64()? } else { -1 };
+        let group_id = r.string(flexible);
+        let generation_id_or_member_epoch = if version >= 1 { r.i32() } else { -1 };
+        let member_id = if version >= 1 { r.string(flexible) } else { Str::Borrowed("") };
+        let group_instance_id = if version >= 7 { r.string_opt(flexible) } else { None };
+        let retention_time_ms = if (2..=4).contains(&version) { r.i64() } else { -1 };
         let topics =
-            r.array(flexible, OffsetCommitRequestTopic::BYTES_MIN, |r| OffsetCommitRequestTopic::read(r, version))?;
+            r.array(flexible, OffsetCommitRequestTopic::BYTES_MIN, |r| OffsetCommitRequestTopic::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { group_id, generation_id_or_member_epoch, member_id, group_instance_id, retention_time_ms, topics })
+        Self { group_id, generation_id_or_member_epoch, member_id, group_instance_id, retention_time_ms, topics }
     }
 }
 
@@ -138,7 +139,7 @@ impl<'a> OffsetCommitResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -149,15 +150,15 @@ impl<'a> OffsetCommitResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 8;
-        let throttle_time_ms = if version >= 3 { r.i32()? } else { 0 };
+        let throttle_time_ms = if version >= 3 { r.i32() } else { 0 };
         let topics =
-            r.array(flexible, OffsetCommitResponseTopic::BYTES_MIN, |r| OffsetCommitResponseTopic::read(r, version))?;
+            r.array(flexible, OffsetCommitResponseTopic::BYTES_MIN, |r| OffsetCommitResponseTopic::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, topics })
+        Self { throttle_time_ms, topics }
     }
 }
 
@@ -193,17 +194,17 @@ impl<'a> OffsetCommitRequestTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 8;
-        let name = if version <= 9 { r.string(flexible)? } else { Str::Borrowed("") };
-        let topic_id = if version == 10 { r.uuid()? } else { Uuid::ZERO };
+        let name = if version <= 9 { r.string(flexible) } else { Str::Borrowed("") };
+        let topic_id = if version == 10 { r.uuid() } else { Uuid::ZERO };
         let partitions = r.array(flexible, OffsetCommitRequestPartition::BYTES_MIN, |r| {
             OffsetCommitRequestPartition::read(r, version)
-        })?;
+        });
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, topic_id, partitions })
+        Self { name, topic_id, partitions }
     }
 }
 
@@ -258,17 +259,17 @@ impl<'a> OffsetCommitRequestPartition<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 14;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 8;
-        let partition_index = r.i32()?;
-        let committed_offset = r.i64()?;
-        let committed_leader_epoch = if version >= 6 { r.i32()? } else { -1 };
-        let commit_timestamp = if version == 1 { r.i64()? } else { -1 };
-        let committed_metadata = r.string_opt(flexible)?;
+        let partition_index = r.i32();
+        let committed_offset = r.i64();
+        let committed_leader_epoch = if version >= 6 { r.i32() } else { -1 };
+        let commit_timestamp = if version == 1 { r.i64() } else { -1 };
+        let committed_metadata = r.string_opt(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { partition_index, committed_offset, committed_leader_epoch, commit_timestamp, committed_metadata })
+        Self { partition_index, committed_offset, committed_leader_epoch, commit_timestamp, committed_metadata }
     }
 }
 
@@ -313,17 +314,17 @@ impl<'a> OffsetCommitResponseTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 8;
-        let name = if version <= 9 { r.string(flexible)? } else { Str::Borrowed("") };
-        let topic_id = if version == 10 { r.uuid()? } else { Uuid::ZERO };
+        let name = if version <= 9 { r.string(flexible) } else { Str::Borrowed("") };
+        let topic_id = if version == 10 { r.uuid() } else { Uuid::ZERO };
         let partitions = r.array(flexible, OffsetCommitResponsePartition::BYTES_MIN, |r| {
             OffsetCommitResponsePartition::read(r, version)
-        })?;
+        });
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, topic_id, partitions })
+        Self { name, topic_id, partitions }
     }
 }
 
@@ -360,14 +361,14 @@ impl OffsetCommitResponsePartition {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 8;
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
+        let partition_index = r.i32();
+        let error_code = r.i16();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { partition_index, error_code })
+        Self { partition_index, error_code }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -31,7 +32,7 @@ impl<'a> OffsetDeleteRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -42,11 +43,11 @@ impl<'a> OffsetDeleteRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.string(false)?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let group_id = r.string(false);
         let topics =
-            r.array(false, OffsetDeleteRequestTopic::BYTES_MIN, |r| OffsetDeleteRequestTopic::read(r, version))?;
-        Ok(Self { group_id, topics })
+            r.array(false, OffsetDeleteRequestTopic::BYTES_MIN, |r| OffsetDeleteRequestTopic::read(r, version));
+        Self { group_id, topics }
     }
 }
 
@@ -83,7 +84,7 @@ impl<'a> OffsetDeleteResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -94,12 +95,12 @@ impl<'a> OffsetDeleteResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let error_code = r.i16()?;
-        let throttle_time_ms = r.i32()?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let error_code = r.i16();
+        let throttle_time_ms = r.i32();
         let topics =
-            r.array(false, OffsetDeleteResponseTopic::BYTES_MIN, |r| OffsetDeleteResponseTopic::read(r, version))?;
-        Ok(Self { error_code, throttle_time_ms, topics })
+            r.array(false, OffsetDeleteResponseTopic::BYTES_MIN, |r| OffsetDeleteResponseTopic::read(r, version));
+        Self { error_code, throttle_time_ms, topics }
     }
 }
 
@@ -128,12 +129,11 @@ impl<'a> OffsetDeleteRequestTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let name = r.string(false)?;
-        let partitions = r.array(false, OffsetDeleteRequestPartition::BYTES_MIN, |r| {
-            OffsetDeleteRequestPartition::read(r, version)
-        })?;
-        Ok(Self { name, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let name = r.string(false);
+        let partitions =
+            r.array(false, OffsetDeleteRequestPartition::BYTES_MIN, |r| OffsetDeleteRequestPartition::read(r, version));
+        Self { name, partitions }
     }
 }
 
@@ -159,9 +159,9 @@ impl OffsetDeleteRequestPartition {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 4;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        Ok(Self { partition_index })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let partition_index = r.i32();
+        Self { partition_index }
     }
 }
 
@@ -185,12 +185,12 @@ impl<'a> OffsetDeleteResponseTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let name = r.string(false)?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let name = r.string(false);
         let partitions = r.array(false, OffsetDeleteResponsePartition::BYTES_MIN, |r| {
             OffsetDeleteResponsePartition::read(r, version)
-        })?;
-        Ok(Self { name, partitions })
+        });
+        Self { name, partitions }
     }
 }
 
@@ -218,10 +218,10 @@ impl OffsetDeleteResponsePartition {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        Ok(Self { partition_index, error_code })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let partition_index = r.i32();
+        let error_code = r.i16();
+        Self { partition_index, error_code }
     }
 }
 

@@ -10,6 +10,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -46,7 +47,7 @@ impl<'a> OffsetFetchRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -57,32 +58,32 @@ impl<'a> OffsetFetchRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 6;
-        let group_id = if version <= 7 { r.string(flexible)? } else { Str::Borrowed("") };
+        let group_id = if version <= 7 { r.string(flexible) } else { Str::Borrowed("") };
         let topics = if version <= 7 {
             if version >= 2 {
-                r.array_opt(flexible, OffsetFetchRequestTopic::BYTES_MIN, |r| {
-                    OffsetFetchRequestTopic::read(r, version)
-                })?
+                r.array_opt(flexible, OffsetFetchRequestTopic::BYTES_MIN, |r| OffsetFetchRequestTopic::read(r, version))
             } else {
-                Some(r.array(flexible, OffsetFetchRequestTopic::BYTES_MIN, |r| {
-                    OffsetFetchRequestTopic::read(r, version)
-                })?)
+                Some(
+                    r.array(flexible, OffsetFetchRequestTopic::BYTES_MIN, |r| {
+                        OffsetFetchRequestTopic::read(r, version)
+                    }),
+                )
             }
         } else {
             Some(Vec::new())
         };
         let groups = if version >= 8 {
-            r.array(flexible, OffsetFetchRequestGroup::BYTES_MIN, |r| OffsetFetchRequestGroup::read(r, version))?
+            r.array(flexible, OffsetFetchRequestGroup::BYTES_MIN, |r| OffsetFetchRequestGroup::read(r, version))
         } else {
             Vec::new()
         };
-        let require_stable = if version >= 7 { r.bool()? } else { false };
+        let require_stable = if version >= 7 { r.bool() } else { false };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { group_id, topics, groups, require_stable })
+        Self { group_id, topics, groups, require_stable }
     }
 }
 
@@ -152,7 +153,7 @@ impl<'a> OffsetFetchResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -163,24 +164,24 @@ impl<'a> OffsetFetchResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 6;
-        let throttle_time_ms = if version >= 3 { r.i32()? } else { 0 };
+        let throttle_time_ms = if version >= 3 { r.i32() } else { 0 };
         let topics = if version <= 7 {
-            r.array(flexible, OffsetFetchResponseTopic::BYTES_MIN, |r| OffsetFetchResponseTopic::read(r, version))?
+            r.array(flexible, OffsetFetchResponseTopic::BYTES_MIN, |r| OffsetFetchResponseTopic::read(r, version))
         } else {
             Vec::new()
         };
-        let error_code = if (2..=7).contains(&version) { r.i16()? } else { 0 };
+        let error_code = if (2..=7).contains(&version) { r.i16() } else { 0 };
         let groups = if version >= 8 {
-            r.array(flexible, OffsetFetchResponseGroup::BYTES_MIN, |r| OffsetFetchResponseGroup::read(r, version))?
+            r.array(flexible, OffsetFetchResponseGroup::BYTES_MIN, |r| OffsetFetchResponseGroup::read(r, version))
         } else {
             Vec::new()
         };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, topics, error_code, groups })
+        Self { throttle_time_ms, topics, error_code, groups }
     }
 }
 
@@ -229,14 +230,14 @@ impl<'a> OffsetFetchRequestTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 6;
-        let name = r.string(flexible)?;
-        let partition_indexes = r.array(flexible, 4, Reader::i32)?;
+        let name = r.string(flexible);
+        let partition_indexes = r.array(flexible, 4, FieldReader::i32);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, partition_indexes })
+        Self { name, partition_indexes }
     }
 }
 
@@ -278,14 +279,14 @@ impl<'a> OffsetFetchRequestGroup<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.string(true)?;
-        let member_id = if version >= 9 { r.string_opt(true)? } else { None };
-        let member_epoch = if version >= 9 { r.i32()? } else { -1 };
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let group_id = r.string(true);
+        let member_id = if version >= 9 { r.string_opt(true) } else { None };
+        let member_epoch = if version >= 9 { r.i32() } else { -1 };
         let topics =
-            r.array_opt(true, OffsetFetchRequestTopics::BYTES_MIN, |r| OffsetFetchRequestTopics::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { group_id, member_id, member_epoch, topics })
+            r.array_opt(true, OffsetFetchRequestTopics::BYTES_MIN, |r| OffsetFetchRequestTopics::read(r, version));
+        r.skip_tags();
+        Self { group_id, member_id, member_epoch, topics }
     }
 }
 
@@ -332,12 +333,12 @@ impl<'a> OffsetFetchRequestTopics<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let name = if version <= 9 { r.string(true)? } else { Str::Borrowed("") };
-        let topic_id = if version == 10 { r.uuid()? } else { Uuid::ZERO };
-        let partition_indexes = r.array(true, 4, Reader::i32)?;
-        r.skip_tags()?;
-        Ok(Self { name, topic_id, partition_indexes })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let name = if version <= 9 { r.string(true) } else { Str::Borrowed("") };
+        let topic_id = if version == 10 { r.uuid() } else { Uuid::ZERO };
+        let partition_indexes = r.array(true, 4, FieldReader::i32);
+        r.skip_tags();
+        Self { name, topic_id, partition_indexes }
     }
 }
 
@@ -371,16 +372,16 @@ impl<'a> OffsetFetchResponseTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 6;
-        let name = r.string(flexible)?;
+        let name = r.string(flexible);
         let partitions = r.array(flexible, OffsetFetchResponsePartition::BYTES_MIN, |r| {
             OffsetFetchResponsePartition::read(r, version)
-        })?;
+        });
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, partitions })
+        Self { name, partitions }
     }
 }
 
@@ -430,17 +431,17 @@ impl<'a> OffsetFetchResponsePartition<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 16;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 6;
-        let partition_index = r.i32()?;
-        let committed_offset = r.i64()?;
-        let committed_leader_epoch = if version >= 5 { r.i32()? } else { -1 };
-        let metadata = r.string_opt(flexible)?;
-        let error_code = r.i16()?;
+        let partition_index = r.i32();
+        let committed_offset = r.i64();
+        let committed_leader_epoch = if version >= 5 { r.i32() } else { -1 };
+        let metadata = r.string_opt(flexible);
+        let error_code = r.i16();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { partition_index, committed_offset, committed_leader_epoch, metadata, error_code })
+        Self { partition_index, committed_offset, committed_leader_epoch, metadata, error_code }
     }
 }
 
@@ -481,13 +482,13 @@ impl<'a> OffsetFetchResponseGroup<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 5;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.string(true)?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let group_id = r.string(true);
         let topics =
-            r.array(true, OffsetFetchResponseTopics::BYTES_MIN, |r| OffsetFetchResponseTopics::read(r, version))?;
-        let error_code = r.i16()?;
-        r.skip_tags()?;
-        Ok(Self { group_id, topics, error_code })
+            r.array(true, OffsetFetchResponseTopics::BYTES_MIN, |r| OffsetFetchResponseTopics::read(r, version));
+        let error_code = r.i16();
+        r.skip_tags();
+        Self { group_id, topics, error_code }
     }
 }
 
@@ -519,14 +520,13 @@ impl<'a> OffsetFetchResponseTopics<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let name = if version <= 9 { r.string(true)? } else { Str::Borrowed("") };
-        let topic_id = if version == 10 { r.uuid()? } else { Uuid::ZERO };
-        let partitions = r.array(true, OffsetFetchResponsePartitions::BYTES_MIN, |r| {
-            OffsetFetchResponsePartitions::read(r, version)
-        })?;
-        r.skip_tags()?;
-        Ok(Self { name, topic_id, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let name = if version <= 9 { r.string(true) } else { Str::Borrowed("") };
+        let topic_id = if version == 10 { r.uuid() } else { Uuid::ZERO };
+        let partitions = r
+            .array(true, OffsetFetchResponsePartitions::BYTES_MIN, |r| OffsetFetchResponsePartitions::read(r, version));
+        r.skip_tags();
+        Self { name, topic_id, partitions }
     }
 }
 
@@ -578,14 +578,14 @@ impl<'a> OffsetFetchResponsePartitions<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 20;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let committed_offset = r.i64()?;
-        let committed_leader_epoch = r.i32()?;
-        let metadata = r.string_opt(true)?;
-        let error_code = r.i16()?;
-        r.skip_tags()?;
-        Ok(Self { partition_index, committed_offset, committed_leader_epoch, metadata, error_code })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let partition_index = r.i32();
+        let committed_offset = r.i64();
+        let committed_leader_epoch = r.i32();
+        let metadata = r.string_opt(true);
+        let error_code = r.i16();
+        r.skip_tags();
+        Self { partition_index, committed_offset, committed_leader_epoch, metadata, error_code }
     }
 }
 

@@ -8,6 +8,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -39,7 +40,7 @@ impl<'a> OffsetForLeaderEpochRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -50,14 +51,14 @@ impl<'a> OffsetForLeaderEpochRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
-        let replica_id = if version >= 3 { r.i32()? } else { -2 };
-        let topics = r.array(flexible, OffsetForLeaderTopic::BYTES_MIN, |r| OffsetForLeaderTopic::read(r, version))?;
+        let replica_id = if version >= 3 { r.i32() } else { -2 };
+        let topics = r.array(flexible, OffsetForLeaderTopic::BYTES_MIN, |r| OffsetForLeaderTopic::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { replica_id, topics })
+        Self { replica_id, topics }
     }
 }
 
@@ -98,7 +99,7 @@ impl<'a> OffsetForLeaderEpochResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -109,15 +110,15 @@ impl<'a> OffsetForLeaderEpochResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
-        let throttle_time_ms = if version >= 2 { r.i32()? } else { 0 };
+        let throttle_time_ms = if version >= 2 { r.i32() } else { 0 };
         let topics =
-            r.array(flexible, OffsetForLeaderTopicResult::BYTES_MIN, |r| OffsetForLeaderTopicResult::read(r, version))?;
+            r.array(flexible, OffsetForLeaderTopicResult::BYTES_MIN, |r| OffsetForLeaderTopicResult::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, topics })
+        Self { throttle_time_ms, topics }
     }
 }
 
@@ -151,15 +152,15 @@ impl<'a> OffsetForLeaderTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
-        let topic = r.string(flexible)?;
+        let topic = r.string(flexible);
         let partitions =
-            r.array(flexible, OffsetForLeaderPartition::BYTES_MIN, |r| OffsetForLeaderPartition::read(r, version))?;
+            r.array(flexible, OffsetForLeaderPartition::BYTES_MIN, |r| OffsetForLeaderPartition::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { topic, partitions })
+        Self { topic, partitions }
     }
 }
 
@@ -199,15 +200,15 @@ impl OffsetForLeaderPartition {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 8;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 4;
-        let partition = r.i32()?;
-        let current_leader_epoch = if version >= 2 { r.i32()? } else { -1 };
-        let leader_epoch = r.i32()?;
+        let partition = r.i32();
+        let current_leader_epoch = if version >= 2 { r.i32() } else { -1 };
+        let leader_epoch = r.i32();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { partition, current_leader_epoch, leader_epoch })
+        Self { partition, current_leader_epoch, leader_epoch }
     }
 }
 
@@ -239,14 +240,14 @@ impl<'a> OffsetForLeaderTopicResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
-        let topic = r.string(flexible)?;
-        let partitions = r.array(flexible, EpochEndOffset::BYTES_MIN, |r| EpochEndOffset::read(r, version))?;
+        let topic = r.string(flexible);
+        let partitions = r.array(flexible, EpochEndOffset::BYTES_MIN, |r| EpochEndOffset::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { topic, partitions })
+        Self { topic, partitions }
     }
 }
 
@@ -288,16 +289,16 @@ impl EpochEndOffset {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 14;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 4;
-        let error_code = r.i16()?;
-        let partition = r.i32()?;
-        let leader_epoch = if version >= 1 { r.i32()? } else { -1 };
-        let end_offset = r.i64()?;
+        let error_code = r.i16();
+        let partition = r.i32();
+        let leader_epoch = if version >= 1 { r.i32() } else { -1 };
+        let end_offset = r.i64();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { error_code, partition, leader_epoch, end_offset })
+        Self { error_code, partition, leader_epoch, end_offset }
     }
 }
 

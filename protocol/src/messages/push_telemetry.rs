@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Bytes;
 use crate::uuid::Uuid;
@@ -38,7 +39,7 @@ impl<'a> PushTelemetryRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -49,14 +50,14 @@ impl<'a> PushTelemetryRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let client_instance_id = r.uuid()?;
-        let subscription_id = r.i32()?;
-        let terminating = r.bool()?;
-        let compression_type = r.i8()?;
-        let metrics = r.bytes(true)?;
-        r.skip_tags()?;
-        Ok(Self { client_instance_id, subscription_id, terminating, compression_type, metrics })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let client_instance_id = r.uuid();
+        let subscription_id = r.i32();
+        let terminating = r.bool();
+        let compression_type = r.i8();
+        let metrics = r.bytes(true);
+        r.skip_tags();
+        Self { client_instance_id, subscription_id, terminating, compression_type, metrics }
     }
 }
 
@@ -92,7 +93,7 @@ impl PushTelemetryResponse {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -103,11 +104,11 @@ impl PushTelemetryResponse {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, error_code })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        r.skip_tags();
+        Self { throttle_time_ms, error_code }
     }
 }
 

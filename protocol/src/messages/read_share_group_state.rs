@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -32,7 +33,7 @@ impl<'a> ReadShareGroupStateRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -43,11 +44,11 @@ impl<'a> ReadShareGroupStateRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.string(true)?;
-        let topics = r.array(true, ReadStateData::BYTES_MIN, |r| ReadStateData::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { group_id, topics })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let group_id = r.string(true);
+        let topics = r.array(true, ReadStateData::BYTES_MIN, |r| ReadStateData::read(r, version));
+        r.skip_tags();
+        Self { group_id, topics }
     }
 }
 
@@ -81,7 +82,7 @@ impl<'a> ReadShareGroupStateResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -92,10 +93,10 @@ impl<'a> ReadShareGroupStateResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let results = r.array(true, ReadStateResult::BYTES_MIN, |r| ReadStateResult::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { results })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let results = r.array(true, ReadStateResult::BYTES_MIN, |r| ReadStateResult::read(r, version));
+        r.skip_tags();
+        Self { results }
     }
 }
 
@@ -123,11 +124,11 @@ impl ReadStateData {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.array(true, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_id, partitions })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let topic_id = r.uuid();
+        let partitions = r.array(true, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version));
+        r.skip_tags();
+        Self { topic_id, partitions }
     }
 }
 
@@ -156,11 +157,11 @@ impl PartitionData {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 9;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let partition = r.i32()?;
-        let leader_epoch = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self { partition, leader_epoch })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let partition = r.i32();
+        let leader_epoch = r.i32();
+        r.skip_tags();
+        Self { partition, leader_epoch }
     }
 }
 
@@ -186,11 +187,11 @@ impl<'a> ReadStateResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.array(true, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_id, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let topic_id = r.uuid();
+        let partitions = r.array(true, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version));
+        r.skip_tags();
+        Self { topic_id, partitions }
     }
 }
 
@@ -227,15 +228,15 @@ impl<'a> PartitionResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 21;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let partition = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        let state_epoch = r.i32()?;
-        let start_offset = r.i64()?;
-        let state_batches = r.array(true, StateBatch::BYTES_MIN, |r| StateBatch::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { partition, error_code, error_message, state_epoch, start_offset, state_batches })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let partition = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        let state_epoch = r.i32();
+        let start_offset = r.i64();
+        let state_batches = r.array(true, StateBatch::BYTES_MIN, |r| StateBatch::read(r, version));
+        r.skip_tags();
+        Self { partition, error_code, error_message, state_epoch, start_offset, state_batches }
     }
 }
 
@@ -277,13 +278,13 @@ impl StateBatch {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 20;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let first_offset = r.i64()?;
-        let last_offset = r.i64()?;
-        let delivery_state = r.i8()?;
-        let delivery_count = r.i16()?;
-        r.skip_tags()?;
-        Ok(Self { first_offset, last_offset, delivery_state, delivery_count })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let first_offset = r.i64();
+        let last_offset = r.i64();
+        let delivery_state = r.i8();
+        let delivery_count = r.i16();
+        r.skip_tags();
+        Self { first_offset, last_offset, delivery_state, delivery_count }
     }
 }
 

@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -33,7 +34,7 @@ impl<'a> ReadShareGroupStateSummaryRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -44,11 +45,11 @@ impl<'a> ReadShareGroupStateSummaryRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.string(true)?;
-        let topics = r.array(true, ReadStateSummaryData::BYTES_MIN, |r| ReadStateSummaryData::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { group_id, topics })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let group_id = r.string(true);
+        let topics = r.array(true, ReadStateSummaryData::BYTES_MIN, |r| ReadStateSummaryData::read(r, version));
+        r.skip_tags();
+        Self { group_id, topics }
     }
 }
 
@@ -82,7 +83,7 @@ impl<'a> ReadShareGroupStateSummaryResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -93,10 +94,10 @@ impl<'a> ReadShareGroupStateSummaryResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let results = r.array(true, ReadStateSummaryResult::BYTES_MIN, |r| ReadStateSummaryResult::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { results })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let results = r.array(true, ReadStateSummaryResult::BYTES_MIN, |r| ReadStateSummaryResult::read(r, version));
+        r.skip_tags();
+        Self { results }
     }
 }
 
@@ -124,11 +125,11 @@ impl ReadStateSummaryData {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.array(true, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_id, partitions })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let topic_id = r.uuid();
+        let partitions = r.array(true, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version));
+        r.skip_tags();
+        Self { topic_id, partitions }
     }
 }
 
@@ -157,11 +158,11 @@ impl PartitionData {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 9;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let partition = r.i32()?;
-        let leader_epoch = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self { partition, leader_epoch })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let partition = r.i32();
+        let leader_epoch = r.i32();
+        r.skip_tags();
+        Self { partition, leader_epoch }
     }
 }
 
@@ -187,11 +188,11 @@ impl<'a> ReadStateSummaryResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.array(true, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_id, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let topic_id = r.uuid();
+        let partitions = r.array(true, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version));
+        r.skip_tags();
+        Self { topic_id, partitions }
     }
 }
 
@@ -244,24 +245,16 @@ impl<'a> PartitionResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 24;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let partition = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        let state_epoch = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let start_offset = r.i64()?;
-        let delivery_complete_count = if version == 1 { r.i32()? } else { -1 };
-        r.skip_tags()?;
-        Ok(Self {
-            partition,
-            error_code,
-            error_message,
-            state_epoch,
-            leader_epoch,
-            start_offset,
-            delivery_complete_count,
-        })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let partition = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        let state_epoch = r.i32();
+        let leader_epoch = r.i32();
+        let start_offset = r.i64();
+        let delivery_complete_count = if version == 1 { r.i32() } else { -1 };
+        r.skip_tags();
+        Self { partition, error_code, error_message, state_epoch, leader_epoch, start_offset, delivery_complete_count }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -40,7 +41,7 @@ impl<'a> RemoveRaftVoterRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -51,12 +52,12 @@ impl<'a> RemoveRaftVoterRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let cluster_id = r.string_opt(true)?;
-        let voter_id = r.i32()?;
-        let voter_directory_id = r.uuid()?;
-        r.skip_tags()?;
-        Ok(Self { cluster_id, voter_id, voter_directory_id })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let cluster_id = r.string_opt(true);
+        let voter_id = r.i32();
+        let voter_directory_id = r.uuid();
+        r.skip_tags();
+        Self { cluster_id, voter_id, voter_directory_id }
     }
 }
 
@@ -103,7 +104,7 @@ impl<'a> RemoveRaftVoterResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -114,12 +115,12 @@ impl<'a> RemoveRaftVoterResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, error_code, error_message })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        r.skip_tags();
+        Self { throttle_time_ms, error_code, error_message }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::{Bytes, Str};
 use crate::version::VersionRange;
@@ -29,7 +30,7 @@ impl<'a> SaslAuthenticateRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -40,13 +41,13 @@ impl<'a> SaslAuthenticateRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let auth_bytes = r.bytes(flexible)?;
+        let auth_bytes = r.bytes(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { auth_bytes })
+        Self { auth_bytes }
     }
 }
 
@@ -96,7 +97,7 @@ impl<'a> SaslAuthenticateResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -107,16 +108,16 @@ impl<'a> SaslAuthenticateResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 2;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(flexible)?;
-        let auth_bytes = r.bytes(flexible)?;
-        let session_lifetime_ms = if version >= 1 { r.i64()? } else { 0 };
+        let error_code = r.i16();
+        let error_message = r.string_opt(flexible);
+        let auth_bytes = r.bytes(flexible);
+        let session_lifetime_ms = if version >= 1 { r.i64() } else { 0 };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { error_code, error_message, auth_bytes, session_lifetime_ms })
+        Self { error_code, error_message, auth_bytes, session_lifetime_ms }
     }
 }
 

@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -30,7 +31,7 @@ impl<'a> SaslHandshakeRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -41,9 +42,9 @@ impl<'a> SaslHandshakeRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let mechanism = r.string(false)?;
-        Ok(Self { mechanism })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let mechanism = r.string(false);
+        Self { mechanism }
     }
 }
 
@@ -74,7 +75,7 @@ impl<'a> SaslHandshakeResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -85,10 +86,10 @@ impl<'a> SaslHandshakeResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let error_code = r.i16()?;
-        let mechanisms = r.array(false, 2, |r| r.string(false))?;
-        Ok(Self { error_code, mechanisms })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let error_code = r.i16();
+        let mechanisms = r.array(false, 2, |r| r.string(false));
+        Self { error_code, mechanisms }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -50,7 +51,7 @@ impl<'a> ShareAcknowledgeRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -61,14 +62,14 @@ impl<'a> ShareAcknowledgeRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.string_opt(true)?;
-        let member_id = r.string_opt(true)?;
-        let share_session_epoch = r.i32()?;
-        let is_renew_ack = if version == 2 { r.bool()? } else { false };
-        let topics = r.array(true, AcknowledgeTopic::BYTES_MIN, |r| AcknowledgeTopic::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { group_id, member_id, share_session_epoch, is_renew_ack, topics })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let group_id = r.string_opt(true);
+        let member_id = r.string_opt(true);
+        let share_session_epoch = r.i32();
+        let is_renew_ack = if version == 2 { r.bool() } else { false };
+        let topics = r.array(true, AcknowledgeTopic::BYTES_MIN, |r| AcknowledgeTopic::read(r, version));
+        r.skip_tags();
+        Self { group_id, member_id, share_session_epoch, is_renew_ack, topics }
     }
 }
 
@@ -129,7 +130,7 @@ impl<'a> ShareAcknowledgeResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -140,17 +141,16 @@ impl<'a> ShareAcknowledgeResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        let acquisition_lock_timeout_ms = if version == 2 { r.i32()? } else { 0 };
-        let responses = r.array(true, ShareAcknowledgeTopicResponse::BYTES_MIN, |r| {
-            ShareAcknowledgeTopicResponse::read(r, version)
-        })?;
-        let node_endpoints = r.array(true, NodeEndpoint::BYTES_MIN, |r| NodeEndpoint::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, error_code, error_message, acquisition_lock_timeout_ms, responses, node_endpoints })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        let acquisition_lock_timeout_ms = if version == 2 { r.i32() } else { 0 };
+        let responses = r
+            .array(true, ShareAcknowledgeTopicResponse::BYTES_MIN, |r| ShareAcknowledgeTopicResponse::read(r, version));
+        let node_endpoints = r.array(true, NodeEndpoint::BYTES_MIN, |r| NodeEndpoint::read(r, version));
+        r.skip_tags();
+        Self { throttle_time_ms, error_code, error_message, acquisition_lock_timeout_ms, responses, node_endpoints }
     }
 }
 
@@ -193,11 +193,11 @@ impl AcknowledgeTopic {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.array(true, AcknowledgePartition::BYTES_MIN, |r| AcknowledgePartition::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_id, partitions })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let topic_id = r.uuid();
+        let partitions = r.array(true, AcknowledgePartition::BYTES_MIN, |r| AcknowledgePartition::read(r, version));
+        r.skip_tags();
+        Self { topic_id, partitions }
     }
 }
 
@@ -226,12 +226,12 @@ impl AcknowledgePartition {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let partition_index = r.i32();
         let acknowledgement_batches =
-            r.array(true, AcknowledgementBatch::BYTES_MIN, |r| AcknowledgementBatch::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { partition_index, acknowledgement_batches })
+            r.array(true, AcknowledgementBatch::BYTES_MIN, |r| AcknowledgementBatch::read(r, version));
+        r.skip_tags();
+        Self { partition_index, acknowledgement_batches }
     }
 }
 
@@ -262,12 +262,12 @@ impl AcknowledgementBatch {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let first_offset = r.i64()?;
-        let last_offset = r.i64()?;
-        let acknowledge_types = r.array(true, 1, Reader::i8)?;
-        r.skip_tags()?;
-        Ok(Self { first_offset, last_offset, acknowledge_types })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let first_offset = r.i64();
+        let last_offset = r.i64();
+        let acknowledge_types = r.array(true, 1, FieldReader::i8);
+        r.skip_tags();
+        Self { first_offset, last_offset, acknowledge_types }
     }
 }
 
@@ -297,11 +297,11 @@ impl<'a> ShareAcknowledgeTopicResponse<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.array(true, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_id, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let topic_id = r.uuid();
+        let partitions = r.array(true, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version));
+        r.skip_tags();
+        Self { topic_id, partitions }
     }
 }
 
@@ -334,13 +334,13 @@ impl<'a> PartitionData<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 17;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        let current_leader = LeaderIdAndEpoch::read(r, version)?;
-        r.skip_tags()?;
-        Ok(Self { partition_index, error_code, error_message, current_leader })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let partition_index = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        let current_leader = LeaderIdAndEpoch::read(r, version);
+        r.skip_tags();
+        Self { partition_index, error_code, error_message, current_leader }
     }
 }
 
@@ -370,11 +370,11 @@ pub struct LeaderIdAndEpoch {
 }
 
 impl LeaderIdAndEpoch {
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self { leader_id, leader_epoch })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let leader_id = r.i32();
+        let leader_epoch = r.i32();
+        r.skip_tags();
+        Self { leader_id, leader_epoch }
     }
 }
 
@@ -404,13 +404,13 @@ impl<'a> NodeEndpoint<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 11;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let node_id = r.i32()?;
-        let host = r.string(true)?;
-        let port = r.i32()?;
-        let rack = r.string_opt(true)?;
-        r.skip_tags()?;
-        Ok(Self { node_id, host, port, rack })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let node_id = r.i32();
+        let host = r.string(true);
+        let port = r.i32();
+        let rack = r.string_opt(true);
+        r.skip_tags();
+        Self { node_id, host, port, rack }
     }
 }
 

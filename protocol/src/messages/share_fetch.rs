@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::{Records, Str};
 use crate::uuid::Uuid;
@@ -72,7 +73,7 @@ impl<'a> ShareFetchRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -83,21 +84,21 @@ impl<'a> ShareFetchRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.string_opt(true)?;
-        let member_id = r.string_opt(true)?;
-        let share_session_epoch = r.i32()?;
-        let max_wait_ms = r.i32()?;
-        let min_bytes = r.i32()?;
-        let max_bytes = r.i32()?;
-        let max_records = r.i32()?;
-        let batch_size = r.i32()?;
-        let share_acquire_mode = if version == 2 { r.i8()? } else { 0 };
-        let is_renew_ack = if version == 2 { r.bool()? } else { false };
-        let topics = r.array(true, FetchTopic::BYTES_MIN, |r| FetchTopic::read(r, version))?;
-        let forgotten_topics_data = r.array(true, ForgottenTopic::BYTES_MIN, |r| ForgottenTopic::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let group_id = r.string_opt(true);
+        let member_id = r.string_opt(true);
+        let share_session_epoch = r.i32();
+        let max_wait_ms = r.i32();
+        let min_bytes = r.i32();
+        let max_bytes = r.i32();
+        let max_records = r.i32();
+        let batch_size = r.i32();
+        let share_acquire_mode = if version == 2 { r.i8() } else { 0 };
+        let is_renew_ack = if version == 2 { r.bool() } else { false };
+        let topics = r.array(true, FetchTopic::BYTES_MIN, |r| FetchTopic::read(r, version));
+        let forgotten_topics_data = r.array(true, ForgottenTopic::BYTES_MIN, |r| ForgottenTopic::read(r, version));
+        r.skip_tags();
+        Self {
             group_id,
             member_id,
             share_session_epoch,
@@ -110,7 +111,7 @@ impl<'a> ShareFetchRequest<'a> {
             is_renew_ack,
             topics,
             forgotten_topics_data,
-        })
+        }
     }
 }
 
@@ -183,7 +184,7 @@ impl<'a> ShareFetchResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -194,16 +195,16 @@ impl<'a> ShareFetchResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        let acquisition_lock_timeout_ms = r.i32()?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        let acquisition_lock_timeout_ms = r.i32();
         let responses =
-            r.array(true, ShareFetchableTopicResponse::BYTES_MIN, |r| ShareFetchableTopicResponse::read(r, version))?;
-        let node_endpoints = r.array(true, NodeEndpoint::BYTES_MIN, |r| NodeEndpoint::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, error_code, error_message, acquisition_lock_timeout_ms, responses, node_endpoints })
+            r.array(true, ShareFetchableTopicResponse::BYTES_MIN, |r| ShareFetchableTopicResponse::read(r, version));
+        let node_endpoints = r.array(true, NodeEndpoint::BYTES_MIN, |r| NodeEndpoint::read(r, version));
+        r.skip_tags();
+        Self { throttle_time_ms, error_code, error_message, acquisition_lock_timeout_ms, responses, node_endpoints }
     }
 }
 
@@ -244,11 +245,11 @@ impl FetchTopic {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.array(true, FetchPartition::BYTES_MIN, |r| FetchPartition::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_id, partitions })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let topic_id = r.uuid();
+        let partitions = r.array(true, FetchPartition::BYTES_MIN, |r| FetchPartition::read(r, version));
+        r.skip_tags();
+        Self { topic_id, partitions }
     }
 }
 
@@ -277,12 +278,12 @@ impl FetchPartition {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let partition_index = r.i32();
         let acknowledgement_batches =
-            r.array(true, AcknowledgementBatch::BYTES_MIN, |r| AcknowledgementBatch::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { partition_index, acknowledgement_batches })
+            r.array(true, AcknowledgementBatch::BYTES_MIN, |r| AcknowledgementBatch::read(r, version));
+        r.skip_tags();
+        Self { partition_index, acknowledgement_batches }
     }
 }
 
@@ -313,12 +314,12 @@ impl AcknowledgementBatch {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let first_offset = r.i64()?;
-        let last_offset = r.i64()?;
-        let acknowledge_types = r.array(true, 1, Reader::i8)?;
-        r.skip_tags()?;
-        Ok(Self { first_offset, last_offset, acknowledge_types })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let first_offset = r.i64();
+        let last_offset = r.i64();
+        let acknowledge_types = r.array(true, 1, FieldReader::i8);
+        r.skip_tags();
+        Self { first_offset, last_offset, acknowledge_types }
     }
 }
 
@@ -348,11 +349,11 @@ impl ForgottenTopic {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.array(true, 4, Reader::i32)?;
-        r.skip_tags()?;
-        Ok(Self { topic_id, partitions })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let topic_id = r.uuid();
+        let partitions = r.array(true, 4, FieldReader::i32);
+        r.skip_tags();
+        Self { topic_id, partitions }
     }
 }
 
@@ -381,11 +382,11 @@ impl<'a> ShareFetchableTopicResponse<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.array(true, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_id, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let topic_id = r.uuid();
+        let partitions = r.array(true, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version));
+        r.skip_tags();
+        Self { topic_id, partitions }
     }
 }
 
@@ -426,17 +427,17 @@ impl<'a> PartitionData<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 22;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        let acknowledge_error_code = r.i16()?;
-        let acknowledge_error_message = r.string_opt(true)?;
-        let current_leader = LeaderIdAndEpoch::read(r, version)?;
-        let records = r.records(true)?;
-        let acquired_records = r.array(true, AcquiredRecords::BYTES_MIN, |r| AcquiredRecords::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let partition_index = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        let acknowledge_error_code = r.i16();
+        let acknowledge_error_message = r.string_opt(true);
+        let current_leader = LeaderIdAndEpoch::read(r, version);
+        let records = r.records(true);
+        let acquired_records = r.array(true, AcquiredRecords::BYTES_MIN, |r| AcquiredRecords::read(r, version));
+        r.skip_tags();
+        Self {
             partition_index,
             error_code,
             error_message,
@@ -445,7 +446,7 @@ impl<'a> PartitionData<'a> {
             current_leader,
             records,
             acquired_records,
-        })
+        }
     }
 }
 
@@ -487,11 +488,11 @@ pub struct LeaderIdAndEpoch {
 }
 
 impl LeaderIdAndEpoch {
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self { leader_id, leader_epoch })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let leader_id = r.i32();
+        let leader_epoch = r.i32();
+        r.skip_tags();
+        Self { leader_id, leader_epoch }
     }
 }
 
@@ -519,12 +520,12 @@ impl AcquiredRecords {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 19;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let first_offset = r.i64()?;
-        let last_offset = r.i64()?;
-        let delivery_count = r.i16()?;
-        r.skip_tags()?;
-        Ok(Self { first_offset, last_offset, delivery_count })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let first_offset = r.i64();
+        let last_offset = r.i64();
+        let delivery_count = r.i16();
+        r.skip_tags();
+        Self { first_offset, last_offset, delivery_count }
     }
 }
 
@@ -555,13 +556,13 @@ impl<'a> NodeEndpoint<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 11;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let node_id = r.i32()?;
-        let host = r.string(true)?;
-        let port = r.i32()?;
-        let rack = r.string_opt(true)?;
-        r.skip_tags()?;
-        Ok(Self { node_id, host, port, rack })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let node_id = r.i32();
+        let host = r.string(true);
+        let port = r.i32();
+        let rack = r.string_opt(true);
+        r.skip_tags();
+        Self { node_id, host, port, rack }
     }
 }
 

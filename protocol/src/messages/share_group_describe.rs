@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -32,7 +33,7 @@ impl<'a> ShareGroupDescribeRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -43,11 +44,11 @@ impl<'a> ShareGroupDescribeRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let group_ids = r.array(true, 1, |r| r.string(true))?;
-        let include_authorized_operations = r.bool()?;
-        r.skip_tags()?;
-        Ok(Self { group_ids, include_authorized_operations })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let group_ids = r.array(true, 1, |r| r.string(true));
+        let include_authorized_operations = r.bool();
+        r.skip_tags();
+        Self { group_ids, include_authorized_operations }
     }
 }
 
@@ -83,7 +84,7 @@ impl<'a> ShareGroupDescribeResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -94,11 +95,11 @@ impl<'a> ShareGroupDescribeResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let groups = r.array(true, DescribedGroup::BYTES_MIN, |r| DescribedGroup::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, groups })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let groups = r.array(true, DescribedGroup::BYTES_MIN, |r| DescribedGroup::read(r, version));
+        r.skip_tags();
+        Self { throttle_time_ms, groups }
     }
 }
 
@@ -157,18 +158,18 @@ impl<'a> DescribedGroup<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 20;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        let group_id = r.string(true)?;
-        let group_state = r.string(true)?;
-        let group_epoch = r.i32()?;
-        let assignment_epoch = r.i32()?;
-        let assignor_name = r.string(true)?;
-        let members = r.array(true, Member::BYTES_MIN, |r| Member::read(r, version))?;
-        let authorized_operations = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        let group_id = r.string(true);
+        let group_state = r.string(true);
+        let group_epoch = r.i32();
+        let assignment_epoch = r.i32();
+        let assignor_name = r.string(true);
+        let members = r.array(true, Member::BYTES_MIN, |r| Member::read(r, version));
+        let authorized_operations = r.i32();
+        r.skip_tags();
+        Self {
             error_code,
             error_message,
             group_id,
@@ -178,7 +179,7 @@ impl<'a> DescribedGroup<'a> {
             assignor_name,
             members,
             authorized_operations,
-        })
+        }
     }
 }
 
@@ -229,16 +230,16 @@ impl<'a> Member<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 12;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let member_id = r.string(true)?;
-        let rack_id = r.string_opt(true)?;
-        let member_epoch = r.i32()?;
-        let client_id = r.string(true)?;
-        let client_host = r.string(true)?;
-        let subscribed_topic_names = r.array(true, 1, |r| r.string(true))?;
-        let assignment = Assignment::read(r, version)?;
-        r.skip_tags()?;
-        Ok(Self { member_id, rack_id, member_epoch, client_id, client_host, subscribed_topic_names, assignment })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let member_id = r.string(true);
+        let rack_id = r.string_opt(true);
+        let member_epoch = r.i32();
+        let client_id = r.string(true);
+        let client_host = r.string(true);
+        let subscribed_topic_names = r.array(true, 1, |r| r.string(true));
+        let assignment = Assignment::read(r, version);
+        r.skip_tags();
+        Self { member_id, rack_id, member_epoch, client_id, client_host, subscribed_topic_names, assignment }
     }
 }
 
@@ -272,10 +273,10 @@ pub struct Assignment<'a> {
 }
 
 impl<'a> Assignment<'a> {
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let topic_partitions = r.array(true, TopicPartitions::BYTES_MIN, |r| TopicPartitions::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let topic_partitions = r.array(true, TopicPartitions::BYTES_MIN, |r| TopicPartitions::read(r, version));
+        r.skip_tags();
+        Self { topic_partitions }
     }
 }
 
@@ -305,12 +306,12 @@ impl<'a> TopicPartitions<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 19;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let topic_name = r.string(true)?;
-        let partitions = r.array(true, 4, Reader::i32)?;
-        r.skip_tags()?;
-        Ok(Self { topic_id, topic_name, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let topic_id = r.uuid();
+        let topic_name = r.string(true);
+        let partitions = r.array(true, 4, FieldReader::i32);
+        r.skip_tags();
+        Self { topic_id, topic_name, partitions }
     }
 }
 

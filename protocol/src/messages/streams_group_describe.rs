@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -31,7 +32,7 @@ impl<'a> StreamsGroupDescribeRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -42,11 +43,11 @@ impl<'a> StreamsGroupDescribeRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let group_ids = r.array(true, 1, |r| r.string(true))?;
-        let include_authorized_operations = r.bool()?;
-        r.skip_tags()?;
-        Ok(Self { group_ids, include_authorized_operations })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let group_ids = r.array(true, 1, |r| r.string(true));
+        let include_authorized_operations = r.bool();
+        r.skip_tags();
+        Self { group_ids, include_authorized_operations }
     }
 }
 
@@ -82,7 +83,7 @@ impl<'a> StreamsGroupDescribeResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -93,11 +94,11 @@ impl<'a> StreamsGroupDescribeResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let groups = r.array(true, DescribedGroup::BYTES_MIN, |r| DescribedGroup::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, groups })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let groups = r.array(true, DescribedGroup::BYTES_MIN, |r| DescribedGroup::read(r, version));
+        r.skip_tags();
+        Self { throttle_time_ms, groups }
     }
 }
 
@@ -156,18 +157,18 @@ impl<'a> DescribedGroup<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 20;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        let group_id = r.string(true)?;
-        let group_state = r.string(true)?;
-        let group_epoch = r.i32()?;
-        let assignment_epoch = r.i32()?;
-        let topology = if r.present()? { Some(Topology::read(r, version)?) } else { None };
-        let members = r.array(true, Member::BYTES_MIN, |r| Member::read(r, version))?;
-        let authorized_operations = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        let group_id = r.string(true);
+        let group_state = r.string(true);
+        let group_epoch = r.i32();
+        let assignment_epoch = r.i32();
+        let topology = if r.present() { Some(Topology::read(r, version)) } else { None };
+        let members = r.array(true, Member::BYTES_MIN, |r| Member::read(r, version));
+        let authorized_operations = r.i32();
+        r.skip_tags();
+        Self {
             error_code,
             error_message,
             group_id,
@@ -177,7 +178,7 @@ impl<'a> DescribedGroup<'a> {
             topology,
             members,
             authorized_operations,
-        })
+        }
     }
 }
 
@@ -221,11 +222,11 @@ pub struct Topology<'a> {
 }
 
 impl<'a> Topology<'a> {
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let epoch = r.i32()?;
-        let subtopologies = r.array_opt(true, Subtopology::BYTES_MIN, |r| Subtopology::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { epoch, subtopologies })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let epoch = r.i32();
+        let subtopologies = r.array_opt(true, Subtopology::BYTES_MIN, |r| Subtopology::read(r, version));
+        r.skip_tags();
+        Self { epoch, subtopologies }
     }
 }
 
@@ -265,20 +266,20 @@ impl<'a> Subtopology<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let subtopology_id = r.string(true)?;
-        let source_topics = r.array(true, 1, |r| r.string(true))?;
-        let repartition_sink_topics = r.array(true, 1, |r| r.string(true))?;
-        let state_changelog_topics = r.array(true, TopicInfo::BYTES_MIN, |r| TopicInfo::read(r, version))?;
-        let repartition_source_topics = r.array(true, TopicInfo::BYTES_MIN, |r| TopicInfo::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let subtopology_id = r.string(true);
+        let source_topics = r.array(true, 1, |r| r.string(true));
+        let repartition_sink_topics = r.array(true, 1, |r| r.string(true));
+        let state_changelog_topics = r.array(true, TopicInfo::BYTES_MIN, |r| TopicInfo::read(r, version));
+        let repartition_source_topics = r.array(true, TopicInfo::BYTES_MIN, |r| TopicInfo::read(r, version));
+        r.skip_tags();
+        Self {
             subtopology_id,
             source_topics,
             repartition_sink_topics,
             state_changelog_topics,
             repartition_source_topics,
-        })
+        }
     }
 }
 
@@ -323,13 +324,13 @@ impl<'a> TopicInfo<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 9;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let partitions = r.i32()?;
-        let replication_factor = r.i16()?;
-        let topic_configs = r.array(true, KeyValue::BYTES_MIN, |r| KeyValue::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { name, partitions, replication_factor, topic_configs })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let name = r.string(true);
+        let partitions = r.i32();
+        let replication_factor = r.i16();
+        let topic_configs = r.array(true, KeyValue::BYTES_MIN, |r| KeyValue::read(r, version));
+        r.skip_tags();
+        Self { name, partitions, replication_factor, topic_configs }
     }
 }
 
@@ -360,11 +361,11 @@ impl<'a> KeyValue<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let key = r.string(true)?;
-        let value = r.string(true)?;
-        r.skip_tags()?;
-        Ok(Self { key, value })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let key = r.string(true);
+        let value = r.string(true);
+        r.skip_tags();
+        Self { key, value }
     }
 }
 
@@ -416,24 +417,24 @@ impl<'a> Member<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 28;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let member_id = r.string(true)?;
-        let member_epoch = r.i32()?;
-        let instance_id = r.string_opt(true)?;
-        let rack_id = r.string_opt(true)?;
-        let client_id = r.string(true)?;
-        let client_host = r.string(true)?;
-        let topology_epoch = r.i32()?;
-        let process_id = r.string(true)?;
-        let user_endpoint = if r.present()? { Some(Endpoint::read(r, version)?) } else { None };
-        let client_tags = r.array(true, KeyValue::BYTES_MIN, |r| KeyValue::read(r, version))?;
-        let task_offsets = r.array(true, TaskOffset::BYTES_MIN, |r| TaskOffset::read(r, version))?;
-        let task_end_offsets = r.array(true, TaskOffset::BYTES_MIN, |r| TaskOffset::read(r, version))?;
-        let assignment = Assignment::read(r, version)?;
-        let target_assignment = Assignment::read(r, version)?;
-        let is_classic = r.bool()?;
-        r.skip_tags()?;
-        Ok(Self {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let member_id = r.string(true);
+        let member_epoch = r.i32();
+        let instance_id = r.string_opt(true);
+        let rack_id = r.string_opt(true);
+        let client_id = r.string(true);
+        let client_host = r.string(true);
+        let topology_epoch = r.i32();
+        let process_id = r.string(true);
+        let user_endpoint = if r.present() { Some(Endpoint::read(r, version)) } else { None };
+        let client_tags = r.array(true, KeyValue::BYTES_MIN, |r| KeyValue::read(r, version));
+        let task_offsets = r.array(true, TaskOffset::BYTES_MIN, |r| TaskOffset::read(r, version));
+        let task_end_offsets = r.array(true, TaskOffset::BYTES_MIN, |r| TaskOffset::read(r, version));
+        let assignment = Assignment::read(r, version);
+        let target_assignment = Assignment::read(r, version);
+        let is_classic = r.bool();
+        r.skip_tags();
+        Self {
             member_id,
             member_epoch,
             instance_id,
@@ -449,7 +450,7 @@ impl<'a> Member<'a> {
             assignment,
             target_assignment,
             is_classic,
-        })
+        }
     }
 }
 
@@ -510,11 +511,11 @@ pub struct Endpoint<'a> {
 }
 
 impl<'a> Endpoint<'a> {
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let host = r.string(true)?;
-        let port = r.u16()?;
-        r.skip_tags()?;
-        Ok(Self { host, port })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let host = r.string(true);
+        let port = r.u16();
+        r.skip_tags();
+        Self { host, port }
     }
 }
 
@@ -542,12 +543,12 @@ impl<'a> TaskOffset<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 14;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let subtopology_id = r.string(true)?;
-        let partition = r.i32()?;
-        let offset = r.i64()?;
-        r.skip_tags()?;
-        Ok(Self { subtopology_id, partition, offset })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let subtopology_id = r.string(true);
+        let partition = r.i32();
+        let offset = r.i64();
+        r.skip_tags();
+        Self { subtopology_id, partition, offset }
     }
 }
 
@@ -573,12 +574,12 @@ pub struct Assignment<'a> {
 }
 
 impl<'a> Assignment<'a> {
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let active_tasks = r.array(true, TaskIds::BYTES_MIN, |r| TaskIds::read(r, version))?;
-        let standby_tasks = r.array(true, TaskIds::BYTES_MIN, |r| TaskIds::read(r, version))?;
-        let warmup_tasks = r.array(true, TaskIds::BYTES_MIN, |r| TaskIds::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { active_tasks, standby_tasks, warmup_tasks })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let active_tasks = r.array(true, TaskIds::BYTES_MIN, |r| TaskIds::read(r, version));
+        let standby_tasks = r.array(true, TaskIds::BYTES_MIN, |r| TaskIds::read(r, version));
+        let warmup_tasks = r.array(true, TaskIds::BYTES_MIN, |r| TaskIds::read(r, version));
+        r.skip_tags();
+        Self { active_tasks, standby_tasks, warmup_tasks }
     }
 }
 
@@ -614,11 +615,11 @@ impl<'a> TaskIds<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let subtopology_id = r.string(true)?;
-        let partitions = r.array(true, 4, Reader::i32)?;
-        r.skip_tags()?;
-        Ok(Self { subtopology_id, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let subtopology_id = r.string(true);
+        let partitions = r.array(true, 4, FieldReader::i32);
+        r.skip_tags();
+        Self { subtopology_id, partitions }
     }
 }
 

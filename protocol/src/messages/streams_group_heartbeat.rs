@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -86,7 +87,7 @@ impl<'a> StreamsGroupHeartbeatRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -97,26 +98,26 @@ impl<'a> StreamsGroupHeartbeatRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.string(true)?;
-        let member_id = r.string(true)?;
-        let member_epoch = r.i32()?;
-        let endpoint_information_epoch = r.i32()?;
-        let instance_id = r.string_opt(true)?;
-        let rack_id = r.string_opt(true)?;
-        let rebalance_timeout_ms = r.i32()?;
-        let topology = if r.present()? { Some(Topology::read(r, version)?) } else { None };
-        let active_tasks = r.array_opt(true, TaskIds::BYTES_MIN, |r| TaskIds::read(r, version))?;
-        let standby_tasks = r.array_opt(true, TaskIds::BYTES_MIN, |r| TaskIds::read(r, version))?;
-        let warmup_tasks = r.array_opt(true, TaskIds::BYTES_MIN, |r| TaskIds::read(r, version))?;
-        let process_id = r.string_opt(true)?;
-        let user_endpoint = if r.present()? { Some(Endpoint::read(r, version)?) } else { None };
-        let client_tags = r.array_opt(true, KeyValue::BYTES_MIN, |r| KeyValue::read(r, version))?;
-        let task_offsets = r.array_opt(true, TaskOffset::BYTES_MIN, |r| TaskOffset::read(r, version))?;
-        let task_end_offsets = r.array_opt(true, TaskOffset::BYTES_MIN, |r| TaskOffset::read(r, version))?;
-        let shutdown_application = r.bool()?;
-        r.skip_tags()?;
-        Ok(Self {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let group_id = r.string(true);
+        let member_id = r.string(true);
+        let member_epoch = r.i32();
+        let endpoint_information_epoch = r.i32();
+        let instance_id = r.string_opt(true);
+        let rack_id = r.string_opt(true);
+        let rebalance_timeout_ms = r.i32();
+        let topology = if r.present() { Some(Topology::read(r, version)) } else { None };
+        let active_tasks = r.array_opt(true, TaskIds::BYTES_MIN, |r| TaskIds::read(r, version));
+        let standby_tasks = r.array_opt(true, TaskIds::BYTES_MIN, |r| TaskIds::read(r, version));
+        let warmup_tasks = r.array_opt(true, TaskIds::BYTES_MIN, |r| TaskIds::read(r, version));
+        let process_id = r.string_opt(true);
+        let user_endpoint = if r.present() { Some(Endpoint::read(r, version)) } else { None };
+        let client_tags = r.array_opt(true, KeyValue::BYTES_MIN, |r| KeyValue::read(r, version));
+        let task_offsets = r.array_opt(true, TaskOffset::BYTES_MIN, |r| TaskOffset::read(r, version));
+        let task_end_offsets = r.array_opt(true, TaskOffset::BYTES_MIN, |r| TaskOffset::read(r, version));
+        let shutdown_application = r.bool();
+        r.skip_tags();
+        Self {
             group_id,
             member_id,
             member_epoch,
@@ -134,7 +135,7 @@ impl<'a> StreamsGroupHeartbeatRequest<'a> {
             task_offsets,
             task_end_offsets,
             shutdown_application,
-        })
+        }
     }
 }
 
@@ -302,7 +303,7 @@ impl<'a> StreamsGroupHeartbeatResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -313,24 +314,24 @@ impl<'a> StreamsGroupHeartbeatResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        let member_id = r.string(true)?;
-        let member_epoch = r.i32()?;
-        let heartbeat_interval_ms = r.i32()?;
-        let acceptable_recovery_lag = r.i32()?;
-        let task_offset_interval_ms = r.i32()?;
-        let status = r.array_opt(true, Status::BYTES_MIN, |r| Status::read(r, version))?;
-        let active_tasks = r.array_opt(true, TaskIds::BYTES_MIN, |r| TaskIds::read(r, version))?;
-        let standby_tasks = r.array_opt(true, TaskIds::BYTES_MIN, |r| TaskIds::read(r, version))?;
-        let warmup_tasks = r.array_opt(true, TaskIds::BYTES_MIN, |r| TaskIds::read(r, version))?;
-        let endpoint_information_epoch = r.i32()?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        let member_id = r.string(true);
+        let member_epoch = r.i32();
+        let heartbeat_interval_ms = r.i32();
+        let acceptable_recovery_lag = r.i32();
+        let task_offset_interval_ms = r.i32();
+        let status = r.array_opt(true, Status::BYTES_MIN, |r| Status::read(r, version));
+        let active_tasks = r.array_opt(true, TaskIds::BYTES_MIN, |r| TaskIds::read(r, version));
+        let standby_tasks = r.array_opt(true, TaskIds::BYTES_MIN, |r| TaskIds::read(r, version));
+        let warmup_tasks = r.array_opt(true, TaskIds::BYTES_MIN, |r| TaskIds::read(r, version));
+        let endpoint_information_epoch = r.i32();
         let partitions_by_user_endpoint =
-            r.array_opt(true, EndpointToPartitions::BYTES_MIN, |r| EndpointToPartitions::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self {
+            r.array_opt(true, EndpointToPartitions::BYTES_MIN, |r| EndpointToPartitions::read(r, version));
+        r.skip_tags();
+        Self {
             throttle_time_ms,
             error_code,
             error_message,
@@ -345,7 +346,7 @@ impl<'a> StreamsGroupHeartbeatResponse<'a> {
             warmup_tasks,
             endpoint_information_epoch,
             partitions_by_user_endpoint,
-        })
+        }
     }
 }
 
@@ -425,11 +426,11 @@ pub struct Topology<'a> {
 }
 
 impl<'a> Topology<'a> {
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let epoch = r.i32()?;
-        let subtopologies = r.array(true, Subtopology::BYTES_MIN, |r| Subtopology::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { epoch, subtopologies })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let epoch = r.i32();
+        let subtopologies = r.array(true, Subtopology::BYTES_MIN, |r| Subtopology::read(r, version));
+        r.skip_tags();
+        Self { epoch, subtopologies }
     }
 }
 
@@ -468,16 +469,16 @@ impl<'a> Subtopology<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 8;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let subtopology_id = r.string(true)?;
-        let source_topics = r.array(true, 1, |r| r.string(true))?;
-        let source_topic_regex = r.array(true, 1, |r| r.string(true))?;
-        let state_changelog_topics = r.array(true, TopicInfo::BYTES_MIN, |r| TopicInfo::read(r, version))?;
-        let repartition_sink_topics = r.array(true, 1, |r| r.string(true))?;
-        let repartition_source_topics = r.array(true, TopicInfo::BYTES_MIN, |r| TopicInfo::read(r, version))?;
-        let copartition_groups = r.array(true, CopartitionGroup::BYTES_MIN, |r| CopartitionGroup::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let subtopology_id = r.string(true);
+        let source_topics = r.array(true, 1, |r| r.string(true));
+        let source_topic_regex = r.array(true, 1, |r| r.string(true));
+        let state_changelog_topics = r.array(true, TopicInfo::BYTES_MIN, |r| TopicInfo::read(r, version));
+        let repartition_sink_topics = r.array(true, 1, |r| r.string(true));
+        let repartition_source_topics = r.array(true, TopicInfo::BYTES_MIN, |r| TopicInfo::read(r, version));
+        let copartition_groups = r.array(true, CopartitionGroup::BYTES_MIN, |r| CopartitionGroup::read(r, version));
+        r.skip_tags();
+        Self {
             subtopology_id,
             source_topics,
             source_topic_regex,
@@ -485,7 +486,7 @@ impl<'a> Subtopology<'a> {
             repartition_sink_topics,
             repartition_source_topics,
             copartition_groups,
-        })
+        }
     }
 }
 
@@ -538,13 +539,13 @@ impl<'a> TopicInfo<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 9;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let partitions = r.i32()?;
-        let replication_factor = r.i16()?;
-        let topic_configs = r.array(true, KeyValue::BYTES_MIN, |r| KeyValue::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { name, partitions, replication_factor, topic_configs })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let name = r.string(true);
+        let partitions = r.i32();
+        let replication_factor = r.i16();
+        let topic_configs = r.array(true, KeyValue::BYTES_MIN, |r| KeyValue::read(r, version));
+        r.skip_tags();
+        Self { name, partitions, replication_factor, topic_configs }
     }
 }
 
@@ -575,11 +576,11 @@ impl<'a> KeyValue<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let key = r.string(true)?;
-        let value = r.string(true)?;
-        r.skip_tags()?;
-        Ok(Self { key, value })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let key = r.string(true);
+        let value = r.string(true);
+        r.skip_tags();
+        Self { key, value }
     }
 }
 
@@ -607,12 +608,12 @@ impl CopartitionGroup {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 4;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let source_topics = r.array(true, 2, Reader::i16)?;
-        let source_topic_regex = r.array(true, 2, Reader::i16)?;
-        let repartition_source_topics = r.array(true, 2, Reader::i16)?;
-        r.skip_tags()?;
-        Ok(Self { source_topics, source_topic_regex, repartition_source_topics })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let source_topics = r.array(true, 2, FieldReader::i16);
+        let source_topic_regex = r.array(true, 2, FieldReader::i16);
+        let repartition_source_topics = r.array(true, 2, FieldReader::i16);
+        r.skip_tags();
+        Self { source_topics, source_topic_regex, repartition_source_topics }
     }
 }
 
@@ -648,11 +649,11 @@ impl<'a> TaskIds<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let subtopology_id = r.string(true)?;
-        let partitions = r.array(true, 4, Reader::i32)?;
-        r.skip_tags()?;
-        Ok(Self { subtopology_id, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let subtopology_id = r.string(true);
+        let partitions = r.array(true, 4, FieldReader::i32);
+        r.skip_tags();
+        Self { subtopology_id, partitions }
     }
 }
 
@@ -678,11 +679,11 @@ pub struct Endpoint<'a> {
 }
 
 impl<'a> Endpoint<'a> {
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let host = r.string(true)?;
-        let port = r.u16()?;
-        r.skip_tags()?;
-        Ok(Self { host, port })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let host = r.string(true);
+        let port = r.u16();
+        r.skip_tags();
+        Self { host, port }
     }
 }
 
@@ -710,12 +711,12 @@ impl<'a> TaskOffset<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 14;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let subtopology_id = r.string(true)?;
-        let partition = r.i32()?;
-        let offset = r.i64()?;
-        r.skip_tags()?;
-        Ok(Self { subtopology_id, partition, offset })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let subtopology_id = r.string(true);
+        let partition = r.i32();
+        let offset = r.i64();
+        r.skip_tags();
+        Self { subtopology_id, partition, offset }
     }
 }
 
@@ -742,11 +743,11 @@ impl<'a> Status<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let status_code = r.i8()?;
-        let status_detail = r.string(true)?;
-        r.skip_tags()?;
-        Ok(Self { status_code, status_detail })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let status_code = r.i8();
+        let status_detail = r.string(true);
+        r.skip_tags();
+        Self { status_code, status_detail }
     }
 }
 
@@ -774,12 +775,12 @@ impl<'a> EndpointToPartitions<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 7;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let user_endpoint = Endpoint::read(r, version)?;
-        let active_partitions = r.array(true, TopicPartition::BYTES_MIN, |r| TopicPartition::read(r, version))?;
-        let standby_partitions = r.array(true, TopicPartition::BYTES_MIN, |r| TopicPartition::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { user_endpoint, active_partitions, standby_partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let user_endpoint = Endpoint::read(r, version);
+        let active_partitions = r.array(true, TopicPartition::BYTES_MIN, |r| TopicPartition::read(r, version));
+        let standby_partitions = r.array(true, TopicPartition::BYTES_MIN, |r| TopicPartition::read(r, version));
+        r.skip_tags();
+        Self { user_endpoint, active_partitions, standby_partitions }
     }
 }
 
@@ -812,11 +813,11 @@ impl<'a> TopicPartition<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let topic = r.string(true)?;
-        let partitions = r.array(true, 4, Reader::i32)?;
-        r.skip_tags()?;
-        Ok(Self { topic, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let topic = r.string(true);
+        let partitions = r.array(true, 4, FieldReader::i32);
+        r.skip_tags();
+        Self { topic, partitions }
     }
 }
 

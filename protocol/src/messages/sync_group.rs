@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::{Bytes, Str};
 use crate::version::VersionRange;
@@ -42,7 +43,7 @@ impl<'a> SyncGroupRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -53,20 +54,20 @@ impl<'a> SyncGroupRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
-        let group_id = r.string(flexible)?;
-        let generation_id = r.i32()?;
-        let member_id = r.string(flexible)?;
-        let group_instance_id = if version >= 3 { r.string_opt(flexible)? } else { None };
-        let protocol_type = if version == 5 { r.string_opt(flexible)? } else { None };
-        let protocol_name = if version == 5 { r.string_opt(flexible)? } else { None };
+        let group_id = r.string(flexible);
+        let generation_id = r.i32();
+        let member_id = r.string(flexible);
+        let group_instance_id = if version >= 3 { r.string_opt(flexible) } else { None };
+        let protocol_type = if version == 5 { r.string_opt(flexible) } else { None };
+        let protocol_name = if version == 5 { r.string_opt(flexible) } else { None };
         let assignments =
-            r.array(flexible, SyncGroupRequestAssignment::BYTES_MIN, |r| SyncGroupRequestAssignment::read(r, version))?;
+            r.array(flexible, SyncGroupRequestAssignment::BYTES_MIN, |r| SyncGroupRequestAssignment::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { group_id, generation_id, member_id, group_instance_id, protocol_type, protocol_name, assignments })
+        Self { group_id, generation_id, member_id, group_instance_id, protocol_type, protocol_name, assignments }
     }
 }
 
@@ -139,7 +140,7 @@ impl<'a> SyncGroupResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -150,17 +151,17 @@ impl<'a> SyncGroupResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
-        let throttle_time_ms = if version >= 1 { r.i32()? } else { 0 };
-        let error_code = r.i16()?;
-        let protocol_type = if version == 5 { r.string_opt(flexible)? } else { None };
-        let protocol_name = if version == 5 { r.string_opt(flexible)? } else { None };
-        let assignment = r.bytes(flexible)?;
+        let throttle_time_ms = if version >= 1 { r.i32() } else { 0 };
+        let error_code = r.i16();
+        let protocol_type = if version == 5 { r.string_opt(flexible) } else { None };
+        let protocol_name = if version == 5 { r.string_opt(flexible) } else { None };
+        let assignment = r.bytes(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, error_code, protocol_type, protocol_name, assignment })
+        Self { throttle_time_ms, error_code, protocol_type, protocol_name, assignment }
     }
 }
 
@@ -208,14 +209,14 @@ impl<'a> SyncGroupRequestAssignment<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 4;
-        let member_id = r.string(flexible)?;
-        let assignment = r.bytes(flexible)?;
+        let member_id = r.string(flexible);
+        let assignment = r.bytes(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { member_id, assignment })
+        Self { member_id, assignment }
     }
 }
 

@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -59,7 +60,7 @@ impl<'a> TxnOffsetCommitRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -70,22 +71,21 @@ impl<'a> TxnOffsetCommitRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 3;
-        let transactional_id = r.string(flexible)?;
-        let group_id = r.string(flexible)?;
-        let producer_id = r.i64()?;
-        let producer_epoch = r.i16()?;
-        let generation_id = if version >= 3 { r.i32()? } else { -1 };
-        let member_id = if version >= 3 { r.string(flexible)? } else { Str::Borrowed("") };
-        let group_instance_id = if version >= 3 { r.string_opt(flexible)? } else { None };
-        let topics = r.array(flexible, TxnOffsetCommitRequestTopic::BYTES_MIN, |r| {
-            TxnOffsetCommitRequestTopic::read(r, version)
-        })?;
+        let transactional_id = r.string(flexible);
+        let group_id = r.string(flexible);
+        let producer_id = r.i64();
+        let producer_epoch = r.i16();
+        let generation_id = if version >= 3 { r.i32() } else { -1 };
+        let member_id = if version >= 3 { r.string(flexible) } else { Str::Borrowed("") };
+        let group_instance_id = if version >= 3 { r.string_opt(flexible) } else { None };
+        let topics = r
+            .array(flexible, TxnOffsetCommitRequestTopic::BYTES_MIN, |r| TxnOffsetCommitRequestTopic::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self {
+        Self {
             transactional_id,
             group_id,
             producer_id,
@@ -94,7 +94,7 @@ impl<'a> TxnOffsetCommitRequest<'a> {
             member_id,
             group_instance_id,
             topics,
-        })
+        }
     }
 }
 
@@ -156,7 +156,7 @@ impl<'a> TxnOffsetCommitResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -167,16 +167,16 @@ impl<'a> TxnOffsetCommitResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 3;
-        let throttle_time_ms = r.i32()?;
+        let throttle_time_ms = r.i32();
         let topics = r.array(flexible, TxnOffsetCommitResponseTopic::BYTES_MIN, |r| {
             TxnOffsetCommitResponseTopic::read(r, version)
-        })?;
+        });
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { throttle_time_ms, topics })
+        Self { throttle_time_ms, topics }
     }
 }
 
@@ -208,16 +208,16 @@ impl<'a> TxnOffsetCommitRequestTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 3;
-        let name = r.string(flexible)?;
+        let name = r.string(flexible);
         let partitions = r.array(flexible, TxnOffsetCommitRequestPartition::BYTES_MIN, |r| {
             TxnOffsetCommitRequestPartition::read(r, version)
-        })?;
+        });
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, partitions })
+        Self { name, partitions }
     }
 }
 
@@ -264,16 +264,16 @@ impl<'a> TxnOffsetCommitRequestPartition<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 14;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 3;
-        let partition_index = r.i32()?;
-        let committed_offset = r.i64()?;
-        let committed_leader_epoch = if version >= 2 { r.i32()? } else { -1 };
-        let committed_metadata = r.string_opt(flexible)?;
+        let partition_index = r.i32();
+        let committed_offset = r.i64();
+        let committed_leader_epoch = if version >= 2 { r.i32() } else { -1 };
+        let committed_metadata = r.string_opt(flexible);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { partition_index, committed_offset, committed_leader_epoch, committed_metadata })
+        Self { partition_index, committed_offset, committed_leader_epoch, committed_metadata }
     }
 }
 
@@ -311,16 +311,16 @@ impl<'a> TxnOffsetCommitResponseTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 3;
-        let name = r.string(flexible)?;
+        let name = r.string(flexible);
         let partitions = r.array(flexible, TxnOffsetCommitResponsePartition::BYTES_MIN, |r| {
             TxnOffsetCommitResponsePartition::read(r, version)
-        })?;
+        });
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, partitions })
+        Self { name, partitions }
     }
 }
 
@@ -352,14 +352,14 @@ impl TxnOffsetCommitResponsePartition {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 3;
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
+        let partition_index = r.i32();
+        let error_code = r.i16();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { partition_index, error_code })
+        Self { partition_index, error_code }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -29,7 +30,7 @@ impl UnregisterBrokerRequest {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -40,10 +41,10 @@ impl UnregisterBrokerRequest {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let broker_id = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self { broker_id })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let broker_id = r.i32();
+        r.skip_tags();
+        Self { broker_id }
     }
 }
 
@@ -83,7 +84,7 @@ impl<'a> UnregisterBrokerResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -94,12 +95,12 @@ impl<'a> UnregisterBrokerResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, error_code, error_message })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        r.skip_tags();
+        Self { throttle_time_ms, error_code, error_message }
     }
 }
 

@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -40,7 +41,7 @@ impl<'a> UpdateFeaturesRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -51,12 +52,12 @@ impl<'a> UpdateFeaturesRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let timeout_ms = r.i32()?;
-        let feature_updates = r.array(true, FeatureUpdateKey::BYTES_MIN, |r| FeatureUpdateKey::read(r, version))?;
-        let validate_only = if version >= 1 { r.bool()? } else { false };
-        r.skip_tags()?;
-        Ok(Self { timeout_ms, feature_updates, validate_only })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let timeout_ms = r.i32();
+        let feature_updates = r.array(true, FeatureUpdateKey::BYTES_MIN, |r| FeatureUpdateKey::read(r, version));
+        let validate_only = if version >= 1 { r.bool() } else { false };
+        r.skip_tags();
+        Self { timeout_ms, feature_updates, validate_only }
     }
 }
 
@@ -107,7 +108,7 @@ impl<'a> UpdateFeaturesResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -118,17 +119,17 @@ impl<'a> UpdateFeaturesResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
         let results = if version <= 1 {
-            r.array(true, UpdatableFeatureResult::BYTES_MIN, |r| UpdatableFeatureResult::read(r, version))?
+            r.array(true, UpdatableFeatureResult::BYTES_MIN, |r| UpdatableFeatureResult::read(r, version))
         } else {
             Vec::new()
         };
-        r.skip_tags()?;
-        Ok(Self { throttle_time_ms, error_code, error_message, results })
+        r.skip_tags();
+        Self { throttle_time_ms, error_code, error_message, results }
     }
 }
 
@@ -176,13 +177,13 @@ impl<'a> FeatureUpdateKey<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 5;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let feature = r.string(true)?;
-        let max_version_level = r.i16()?;
-        let allow_downgrade = if version == 0 { r.bool()? } else { false };
-        let upgrade_type = if version >= 1 { r.i8()? } else { 1 };
-        r.skip_tags()?;
-        Ok(Self { feature, max_version_level, allow_downgrade, upgrade_type })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let feature = r.string(true);
+        let max_version_level = r.i16();
+        let allow_downgrade = if version == 0 { r.bool() } else { false };
+        let upgrade_type = if version >= 1 { r.i8() } else { 1 };
+        r.skip_tags();
+        Self { feature, max_version_level, allow_downgrade, upgrade_type }
     }
 }
 
@@ -226,12 +227,12 @@ impl<'a> UpdatableFeatureResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 5;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let feature = r.string(true)?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        r.skip_tags()?;
-        Ok(Self { feature, error_code, error_message })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let feature = r.string(true);
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        r.skip_tags();
+        Self { feature, error_code, error_message }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -53,7 +54,7 @@ impl<'a> UpdateRaftVoterRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -64,15 +65,15 @@ impl<'a> UpdateRaftVoterRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let cluster_id = r.string_opt(true)?;
-        let current_leader_epoch = r.i32()?;
-        let voter_id = r.i32()?;
-        let voter_directory_id = r.uuid()?;
-        let listeners = r.array(true, Listener::BYTES_MIN, |r| Listener::read(r, version))?;
-        let k_raft_version_feature = KRaftVersionFeature::read(r, version)?;
-        r.skip_tags()?;
-        Ok(Self { cluster_id, current_leader_epoch, voter_id, voter_directory_id, listeners, k_raft_version_feature })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let cluster_id = r.string_opt(true);
+        let current_leader_epoch = r.i32();
+        let voter_id = r.i32();
+        let voter_directory_id = r.uuid();
+        let listeners = r.array(true, Listener::BYTES_MIN, |r| Listener::read(r, version));
+        let k_raft_version_feature = KRaftVersionFeature::read(r, version);
+        r.skip_tags();
+        Self { cluster_id, current_leader_epoch, voter_id, voter_directory_id, listeners, k_raft_version_feature }
     }
 }
 
@@ -119,7 +120,7 @@ impl<'a> UpdateRaftVoterResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -130,18 +131,18 @@ impl<'a> UpdateRaftVoterResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let throttle_time_ms = r.i32()?;
-        let error_code = r.i16()?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let throttle_time_ms = r.i32();
+        let error_code = r.i16();
         let mut current_leader = CurrentLeader::default();
-        r.tags(|r, tag| {
+        r.tags(&mut |r, tag| {
             match tag {
-                0 => current_leader = CurrentLeader::read(r, version)?,
-                _ => return Ok(false),
+                0 => current_leader = CurrentLeader::read(r, version),
+                _ => return false,
             }
-            Ok(true)
-        })?;
-        Ok(Self { throttle_time_ms, error_code, current_leader })
+            true
+        });
+        Self { throttle_time_ms, error_code, current_leader }
     }
 }
 
@@ -175,12 +176,12 @@ impl<'a> Listener<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 5;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let name = r.string(true)?;
-        let host = r.string(true)?;
-        let port = r.u16()?;
-        r.skip_tags()?;
-        Ok(Self { name, host, port })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let name = r.string(true);
+        let host = r.string(true);
+        let port = r.u16();
+        r.skip_tags();
+        Self { name, host, port }
     }
 }
 
@@ -204,11 +205,11 @@ pub struct KRaftVersionFeature {
 }
 
 impl KRaftVersionFeature {
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let min_supported_version = r.i16()?;
-        let max_supported_version = r.i16()?;
-        r.skip_tags()?;
-        Ok(Self { min_supported_version, max_supported_version })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let min_supported_version = r.i16();
+        let max_supported_version = r.i16();
+        r.skip_tags();
+        Self { min_supported_version, max_supported_version }
     }
 }
 
@@ -241,13 +242,13 @@ impl Default for CurrentLeader<'_> {
 }
 
 impl<'a> CurrentLeader<'a> {
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let host = r.string(true)?;
-        let port = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self { leader_id, leader_epoch, host, port })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let leader_id = r.i32();
+        let leader_epoch = r.i32();
+        let host = r.string(true);
+        let port = r.i32();
+        r.skip_tags();
+        Self { leader_id, leader_epoch, host, port }
     }
 }
 

@@ -8,6 +8,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -42,7 +43,7 @@ impl<'a> VoteRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -53,12 +54,12 @@ impl<'a> VoteRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let cluster_id = r.string_opt(true)?;
-        let voter_id = if version >= 1 { r.i32()? } else { -1 };
-        let topics = r.array(true, TopicData::BYTES_MIN, |r| TopicData::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { cluster_id, voter_id, topics })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let cluster_id = r.string_opt(true);
+        let voter_id = if version >= 1 { r.i32() } else { -1 };
+        let topics = r.array(true, TopicData::BYTES_MIN, |r| TopicData::read(r, version));
+        r.skip_tags();
+        Self { cluster_id, voter_id, topics }
     }
 }
 
@@ -104,7 +105,7 @@ impl<'a> VoteResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -115,20 +116,20 @@ impl<'a> VoteResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let error_code = r.i16()?;
-        let topics = r.array(true, TopicResult::BYTES_MIN, |r| TopicResult::read(r, version))?;
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let error_code = r.i16();
+        let topics = r.array(true, TopicResult::BYTES_MIN, |r| TopicResult::read(r, version));
         let mut node_endpoints = Vec::new();
-        r.tags(|r, tag| {
+        r.tags(&mut |r, tag| {
             match tag {
                 0 if version >= 1 => {
-                    node_endpoints = r.array(true, NodeEndpoint::BYTES_MIN, |r| NodeEndpoint::read(r, version))?
+                    node_endpoints = r.array(true, NodeEndpoint::BYTES_MIN, |r| NodeEndpoint::read(r, version))
                 }
-                _ => return Ok(false),
+                _ => return false,
             }
-            Ok(true)
-        })?;
-        Ok(Self { error_code, topics, node_endpoints })
+            true
+        });
+        Self { error_code, topics, node_endpoints }
     }
 }
 
@@ -169,11 +170,11 @@ impl<'a> TopicData<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.string(true)?;
-        let partitions = r.array(true, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_name, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let topic_name = r.string(true);
+        let partitions = r.array(true, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version));
+        r.skip_tags();
+        Self { topic_name, partitions }
     }
 }
 
@@ -214,17 +215,17 @@ impl PartitionData {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 25;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let replica_epoch = r.i32()?;
-        let replica_id = r.i32()?;
-        let replica_directory_id = if version >= 1 { r.uuid()? } else { Uuid::ZERO };
-        let voter_directory_id = if version >= 1 { r.uuid()? } else { Uuid::ZERO };
-        let last_offset_epoch = r.i32()?;
-        let last_offset = r.i64()?;
-        let pre_vote = if version == 2 { r.bool()? } else { false };
-        r.skip_tags()?;
-        Ok(Self {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let partition_index = r.i32();
+        let replica_epoch = r.i32();
+        let replica_id = r.i32();
+        let replica_directory_id = if version >= 1 { r.uuid() } else { Uuid::ZERO };
+        let voter_directory_id = if version >= 1 { r.uuid() } else { Uuid::ZERO };
+        let last_offset_epoch = r.i32();
+        let last_offset = r.i64();
+        let pre_vote = if version == 2 { r.bool() } else { false };
+        r.skip_tags();
+        Self {
             partition_index,
             replica_epoch,
             replica_id,
@@ -233,7 +234,7 @@ impl PartitionData {
             last_offset_epoch,
             last_offset,
             pre_vote,
-        })
+        }
     }
 }
 
@@ -273,11 +274,11 @@ impl<'a> TopicResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let topic_name = r.string(true)?;
-        let partitions = r.array(true, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_name, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let topic_name = r.string(true);
+        let partitions = r.array(true, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version));
+        r.skip_tags();
+        Self { topic_name, partitions }
     }
 }
 
@@ -312,14 +313,14 @@ impl PartitionResult {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 16;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
-        let leader_id = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let vote_granted = r.bool()?;
-        r.skip_tags()?;
-        Ok(Self { partition_index, error_code, leader_id, leader_epoch, vote_granted })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let partition_index = r.i32();
+        let error_code = r.i16();
+        let leader_id = r.i32();
+        let leader_epoch = r.i32();
+        let vote_granted = r.bool();
+        r.skip_tags();
+        Self { partition_index, error_code, leader_id, leader_epoch, vote_granted }
     }
 }
 
@@ -350,12 +351,12 @@ impl<'a> NodeEndpoint<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 8;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let node_id = r.i32()?;
-        let host = r.string(true)?;
-        let port = r.u16()?;
-        r.skip_tags()?;
-        Ok(Self { node_id, host, port })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let node_id = r.i32();
+        let host = r.string(true);
+        let port = r.u16();
+        r.skip_tags();
+        Self { node_id, host, port }
     }
 }
 

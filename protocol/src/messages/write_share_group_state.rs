@@ -7,6 +7,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::uuid::Uuid;
@@ -33,7 +34,7 @@ impl<'a> WriteShareGroupStateRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -44,11 +45,11 @@ impl<'a> WriteShareGroupStateRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let group_id = r.string(true)?;
-        let topics = r.array(true, WriteStateData::BYTES_MIN, |r| WriteStateData::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { group_id, topics })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let group_id = r.string(true);
+        let topics = r.array(true, WriteStateData::BYTES_MIN, |r| WriteStateData::read(r, version));
+        r.skip_tags();
+        Self { group_id, topics }
     }
 }
 
@@ -82,7 +83,7 @@ impl<'a> WriteShareGroupStateResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -93,10 +94,10 @@ impl<'a> WriteShareGroupStateResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let results = r.array(true, WriteStateResult::BYTES_MIN, |r| WriteStateResult::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { results })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let results = r.array(true, WriteStateResult::BYTES_MIN, |r| WriteStateResult::read(r, version));
+        r.skip_tags();
+        Self { results }
     }
 }
 
@@ -124,11 +125,11 @@ impl WriteStateData {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.array(true, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_id, partitions })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let topic_id = r.uuid();
+        let partitions = r.array(true, PartitionData::BYTES_MIN, |r| PartitionData::read(r, version));
+        r.skip_tags();
+        Self { topic_id, partitions }
     }
 }
 
@@ -178,15 +179,15 @@ impl PartitionData {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 22;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let partition = r.i32()?;
-        let state_epoch = r.i32()?;
-        let leader_epoch = r.i32()?;
-        let start_offset = r.i64()?;
-        let delivery_complete_count = if version == 1 { r.i32()? } else { -1 };
-        let state_batches = r.array(true, StateBatch::BYTES_MIN, |r| StateBatch::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { partition, state_epoch, leader_epoch, start_offset, delivery_complete_count, state_batches })
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
+        let partition = r.i32();
+        let state_epoch = r.i32();
+        let leader_epoch = r.i32();
+        let start_offset = r.i64();
+        let delivery_complete_count = if version == 1 { r.i32() } else { -1 };
+        let state_batches = r.array(true, StateBatch::BYTES_MIN, |r| StateBatch::read(r, version));
+        r.skip_tags();
+        Self { partition, state_epoch, leader_epoch, start_offset, delivery_complete_count, state_batches }
     }
 }
 
@@ -225,13 +226,13 @@ impl StateBatch {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 20;
 
-    fn read(r: &mut Reader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let first_offset = r.i64()?;
-        let last_offset = r.i64()?;
-        let delivery_state = r.i8()?;
-        let delivery_count = r.i16()?;
-        r.skip_tags()?;
-        Ok(Self { first_offset, last_offset, delivery_state, delivery_count })
+    fn read(r: &mut FieldReader<'_, '_>, _: i16) -> Self {
+        let first_offset = r.i64();
+        let last_offset = r.i64();
+        let delivery_state = r.i8();
+        let delivery_count = r.i16();
+        r.skip_tags();
+        Self { first_offset, last_offset, delivery_state, delivery_count }
     }
 }
 
@@ -259,11 +260,11 @@ impl<'a> WriteStateResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 18;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
-        let topic_id = r.uuid()?;
-        let partitions = r.array(true, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version))?;
-        r.skip_tags()?;
-        Ok(Self { topic_id, partitions })
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
+        let topic_id = r.uuid();
+        let partitions = r.array(true, PartitionResult::BYTES_MIN, |r| PartitionResult::read(r, version));
+        r.skip_tags();
+        Self { topic_id, partitions }
     }
 }
 
@@ -294,12 +295,12 @@ impl<'a> PartitionResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 8;
 
-    fn read(r: &mut Reader<'a>, _: i16) -> Result<Self, DecodeError> {
-        let partition = r.i32()?;
-        let error_code = r.i16()?;
-        let error_message = r.string_opt(true)?;
-        r.skip_tags()?;
-        Ok(Self { partition, error_code, error_message })
+    fn read(r: &mut FieldReader<'_, 'a>, _: i16) -> Self {
+        let partition = r.i32();
+        let error_code = r.i16();
+        let error_message = r.string_opt(true);
+        r.skip_tags();
+        Self { partition, error_code, error_message }
     }
 }
 

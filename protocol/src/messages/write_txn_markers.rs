@@ -8,6 +8,7 @@
 
 use super::keys::ApiKey;
 use crate::error::{DecodeError, EncodeError};
+use crate::field_reader::FieldReader;
 use crate::reader::Reader;
 use crate::types::Str;
 use crate::version::VersionRange;
@@ -31,7 +32,7 @@ impl<'a> WriteTxnMarkersRequest<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -42,13 +43,13 @@ impl<'a> WriteTxnMarkersRequest<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let markers = r.array(flexible, WritableTxnMarker::BYTES_MIN, |r| WritableTxnMarker::read(r, version))?;
+        let markers = r.array(flexible, WritableTxnMarker::BYTES_MIN, |r| WritableTxnMarker::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { markers })
+        Self { markers }
     }
 }
 
@@ -84,7 +85,7 @@ impl<'a> WriteTxnMarkersResponse<'a> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
         }
-        Self::read(r, version)
+        FieldReader::run(r, |r| Self::read(r, version))
     }
 
     /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
@@ -95,14 +96,14 @@ impl<'a> WriteTxnMarkersResponse<'a> {
         w.message(self, version)
     }
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
         let markers =
-            r.array(flexible, WritableTxnMarkerResult::BYTES_MIN, |r| WritableTxnMarkerResult::read(r, version))?;
+            r.array(flexible, WritableTxnMarkerResult::BYTES_MIN, |r| WritableTxnMarkerResult::read(r, version));
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { markers })
+        Self { markers }
     }
 }
 
@@ -141,19 +142,18 @@ impl<'a> WritableTxnMarker<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 17;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let producer_id = r.i64()?;
-        let producer_epoch = r.i16()?;
-        let transaction_result = r.bool()?;
-        let topics =
-            r.array(flexible, WritableTxnMarkerTopic::BYTES_MIN, |r| WritableTxnMarkerTopic::read(r, version))?;
-        let coordinator_epoch = r.i32()?;
-        let transaction_version = if version == 2 { r.i8()? } else { 0 };
+        let producer_id = r.i64();
+        let producer_epoch = r.i16();
+        let transaction_result = r.bool();
+        let topics = r.array(flexible, WritableTxnMarkerTopic::BYTES_MIN, |r| WritableTxnMarkerTopic::read(r, version));
+        let coordinator_epoch = r.i32();
+        let transaction_version = if version == 2 { r.i8() } else { 0 };
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { producer_id, producer_epoch, transaction_result, topics, coordinator_epoch, transaction_version })
+        Self { producer_id, producer_epoch, transaction_result, topics, coordinator_epoch, transaction_version }
     }
 }
 
@@ -191,14 +191,14 @@ impl<'a> WritableTxnMarkerTopic<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let name = r.string(flexible)?;
-        let partition_indexes = r.array(flexible, 4, Reader::i32)?;
+        let name = r.string(flexible);
+        let partition_indexes = r.array(flexible, 4, FieldReader::i32);
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, partition_indexes })
+        Self { name, partition_indexes }
     }
 }
 
@@ -230,16 +230,16 @@ impl<'a> WritableTxnMarkerResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 10;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let producer_id = r.i64()?;
+        let producer_id = r.i64();
         let topics = r.array(flexible, WritableTxnMarkerTopicResult::BYTES_MIN, |r| {
             WritableTxnMarkerTopicResult::read(r, version)
-        })?;
+        });
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { producer_id, topics })
+        Self { producer_id, topics }
     }
 }
 
@@ -271,16 +271,16 @@ impl<'a> WritableTxnMarkerTopicResult<'a> {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 3;
 
-    fn read(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, 'a>, version: i16) -> Self {
         let flexible = version >= 1;
-        let name = r.string(flexible)?;
+        let name = r.string(flexible);
         let partitions = r.array(flexible, WritableTxnMarkerPartitionResult::BYTES_MIN, |r| {
             WritableTxnMarkerPartitionResult::read(r, version)
-        })?;
+        });
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { name, partitions })
+        Self { name, partitions }
     }
 }
 
@@ -312,14 +312,14 @@ impl WritableTxnMarkerPartitionResult {
     /// Smallest size on the wire.
     const BYTES_MIN: usize = 6;
 
-    fn read(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut FieldReader<'_, '_>, version: i16) -> Self {
         let flexible = version >= 1;
-        let partition_index = r.i32()?;
-        let error_code = r.i16()?;
+        let partition_index = r.i32();
+        let error_code = r.i16();
         if flexible {
-            r.skip_tags()?;
+            r.skip_tags();
         }
-        Ok(Self { partition_index, error_code })
+        Self { partition_index, error_code }
     }
 }
 

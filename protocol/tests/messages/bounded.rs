@@ -1,9 +1,10 @@
 //! Hostile bytes cost no more memory than 16 times what arrived and 64 KiB, in every decoder, and never panic.
 
-use protocol::{Reader, RequestHeader, Writer, messages::*};
+use protocol::{Reader, RequestHeader, messages::*};
 
+use crate::codec::{Message, message};
 use crate::counting::allocated_by;
-use crate::sample::{Rng, Sample};
+use crate::sample::Rng;
 use crate::samples::each_message;
 
 /// Longest input that is damaged at every byte.
@@ -47,24 +48,25 @@ fn just_fits() -> Vec<Vec<u8>> {
     [10_000, 30_000, 66_000, 100_000, 199_000].map(fill).to_vec()
 }
 
-macro_rules! bounded {
-    ($module:ident, $message:ident) => {{
-        let name = stringify!($message);
-        for version in $module::$message::VERSIONS.iter() {
-            let decode = |bytes: &[u8]| check(name, bytes, |r| drop($module::$message::decode(r, version)));
-            for seed in 0..2 {
-                let mut w = Writer::new();
-                $module::$message::sample(&mut Rng::new(seed), version).encode(&mut w, version).unwrap();
-                damaged(&w.into_bytes().unwrap()).for_each(|bytes| decode(&bytes));
-            }
-            dense().iter().chain(&just_fits()).for_each(|bytes| decode(bytes));
-            let mut rng = Rng::new(9);
-            for len in 0..60 {
-                let bytes: Vec<u8> = (0..len).map(|_| rng.next() as u8).collect();
-                decode(&bytes);
-            }
+fn bounded(Message { name, versions, codec }: &Message, decode: fn(&mut Reader<'_>, i16)) {
+    for version in versions.iter() {
+        let decode = |bytes: &[u8]| check(name, bytes, |r| decode(r, version));
+        for seed in 0..2 {
+            damaged(codec.encode(Some(seed), version).unwrap()).for_each(|bytes| decode(&bytes));
         }
-    }};
+        dense().iter().chain(&just_fits()).for_each(|bytes| decode(bytes));
+        let mut rng = Rng::new(9);
+        for len in 0..60 {
+            let bytes: Vec<u8> = (0..len).map(|_| rng.next() as u8).collect();
+            decode(&bytes);
+        }
+    }
+}
+
+macro_rules! bounded {
+    ($module:ident, $message:ident) => {
+        bounded(message!($module::$message), |r, version| drop($module::$message::decode(r, version)))
+    };
 }
 
 #[test]

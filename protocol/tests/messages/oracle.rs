@@ -1,33 +1,40 @@
 //! The `kafka-protocol` crate reads what we write and writes what we read, byte for byte.
 
 use kafka_protocol::messages as theirs;
-use kafka_protocol::protocol::{Decodable, Encodable, Message};
-use protocol::{Reader, Writer, messages::*};
+use kafka_protocol::protocol::{Decodable, Encodable, Message as _, VersionRange};
+use protocol::{Reader, messages::*};
 
-use crate::sample::{Rng, Sample};
+use crate::codec::{Message, message};
 
 const SAMPLES: u64 = 30;
 
-macro_rules! oracle {
-    ($($message:ident)*) => {$({
-        let known = <theirs::$message as Message>::VERSIONS;
-        for version in $message::VERSIONS.iter().filter(|v| (known.min..=known.max).contains(v)) {
-            for seed in 0..SAMPLES {
-                let what = format!("{} v{version} seed {seed}", stringify!($message));
-                let value = $message::sample(&mut Rng::new(seed), version);
-                let mut w = Writer::new();
-                value.encode(&mut w, version).unwrap();
-                let ours = w.into_bytes().unwrap();
-                let mut rest = ours.as_slice();
-                let read = theirs::$message::decode(&mut rest, version).unwrap_or_else(|e| panic!("{what}: {e}"));
-                assert!(rest.is_empty(), "{what}: {} bytes left", rest.len());
-                let mut written = Vec::new();
-                read.encode(&mut written, version).unwrap_or_else(|e| panic!("{what}: {e}"));
-                assert_eq!(written, ours, "{what}");
-                assert_eq!($message::decode(&mut Reader::new(&written), version).as_ref(), Ok(&value), "{what}");
-            }
+type Rewrite = fn(&mut &[u8], i16) -> Result<Vec<u8>, Box<dyn std::error::Error>>;
+
+/// Decodes and encodes a message with the other implementation.
+fn rewrite<T: Decodable + Encodable>(bytes: &mut &[u8], version: i16) -> Result<Vec<u8>, Box<dyn std::error::Error>> {
+    let mut written = Vec::new();
+    T::decode(bytes, version)?.encode(&mut written, version)?;
+    Ok(written)
+}
+
+fn compare(Message { name, versions, codec }: &Message, known: VersionRange, rewrite: Rewrite) {
+    for version in versions.iter().filter(|v| (known.min..=known.max).contains(v)) {
+        for seed in 0..SAMPLES {
+            let what = format!("{name} v{version} seed {seed}");
+            let ours = codec.encode(Some(seed), version).unwrap();
+            let mut rest = ours;
+            let written = rewrite(&mut rest, version).unwrap_or_else(|e| panic!("{what}: {e}"));
+            assert!(rest.is_empty(), "{what}: {} bytes left", rest.len());
+            assert_eq!(written, ours, "{what}");
+            assert_eq!(codec.decodes_to(&mut Reader::new(ours), Some(seed), version), Ok(true), "{what}");
         }
-    })*};
+    }
+}
+
+macro_rules! oracle {
+    ($($message:ident)*) => {$(
+        compare(message!($message), theirs::$message::VERSIONS, rewrite::<theirs::$message>);
+    )*};
 }
 
 #[test]

@@ -2,42 +2,35 @@
 
 use protocol::{EncodeError, Reader, Writer, messages::*};
 
-use crate::sample::{Rng, Sample};
+use crate::codec::{Message, message};
 use crate::samples::each_message;
 
 const SAMPLES: u64 = 20;
 
-macro_rules! round_trip {
-    ($module:ident, $message:ident) => {{
-        let name = stringify!($message);
-        for version in $module::$message::VERSIONS.iter() {
-            let check = |value: &$module::$message, bytes: &[u8]| {
-                let mut r = Reader::new(bytes);
-                assert_eq!($module::$message::decode(&mut r, version).as_ref(), Ok(value), "{name} v{version}");
-                r.finish().unwrap();
-                for len in (0..bytes.len()).step_by(1 + bytes.len() / 50) {
-                    let cut = $module::$message::decode(&mut Reader::new(&bytes[..len]), version);
-                    assert!(cut.is_err(), "{name} v{version}: {len} of {} bytes decode", bytes.len());
-                }
-            };
-            let encoded = |value: &$module::$message| {
-                let mut w = Writer::new();
-                value.encode(&mut w, version).map(|()| w.into_bytes().unwrap())
-            };
-            let default = $module::$message::default();
-            match encoded(&default) {
-                Ok(bytes) => check(&default, &bytes),
+fn round_trip(Message { name, versions, codec }: &Message) {
+    for version in versions.iter() {
+        for seed in [None].into_iter().chain((0..SAMPLES).map(Some)) {
+            let bytes = match codec.encode(seed, version) {
+                Ok(bytes) => bytes,
                 // Some versions have no null for a field that is null by default.
-                Err(EncodeError::Null { .. }) => {}
-                Err(error) => panic!("{name} v{version}: {error}"),
-            }
-            for seed in 0..SAMPLES {
-                let value = $module::$message::sample(&mut Rng::new(seed), version);
-                let bytes = encoded(&value).unwrap_or_else(|e| panic!("{name} v{version} seed {seed}: {e}"));
-                check(&value, &bytes);
+                Err(EncodeError::Null { .. }) if seed.is_none() => continue,
+                Err(error) => panic!("{name} v{version} seed {seed:?}: {error}"),
+            };
+            let mut r = Reader::new(bytes);
+            assert_eq!(codec.decodes_to(&mut r, seed, version), Ok(true), "{name} v{version} seed {seed:?}");
+            r.finish().unwrap();
+            for len in (0..bytes.len()).step_by(1 + bytes.len() / 50) {
+                let cut = codec.decodes_to(&mut Reader::new(&bytes[..len]), seed, version);
+                assert!(cut.is_err(), "{name} v{version}: {len} of {} bytes decode", bytes.len());
             }
         }
-    }};
+    }
+}
+
+macro_rules! round_trip {
+    ($module:ident, $message:ident) => {
+        round_trip(message!($module::$message))
+    };
 }
 
 #[test]

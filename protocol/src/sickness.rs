@@ -1,0 +1,60 @@
+//! How a Ringlog node names what is wrong with it, to Ringlog's tools.
+//!
+//! A tool sends ApiVersions with [`CLIENT_SOFTWARE_NAME`]. The response's `Ringlog` field is then a set of [`Sickness`] bits. Kafka and
+//! older versions of Ringlog leave it 0.
+
+/// Selects that meaning of the field.
+pub const CLIENT_SOFTWARE_NAME: &str = "ringlog-health";
+
+/// One cause, with its bit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Sickness {
+    /// A flush does not complete.
+    DiskHanging = 1,
+    /// A log directory is offline.
+    DiskFailed = 2,
+    /// A log directory is down to its reserve.
+    DiskFull = 4,
+    /// Heartbeats get no response.
+    NoController = 8,
+    /// Flushes complete, but slowly. The node does not step aside for this.
+    DiskSlow = 16,
+}
+
+impl Sickness {
+    const ALL: [Sickness; 5] =
+        [Self::DiskHanging, Self::DiskFailed, Self::DiskFull, Self::NoController, Self::DiskSlow];
+
+    /// The bits of the causes that hold.
+    pub fn encode(holds: impl Fn(Sickness) -> bool) -> i8 {
+        Self::ALL.into_iter().filter(|cause| holds(*cause)).map(|cause| cause as i8).sum()
+    }
+
+    /// The causes in `bits`, the worst first. Unknown bits are ignored.
+    pub fn decode(bits: i8) -> Vec<Sickness> {
+        Self::ALL.into_iter().filter(|cause| bits & *cause as i8 != 0).collect()
+    }
+
+    /// Its name in metrics and JSON.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::DiskHanging => "disk_hanging",
+            Self::DiskFailed => "disk_failed",
+            Self::DiskFull => "disk_full",
+            Self::NoController => "isolated",
+            Self::DiskSlow => "disk_slow",
+        }
+    }
+
+    /// A clause for an operator.
+    pub fn description(self) -> &'static str {
+        match self {
+            Self::DiskHanging => "a log directory hangs: a flush does not complete",
+            Self::DiskFailed => "a log directory is offline after I/O errors",
+            Self::DiskFull => "a log directory is nearly full, and refuses producers",
+            Self::NoController => "it is cut off from the controller",
+            Self::DiskSlow => "its disk is slow to flush",
+        }
+    }
+}

@@ -1,5 +1,6 @@
-//! Which of a file's settings count: `listener.name.NAME.KEY` comes before `KEY`.
+//! Which of a file's settings count: `listener.name.NAME.KEY` comes before `KEY`, and `listener.name.NAME.MECHANISM.KEY` before both.
 
+use crate::sasl::Mechanism;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
@@ -19,17 +20,35 @@ pub struct SettingError {
 pub struct Keys<'a> {
     values: &'a BTreeMap<String, String>,
     listener: Option<&'a str>,
+    /// The SASL mechanism whose settings are read.
+    mechanism: Option<Mechanism>,
+    /// What `-D` would have given the JVM.
+    system_properties: Option<&'a BTreeMap<String, String>>,
 }
 
 impl<'a> Keys<'a> {
     /// A client's.
     pub fn new(values: &'a BTreeMap<String, String>) -> Self {
-        Keys { values, listener: None }
+        Keys { values, listener: None, mechanism: None, system_properties: None }
     }
 
     /// Those of the listener of that name.
     pub fn of_listener(values: &'a BTreeMap<String, String>, name: &'a str) -> Self {
-        Keys { values, listener: Some(name) }
+        Keys { listener: Some(name), ..Keys::new(values) }
+    }
+
+    /// The same for one SASL mechanism of the listener.
+    pub(crate) fn of_mechanism(self, mechanism: Mechanism) -> Self {
+        Keys { mechanism: self.listener.map(|_| mechanism), ..self }
+    }
+
+    /// The same with Java's system properties, which fill the placeholders of a JAAS file.
+    pub fn with_system_properties(self, properties: &'a BTreeMap<String, String>) -> Self {
+        Keys { system_properties: Some(properties), ..self }
+    }
+
+    pub(crate) fn system_property(self, name: &str) -> Option<&'a str> {
+        self.system_properties?.get(name).map(String::as_str)
     }
 
     /// The listener's own form of `key`; `key` itself for a client.
@@ -42,7 +61,9 @@ impl<'a> Keys<'a> {
 
     /// The form of `key` that counts.
     pub fn name(self, key: &str) -> String {
-        Some(self.own(key)).filter(|own| self.values.contains_key(own)).unwrap_or_else(|| key.to_owned())
+        let of_mechanism = self.mechanism.map(|it| self.own(&format!("{}.{key}", it.name().to_ascii_lowercase())));
+        let mut forms = of_mechanism.into_iter().chain([self.own(key)]);
+        forms.find(|form| self.values.contains_key(form)).unwrap_or_else(|| key.to_owned())
     }
 
     /// Its value, be it empty.

@@ -162,7 +162,7 @@ impl Connection {
     fn connected(&mut self, shared: &mut Shared, now: Instant) {
         let entered = match crate::tls::is_unproven_node(self.quic.crypto_session()) {
             true => Err(CloseReason::Requested("it calls itself a node, and shows no certificate".to_owned())),
-            false => shared.enter(self.peer.ip()),
+            false => shared.enter(self.peer.ip(), self.local),
         };
         if let Err(reason) = entered {
             self.close(CloseCode::of(&reason), now);
@@ -204,7 +204,7 @@ impl Connection {
             Standing::Gone { .. } => return,
             Standing::Handshaking { .. } => {}
             Standing::Admitted { places } => {
-                (0..places).for_each(|_| shared.leave(self.peer.ip()));
+                (0..places).for_each(|_| shared.leave(self.peer.ip(), self.local));
                 shared.handshakes.begin(self.peer.ip());
             }
         }
@@ -221,9 +221,9 @@ impl Connection {
             return;
         }
         marks::reached!("quic: a client changed its address");
-        (0..places).for_each(|_| shared.leave(old.ip()));
+        (0..places).for_each(|_| shared.leave(old.ip(), self.local));
         for entered in 0..places {
-            if let Err(reason) = shared.enter(new.ip()) {
+            if let Err(reason) = shared.enter(new.ip(), self.local) {
                 self.standing = Standing::Admitted { places: entered };
                 self.leave(shared);
                 return self.end_all(&reason, shared, now);
@@ -257,7 +257,7 @@ impl Connection {
         let refusal = match self.standing {
             _ if shared.is_stopping => Some(CloseReason::Stopping),
             Standing::Admitted { places } if self.wire_count() < places => None,
-            Standing::Admitted { places } if index < WIRES_MAX => match shared.enter(self.peer.ip()) {
+            Standing::Admitted { places } if index < WIRES_MAX => match shared.enter(self.peer.ip(), self.local) {
                 Ok(()) => {
                     self.standing = Standing::Admitted { places: places + 1 };
                     None
@@ -333,7 +333,7 @@ impl Connection {
             && *places > left
         {
             *places -= 1;
-            shared.leave(self.peer.ip());
+            shared.leave(self.peer.ip(), self.local);
         }
         self.without_wires_since = shared.now;
     }

@@ -3,7 +3,7 @@
 use crate::handshakes::Handshakes;
 use engine::time::Mono;
 use std::collections::VecDeque;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use transport::inbound::Whole;
 use transport::{Admission, Budget, CloseReason, ConnId, Event, Limits, Tally};
@@ -52,15 +52,15 @@ impl Shared {
         }
     }
 
-    /// One more place for `ip`, or why there is none.
-    pub(crate) fn enter(&mut self, ip: IpAddr) -> Result<(), CloseReason> {
-        self.admission.enter(ip)?;
+    /// One more place for `ip` on the listener at `local`, or why there is none.
+    pub(crate) fn enter(&mut self, ip: IpAddr, local: SocketAddr) -> Result<(), CloseReason> {
+        self.admission.enter_at(ip, Some(local))?;
         self.admitted += 1;
         Ok(())
     }
 
-    pub(crate) fn leave(&mut self, ip: IpAddr) {
-        self.admission.leave(ip, None);
+    pub(crate) fn leave(&mut self, ip: IpAddr, local: SocketAddr) {
+        self.admission.leave_at(ip, Some(local), None);
         self.admitted -= 1;
     }
 }

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 const VERSION: i16 = 1;
 /// Java's client keeps numbers like this one for logins, too.
 const CORRELATION_ID: i32 = i32::MAX;
-const NONSENSE: &str = "its answer to the login is not Kafka's protocol; does the listener speak TLS?";
+const NONSENSE: &str = "its SASL response is not in Kafka's protocol; does the listener use TLS?";
 
 /// Who a client says that it is.
 #[derive(Debug)]
@@ -85,7 +85,7 @@ impl Credentials {
                 is_token,
                 salted: Mutex::default(),
             })?,
-            Mechanism::Bearer => Proof::Bearer(TokenSource::read(keys, options)?),
+            Mechanism::Bearer => Proof::Bearer(TokenSource::read(keys.of_mechanism(mechanism), options)?),
         }))
     }
 
@@ -153,7 +153,7 @@ impl Login {
                 if answer.error_code == ErrorCode::UnsupportedSaslMechanism.code() {
                     return Err(format!("it does not offer {name}, but {}", printable(&answer.mechanisms.join(", "))));
                 } else if answer.error_code != 0 {
-                    return Err("it asks for no login: the listener's protocol is without SASL".to_owned());
+                    return Err("the listener does not use SASL; check security.protocol".to_owned());
                 }
                 match proof {
                     Proof::Plain { user, password } => {
@@ -218,7 +218,7 @@ fn read<Q: Api>(frame: &[u8]) -> Result<Q::Response<'_>, &'static str> {
 fn message(frame: &[u8]) -> Result<(String, i64), String> {
     let answer = read::<SaslAuthenticateRequest<'_>>(frame)?;
     if answer.error_code != 0 {
-        return Err(printable(answer.error_message.as_deref().unwrap_or("it refuses the login")));
+        return Err(printable(answer.error_message.as_deref().unwrap_or("SASL authentication failed")));
     }
     Ok((String::from_utf8_lossy(&answer.auth_bytes).into_owned(), answer.session_lifetime_ms))
 }

@@ -69,7 +69,31 @@ pub(super) fn of_listener(
     let mut sections = sections(file).map_err(wrong)?;
     let own = keys.own("KafkaServer").replacen("listener.name.", "", 1);
     let modules = sections.remove(&own).or_else(|| sections.remove("KafkaServer")).unwrap_or_default();
-    options(modules, mechanism).map_err(wrong)
+    let Some(mut options) = options(modules, mechanism).map_err(wrong)? else { return Ok(None) };
+    for (option, value) in &mut options {
+        *value = expand(value, keys).map_err(|why| wrong(format!("{option}: {why}")))?;
+    }
+    Ok(Some(options))
+}
+
+/// Fills each `${name}` from the system properties, as Java does in a JAAS file. Kafka does not do this in `sasl.jaas.config`.
+fn expand(value: &str, keys: Keys<'_>) -> Result<String, &'static str> {
+    let (mut rest, mut expanded) = (value, String::new());
+    while let Some((before, behind)) = rest.split_once("${") {
+        // `${{…}}` and a placeholder that is not closed are literal text.
+        let end = if behind.starts_with('{') { "}}" } else { "}" };
+        let Some((name, behind)) = behind.split_once(end) else { break };
+        expanded += before;
+        expanded += match name {
+            _ if end == "}}" => &rest[before.len()..rest.len() - behind.len()],
+            "/" => "/",
+            // The name stays out of the message: it may be a part of a password.
+            _ => keys.system_property(name).ok_or("its ${…} placeholder is not set; add -DNAME=VALUE to KAFKA_OPTS")?,
+        };
+        rest = behind;
+    }
+    expanded += rest;
+    if expanded.is_empty() && !value.is_empty() { Err("its ${…} placeholder is empty") } else { Ok(expanded) }
 }
 
 /// The same by the line in `key`.
@@ -89,7 +113,16 @@ fn options(modules: Vec<Module>, mechanism: Mechanism) -> Result<Option<Options>
             mechanism.module()
         ));
     }
-    Ok(modules.into_iter().find(|module| module.class == mechanism.module()).map(|module| module.options.0))
+    let mut own =
+        modules.into_iter().filter(|module| module.class == mechanism.module()).map(|module| module.options.0);
+    let Some(mut options) = own.next() else { return Ok(None) };
+    // Kafka looks a PLAIN user up in all modules, and takes the first that has it.
+    if mechanism == Mechanism::Plain {
+        for (option, value) in own.flatten() {
+            options.entry(option).or_insert(value);
+        }
+    }
+    Ok(Some(options))
 }
 
 impl<'a> Words<'a> {
@@ -217,5 +250,40 @@ mod tests {
         }
         let jndi = line("com.sun.security.auth.module.JndiLoginModule required;").unwrap();
         assert!(options(jndi, Mechanism::Plain).unwrap_err().contains("Java classes cannot be loaded"));
+    }
+
+    fn plain_options(modules: &str) -> Result<Options, String> {
+        let (values, file) =
+            (BTreeMap::new(), format!("KafkaServer {{ {modules} }};").replace("PLAIN", Mechanism::Plain.module()));
+        let properties =
+            BTreeMap::from([("word", "a\"${b}"), ("empty", "")].map(|(key, value)| (key.to_owned(), value.to_owned())));
+        let keys = Keys::of_listener(&values, "IN").with_system_properties(&properties);
+        of_listener(keys, Mechanism::Plain, Some(&file)).map(Option::unwrap).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn placeholders_of_a_file_are_filled_or_refused() {
+        let password =
+            |text: &str| plain_options(&format!("PLAIN required user_a=\"{text}\";")).map(|it| it["user_a"].clone());
+        for (text, expect) in [
+            ("${word}", "a\"${b}"),
+            ("x${/}${empty}y${word}", "x/ya\"${b}"),
+            ("${{word}}${/}", "${{word}}/"),
+            ("$word ${word", "$word ${word"),
+        ] {
+            assert_eq!(password(text).as_deref(), Ok(expect), "{text}");
+        }
+        for text in ["${secret}", "${empty}", "${}"] {
+            let error = password(text).unwrap_err();
+            assert!(error.contains("user_a: its ${…} placeholder") && !error.contains("secret"), "{error}");
+        }
+        let unused = format!("{KERBEROS} required keyTab=\"${{user.home}}\"; PLAIN required user_a=b;");
+        assert!(plain_options(&unused).is_ok());
+    }
+
+    #[test]
+    fn users_of_all_plain_modules_count() {
+        let options = plain_options("PLAIN required user_a=first; PLAIN required user_a=second user_b=other;").unwrap();
+        assert_eq!(Vec::from_iter(options.values()), ["first", "other"]);
     }
 }

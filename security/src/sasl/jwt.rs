@@ -1,6 +1,9 @@
 //! Tokens of OAuth: whether one was signed by a key of the provider's, and what it says. There is no way to take one without a signature.
 //!
 //! A login never waits for the provider. [`Validator::refresh`] fetches its keys, on a thread that may block.
+//!
+//! aws-lc verifies signatures and serde_json parses. The `jsonwebtoken` crate would replace little more than [`verify`], lacks ES512,
+//! which Kafka accepts, and checks expiry by the system clock instead of the caller's.
 
 use crate::http::Endpoint;
 use crate::settings::{Keys, SettingError};
@@ -122,7 +125,11 @@ impl Validator {
     pub fn take_keys(&self, json: &[u8]) -> Result<(), String> {
         let set: Value = serde_json::from_slice(json).map_err(|error| format!("it is not valid JSON: {error}"))?;
         let all = set["keys"].as_array().into_iter().flatten();
-        let keys: Vec<Value> = all.filter(|key| key["use"].as_str().is_none_or(|it| it == "sig")).cloned().collect();
+        let verifies = |key: &&Value| {
+            key["use"].as_str().is_none_or(|it| it == "sig")
+                && key["key_ops"].as_array().is_none_or(|operations| operations.iter().any(|it| it == "verify"))
+        };
+        let keys: Vec<Value> = all.filter(verifies).cloned().collect();
         keys.first().ok_or("it has no key for signatures; expected {\"keys\": […]}")?;
         *self.keys.write().unwrap_or_else(PoisonError::into_inner) = keys;
         Ok(())
@@ -154,8 +161,13 @@ impl Validator {
         check(expires_ms.saturating_add(self.skew_ms) > now_ms, "it has expired")?;
         check(time_ms(&claims["iat"]).is_some(), "it has no iat")?;
         check(
-            time_ms(&claims["nbf"]).is_none_or(|ms| ms <= now_ms.saturating_add(self.skew_ms)),
+            claims["nbf"].is_null()
+                || time_ms(&claims["nbf"]).is_some_and(|ms| ms <= now_ms.saturating_add(self.skew_ms)),
             "it is not valid yet",
+        )?;
+        check(
+            ["iat", "nbf"].iter().all(|name| time_ms(&claims[name]).is_none_or(|ms| ms <= expires_ms)),
+            "its exp is before its iat or nbf",
         )?;
         check(self.issuer.as_ref().is_none_or(|issuer| claims["iss"] == **issuer), "it has another issuer")?;
         let audiences = claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
@@ -164,7 +176,10 @@ impl Validator {
             is_ours || (self.audiences.is_empty() && claims["aud"].is_null()),
             "its audience is not in sasl.oauthbearer.expected.audience",
         )?;
-        let subject = claims[&self.subject_claim].as_str().map(str::trim).filter(|name| !name.is_empty());
+
+        // Java's `trim`. Rust's also removes Unicode spaces, which would give another user the principal `admin`.
+        let subject = claims[&self.subject_claim].as_str().map(|name| name.trim_matches(|it| it <= ' '));
+        let subject = subject.filter(|name| !name.is_empty());
         Ok(Claims { subject: subject.ok_or(Invalid::Token("it names no subject"))?.to_owned(), expires_ms })
     }
 }
@@ -189,12 +204,14 @@ fn part(token: &str, index: usize) -> Option<Value> {
 /// `none` and HMAC, whose secret would be the public key, are not among the algorithms.
 fn verify(key: &Value, algorithm: &str, signed: &[u8], signature: &[u8]) -> Option<()> {
     let field = |name: &str| decode(key[name].as_str()?);
+    // Java writes a zero before a number whose highest bit is set, and no other leading zeros.
+    let number = |name| Some(Vec::from_iter(field(name)?.into_iter().skip_while(|byte| *byte == 0)));
     let rsa = |parameters| {
-        // Java writes a zero before a number whose highest bit is set.
-        let n: Vec<u8> = field("n")?.into_iter().skip_while(|byte| *byte == 0).collect();
-        RsaPublicKeyComponents { n, e: field("e")? }.verify(parameters, signed, signature).ok()
+        RsaPublicKeyComponents { n: number("n")?, e: field("e")? }.verify(parameters, signed, signature).ok()
     };
-    let point = || Some([vec![4], field("x")?, field("y")?].concat());
+    let coordinate =
+        |name, size: usize| number(name).and_then(|it| Some([vec![0; size.checked_sub(it.len())?], it].concat()));
+    let point = |size| Some([vec![4], coordinate("x", size)?, coordinate("y", size)?].concat());
     let curve = |algorithm, public: Vec<u8>| UnparsedPublicKey::new(algorithm, public).verify(signed, signature).ok();
     match (key["kty"].as_str()?, algorithm) {
         _ if key["alg"].as_str().is_some_and(|only| only != algorithm) => None,
@@ -205,10 +222,10 @@ fn verify(key: &Value, algorithm: &str, signed: &[u8], signature: &[u8]) -> Opti
         ("RSA", "PS384") => rsa(&signature::RSA_PSS_2048_8192_SHA384),
         ("RSA", "PS512") => rsa(&signature::RSA_PSS_2048_8192_SHA512),
         ("EC", "ES256") => {
-            curve(&signature::ECDSA_P256_SHA256_FIXED as &dyn signature::VerificationAlgorithm, point()?)
+            curve(&signature::ECDSA_P256_SHA256_FIXED as &dyn signature::VerificationAlgorithm, point(32)?)
         }
-        ("EC", "ES384") => curve(&signature::ECDSA_P384_SHA384_FIXED, point()?),
-        ("EC", "ES512") => curve(&signature::ECDSA_P521_SHA512_FIXED, point()?),
+        ("EC", "ES384") => curve(&signature::ECDSA_P384_SHA384_FIXED, point(48)?),
+        ("EC", "ES512") => curve(&signature::ECDSA_P521_SHA512_FIXED, point(66)?),
         ("OKP", "EdDSA") => curve(&signature::ED25519, field("x")?),
         _ => None,
     }
@@ -246,6 +263,9 @@ mod tests {
         for (token, said) in [
             (token(header.clone(), json!({ "exp": 900 })), "expired"),
             (token(header.clone(), json!({ "nbf": 990 })), "not valid yet"),
+            (token(header.clone(), json!({ "nbf": "990" })), "not valid yet"),
+            (token(header.clone(), json!({ "iat": 1_001 })), "before its iat or nbf"),
+            (token(header.clone(), json!({ "exp": 960, "nbf": 970 })), "before its iat or nbf"),
             (token(header.clone(), json!({ "aud": "x" })), "audience"),
             (token(header.clone(), json!({ "aud": null })), "audience"),
             (token(header.clone(), json!({ "iss": "other" })), "issuer"),
@@ -262,5 +282,43 @@ mod tests {
                 "{said}"
             );
         }
+    }
+
+    /// The subject of a token for `subject`, by a provider whose P-256 key is published after a `change`.
+    fn subject_of(subject: &str, change: impl Fn(&mut Value)) -> Option<String> {
+        let values = BTreeMap::from([(URL.to_owned(), "file:/none".to_owned())]);
+        let validator = Validator::read(Keys::new(&values), Keys::new(&values), &mut Vec::new()).unwrap();
+        let key = signature::EcdsaKeyPair::generate(&signature::ECDSA_P256_SHA256_FIXED_SIGNING).unwrap();
+        let encode = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
+        let (x, y) = key.public_key().as_ref()[1..].split_at(32);
+        let mut published = json!({ "kty": "EC", "crv": "P-256", "x": encode(x), "y": encode(y) });
+        change(&mut published);
+        validator.take_keys(json!({ "keys": [published] }).to_string().as_bytes()).ok()?;
+
+        let parts = [json!({ "alg": "ES256" }), json!({ "sub": subject, "iat": 0, "exp": 1 })];
+        let signed = parts.map(|part| encode(part.to_string().as_bytes())).join(".");
+        let signature = key.sign(&aws_lc_rs::rand::SystemRandom::new(), signed.as_bytes()).unwrap();
+        validator.validate(&format!("{signed}.{}", encode(signature.as_ref())), 0).ok().map(|it| it.subject)
+    }
+
+    #[test]
+    fn a_subject_is_trimmed_as_in_java() {
+        for (subject, expected) in
+            [(" admin\n", "admin"), ("admin\u{a0}", "admin\u{a0}"), ("\u{2003}admin", "\u{2003}admin")]
+        {
+            assert_eq!(subject_of(subject, |_| {}).as_deref(), Some(expected));
+        }
+    }
+
+    #[test]
+    fn a_key_verifies_only_if_its_operations_allow_it() {
+        assert!(subject_of("alice", |key| key["key_ops"] = json!(["sign", "verify"])).is_some());
+        assert!(subject_of("alice", |key| key["key_ops"] = json!(["deriveKey"])).is_none());
+    }
+
+    #[test]
+    fn a_coordinate_may_have_a_sign_byte() {
+        let padded = |x: &Value| URL_SAFE_NO_PAD.encode([vec![0], decode(x.as_str().unwrap()).unwrap()].concat());
+        assert!(subject_of("alice", |key| key["x"] = padded(&key["x"]).into()).is_some());
     }
 }

@@ -104,7 +104,11 @@ impl Offer {
             let options = jaas::of_listener(keys, mechanism, jaas_file)?.unwrap_or_default();
             let check = match mechanism {
                 Mechanism::Scram(hash) => Check::Scram(hash),
-                Mechanism::Bearer => Check::Bearer(Arc::new(Validator::read(keys, Keys::new(&options), warnings)?)),
+                Mechanism::Bearer => Check::Bearer(Arc::new(Validator::read(
+                    keys.of_mechanism(mechanism),
+                    Keys::new(&options),
+                    warnings,
+                )?)),
                 Mechanism::Plain => {
                     let users = options
                         .into_iter()

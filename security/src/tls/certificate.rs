@@ -49,10 +49,15 @@ pub(super) fn name(name: &X509Name<'_>) -> String {
     parts.join(",")
 }
 
-fn part(part: &AttributeTypeAndValue<'_>) -> String {
-    let (number, value) = (part.attr_type().to_id_string(), part.attr_value());
-    let keyword = KEYWORDS.iter().find(|(known, _)| *known == number).map(|(_, keyword)| *keyword);
-    let text = match value.tag() {
+/// RFC 2253's keyword for an attribute type.
+pub(super) fn keyword(oid: &str) -> Option<&'static str> {
+    KEYWORDS.iter().find(|(known, _)| *known == oid).map(|(_, keyword)| *keyword)
+}
+
+/// An attribute's value, if it is a string.
+pub(super) fn text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
+    let value = attribute.attr_value();
+    match value.tag() {
         Tag::Utf8String | Tag::PrintableString | Tag::Ia5String | Tag::GeneralString => {
             Some(String::from_utf8_lossy(value.data).into_owned())
         }
@@ -62,7 +67,12 @@ fn part(part: &AttributeTypeAndValue<'_>) -> String {
             Some(String::from_utf16_lossy(&units))
         }
         _ => None,
-    };
+    }
+}
+
+fn part(part: &AttributeTypeAndValue<'_>) -> String {
+    let (number, value) = (part.attr_type().to_id_string(), part.attr_value());
+    let (keyword, text) = (keyword(&number), text(part));
     let mut out = format!("{}=", keyword.unwrap_or(&number));
     let Some(text) = text.filter(|_| keyword.is_some()) else {
         out.push('#');
@@ -93,18 +103,6 @@ pub(super) fn hosts(certificate: &X509Certificate<'_>) -> BTreeSet<String> {
     };
     let names = certificate.subject_alternative_name().ok().flatten();
     names.iter().flat_map(|names| &names.value.general_names).filter_map(host).collect()
-}
-
-/// Whether its common name is that of `host`. Java goes by that where no alternative name is a host's name.
-pub(super) fn has_common_name(certificate: &X509Certificate<'_>, host: &str) -> bool {
-    let Some(name) = certificate.subject().iter_common_name().last().and_then(|name| name.as_str().ok()) else {
-        return false;
-    };
-    let is_named = match (name.strip_prefix("*."), host.split_once('.')) {
-        (Some(domain), Some((_, rest))) => domain.eq_ignore_ascii_case(rest),
-        _ => name.eq_ignore_ascii_case(host),
-    };
-    is_named && hosts(certificate).iter().all(|name| name.parse::<IpAddr>().is_ok())
 }
 
 pub(super) fn check_times(certificate: &X509Certificate<'_>, time: UnixTime) -> Result<(), CertificateError> {

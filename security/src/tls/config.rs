@@ -1,12 +1,12 @@
 //! How each side of a connection over TCP shakes hands. Both can be replaced while they are in use: connections that are open keep theirs.
 
 use super::session::{ClientSession, ServerSession};
-use super::{Identity, StoreError, Stores, Trusted, Verifier, provider};
+use super::verifier::explain;
+use super::{Identity, Rejected, StoreError, Stores, Trusted, Verifier, provider};
 use crate::listener::Certificates;
 use crate::settings::{Keys, SettingError};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{ServerName, UnixTime};
-use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, UnbufferedServerConnection};
 use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion, version};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -59,12 +59,13 @@ impl Stores {
     pub fn check_mutual(&self, keys: Keys<'_>) -> Result<(), SettingError> {
         let (Some(own), Some(trusted)) = (&self.identity, &self.trusted) else { return Ok(()) };
         let verifier = Verifier::new(trusted).map_err(|why| keys.error(TRUSTSTORE, why))?;
-        match verifier.verify_client_cert(own.certificate(), own.signers(), UnixTime::now()) {
+        match verifier.check_client(own.certificate(), own.signers(), UnixTime::now()) {
             // One that is only for servers may do: whether nodes show it as clients, `ssl.client.auth` says.
-            Err(rustls::Error::General(why)) if !why.contains("for servers and for clients") => {
+            Ok(()) | Err(Rejected::Usage(_)) => Ok(()),
+            Err(why) => {
+                let why = explain(&why, own.certificate());
                 Err(keys.error(KEYSTORE, format!("the other nodes would not accept it: {why}")))
             }
-            _ => Ok(()),
         }
     }
 }
@@ -121,10 +122,26 @@ impl Connector {
         Connector::with(keys, &Stores::of(keys)?)
     }
 
-    /// The same with the `stores` that they name. Without a trust store the system's authorities are believed.
+    /// The same with the `stores` that they name. Without a truststore, the one in `KAFKA_OPTS` or the system's CAs are trusted.
     pub fn with(keys: Keys<'_>, stores: &Stores) -> Result<Connector, SettingError> {
-        let trusted = stores.trusted.clone().map_or_else(Trusted::of_system, Ok);
-        let mut verifier = trusted.and_then(|it| Verifier::new(&it)).map_err(|why| keys.error(TRUSTSTORE, why))?;
+        Connector::build(keys, stores, stores.identity.as_ref())
+    }
+
+    /// For a node's connections to a listener of its own that has these `stores`. It trusts that certificate, and presents none.
+    pub fn to_own_listener(keys: Keys<'_>, stores: &Stores) -> Result<Connector, SettingError> {
+        let own = stores.identity.as_ref();
+        let trusted = own.map(|own| Trusted::with_own(stores.trusted.as_ref(), own));
+        Connector::build(keys, &Stores { identity: None, trusted }, own)
+    }
+
+    /// Servers may have the `shared` certificate too.
+    fn build(keys: Keys<'_>, stores: &Stores, shared: Option<&Identity>) -> Result<Connector, SettingError> {
+        let trusted =
+            stores.trusted.clone().map_or_else(Trusted::by_default, Ok).map_err(|why| keys.error(TRUSTSTORE, why))?;
+        let mut verifier = Verifier::new(&trusted).map_err(|why| keys.error(TRUSTSTORE, why))?;
+        if let Some(shared) = shared {
+            verifier = verifier.sharing(shared);
+        }
         verifier.checks_names = keys.raw(NAME_CHECK) != Some("");
         let (provider, versions) = choose(keys, &mut Vec::new())?;
         let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions);

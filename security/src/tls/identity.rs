@@ -113,7 +113,7 @@ impl Trusted {
         if all.is_empty() { Err(TlsError::NoAuthorities) } else { Ok(Trusted(all.into())) }
     }
 
-    /// Every entry as an anchor, CA or not. To authenticate peers, use [`Anchors`](super::Anchors).
+    /// Every entry as an anchor, CA or not. To authenticate peers, use [`Verifier`](super::Verifier).
     pub fn roots(&self) -> Arc<RootCertStore> {
         let mut store = RootCertStore::empty();
         store.add_parsable_certificates(self.0.iter().cloned());

@@ -7,24 +7,24 @@ pub mod authority;
 pub mod config;
 pub mod session;
 
-mod anchors;
 mod certificate;
 mod error;
 mod identity;
 mod jks;
+mod pbe;
 mod pem;
 mod pkcs12;
+mod pkix;
 mod records;
 mod rules;
 mod stores;
 mod verifier;
 
-pub use anchors::Anchors;
-pub(crate) use anchors::may_anchor_host;
 pub use authority::self_signed;
 pub use certificate::{sha256, subject};
 pub use error::TlsError;
 pub use identity::{Identity, Trusted};
+pub use pkix::Rejected;
 pub use rules::MappingRules;
 pub use stores::{StoreError, Stores, read_store};
 pub use verifier::{Verifier, untimely};

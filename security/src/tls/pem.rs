@@ -29,7 +29,10 @@ pub(super) fn key(text: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'
         return Ok(key);
     }
     let password = password.ok_or(TlsError::Without(KEY_PASSWORD))?;
-    let sealed = EncryptedPrivateKeyInfoRef::try_from(key.secret_der()).map_err(|_| TlsError::OldEncryption)?;
+    let Ok(sealed) = EncryptedPrivateKeyInfoRef::try_from(key.secret_der()) else {
+        // The pkcs8 crate lacks PKCS #12's schemes, such as PBE-SHA1-3DES.
+        return super::pbe::decrypt_key(key.secret_der(), password).map(|plain| PrivateKeyDer::Pkcs8(plain.into()));
+    };
     let plain = sealed.decrypt(password).map_err(|error| match error {
         pkcs8::Error::EncryptedPrivateKey(pkcs8::pkcs5::Error::NoPbes1CryptSupport) => TlsError::OldEncryption,
         _ => TlsError::Password(KEY_PASSWORD),

@@ -1,21 +1,37 @@
 //! The store that `keytool` and `openssl pkcs12` write. Nothing else knows the crate that reads it.
 
-use super::TlsError;
 use super::stores::Contents;
+use super::{TlsError, pbe};
 use p12_keystore::error::Error;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
+use pkcs8::der::{self, Any, AnyRef, Decode, Encode, Tag};
+use pkcs12::cms::content_info::ContentInfo;
+use pkcs12::cms::encrypted_data::EncryptedData;
+use pkcs12::{PKCS_12_KEY_BAG_OID, PKCS_12_PKCS8_KEY_BAG_OID, Pfx, SafeBag};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 /// Reads a store by its `password`, which is the value of the key `called` so. Java trusts only the certificates that `keytool` has
 /// marked; where none is marked, as by OpenSSL, all count here.
-pub(super) fn read(bytes: &[u8], (called, password): (&'static str, Option<&str>)) -> Result<Contents, TlsError> {
-    let open = |policy| {
-        KeyStore::from_pkcs12(bytes, password.unwrap_or_default(), policy).map_err(|error| match error {
-            Error::MacError(_) if password.is_none() => TlsError::Without(called),
-            Error::MacError(_) => TlsError::Password(called),
-            error => TlsError::Damaged(error.to_string()),
-        })
-    };
+pub(super) fn read(
+    bytes: &[u8],
+    (called, password): (&'static str, Option<&str>),
+    key_password: Option<&str>,
+) -> Result<Contents, TlsError> {
+    let text = password.unwrap_or_default();
+    match contents(bytes, text) {
+        Ok(contents) => Ok(contents),
+        Err(Error::MacError(_)) if password.is_none() => Err(TlsError::Without(called)),
+        Err(Error::MacError(_)) => Err(TlsError::Password(called)),
+        // p12-keystore knows neither RC2-128 nor keys with their own password.
+        Err(_) if is_past_mac(bytes, text) => {
+            contents(&decrypted(bytes, (called, text), key_password.unwrap_or(text))?, text).map_err(damaged)
+        }
+        Err(error) => Err(damaged(error)),
+    }
+}
+
+fn contents(bytes: &[u8], password: &str) -> Result<Contents, Error> {
+    let open = |policy| KeyStore::from_pkcs12(bytes, password, policy);
     let der = |certificate: &p12_keystore::Certificate| CertificateDer::from(certificate.as_der().to_vec());
     let mut contents = Contents::default();
     for (_, entry) in open(Pkcs12ImportPolicy::Strict)?.entries() {
@@ -37,4 +53,45 @@ pub(super) fn read(bytes: &[u8], (called, password): (&'static str, Option<&str>
         }
     }
     Ok(contents)
+}
+
+/// Whether a failure with `password` came after the integrity check. It did if another password fails at that check.
+fn is_past_mac(bytes: &[u8], password: &str) -> bool {
+    Pfx::from_der(bytes).is_ok_and(|it| it.mac_data.is_none())
+        || matches!(contents(bytes, &format!("not {password}")), Err(Error::MacError(_)))
+}
+
+/// The same store without encryption and MAC.
+fn decrypted(bytes: &[u8], password: (&'static str, &str), key_password: &str) -> Result<Vec<u8>, TlsError> {
+    let Pfx { version, auth_safe, .. } = Pfx::from_der(bytes).map_err(damaged)?;
+    let mut bags = Vec::new();
+    for safe in Vec::<ContentInfo>::from_der(auth_safe.content.value()).map_err(damaged)? {
+        let plain = match safe.content.decode_as::<EncryptedData>().map(|it| it.enc_content_info) {
+            Ok(sealed) => {
+                let data = sealed.encrypted_content.as_ref().map_or(&[][..], |it| it.as_bytes());
+                pbe::decrypt(&sealed.content_enc_alg, data, password)?
+            }
+            Err(_) => safe.content.value().to_vec(),
+        };
+        bags.extend(Vec::<SafeBag>::from_der(&plain).map_err(damaged)?);
+    }
+
+    for bag in &mut bags {
+        // Decoding keeps the value's explicit tag, and encoding adds it again.
+        bag.bag_value = AnyRef::from_der(&bag.bag_value).map_err(damaged)?.value().to_vec();
+        if bag.bag_id == PKCS_12_PKCS8_KEY_BAG_OID {
+            (bag.bag_id, bag.bag_value) = (PKCS_12_KEY_BAG_OID, pbe::decrypt_key(&bag.bag_value, key_password)?);
+        }
+    }
+
+    let wrap = |content: der::Result<Vec<u8>>| {
+        let content = content.and_then(|it| Any::new(Tag::OctetString, it)).map_err(damaged);
+        content.map(|content| ContentInfo { content_type: auth_safe.content_type, content })
+    };
+    let safes = vec![wrap(bags.to_der())?];
+    Pfx { version, auth_safe: wrap(safes.to_der())?, mac_data: None }.to_der().map_err(damaged)
+}
+
+fn damaged(error: impl ToString) -> TlsError {
+    TlsError::Damaged(error.to_string())
 }

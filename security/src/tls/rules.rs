@@ -1,7 +1,10 @@
 //! `ssl.principal.mapping.rules`: from a certificate's subject to a user's name, exactly as by Kafka's `SslPrincipalMapper`.
 
-use regex::{Captures, Regex};
+use fancy_regex::{Captures, Regex, RegexBuilder};
 use std::str::FromStr;
+
+/// Backtracking steps for one match, which runs on a shard. Only patterns with look-around or backreferences backtrack.
+const BACKTRACKS_MAX: usize = 100_000;
 
 /// `DEFAULT`, or `RULE:pattern/replacement/` with `L` or `U` behind it; with commas between.
 #[derive(Clone, Debug)]
@@ -13,7 +16,7 @@ pub struct MappingRules {
 #[derive(Clone, Debug)]
 enum Rule {
     Default,
-    Replace { whole: Regex, anywhere: Regex, replacement: String, case: Option<char> },
+    Replace { whole: Box<Regex>, anywhere: Box<Regex>, replacement: String, case: Option<char> },
 }
 
 impl Default for MappingRules {
@@ -47,7 +50,10 @@ impl FromStr for MappingRules {
                     let (pattern, rest) = until_slash(rest).ok_or_else(wrong)?;
                     let (replacement, rest) = until_slash(rest).ok_or_else(wrong)?;
                     let compile = |pattern: &str| {
-                        Regex::new(pattern)
+                        RegexBuilder::new(&from_java(pattern))
+                            .backtrack_limit(BACKTRACKS_MAX)
+                            .build()
+                            .map(Box::new)
                             .map_err(|error| format!("rule {number}: {}", error.to_string().replace('\n', " ")))
                     };
                     let (anywhere, whole) = (compile(pattern)?, compile(&format!("^(?:{pattern})$"))?);
@@ -69,18 +75,36 @@ impl FromStr for MappingRules {
 impl MappingRules {
     /// The name that the first rule which matches all of `subject` makes of it.
     pub fn apply(&self, subject: &str) -> Option<String> {
-        self.rules.iter().find_map(|rule| match rule {
-            Rule::Default => Some(subject.to_owned()),
-            Rule::Replace { whole, anywhere, replacement, case } => whole.is_match(subject).then(|| {
-                let name = replace_all(anywhere, subject, replacement);
-                match case {
+        for rule in &self.rules {
+            let Rule::Replace { whole, anywhere, replacement, case } = rule else { return Some(subject.to_owned()) };
+
+            // At the backtracking limit the client is refused, since a later rule could give it another principal.
+            if whole.is_match(subject).ok()? {
+                let name = replace_all(anywhere, subject, replacement)?;
+                return Some(match case {
                     Some('L') => name.to_lowercase(),
                     Some(_) => name.to_uppercase(),
                     None => name,
-                }
-            }),
-        })
+                });
+            }
+        }
+        None
     }
+}
+
+/// Escapes a hyphen after a predefined class, as in `[\w-.]`. Java reads it literally, and Rust as a broken range.
+fn from_java(pattern: &str) -> String {
+    let (mut out, mut rest) = (String::new(), pattern);
+    while let Some((before, escaped)) = rest.split_once('\\') {
+        let is_property = escaped.starts_with("p{") || escaped.starts_with("P{");
+        let end = escaped.find('}').filter(|_| is_property).map_or(escaped.ceil_char_boundary(1), |at| at + 1);
+        out.extend([before, "\\", &escaped[..end]]);
+        rest = &escaped[end..];
+        if rest.starts_with('-') && (is_property || escaped.starts_with(['w', 'W', 'd', 'D', 's', 'S'])) {
+            out.push('\\');
+        }
+    }
+    out + rest
 }
 
 /// What stands before the first slash without a backslash, and what behind it.
@@ -96,20 +120,22 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Java's, which also finds an empty match right behind another match: `RULE:.*/a/` makes `aa`.
-fn replace_all(pattern: &Regex, text: &str, replacement: &str) -> String {
+fn replace_all(pattern: &Regex, text: &str, replacement: &str) -> Option<String> {
     let (mut out, mut copied, mut from) = (String::new(), 0, 0);
-    while let Some(found) = (from <= text.len()).then(|| pattern.captures_at(text, from)).flatten() {
-        let span = found.get_match().range();
+    while from <= text.len()
+        && let Some(found) = pattern.captures_from_pos(text, from).ok()?
+    {
+        let span = found.get(0)?.range();
         out.push_str(&text[copied..span.start]);
         expand(&found, replacement, &mut out);
         let step = if span.is_empty() { text[span.end..].chars().next().map_or(1, char::len_utf8) } else { 0 };
         (copied, from) = (span.end, span.end + step);
     }
-    out + &text[copied..]
+    Some(out + &text[copied..])
 }
 
 /// `$13` is group 1 and a 3 unless there are 13 groups; a group that there is not stays text.
-fn expand(found: &Captures<'_>, replacement: &str, out: &mut String) {
+fn expand(found: &Captures<'_, str>, replacement: &str, out: &mut String) {
     let mut rest = replacement.chars();
     while let Some(letter) = rest.next() {
         let after = rest.as_str();
@@ -146,6 +172,11 @@ mod tests {
             ("RULE:.*/admin/", "CN=a", Some("adminadmin")),
             ("RULE:^(a)(b)$/$13$7\\/$2/U", "ab", Some("A3$7/B")),
             ("RULE:^CN=(?<who>\\w+)\\/x$/${who}/,,", "CN=me/x", Some("me")),
+            (r"RULE:^CN=([\w-.]+)\d-[\p{L}-_]$/$1/", "CN=a-b.c1--", Some("a-b.c")),
+            ("RULE:^CN=(?!admin)(.*)$/$1/,DEFAULT", "CN=alice", Some("alice")),
+            ("RULE:^CN=(?!admin)(.*)$/$1/,DEFAULT", "CN=admin", Some("CN=admin")),
+            (r"RULE:^.*(?<=CN=)(\w+),O=\1$/$1/", "CN=a,O=a", Some("a")),
+            (r"RULE:^(a|aa)*\1(?=b)/x/,DEFAULT", &"a".repeat(60), None),
         ] {
             assert_eq!(rules.parse::<MappingRules>().unwrap().apply(subject).as_deref(), name, "{rules}");
         }
@@ -154,7 +185,7 @@ mod tests {
     #[test]
     fn a_rule_that_is_none_is_named() {
         for (rules, said) in
-            [("DEFAULT,RULE:a/b", "rule 2: expected"), ("DEFAULTS", "rule 1"), ("RULE:(?=a)/b/", "look-around")]
+            [("DEFAULT,RULE:a/b", "rule 2: expected"), ("DEFAULTS", "rule 1"), ("RULE:(a/b/", "parenthesis")]
         {
             let error = rules.parse::<MappingRules>().unwrap_err();
             assert!(error.contains(said), "{error}");

@@ -23,7 +23,7 @@ pub enum SessionError {
     #[error("the peer does not speak TLS")]
     NotTls,
     /// The handshake or a record.
-    #[error("TLS fails: {0}")]
+    #[error("TLS error: {0}")]
     Failed(String),
 }
 

@@ -13,6 +13,8 @@ pub(super) const KEY_PASSWORD: &str = "ssl.key.password";
 const TRUST_PASSWORD: &str = "ssl.truststore.password";
 const TRUSTSTORE: &str = "ssl.truststore.location";
 const CERTIFICATES: &str = "ssl.truststore.certificates";
+const JVM_TRUSTSTORE: &str = "-Djavax.net.ssl.trustStore";
+const JVM_PASSWORD: &str = "-Djavax.net.ssl.trustStorePassword";
 
 /// More than all public authorities together.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -58,7 +60,7 @@ impl Contents {
             [0x30, 0x82, _, _, 0x30, ..] => {
                 Ok(Contents { keys: Vec::new(), certificates: vec![bytes.to_vec().into()] })
             }
-            [0x30, 0x80..=0x83, ..] => pkcs12::read(bytes, password),
+            [0x30, 0x80..=0x83, ..] => pkcs12::read(bytes, password, key_password),
             _ => {
                 let certificates = pem::certificates(bytes)?;
                 let key = pem::key(bytes, key_password).map(|key| (certificates.clone(), key));
@@ -86,6 +88,24 @@ impl Trusted {
     /// The certificates of a file's `bytes`.
     pub fn from_store(bytes: &[u8], password: Option<&str>) -> Result<Trusted, TlsError> {
         Trusted::new(Contents::of(bytes, (TRUST_PASSWORD, password), None)?.certificates)
+    }
+
+    /// What outgoing connections trust without a truststore of their own: the JVM's default truststore if `KAFKA_OPTS` names one,
+    /// or else the system's CAs. Like the JVM's, it applies to the whole process. Blocks.
+    pub(crate) fn by_default() -> Result<Trusted, String> {
+        Trusted::of_jvm(&std::env::var_os("KAFKA_OPTS").unwrap_or_default().to_string_lossy())
+    }
+
+    fn of_jvm(options: &str) -> Result<Trusted, String> {
+        let option = |name| options.split_whitespace().rev().find_map(|it| it.strip_prefix(name)?.strip_prefix('='));
+        let Some(path) = option(JVM_TRUSTSTORE).filter(|path| !path.is_empty()) else {
+            return Trusted::of_system().map_err(|why| why.to_string());
+        };
+
+        // Java falls back to the public CAs if the file is missing, which trusts more than the operator meant to.
+        let contents = read_store(path).and_then(|it| Contents::of(&it, (JVM_PASSWORD, option(JVM_PASSWORD)), None));
+        let trusted = contents.and_then(|it| Trusted::new(it.certificates));
+        trusted.map_err(|why| format!("{JVM_TRUSTSTORE}={path} in KAFKA_OPTS: {why}"))
     }
 }
 
@@ -153,6 +173,35 @@ mod tests {
         }
         assert_eq!(inline(&format!("\u{feff}{text}")).as_ref(), Ok(&plain));
         assert_eq!(inline(&format!("Bag Attributes\n    friendlyName: a\n{text}")), Ok(plain));
+    }
+
+    #[test]
+    fn the_jvm_truststore_replaces_the_system_cas() {
+        let store = format!("{JVM_TRUSTSTORE}=../fuzz/stores/legacy.p12");
+        let trusted = Trusted::of_jvm(&format!("{JVM_TRUSTSTORE}=overridden {store} {JVM_PASSWORD}=secret"));
+        assert_eq!(trusted.map(|it| it.certificates().len()), Ok(1));
+        assert!(Trusted::of_jvm(&store).unwrap_err().ends_with(JVM_PASSWORD));
+        assert!(Trusted::of_jvm(&format!("{store}.missing")).unwrap_err().contains("cannot be read"));
+    }
+
+    #[test]
+    fn older_encryption_and_a_separate_key_password() {
+        let open = |file: &str, password, key_password| {
+            read(&[
+                (KEYSTORE, &format!("../fuzz/stores/{file}")),
+                (STORE_PASSWORD, password),
+                (KEY_PASSWORD, key_password),
+            ])
+        };
+        let expected = open("legacy.p12", "secret", "").unwrap().identity.unwrap();
+        for (file, key_password) in [("rc2-128.p12", ""), ("key-password.p12", "other"), ("3des.pem", "secret")] {
+            assert_eq!(
+                open(file, "secret", key_password).unwrap().identity.unwrap().certificate(),
+                expected.certificate()
+            );
+            assert!(open(file, "secret", "wrong").unwrap_err().contains("ssl.key.password does not open it"), "{file}");
+        }
+        assert!(open("key-password.p12", "wrong", "other").unwrap_err().contains(STORE_PASSWORD));
     }
 
     #[test]

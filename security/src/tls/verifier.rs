@@ -1,33 +1,24 @@
-//! Whether the other side's certificate is believed. That is webpki's to say, but for some things that Java accepts and Kafka's guides
-//! make: a certificate that is itself in the trust store, one of version 1 or that calls itself an authority, and a host that is only in the common name.
+//! The one certificate verifier, for every listener and every outgoing connection. It adapts [`pkix`] to rustls.
 
-use super::anchors::{Anchors, is_ca};
-use super::certificate::{self, check_times, has_common_name, is_version_1, parse};
-use super::{TlsError, Trusted, provider};
+use super::certificate::{self, parse};
+use super::pkix::{self, Rejected, Role, Validator};
+use super::{Identity, TlsError, Trusted, provider};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
-use std::sync::Arc;
-use x509_parser::extensions::ParsedExtension::{BasicConstraints, KeyUsage};
-use x509_parser::prelude::X509Certificate;
 
-const UNKNOWN: &str =
-    "its certificate is not trusted: ssl.truststore.location is not set, or has neither it nor its signer";
-const NOT_A_CA: &str = "its certificate is not trusted: the trust store's entry for its issuer is not a CA; add the certificate itself \
-                        to the trust store, or issue it from a CA with basicConstraints CA:TRUE and keyUsage keyCertSign";
+/// All certificates from [`self_signed`](super::self_signed) have it, so it does not say that two belong together.
+const GENERATED_SUBJECT: &str = "CN=rcgen self signed cert";
 
 /// Looks at the other side's certificate, as a server or as a client.
 #[derive(Debug)]
 pub struct Verifier {
-    trusted: Trusted,
-    anchors: Anchors,
+    validator: Validator,
+    exempt: Exempt,
     /// Of all entries, as Java sends them: a client offers a self-signed certificate only if its subject is listed.
     subjects: Vec<DistinguishedName>,
-    provider: Arc<CryptoProvider>,
     algorithms: WebPkiSupportedAlgorithms,
     /// A server's certificate must name the host that was called (`ssl.endpoint.identification.algorithm`).
     pub checks_names: bool,
@@ -37,105 +28,124 @@ pub struct Verifier {
     pub names_authorities: bool,
 }
 
+/// Which truststore entries are valid for any host. In Java none is.
+#[derive(Debug)]
+enum Exempt {
+    None,
+    /// This certificate, and those with its subject.
+    Shared(CertificateDer<'static>),
+    /// All but those that are only for clients.
+    Nodes,
+}
+
+impl Exempt {
+    fn covers(&self, certificate: &CertificateDer<'_>) -> bool {
+        match self {
+            Exempt::None => false,
+            Exempt::Shared(own) if own == certificate => true,
+            Exempt::Shared(own) => certificate::subject(own)
+                .filter(|subject| !subject.is_empty() && subject != GENERATED_SUBJECT)
+                .is_some_and(|subject| certificate::subject(certificate) == Some(subject)),
+            // Earlier releases ignored the usages of an entry with `CA:TRUE`, so a node may have any.
+            Exempt::Nodes => parse(certificate).is_some_and(|it| {
+                it.is_ca()
+                    || it
+                        .extended_key_usage()
+                        .is_ok_and(|usage| usage.is_none_or(|it| it.value.server_auth || it.value.any))
+            }),
+        }
+    }
+}
+
 impl Verifier {
     /// One that insists on all.
     pub fn new(trusted: &Trusted) -> Result<Verifier, TlsError> {
-        let provider = provider();
+        let algorithms = provider().signature_verification_algorithms;
         Ok(Verifier {
-            trusted: trusted.clone(),
-            anchors: Anchors::new(trusted),
+            validator: Validator::new(trusted, algorithms.all),
+            exempt: Exempt::None,
             subjects: trusted.roots().subjects(),
-            algorithms: provider.signature_verification_algorithms,
-            provider,
+            algorithms,
             checks_names: true,
             is_mandatory: true,
             names_authorities: false,
         })
     }
 
-    /// Fails unless a server's certificate may be that of `host`. One that is trusted itself may be that of all nodes.
+    /// Skips hostname verification for truststore entries with the subject of `own`: one certificate that all nodes share, and
+    /// its successor during a rotation.
+    #[must_use]
+    pub(super) fn sharing(self, own: &Identity) -> Verifier {
+        Verifier { exempt: Exempt::Shared(own.certificate().clone()), ..self }
+    }
+
+    /// Skips hostname verification for every server certificate that is itself in the truststore, where that lists a cluster's nodes.
+    #[must_use]
+    pub fn for_node_links(self) -> Verifier {
+        Verifier { exempt: Exempt::Nodes, ..self }
+    }
+
+    /// Validates a server's certificate with the rest of its `chain`, and verifies the hostname.
+    pub fn check_server(
+        &self,
+        certificate: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        now: UnixTime,
+    ) -> Result<(), Rejected> {
+        let by_dns_name = self.checks_names && matches!(host, ServerName::DnsName(_));
+        self.validator.validate(certificate, chain, Role::Server { by_dns_name }, now)?;
+        self.check_host(certificate, host)
+    }
+
+    /// Validates a client's certificate with the rest of its `chain`.
+    pub fn check_client(
+        &self,
+        certificate: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Rejected> {
+        self.validator.validate(certificate, chain, Role::Client, now)
+    }
+
+    /// Hostname verification alone.
     pub fn check_name(&self, certificate: &CertificateDer<'_>, host: &ServerName<'_>) -> Result<(), Error> {
-        let is_named = !self.checks_names
-            || self.trusted.contains(certificate)
-            || ParsedCertificate::try_from(certificate).is_ok_and(|it| verify_server_name(&it, host).is_ok())
-            || matches!(host, ServerName::DnsName(name) if parse(certificate).is_some_and(|it| has_common_name(&it, name.as_ref())));
-        if is_named {
+        self.check_host(certificate, host).map_err(|why| Error::General(why.to_string()))
+    }
+
+    fn check_host(&self, certificate: &CertificateDer<'_>, host: &ServerName<'_>) -> Result<(), Rejected> {
+        if !self.checks_names || (self.validator.is_pinned(certificate) && self.exempt.covers(certificate)) {
             return Ok(());
         }
-        let hosts = parse(certificate).map(|it| Vec::from_iter(certificate::hosts(&it))).unwrap_or_default();
-        Err(Error::General(format!(
-            "its certificate is not valid for {}, but for [{}]; name that host in it, or set ssl.endpoint.identification.algorithm to nothing",
-            host.to_str(),
-            crate::printable(&hosts.join(", "))
-        )))
-    }
 
-    /// What becomes of webpki's `verdict`.
-    fn judge(&self, certificate: &CertificateDer<'_>, verdict: Result<(), Error>, now: UnixTime) -> Result<(), Error> {
-        let Err(Error::InvalidCertificate(error)) = verdict else { return verdict };
-        let parsed = parse(certificate).ok_or(CertificateError::BadEncoding)?;
-        let error = check_times(&parsed, now).err().unwrap_or(error);
-        // webpki has stopped before it looked at purposes and critical extensions.
-        let is_unrestricted = matches!(parsed.extended_key_usage(), Ok(None))
-            && parsed
-                .extensions()
-                .iter()
-                .all(|it| !it.critical || matches!(it.parsed_extension(), BasicConstraints(_) | KeyUsage(_)));
-        let is_simple = is_version_1(certificate) || (parsed.is_ca() && is_unrestricted);
-        let why = match (untimely(&error), &error) {
-            (Some(when), _) => format!("its certificate {when}; renew it, or look at the clocks"),
-            (_, CertificateError::InvalidPurposeContext { .. }) => {
-                format!("{error}; a client's must be for clients, a node's for servers and for clients")
-            }
-            // It needs no signer, and may call itself an authority, as those of `openssl req -x509` do.
-            _ if self.trusted.contains(certificate) => return Ok(()),
-            _ if is_simple && self.has_signed(&parsed) => return Ok(()),
-            _ if self.has_non_ca_issuer(&parsed) => NOT_A_CA.to_owned(),
-            _ if is_simple => {
-                format!("{UNKNOWN}; one of version 1, or with CA:TRUE, is not followed through other certificates")
-            }
-            // The latter where a trusted authority has the signer's name and another key.
-            (_, CertificateError::UnknownIssuer | CertificateError::BadSignature) => UNKNOWN.to_owned(),
-            _ => format!("its certificate is refused: {error}"),
-        };
-        let [subject, issuer] = [parsed.subject(), parsed.issuer()].map(|it| crate::printable(&certificate::name(it)));
-        Err(Error::General(format!("{why} (subject {subject}, signed by {issuer})")))
-    }
+        // rustls takes such a name, and Java's `HostnameChecker` does not.
+        if host.to_str().contains('_') {
+            return Err(Rejected::Invalid(format!(
+                "the host name {} has an underscore; rename the host, or set ssl.endpoint.identification.algorithm to nothing",
+                host.to_str()
+            )));
+        }
 
-    /// Whether a trusted authority has signed it itself. One that may sign only some names has not: they are not checked here.
-    fn has_signed(&self, certificate: &X509Certificate<'_>) -> bool {
-        let (signed, signature) = (certificate.tbs_certificate.as_ref(), &certificate.signature_value.data);
-        let authorities = self.trusted.certificates().iter().filter_map(parse).filter(is_ca);
-        let mut named = authorities.filter(|it| it.subject().as_raw() == certificate.issuer().as_raw());
-        named.any(|authority| {
-            let key = &authority.public_key().subject_public_key.data;
-            matches!(authority.name_constraints(), Ok(None))
-                && self.algorithms.all.iter().any(|it| it.verify_signature(key, signed, signature).is_ok())
-        })
+        let parsed = parse(certificate);
+        if parsed.as_ref().is_some_and(|it| pkix::is_for_host(it, host)) {
+            return Ok(());
+        }
+        if let Some(name) = parsed.as_ref().and_then(pkix::malformed_name) {
+            let name = crate::printable(&name.to_string());
+            return Err(Rejected::Invalid(format!(
+                "its alternative name {name} is malformed; reissue it without that name"
+            )));
+        }
+        let names = Vec::from_iter(parsed.iter().flat_map(certificate::hosts));
+        Err(Rejected::Hostname { host: host.to_str().into_owned(), names: crate::printable(&names.join(", ")) })
     }
+}
 
-    /// Whether it names another certificate as its issuer that is trusted, but may not issue any.
-    fn has_non_ca_issuer(&self, certificate: &X509Certificate<'_>) -> bool {
-        let issuer = certificate.issuer().as_raw();
-        let mut entries = self.trusted.certificates().iter().filter_map(parse);
-        issuer != certificate.subject().as_raw() && entries.any(|it| it.subject().as_raw() == issuer && !is_ca(&it))
-    }
-
-    /// Checks the handshake's signature by the key of a certificate of version 1; `None` for others.
-    fn verify_old(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Option<Result<HandshakeSignatureValid, Error>> {
-        let parsed = parse(certificate).filter(|_| is_version_1(certificate))?;
-        let key = &parsed.public_key().subject_public_key.data;
-        let fitting = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signature.scheme);
-        let is_valid = fitting
-            .flat_map(|(_, all)| *all)
-            .any(|it| it.verify_signature(key, message, signature.signature()).is_ok());
-        Some(is_valid.then(HandshakeSignatureValid::assertion).ok_or(CertificateError::BadSignature.into()))
-    }
+/// The reason with the certificate's subject and issuer, for the log.
+pub(super) fn explain(why: &Rejected, certificate: &CertificateDer<'_>) -> String {
+    let Some(parsed) = parse(certificate) else { return why.to_string() };
+    let [subject, issuer] = [parsed.subject(), parsed.issuer()].map(|it| crate::printable(&certificate::name(it)));
+    format!("{why} (subject {subject}, signed by {issuer})")
 }
 
 /// "expired 3 days ago" or "is valid only in 5 minutes", if that is what is wrong with a certificate.
@@ -156,18 +166,33 @@ pub fn untimely(error: &CertificateError) -> Option<String> {
     }
 }
 
-/// What both of rustls' traits ask alike.
+/// The handshake signature checks of both of rustls' traits. rustls' helpers would parse the certificate again, by webpki's rules.
 macro_rules! signatures {
-    ($($function:ident),*) => {
-        $(fn $function(
+    () => {
+        fn verify_tls12_signature(
             &self,
             message: &[u8],
             certificate: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            crypto::$function(message, certificate, signature, &self.algorithms)
-                .or_else(|error| self.verify_old(message, certificate, signature).unwrap_or(Err(error)))
-        })*
+            let signer = parse(certificate).ok_or(CertificateError::BadEncoding)?;
+
+            // In TLS 1.2 a scheme leaves the curve open, so it maps to several algorithms.
+            let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signature.scheme);
+            let mut algorithms = schemes.flat_map(|(_, algorithms)| *algorithms);
+            let is_valid = algorithms.any(|it| pkix::has_signed(&signer, *it, message, signature.signature()));
+            is_valid.then(HandshakeSignatureValid::assertion).ok_or(CertificateError::BadSignature.into())
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            let signer = parse(certificate).ok_or(CertificateError::BadEncoding)?;
+            verify_tls13_signature_with_raw_key(message, &signer.public_key().raw.into(), signature, &self.algorithms)
+        }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
             self.algorithms.supported_schemes()
@@ -184,20 +209,11 @@ impl ServerCertVerifier for Verifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let verdict = ParsedCertificate::try_from(certificate).and_then(|parsed| {
-            verify_server_cert_signed_by_trust_anchor(
-                &parsed,
-                &self.anchors.for_peer(certificate),
-                chain,
-                now,
-                self.algorithms.all,
-            )
-        });
-        self.judge(certificate, verdict, now)?;
-        self.check_name(certificate, host).map(|()| ServerCertVerified::assertion())
+        self.check_server(certificate, chain, host, now).map_err(|why| Error::General(explain(&why, certificate)))?;
+        Ok(ServerCertVerified::assertion())
     }
 
-    signatures!(verify_tls12_signature, verify_tls13_signature);
+    signatures!();
 }
 
 impl ClientCertVerifier for Verifier {
@@ -215,14 +231,90 @@ impl ClientCertVerifier for Verifier {
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let roots = self.anchors.for_peer(certificate);
-        let verdict = match WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&self.provider)).build() {
-            Ok(webpki) => webpki.verify_client_cert(certificate, chain, now).map(drop),
-            // Without revocation lists, the builder fails only if there is no anchor.
-            Err(_) => Err(CertificateError::UnknownIssuer.into()),
-        };
-        self.judge(certificate, verdict, now).map(|()| ClientCertVerified::assertion())
+        self.check_client(certificate, chain, now).map_err(|why| Error::General(explain(&why, certificate)))?;
+        Ok(ClientCertVerified::assertion())
     }
 
-    signatures!(verify_tls12_signature, verify_tls13_signature);
+    signatures!();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tls::authority::Authority;
+    use rustls::sign::{CertifiedKey, SingleCertAndKey};
+    use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
+    use std::sync::Arc;
+
+    fn issue(ca: &Authority, name: &str) -> Identity {
+        let pem = ca.issue(name, &[]).unwrap();
+        Identity::from_pem(pem.as_bytes(), pem.as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn only_pinned_node_certificates_skip_hostname_verification() {
+        let ca = Authority::new("ca").unwrap();
+        let peers = ["nodes", "nodes", "client", "nodes"].map(|name| issue(&ca, name));
+        let root = Trusted::from_pem(ca.certificate.as_bytes()).unwrap();
+        let trusted = peers[..3].iter().fold(root, |all, pinned| Trusted::with_own(Some(&all), pinned));
+        let host = "elsewhere".try_into().unwrap();
+        let accepted = |verifier: Verifier| {
+            peers.each_ref().map(|it| verifier.check_server(it.certificate(), &[], &host, UnixTime::now()).is_ok())
+        };
+
+        let new = || Verifier::new(&trusted).unwrap();
+        assert_eq!(accepted(new()), [false; 4]);
+        assert_eq!(accepted(new().sharing(&peers[0])), [true, true, false, false]);
+        assert_eq!(accepted(new().for_node_links()), [true, true, true, false]);
+    }
+
+    #[test]
+    fn generated_certificates_do_not_stand_in_for_each_other() {
+        let [own, other] = ["own", "other"].map(|host| {
+            let pem = crate::tls::self_signed(&[host.to_owned()]).unwrap();
+            Identity::from_pem(pem.as_bytes(), pem.as_bytes()).unwrap()
+        });
+        let trusted = Trusted::with_own(Some(&Trusted::with_own(None, &own)), &other);
+        let (verifier, host) = (Verifier::new(&trusted).unwrap().sharing(&own), "elsewhere".try_into().unwrap());
+        assert_eq!([own, other].map(|it| verifier.check_name(it.certificate(), &host).is_ok()), [true, false]);
+    }
+
+    #[test]
+    fn a_pinned_client_certificate_is_not_a_node() {
+        use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+        let key = rcgen::KeyPair::generate().unwrap();
+        for (usages, is_node) in [(vec![], true), (vec![ClientAuth, ServerAuth], true), (vec![ClientAuth], false)] {
+            let mut params = rcgen::CertificateParams::default();
+            params.extended_key_usages = usages;
+            let pinned = params.self_signed(&key).unwrap();
+            let verifier =
+                Verifier::new(&Trusted::from_pem(pinned.pem().as_bytes()).unwrap()).unwrap().for_node_links();
+            assert_eq!(verifier.check_name(pinned.der(), &"node".try_into().unwrap()).is_ok(), is_node);
+        }
+    }
+
+    #[test]
+    fn a_certificate_is_useless_without_its_key() {
+        let ca = Authority::new("ca").unwrap();
+        let [owner, other] = ["host"; 2].map(|name| issue(&ca, name));
+        let verifier = Arc::new(Verifier::new(&Trusted::with_own(None, &owner)).unwrap());
+        for (version, signer) in rustls::ALL_VERSIONS.iter().flat_map(|it| [(*it, &owner), (*it, &other)]) {
+            let key = provider().key_provider.load_private_key(signer.clone().into_parts().1).unwrap();
+            let shown = SingleCertAndKey::from(CertifiedKey::new(vec![owner.certificate().clone()], key));
+            let server = ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[version]).unwrap();
+            let mut server =
+                ServerConnection::new(server.with_no_client_auth().with_cert_resolver(Arc::new(shown)).into()).unwrap();
+            let client = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[version]).unwrap();
+            let client = client.dangerous().with_custom_certificate_verifier(verifier.clone()).with_no_client_auth();
+            let mut client = ClientConnection::new(client.into(), "host".try_into().unwrap()).unwrap();
+
+            let (mut hello, mut flight) = (Vec::new(), Vec::new());
+            client.write_tls(&mut hello).unwrap();
+            server.read_tls(&mut &hello[..]).unwrap();
+            server.process_new_packets().unwrap();
+            server.write_tls(&mut flight).unwrap();
+            client.read_tls(&mut &flight[..]).unwrap();
+            assert_eq!(client.process_new_packets().is_ok(), *signer == owner, "{version:?}");
+        }
+    }
 }

@@ -7,14 +7,14 @@ pub use nodes::NodeTls;
 pub(crate) use nodes::is_unproven_node;
 pub use renewed::Renewed;
 pub use security::tls::{
-    Anchors, Identity, StoreError, Stores, TlsError, Trusted, provider, read_store, self_signed, sha256, untimely,
+    Identity, Rejected, StoreError, Stores, TlsError, Trusted, Verifier, provider, read_store, self_signed, sha256,
+    untimely,
 };
 
 use crate::{ALPN_CLIENT, Handshake};
 use quinn_proto::crypto::rustls::QuicServerConfig;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
-use security::tls::Verifier;
 use std::sync::Arc;
 
 /// Whether clients show a certificate (`ssl.client.auth`).

@@ -53,7 +53,7 @@ impl NodeTls {
     }
 
     fn verifier(&self, is_mandatory: bool) -> Result<Arc<Verifier>, TlsError> {
-        let mut verifier = Verifier::new(&self.trusted)?;
+        let mut verifier = Verifier::new(&self.trusted)?.for_node_links();
         (verifier.checks_names, verifier.is_mandatory) = (self.checks_names, is_mandatory);
         Ok(Arc::new(verifier))
     }

@@ -1,0 +1,123 @@
+//! The two questions that OAuth needs a server for, and webhooks. All block.
+
+mod tls;
+
+use crate::tls::Trusted;
+use std::io::Read;
+use std::time::Duration;
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::{Connector, TcpConnector};
+
+/// More than any set of keys or any token.
+const ANSWER_BYTES_MAX: u64 = 256 << 10;
+const PATIENCE: Duration = Duration::from_secs(10);
+/// For a GET. A POST carries credentials, and follows none.
+const REDIRECTS_MAX: u32 = 10;
+
+/// A `file:`, `http:` or `https:` address, and whom it is believed by.
+#[derive(Clone, Debug)]
+pub(crate) struct Endpoint {
+    url: String,
+    /// `None`: [`Trusted::by_default`].
+    trusted: Option<Trusted>,
+}
+
+/// Sends a document of JSON to an `http:` or `https:` address.
+pub fn post_json(url: &str, document: &str) -> Result<(), String> {
+    let agent = Endpoint::new(url, None)?.agent(0);
+    body(agent.post(url).content_type("application/json").send(document)).map(drop)
+}
+
+impl Endpoint {
+    pub(crate) fn new(url: &str, trusted: Option<Trusted>) -> Result<Endpoint, &'static str> {
+        let is_known = ["file:", "http://", "https://"].iter().any(|scheme| url.starts_with(scheme));
+        is_known.then(|| Endpoint { url: url.to_owned(), trusted }).ok_or("expected https://…, http://… or file:…")
+    }
+
+    /// Where it lies, if it is a file.
+    pub(crate) fn path(&self) -> Option<&str> {
+        self.url.strip_prefix("file:").map(|rest| rest.strip_prefix("//").unwrap_or(rest))
+    }
+
+    pub(crate) fn get(&self) -> Result<Vec<u8>, String> {
+        match self.path() {
+            Some(path) => std::fs::File::open(path).and_then(bounded).map_err(|error| format!("{path}: {error}")),
+            None => body(self.agent(REDIRECTS_MAX).get(&self.url).call()),
+        }
+    }
+
+    pub(crate) fn post(&self, authorization: &str, form: &[(&str, &str)]) -> Result<Vec<u8>, String> {
+        body(self.agent(0).post(&self.url).header("Authorization", authorization).send_form(form.iter().copied()))
+    }
+
+    /// It uses no proxy, and no redirect leads from HTTPS to HTTP.
+    fn agent(&self, redirects_max: u32) -> ureq::Agent {
+        let config = ureq::Agent::config_builder().timeout_global(Some(PATIENCE)).proxy(None);
+        let config = config.max_redirects(redirects_max).https_only(self.url.starts_with("https:"));
+        let connector = ().chain(TcpConnector::default()).chain(tls::TlsConnector { trusted: self.trusted.clone() });
+        ureq::Agent::with_parts(config.build(), connector, DefaultResolver::default())
+    }
+}
+
+fn body(answer: Result<ureq::http::Response<ureq::Body>, ureq::Error>) -> Result<Vec<u8>, String> {
+    let answer = answer.map_err(|error| error.to_string())?;
+    if !answer.status().is_success() {
+        return Err(format!("it answers {}", answer.status()));
+    }
+    bounded(answer.into_body().into_reader()).map_err(|error| error.to_string())
+}
+
+fn bounded(from: impl Read) -> std::io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    from.take(ANSWER_BYTES_MAX).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tls::authority::Authority;
+    use crate::tls::{Identity, provider};
+    use std::io::{BufRead, BufReader, Write};
+    use std::net::TcpListener;
+
+    /// The URL of a server that answers one request with `head`, and has a certificate with only the common name `name`.
+    fn serve(ca: &Authority, name: &str, head: &str) -> String {
+        let pem = ca.issue(name, &[]).unwrap();
+        let (chain, key) = Identity::from_pem(pem.as_bytes(), pem.as_bytes()).unwrap().into_parts();
+        let config = rustls::ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+        let config = config.unwrap().with_no_client_auth().with_single_cert(chain, key).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("https://localhost:{}/", listener.local_addr().unwrap().port());
+
+        let response = format!("HTTP/1.1 {head}\r\nContent-Length: 4\r\nConnection: close\r\n\r\nkeys");
+        std::thread::spawn(move || {
+            let session = rustls::ServerConnection::new(config.into()).unwrap();
+            let mut stream = rustls::StreamOwned::new(session, listener.accept().unwrap().0);
+            if BufReader::new(&mut stream).lines().map_while(Result::ok).any(|line| line.is_empty()) {
+                stream.write_all(response.as_bytes()).unwrap();
+            }
+        });
+        url
+    }
+
+    #[test]
+    fn every_server_of_a_redirected_request_is_verified() {
+        let [ca, other] = ["ca", "other"].map(|name| Authority::new(name).unwrap());
+        let redirecting = |to: &str| {
+            let url = serve(&ca, "localhost", &format!("302 Found\r\nLocation: {to}"));
+            Endpoint::new(&url, Trusted::from_pem(ca.certificate.as_bytes()).ok()).unwrap()
+        };
+
+        let good = serve(&ca, "localhost", "200 OK");
+        for (result, expected) in [
+            (redirecting(&serve(&ca, "elsewhere", "200 OK")).get(), "not valid for localhost"),
+            (redirecting(&serve(&other, "localhost", "200 OK")).get(), "not trusted"),
+            (redirecting(&good.replace("https:", "http:")).get(), "https only"),
+            (redirecting(&good).post("secret", &[]), "302"),
+        ] {
+            assert!(result.as_ref().is_err_and(|error| error.contains(expected)), "{result:?}");
+        }
+        assert_eq!(redirecting(&good).get(), Ok(b"keys".to_vec()));
+    }
+}

@@ -2,7 +2,7 @@
 
 use crate::event::CloseReason;
 use std::collections::HashMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Connection counts of all shards. Consulted when a connection comes and goes, never for a request.
@@ -11,6 +11,25 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 #[derive(Debug)]
 pub struct Admission {
     open: Mutex<Open>,
+}
+
+/// The limits of one listener.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ListenerLimits {
+    /// Most connections on it (`listener.name.NAME.max.connections`).
+    pub max: usize,
+    /// For the inter-broker listener: what applies there in place of the limits in all and per address. Its connections still count
+    /// against the other listeners.
+    pub exemption: Option<(usize, usize)>,
+}
+
+#[derive(Debug)]
+struct Listener {
+    name: String,
+    /// Where it is bound.
+    addresses: Vec<SocketAddr>,
+    limits: ListenerLimits,
+    count: usize,
 }
 
 #[derive(Debug, Default)]
@@ -25,11 +44,22 @@ struct Open {
     by_ip: HashMap<IpAddr, usize>,
     /// Of the shards among which connections are dealt out.
     by_shard: Vec<usize>,
+    listeners: Vec<Listener>,
 }
 
 impl Open {
     fn per_ip_max(&self, ip: IpAddr) -> usize {
         self.overrides.get(&ip.to_canonical()).copied().unwrap_or(self.per_ip_max)
+    }
+
+    /// The index of the listener that accepted a connection at `local`.
+    fn listener_at(&self, local: Option<SocketAddr>) -> Option<usize> {
+        let local = local?;
+        let took = |bound: &SocketAddr| {
+            bound.port() == local.port()
+                && (bound.ip().is_unspecified() || bound.ip().to_canonical() == local.ip().to_canonical())
+        };
+        self.listeners.iter().position(|listener| listener.addresses.iter().any(took))
     }
 }
 
@@ -45,6 +75,19 @@ impl Admission {
         let differ = (open.max, open.per_ip_max) != (max, per_ip_max) || open.overrides != overrides;
         (open.max, open.per_ip_max, open.overrides) = (max, per_ip_max, overrides);
         differ
+    }
+
+    /// Counts the connections at `addresses` for a listener, which has no limits of its own yet. Call it before any is accepted.
+    pub fn add_listener(&self, name: String, addresses: Vec<SocketAddr>) {
+        let limits = ListenerLimits { max: usize::MAX, exemption: None };
+        self.lock().listeners.push(Listener { name, addresses, limits, count: 0 });
+    }
+
+    /// Sets the limits of each listener, by its name. Connections that are open stay.
+    pub fn limit_listeners(&self, limits_of: impl Fn(&str) -> ListenerLimits) {
+        for listener in &mut self.lock().listeners {
+            listener.limits = limits_of(&listener.name);
+        }
     }
 
     /// Most connections in all, and from this address.
@@ -90,11 +133,23 @@ impl Admission {
 
     /// One more connection from `ip`, or why it is one too many.
     pub fn enter(&self, ip: IpAddr) -> Result<(), CloseReason> {
+        self.enter_at(ip, None)
+    }
+
+    /// The same under the limits of the listener at `local`.
+    pub fn enter_at(&self, ip: IpAddr, local: Option<SocketAddr>) -> Result<(), CloseReason> {
         let mut open = self.lock();
-        if open.total >= open.max {
-            return Err(CloseReason::TooMany { max: open.max });
+        let index = open.listener_at(local);
+        let listener = index.map(|index| &open.listeners[index]);
+        if let Some(full) = listener.filter(|it| it.count >= it.limits.max) {
+            return Err(CloseReason::TooMany { max: full.limits.max });
         }
-        let per_ip_max = open.per_ip_max(ip);
+
+        let (max, per_ip_max) = listener.and_then(|it| it.limits.exemption).unwrap_or((open.max, open.per_ip_max));
+        if open.total >= max {
+            return Err(CloseReason::TooMany { max });
+        }
+        let per_ip_max = open.overrides.get(&ip.to_canonical()).copied().unwrap_or(per_ip_max);
         // A socket for both families has clients of IPv4 come with mapped addresses, others with their own.
         let from_ip = open.by_ip.entry(ip.to_canonical()).or_default();
         if *from_ip >= per_ip_max {
@@ -102,13 +157,24 @@ impl Admission {
         }
         *from_ip += 1;
         open.total += 1;
+        if let Some(index) = index {
+            open.listeners[index].count += 1;
+        }
         Ok(())
     }
 
     /// A connection is over; `shard` had it, if it was dealt out.
     pub fn leave(&self, ip: IpAddr, shard: Option<usize>) {
+        self.leave_at(ip, None, shard);
+    }
+
+    /// The same for one that came by [`Admission::enter_at`], with the same `local`.
+    pub fn leave_at(&self, ip: IpAddr, local: Option<SocketAddr>, shard: Option<usize>) {
         let mut open = self.lock();
         open.total -= 1;
+        if let Some(index) = open.listener_at(local) {
+            open.listeners[index].count -= 1;
+        }
         if let Some(count) = shard.and_then(|shard| open.by_shard.get_mut(shard)) {
             *count -= 1;
         }

@@ -20,7 +20,7 @@ mod sniff;
 mod tally;
 mod transport;
 
-pub use admission::Admission;
+pub use admission::{Admission, ListenerLimits};
 pub use budget::Budget;
 pub use event::{CloseReason, ConnId, Event};
 pub use limits::Limits;

@@ -118,7 +118,7 @@ impl TcpTransport {
         let Some(conn) = self.conns[slot].take() else { return };
         self.budget.account(conn.wire.cost_bytes(), 0);
         self.placed -= conn.wire.placed();
-        self.admission.leave(conn.peer.ip(), self.me);
+        self.admission.leave_at(conn.peer.ip(), Some(conn.local), self.me);
         self.free.push(slot);
         self.forget_times_of_closed();
     }

@@ -36,7 +36,7 @@ impl TcpTransport {
     /// stops.
     pub fn adopt(&mut self, socket: Socket, moving: Moving, now: Mono) -> Option<ConnId> {
         if self.is_stopping {
-            self.admission.leave(moving.peer.ip(), self.me);
+            self.admission.leave_at(moving.peer.ip(), Some(moving.local), self.me);
             self.refuse(socket);
             return None;
         }
@@ -45,7 +45,7 @@ impl TcpTransport {
 
     /// A connection that left another shard for this one never came.
     pub fn lose(&mut self, moving: &Moving) {
-        self.admission.leave(moving.peer.ip(), self.me);
+        self.admission.leave_at(moving.peer.ip(), Some(moving.local), self.me);
     }
 
     /// Brings a connection that is to move a step nearer to that.

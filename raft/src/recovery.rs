@@ -37,6 +37,7 @@ pub struct Recovery {
     /// Whether the log passes through the snapshot's end. If it never does, the node stopped between storing a
     /// leader's snapshot and emptying its own log, and the log is void.
     pub(crate) meets_snapshot: bool,
+    pub(crate) lost_end: Option<OffsetAndEpoch>,
 }
 
 impl Recovery {
@@ -47,7 +48,19 @@ impl Recovery {
             return Err(StartError::MissingSnapshot { log_start_offset, snapshot_end_offset });
         }
         let log = Log::new(snapshot, VoterSet::default());
-        Ok(Recovery { state, log, meets_snapshot: log_start_offset == snapshot_end_offset })
+        Ok(Recovery { state, log, meets_snapshot: log_start_offset == snapshot_end_offset, lost_end: None })
+    }
+
+    /// Declares that the replica once had a log up to `end`, and may have acknowledged it.
+    ///
+    /// Until its log is that up to date again, it does not stand for election, and votes only for candidates that the lost log would
+    /// have voted for. The host repeats this at every start until it has flushed such a log. The `QuorumState` must not be lost.
+    #[must_use]
+    pub fn lost_until(self, end: OffsetAndEpoch) -> Self {
+        Recovery {
+            lost_end: Some(end).filter(|_| !marks::planted!("quorum: forget what a damaged log had acknowledged")),
+            ..self
+        }
     }
 
     /// Takes the next whole batches; to be called for all of the log, from its start.

@@ -65,6 +65,7 @@ impl Quorum {
 
     pub(super) fn become_candidate(&mut self) {
         assert!(self.may_stand(), "only voters become candidates");
+        self.slack.became_candidate(self.clock.now.mono_ms);
         let state = QuorumState { epoch: self.state.epoch + 1, leader_id: None, voted: Some(self.config.local) };
         let election = self.new_election();
         self.transition(state, Role::Candidate(election));
@@ -78,7 +79,10 @@ impl Quorum {
         let needs_all = self.config.founds_unanimously && self.log.end().offset == 0;
         let is_won = is_won && (!needs_all || self.voters().iter().all(|voter| election.is_granted_by(voter.key)));
         let is_lost = !self.voters().has_majority(|voter| election.votes.get(&voter.id) != Some(&Vote::Rejected));
-        let is_over = self.clock.poll(election.deadline_ms);
+        // A voter that has rejected a pre-vote is not waiting for its disk, and may grant the next one.
+        let is_rejected = self.state() == State::Prospective
+            && election.votes.iter().any(|(id, vote)| *vote == Vote::Rejected && *id != self.config.local.id);
+        let is_over = self.clock.poll(election.deadline_ms + if is_rejected { 0 } else { self.slack_ms() });
         match self.state() {
             State::Prospective if is_won => self.become_candidate(),
             State::Prospective if is_lost || is_over => self.follow_or_search(),
@@ -131,7 +135,8 @@ impl Quorum {
             self.enter_epoch(asked.replica_epoch);
         }
         self.check_receiver(ReplicaKey { id: voter_id, directory_id: asked.voter_directory_id })?;
-        let is_up_to_date = end >= self.log.end() || marks::planted!("quorum: vote for a shorter log");
+        let is_up_to_date =
+            end >= self.lost_end.unwrap_or(self.log.end()) || marks::planted!("quorum: vote for a shorter log");
         let granted = match (&self.role, self.state.voted) {
             (Role::Leader(_), _) => false,
             (Role::Follower(follower), _) if follower.believes_in_leader() => false,

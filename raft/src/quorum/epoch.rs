@@ -35,7 +35,7 @@ impl Quorum {
 
     pub(super) fn drive_resigned(&mut self) {
         let Role::Resigned(resigned) = &self.role else { return };
-        if self.clock.poll(resigned.deadline_ms) && self.state.epoch < i32::MAX {
+        if self.clock.poll(resigned.deadline_ms + self.slack_ms()) && self.state.epoch < i32::MAX {
             return self.enter_epoch(self.state.epoch + 1);
         }
         let successors = resigned.successors.clone();

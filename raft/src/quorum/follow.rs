@@ -23,6 +23,8 @@ pub(super) struct Follower {
     /// When the leader is given up.
     deadline_ms: u64,
     contact: Contact,
+    /// The leader's port was found closed since its last response.
+    is_refused: bool,
     /// After a failure every other fetch goes to another node, which may know a newer leader.
     asks_another: bool,
     snapshot: Option<SnapshotReader>,
@@ -45,6 +47,7 @@ impl Follower {
         Follower {
             deadline_ms,
             contact: Contact::NotYet,
+            is_refused: false,
             asks_another: false,
             snapshot: None,
             has_caught_up: false,
@@ -65,7 +68,7 @@ impl Follower {
 impl Quorum {
     pub(super) fn drive_unattached(&mut self) {
         let Role::Unattached { deadline_ms } = self.role else { return };
-        if self.may_stand() && self.clock.poll(deadline_ms) {
+        if self.may_stand() && self.clock.poll(deadline_ms + self.slack_ms()) {
             self.stand_or_search();
         } else if self.may_fetch()
             && let Some(to) = self.next_to_ask()
@@ -76,7 +79,9 @@ impl Quorum {
 
     pub(super) fn drive_follower(&mut self) {
         let Role::Follower(follower) = &self.role else { return };
-        if self.clock.poll(follower.deadline_ms) {
+        // A leader that is known to be gone is not merely slow.
+        let slack_ms = if follower.contact == Contact::Resigned || follower.is_refused { 0 } else { self.slack_ms() };
+        if self.clock.poll(follower.deadline_ms + slack_ms) {
             return self.stand_or_search();
         }
         if self.may_fetch() {
@@ -104,9 +109,11 @@ impl Quorum {
             self.clock.after(3 * self.config.timeouts.retry_backoff_ms + place * self.config.timeouts.election_ms / 2);
         if self.leader_address() == Some(from)
             && let Role::Follower(follower) = &mut self.role
-            && follower.believes_in_leader()
         {
-            follower.on_leader_resigned(deadline_ms);
+            follower.is_refused = true;
+            if follower.believes_in_leader() {
+                follower.on_leader_resigned(deadline_ms);
+            }
         }
     }
 
@@ -215,7 +222,7 @@ impl Quorum {
     fn on_leader_alive(&mut self) {
         let deadline_ms = self.clock.after(self.config.timeouts.fetch_ms);
         let follower = self.follower();
-        follower.asks_another = false;
+        (follower.asks_another, follower.is_refused) = (false, false);
         if follower.contact != Contact::Resigned {
             (follower.contact, follower.deadline_ms) = (Contact::Fetched, deadline_ms);
         }

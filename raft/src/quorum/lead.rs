@@ -73,6 +73,7 @@ impl Quorum {
     }
 
     pub(super) fn become_leader(&mut self, election: &Election) {
+        assert_eq!(self.lost_end, None, "a replica that lacks acknowledged records never leads");
         let id = self.config.local.id;
         let leader = Leader {
             epoch_start_offset: self.log.end().offset,
@@ -100,7 +101,7 @@ impl Quorum {
         let majority_ms =
             of_majority(self.voters(), |voter| if voter.names(local) { Some(u64::MAX) } else { heard_ms(voter) });
         let is_cut_off = !self.is_only_voter()
-            && self.clock.poll(majority_ms.unwrap_or(leader.elected_ms) + timeouts.check_quorum_ms());
+            && self.clock.poll(majority_ms.unwrap_or(leader.elected_ms) + timeouts.check_quorum_ms() + self.slack_ms());
         let is_removed =
             !self.voters().contains(local) && leader.high_watermark >= Some(self.log.membership().since_offset);
         if is_cut_off || is_removed {

@@ -34,6 +34,7 @@ use crate::log::{Log, OffsetAndEpoch};
 use crate::message::{Reply, Request};
 use crate::quorum_state::QuorumState;
 use crate::recovery::{Recovery, StartError};
+use crate::slack::Slack;
 use crate::voters::{Address, Endpoints, VoterSet};
 
 /// One replica of the metadata log: voter or observer, as the log says.
@@ -44,12 +45,15 @@ use crate::voters::{Address, Endpoints, VoterSet};
 pub struct Quorum {
     config: Config,
     clock: Clock,
+    slack: Slack,
     /// Changes in `transition` only, which saves it.
     state: QuorumState,
     role: Role,
     /// Those of `state.leader_id`, as far as they are known.
     leader_endpoints: Endpoints,
     log: Log,
+    /// See [`Recovery::lost_until`]. Between events it is beyond the end of `log`.
+    lost_end: Option<OffsetAndEpoch>,
     /// The highest that any leader has told. It never falls, and the log is never cut below it.
     high_watermark: i64,
     /// The log is durable below this.
@@ -93,7 +97,7 @@ impl Quorum {
     /// Starts from what was on disk. The host has applied the snapshot of `recovery`, and nothing of the log.
     pub fn new(now: Now, config: Config, recovery: Recovery) -> Result<Self, StartError> {
         config.check()?;
-        let Recovery { state, mut log, meets_snapshot } = recovery;
+        let Recovery { state, mut log, meets_snapshot, lost_end } = recovery;
         log.static_voters = config.static_voters.clone();
         if log.voters().iter().len() == 0 && config.bootstrap_servers.is_empty() {
             return Err(StartError::Config { expected: "voters or bootstrap servers" });
@@ -105,8 +109,10 @@ impl Quorum {
             wants_to_join: config.auto_join && !config.endpoints.is_empty(),
             config,
             clock,
+            slack: Slack::default(),
             state,
             leader_endpoints: Endpoints::default(),
+            lost_end: lost_end.filter(|end| *end > log.end()),
             log,
             high_watermark: start_offset,
             // What a killed process wrote can be read, and may not be on the device yet.
@@ -183,9 +189,23 @@ impl Quorum {
         self.clock.wake_ms.into_iter().chain(self.in_flight.deadline_ms()).min()
     }
 
+    /// How many milliseconds longer than configured the timeouts last at present, because disks are slow.
+    pub fn slack_ms(&self) -> u64 {
+        self.slack.ms(self.clock.now.mono_ms)
+    }
+
+    /// A flush of the host's own, on the disk of the log, took `latency_ms`. That keeps the slack current while the log is idle.
+    pub fn handle_flush_latency(&mut self, now: Now, latency_ms: u64) {
+        self.event(now, |quorum| quorum.slack.flush_measured(now.mono_ms, latency_ms));
+    }
+
     /// The next thing for the host to do.
     pub fn poll_effect(&mut self) -> Option<Effect> {
-        self.effects.pop_front().or_else(|| self.disk.start().map(Effect::Disk))
+        self.effects.pop_front().or_else(|| {
+            let op = self.disk.start()?;
+            self.slack.disk_started(self.clock.now.mono_ms);
+            Some(Effect::Disk(op))
+        })
     }
 
     /// A request has come on the listener of this name.
@@ -257,6 +277,7 @@ impl Quorum {
     fn event<T>(&mut self, now: Now, take: impl FnOnce(&mut Self) -> T) -> T {
         (self.clock.now, self.clock.wake_ms) = (now, None);
         let result = take(self);
+        self.lost_end.take_if(|end| *end <= self.log.end());
         self.expire_requests();
         self.note_having_joined();
         loop {
@@ -289,6 +310,7 @@ impl Quorum {
         let committed_offset = self.high_watermark.min(self.flushed_offset);
         if committed_offset > self.committed_offset {
             self.committed_offset = committed_offset;
+            self.slack.committed();
             self.effects.push_back(Effect::Committed(committed_offset));
         }
         if !self.disk.is_saving_state() {
@@ -312,7 +334,8 @@ impl Quorum {
 
     fn send(&mut self, purpose: Purpose, to: Address, request: Request<'static>) {
         assert!(!self.disk.is_saving_state(), "a request would leave before the state is durable");
-        let id = self.in_flight.start(purpose, to.clone(), self.clock.after(self.config.timeouts.request_ms));
+        let deadline_ms = self.clock.after(self.config.timeouts.request_ms + self.slack_ms());
+        let id = self.in_flight.start(purpose, to.clone(), deadline_ms);
         self.effects.push_back(Effect::Send { id, to, request });
     }
 

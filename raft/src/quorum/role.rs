@@ -77,7 +77,8 @@ impl Quorum {
         }
     }
 
-    pub(super) fn is_only_voter(&self) -> bool {
+    /// Whether this replica is a majority by itself, by the voters at the log's end.
+    pub fn is_only_voter(&self) -> bool {
         self.voters().has_majority(|voter| voter.names(self.config.local))
     }
 
@@ -91,6 +92,7 @@ impl Quorum {
         let is_leaving = self.log.membership().since_offset > self.high_watermark
             && self.log.previous_voters().is_some_and(|voters| voters.contains(local));
         (self.voters().contains(local) || is_leaving)
+            && self.lost_end.is_none()
             && !self.config.endpoints.is_empty()
             && self.shutdown == Shutdown::NotAsked
             && self.state.epoch < i32::MAX

@@ -25,6 +25,7 @@ impl Quorum {
     ///
     /// An operation that fails is never reported or repeated: the host drops the machine.
     pub fn handle_disk(&mut self, now: Now, read: Vec<u8>) {
+        self.slack.disk_finished(now.mono_ms);
         self.event(now, |quorum| match quorum.disk.finish() {
             Then::Nothing => {}
             Then::Flushed(offset) => quorum.flushed_offset = offset,

@@ -266,3 +266,48 @@ fn voters_that_formatted_themselves_begin_only_together() {
     cluster.crash(leader);
     cluster.until(|it| it.leader().is_some());
 }
+
+/// Three voters with the broker's default timeouts, led by node 1.
+fn with_short_timeouts() -> Cluster {
+    let mut cluster = Cluster::formatted(1, 3, 0);
+    for (config, _) in cluster.down.values_mut() {
+        (config.timeouts.election_ms, config.timeouts.fetch_ms) = (250, 1_000);
+    }
+    cluster.led_by_first()
+}
+
+#[test]
+fn slow_disks_keep_their_leader_and_elect_a_successor() {
+    for ms in [300, 700, 2_000] {
+        let mut cluster = with_short_timeouts();
+        cluster.flush_ms.extend([(1, ms), (2, ms), (3, ms)]);
+        for _ in 0..3 {
+            cluster.append(1).unwrap();
+            cluster.settle();
+        }
+        assert_eq!(cluster[1].quorum.leader().epoch, 1, "{ms} ms per flush");
+
+        cluster.crash(1);
+        cluster.settle();
+    }
+}
+
+#[test]
+fn a_fast_candidate_backs_off_until_a_slow_voter_has_answered() {
+    let mut cluster = with_short_timeouts();
+    cluster.flush_ms.insert(3, 1_500);
+    cluster.crash(1);
+    cluster.settle();
+}
+
+#[test]
+fn timeouts_are_as_configured_once_the_disk_is_fast_again() {
+    let mut cluster = with_short_timeouts();
+    let mut slack_after = |ms| {
+        cluster.on(2, |node, now| {
+            node.quorum.handle_flush_latency(now, ms);
+            node.quorum.slack_ms()
+        })
+    };
+    assert_eq!([50, 400, 5, 5, 5].map(&mut slack_after), [0, 2_800, 1_200, 400, 0]);
+}

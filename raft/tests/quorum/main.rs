@@ -5,6 +5,7 @@
 mod bad_input;
 mod elections;
 mod kafka;
+mod lost_log;
 mod replication;
 mod simulation;
 mod snapshots;

@@ -36,6 +36,8 @@ pub(crate) struct Cluster {
     pub(crate) loss_percent: u64,
     pub(crate) delay_ms_max: u64,
     pub(crate) disk_ms_max: u64,
+    /// Each flush on this node takes exactly so many milliseconds.
+    pub(crate) flush_ms: BTreeMap<i32, u64>,
     pub(crate) version: fn(ApiKey) -> i16,
     pub(crate) sent: Vec<Sent>,
     /// To the script's own requests.
@@ -78,6 +80,7 @@ impl Cluster {
             loss_percent: 0,
             delay_ms_max: 1,
             disk_ms_max: 1,
+            flush_ms: BTreeMap::new(),
             version: |key| versions_of(key).max,
             sent: Vec::new(),
             replies: BTreeMap::new(),
@@ -235,7 +238,17 @@ impl Cluster {
                         DiskOp::FinishSnapshot(_) => Some("a snapshot was fetched"),
                         _ => None,
                     });
-                    self.schedule(self.disk_ms_max, Event::Disk { id, life });
+                    let flushes = match op {
+                        DiskOp::SaveState(_) => 2,
+                        DiskOp::Flush => 1,
+                        _ => 0,
+                    };
+                    if let Some(&ms) = self.flush_ms.get(&id) {
+                        let at = (self.now.mono_ms + flushes * ms, self.next_serial());
+                        self.events.insert(at, Event::Disk { id, life });
+                    } else {
+                        self.schedule(self.disk_ms_max, Event::Disk { id, life });
+                    }
                 }
                 Some(Effect::Leader(_) | Effect::Alarm(_) | Effect::Stopped) => {}
             }

@@ -19,6 +19,8 @@ pub(crate) struct Files {
     pub(crate) start_offset: i64,
     pub(crate) log: Vec<Batch>,
     pub(crate) durable_offset: i64,
+    /// The end of a log that was lost, until this one is durable that far.
+    pub(crate) lost_end: OffsetAndEpoch,
     pub(crate) snapshots: BTreeMap<OffsetAndEpoch, Vec<u8>>,
     unfinished: Vec<u8>,
     pub(crate) piece_count: usize,
@@ -47,14 +49,27 @@ impl Files {
         self.log.truncate(self.between(self.start_offset, self.durable_offset).len() + lucky_count);
     }
 
+    pub(crate) fn durable_end(&self) -> OffsetAndEpoch {
+        let of_log = self.log.iter().map(|batch| batch.end).rfind(|end| end.offset <= self.durable_offset);
+        of_log.max(self.snapshots.keys().last().copied()).unwrap_or_default()
+    }
+
+    /// Only the election state and the acknowledged end are left.
+    pub(crate) fn lose_log(&mut self) {
+        *self = Files { state: self.state, lost_end: self.lost_end.max(self.durable_end()), ..Files::default() };
+    }
+
     pub(crate) fn recover(&self) -> Result<Recovery, StartError> {
         let newest = self.snapshots.last_key_value().map(|(id, bytes)| SnapshotReader::new(*id).read(bytes)?.finish());
         let mut recovery = Recovery::new(self.state, newest.transpose()?.unwrap_or_default(), self.start_offset)?;
         self.log.iter().try_for_each(|batch| recovery.replay(&batch.bytes))?;
-        Ok(recovery)
+        Ok(recovery.lost_until(self.lost_end))
     }
 
     pub(crate) fn run(&mut self, op: DiskOp) -> Vec<u8> {
+        if self.durable_end() >= self.lost_end {
+            self.lost_end = OffsetAndEpoch::default();
+        }
         match op {
             DiskOp::SaveState(text) => self.state = text.parse().unwrap(),
             DiskOp::Append(bytes) => {

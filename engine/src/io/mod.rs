@@ -9,6 +9,7 @@ pub mod glommio;
 mod kernel;
 mod limits;
 pub mod posix;
+#[cfg(feature = "sim")]
 pub mod sim;
 #[cfg(feature = "tokio-uring")]
 pub mod tokio_uring;
@@ -276,6 +277,7 @@ pub(in crate::io) enum LooseSocket {
     /// The kernel's; closed when dropped.
     Kernel(OwnedFd),
     /// A simulated world's.
+    #[cfg_attr(not(feature = "sim"), expect(dead_code))]
     Sim(ConnId),
 }
 

@@ -89,7 +89,7 @@ async fn walk(io: &Io, dir: &Path, base: i64, hints: &RecoverHints) -> io::Resul
 }
 
 /// Batches that stand for these offsets and hold nothing.
-fn without_records(offsets: &Range<i64>, leader_epoch: i32) -> Vec<u8> {
+pub(super) fn without_records(offsets: &Range<i64>, leader_epoch: i32) -> Vec<u8> {
     let (mut bytes, mut base_offset) = (Vec::new(), offsets.start);
     while base_offset < offsets.end {
         let last_offset_delta = i32::try_from(offsets.end - base_offset - 1).unwrap_or(i32::MAX - 1);

@@ -17,6 +17,15 @@ impl Epochs {
         }
     }
 
+    /// Adds an epoch that was found between the known ones, unless it contradicts them.
+    pub(super) fn insert(&mut self, epoch: i32, offset: i64) {
+        let at = self.0.partition_point(|&(known, _)| known < epoch);
+        let follows = self.0[..at].last().is_none_or(|&(_, start)| start <= offset);
+        if follows && self.0.get(at).is_none_or(|&(next, start)| epoch < next && offset <= start) {
+            self.0.insert(at, (epoch, offset));
+        }
+    }
+
     /// The largest known epoch not above `epoch`, and the first offset past it; `None` when none is that old. `log_end`
     /// ends the newest epoch.
     pub fn end_offset_for(&self, epoch: i32, log_end: i64) -> Option<(i32, i64)> {

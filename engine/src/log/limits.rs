@@ -137,6 +137,18 @@ pub(super) const CLEAN_WAIT_MS: u64 = 100;
 /// Longest time to the next attempt at a log that could not be cleaned, in milliseconds.
 pub(super) const CLEAN_RETRY_MS_MAX: u64 = 3_600_000;
 
+/// Unreadable blocks after which a repair gives a segment up: the device is probably dead.
+pub(super) const REPAIR_BAD_BLOCKS_MAX: u32 = 1024;
+
+/// A repair takes a larger batch length for corrupt, instead of allocating that much.
+pub(super) const REPAIR_BATCH_BYTES_MAX: usize = 128 << 20;
+
+/// Milliseconds between two checks for deleted active segments.
+pub(super) const UNLINK_CHECK_MS: u64 = 1000;
+
+/// Logs that a shard checks each time. Each costs an open and a close, also on an idle broker.
+pub(super) const UNLINK_CHECK_LOGS: usize = 64;
+
 /// Snapshots kept a log: the newest may lie above what a crash leaves.
 pub(super) const SNAPSHOTS_KEPT: usize = 2;
 

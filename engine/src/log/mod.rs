@@ -44,8 +44,11 @@ mod place;
 mod reader;
 mod tasks;
 
+mod aside;
 mod relocate;
+mod repair;
 mod retention;
+mod salvage;
 mod scrub;
 mod state;
 
@@ -81,6 +84,7 @@ pub use recovery::{
     Action, DataDir, DataDirError, FoundLog, Promised, RecoverError, RecoverHints, RecoveredLog, Repair, recover,
     scan_data_dir, settle_moves,
 };
+pub use repair::{RepairError, RepairEvent, RepairPolicy};
 pub use scan::{Damage, Stop};
 pub use set::{
     CompactionPace, CompactionTerms, DiskWork, FutureLog, LogSet, RelocateError, ShardDir, Shutdown, ShutdownError,

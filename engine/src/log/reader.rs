@@ -7,6 +7,7 @@ use super::files::{OpenFile, ReadFiles, read_mode};
 use super::index::{HeaderRule, SegmentIndex, Start, epoch_at};
 use super::limits::{BLOCK_BYTES, INDEX_BYTES_MAX, INDEXES_CACHED, MISSING_MS_MAX, OPEN_PAUSE_MS, READ_BYTES};
 use super::names;
+use super::repair::Suspects;
 use super::scan::{Damage, Next, Stop, judge};
 use super::shortage::Shortage;
 use super::tasks::read_whole;
@@ -74,13 +75,8 @@ pub(super) struct PlanSegment {
     pub(super) open: Option<Rc<OpenFile>>,
     /// What the scrub found; nothing of it is handed out, whatever a second look at it says.
     pub(super) damage: Rc<RefCell<Vec<Damage>>>,
-}
-
-impl PlanSegment {
-    /// What was read of a segment that left service meanwhile says nothing: its file may have been written anew.
-    fn believe<T>(&self, read: Result<T, ReadError>) -> Result<T, ReadError> {
-        if self.alive.get() { read } else { Err(ReadError::Gone) }
-    }
+    /// The bounds of that damage are exact.
+    pub(super) is_surveyed: bool,
 }
 
 /// Sealed indexes in memory, least recently used first out.
@@ -126,17 +122,36 @@ pub(super) struct Reader {
     pub(super) indexes: Rc<RefCell<IndexCache>>,
     /// What reads brought and somebody still has.
     pub(super) held: Gauge,
+    pub(super) suspects: Suspects,
 }
 
 impl Reader {
     /// Whole batches from the one that contains `plan.from` on, from the segment that has it; none if it does not fit.
     pub(super) async fn read(self, plan: ReadPlan) -> Result<Vec<Slice>, ReadError> {
         for segment in &plan.segments {
-            if let Some(found) = segment.believe(self.read_segment(&plan, segment).await)? {
+            if let Some(found) = self.believe(plan.id, segment, self.read_segment(&plan, segment).await)? {
                 return Ok(found);
             }
         }
         Ok(Vec::new())
+    }
+
+    /// What was read of a segment that left service meanwhile says nothing: its file may have been written anew.
+    fn believe<T>(&self, id: LogId, segment: &PlanSegment, read: Result<T, ReadError>) -> Result<T, ReadError> {
+        if !segment.alive.get() {
+            return Err(ReadError::Gone);
+        }
+        if let Err(ReadError::Corrupt { .. }) = read {
+            self.suspects.add(id, segment.base);
+        }
+        read
+    }
+
+    fn failed(&self, id: LogId, segment: &PlanSegment, error: &io::Error) -> ReadError {
+        if segment.alive.get() && Shortage::of(error).is_none() {
+            self.suspects.add(id, segment.base);
+        }
+        ReadError::Io { file: segment.path.clone(), message: error.to_string() }
     }
 
     /// `None` when no batch of the segment reaches `plan.from`. One that does and is too large ends the read here: what
@@ -147,6 +162,7 @@ impl Reader {
             None => self.start(plan.id, segment, |index| index.start_before(plan.from)).await,
         };
         let mut walk = Walk::new(segment, start);
+        walk.skip_holes(plan.from)?;
         let mut found: Vec<Slice> = Vec::new();
         let mut taken = 0;
         let mut full = false;
@@ -191,7 +207,7 @@ impl Reader {
         from: i64,
         timestamp: i64,
     ) -> Result<Option<TimeHit>, ReadError> {
-        segment.believe(self.find_time_in(id, segment, from, timestamp).await)
+        self.believe(id, segment, self.find_time_in(id, segment, from, timestamp).await)
     }
 
     async fn find_time_in(
@@ -236,15 +252,14 @@ impl Reader {
         }
         let file = self.file(id, walk.segment).await?;
         let at = walk.position - walk.position % BLOCK_BYTES;
-        let left = (walk.segment.limit - at).next_multiple_of(BLOCK_BYTES);
+        let left = (walk.readable_end() - at).next_multiple_of(BLOCK_BYTES);
         let skip = (walk.position - at) as usize;
         let least = (skip + walk.needed).next_multiple_of(BLOCK_BYTES as usize);
         let len = wanted.next_multiple_of(BLOCK_BYTES as usize).min(READ_BYTES).max(least) as u64;
-        let failed = |message: String| ReadError::Io { file: walk.segment.path.clone(), message };
         let open = OpenLen { file: &file, len: walk.segment.limit };
         let _turn = self.class.acquire().await;
         let room = Buf::counted(len.min(left) as usize, &self.held);
-        let buf = open.read(&self.io, at, room).await.map_err(|error| failed(error.to_string()))?;
+        let buf = open.read(&self.io, at, room).await.map_err(|error| self.failed(id, walk.segment, &error))?;
         if buf.len() <= skip {
             return Err(walk.corrupt(-1, "the file is shorter than its batches".to_owned()));
         }
@@ -267,7 +282,7 @@ impl Reader {
                 Ok(file)
             }
             Err(_) if !segment.alive.get() => Err(ReadError::Gone),
-            Err(error) => Err(ReadError::Io { file: segment.path.clone(), message: error.to_string() }),
+            Err(error) => Err(self.failed(id, segment, &error)),
         }
     }
 
@@ -363,6 +378,30 @@ impl<'a> Walk<'a> {
         Walk { segment, position, needed: HEADER_LEN, block_at: 0, rule, epochs }
     }
 
+    /// A read stops at the next surveyed hole, which may be a bad sector that would fail all of it.
+    fn readable_end(&self) -> u64 {
+        let holes = self.segment.damage.borrow();
+        let needed_end = self.position + self.needed as u64;
+        let next = holes.iter().find(|hole| self.segment.is_surveyed && hole.position >= needed_end);
+        next.map_or(self.segment.limit, |hole| hole.position.min(self.segment.limit))
+    }
+
+    /// Moves past the surveyed holes below `from`, and fails if `from` is in one.
+    fn skip_holes(&mut self, from: i64) -> Result<(), ReadError> {
+        let segment = self.segment;
+        for hole in segment.damage.borrow().iter().filter(|hole| segment.is_surveyed && hole.base_offset <= from) {
+            if from < hole.end_offset {
+                self.position = hole.position;
+                return Err(self.corrupt(hole.base_offset, hole.reason.clone()));
+            }
+            if self.position < hole.position + hole.bytes {
+                self.position = hole.position + hole.bytes;
+                self.rule.passed(hole.end_offset);
+            }
+        }
+        Ok(())
+    }
+
     /// Passes over the batches of `block`, showing those that reach `from` to `each` until it says no.
     fn each(
         &mut self,
@@ -441,10 +480,14 @@ impl<'a> Walk<'a> {
 
     /// A batch that says that it ends earlier than it does would hide its last records.
     fn check_end(&self) -> Result<(), ReadError> {
-        if !self.rule.is_exact() || self.rule.next == self.segment.end {
+        if self.rule.next == self.segment.end {
             return Ok(());
         }
+        // Missing segments must not pass for a gap that compaction left.
         self.check_known()?;
+        if !self.rule.is_exact() {
+            return Ok(());
+        }
         let reason = format!("the last batch ends at offset {}, expected {}", self.rule.next, self.segment.end);
         Err(self.corrupt(self.rule.next, reason))
     }

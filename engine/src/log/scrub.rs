@@ -37,6 +37,8 @@ pub(super) struct Outcome {
     pub(super) segment: PlanSegment,
     /// Bytes read.
     pub(super) bytes: u64,
+    /// The read ended early, so finding no damage says nothing.
+    pub(super) is_partial: bool,
     /// Records that are not what was written.
     pub(super) damage: Vec<Damage>,
     /// Files that follow from others and cannot be believed, and what is wrong with them.
@@ -102,7 +104,9 @@ impl Job {
                 }
             }
         };
-        let damage = match read(io, &segment, check, &mut turns).await {
+        let checked = read(io, &segment, check, &mut turns).await;
+        let is_partial = checked.as_ref().map_or_else(|error| Shortage::of(error).is_some(), Option::is_none);
+        let damage = match checked {
             Ok(damage) => damage.unwrap_or_default(),
             // It says nothing of the file, which the next pass reads.
             Err(error) if Shortage::of(&error).is_some() => Vec::new(),
@@ -111,7 +115,7 @@ impl Job {
                 Vec::new()
             }
         };
-        Outcome { id, bytes: turns.bytes, segment, damage, others }
+        Outcome { id, bytes: turns.bytes, segment, is_partial, damage, others }
     }
 }
 

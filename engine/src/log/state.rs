@@ -8,15 +8,16 @@ use super::files::OpenFile;
 use super::index::SegmentIndex;
 use super::kafka_indexes::KafkaIndexes;
 use super::names;
+use super::recovery::RecoverHints;
 use super::scan::Damage;
-use super::set::{LogJournal, Relocation};
+use super::set::{LogJournal, Relocation, RepairPass};
 use super::shortage::Shortage;
 use super::writer::{Mark, Writer, WriterFile};
 use crate::time::{Mono, Wall};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 pub(super) struct Log {
@@ -27,6 +28,8 @@ pub(super) struct Log {
     pub(super) config: LogConfig,
     /// First readable offset; see [`Log::check_order`].
     pub(super) start: i64,
+    /// Where it should start, while segments below `start` are missing. Checkpoints keep saying this offset.
+    pub(super) missing_start: Option<i64>,
     /// Next offset.
     pub(super) end: i64,
     /// Everything below is durable by the log's setting.
@@ -65,6 +68,12 @@ pub(super) struct Log {
     pub(super) flush_at: Option<Mono>,
     /// Bad batches that recovery found below what was durable.
     pub(super) damaged: bool,
+    /// While that is so: how to recover it again after a repair.
+    pub(super) recovered_with: Option<Box<RecoverHints>>,
+    pub(super) readback: Option<super::set::Readback>,
+    pub(super) repair: Option<Box<RepairPass>>,
+    /// The truncation in progress keeps what it removes in this directory.
+    pub(super) aside: Option<PathBuf>,
     /// Recovery could not read it: nothing that is known of it here is worth writing down.
     pub(super) unreadable: bool,
     /// Its folder is a symbolic link: no file can be renamed between it and the data folder.
@@ -93,6 +102,8 @@ pub(super) struct Log {
     pub(super) retained_from: i64,
     /// Compaction removes no tombstone for its age.
     pub(super) keeps_tombstones: bool,
+    /// Every other replica has compacted the offsets below; `i64::MAX` for a log without other replicas.
+    pub(super) peers_first_dirty: i64,
     /// The cut that was asked for takes everything, and the log then begins here.
     pub(super) empty_at: Option<i64>,
     /// What checkpoints go on promising until a cut knows its end: the offset that was asked for may lie in a gap.
@@ -215,6 +226,8 @@ pub(super) struct Segment {
     pub(super) is_sealed: bool,
     /// What the scrub found in it; shared with reads that are under way.
     pub(super) damage: Rc<RefCell<Vec<Damage>>>,
+    /// A repair has found the exact bounds of that damage.
+    pub(super) is_surveyed: bool,
     /// The file, while its name changes.
     pub(super) unsettled: Option<Rc<OpenFile>>,
 }
@@ -286,7 +299,12 @@ impl Log {
             rate: Rate::default(),
             flush_at: None,
             damaged: false,
+            recovered_with: None,
+            readback: None,
+            repair: None,
+            aside: None,
             unreadable: false,
+            missing_start: None,
             is_linked: false,
             is_adopted: false,
             has_followed: false,
@@ -302,6 +320,7 @@ impl Log {
             truncate_to: None,
             retained_from: i64::MAX,
             keeps_tombstones: false,
+            peers_first_dirty: i64::MAX,
             empty_at: None,
             promised_before_cut: None,
             relocation: None,
@@ -358,14 +377,24 @@ impl Log {
     pub(super) fn promise(&self, is_drained: bool) -> (i64, i64) {
         let durable =
             if is_drained && matches!(self.health, Health::Good) { self.durable } else { self.recovery_point() };
-        (self.start.min(durable), durable)
+        (self.missing_start.unwrap_or(self.start).min(durable), durable)
     }
 
     /// Which segment ends, as far as it is promised, at `durable`, and the chained checksum of its headers up to there;
     /// `None` where it has been sealed since, and its index says so.
     pub(super) fn header_proof(&self, durable: i64) -> Option<(i64, u32)> {
+        if let Some((recovery_point, proof)) = self.unconfirmed_proof() {
+            return (recovery_point == durable).then_some(proof);
+        }
         let ends_there = |writer: &&Writer| writer.base < durable && writer.durable().offset == durable;
         self.writers.iter().find(ends_there).map(|writer| (writer.base, writer.durable().header_crc))
+    }
+
+    /// The recovery point and header checksum that a damaged log was recovered with. Checkpoints repeat them, because a checksum of
+    /// the damaged headers would make the next recovery accept those.
+    fn unconfirmed_proof(&self) -> Option<(i64, (i64, u32))> {
+        let hints = self.recovered_with.as_deref()?;
+        hints.recovery_point.filter(|offset| (self.start..=self.durable).contains(offset)).zip(hints.header_proof)
     }
 
     /// What a power cut certainly leaves. Without a flush before the acknowledgement only sealed segments count. What is missing
@@ -375,6 +404,9 @@ impl Log {
             && !marks::planted!("engine: promise an offset in a gap during a cut")
         {
             return promised;
+        }
+        if let Some((recovery_point, _)) = self.unconfirmed_proof() {
+            return recovery_point;
         }
         if self.flushes() || self.damaged {
             return self.durable;
@@ -423,6 +455,7 @@ impl Log {
             ours: true,
             is_sealed: false,
             damage: Rc::default(),
+            is_surveyed: false,
             unsettled: None,
         });
         let mut writer = Writer::new(base, Mark { position: 0, offset: base, header_crc: 0 });
@@ -452,6 +485,28 @@ impl Log {
 }
 
 impl Segment {
+    /// A segment that compaction or a repair has written.
+    pub(super) fn sealed(dir: &Path, index: &Rc<SegmentIndex>, created: Wall) -> Segment {
+        Segment {
+            base: index.base_offset,
+            end: index.end_offset,
+            bytes: index.bytes,
+            first_timestamp: index.first_timestamp,
+            max_timestamp: index.max_timestamp,
+            offset_of_max_timestamp: index.offset_of_max_timestamp,
+            created,
+            path: names::segment(dir, index.base_offset),
+            kafka_indexes: KafkaIndexes::of(index),
+            index: SegmentIndexState::Memory(Rc::clone(index)),
+            alive: Rc::new(Cell::new(true)),
+            ours: false,
+            is_sealed: true,
+            damage: Rc::default(),
+            is_surveyed: false,
+            unsettled: None,
+        }
+    }
+
     /// The index in memory, to grow it; only the active segment has one to itself.
     pub(super) fn index_mut(&mut self) -> &mut SegmentIndex {
         match &mut self.index {

@@ -21,6 +21,7 @@ struct Inner {
     executor: Executor,
     reaped: RefCell<Vec<Done>>,
     abandoning: Cell<bool>,
+    last_flush: Cell<Mono>,
 }
 
 impl Io {
@@ -34,6 +35,7 @@ impl Io {
             executor: Executor::default(),
             reaped: RefCell::default(),
             abandoning: Cell::new(false),
+            last_flush: Cell::new(Mono(0)),
         }))
     }
 
@@ -78,6 +80,9 @@ impl Io {
         self.0.executor.begin_turn();
         let mut reaped = self.0.reaped.take();
         self.0.driver.borrow_mut().reap(&mut reaped);
+        if reaped.iter().any(|done| matches!(done.op, Op::SyncData { .. } | Op::WriteSynced { .. })) {
+            self.0.last_flush.set(self.now());
+        }
         for done in reaped.drain(..) {
             match done.token.owner() {
                 Owner::Task => self.complete(done),
@@ -118,6 +123,11 @@ impl Io {
     /// Monotonic time.
     pub fn now(&self) -> Mono {
         self.0.driver.borrow().now()
+    }
+
+    /// When a flush of a file last completed; 0 before the first.
+    pub fn last_flush(&self) -> Mono {
+        self.0.last_flush.get()
     }
 
     /// Wall-clock time.

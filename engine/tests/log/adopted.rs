@@ -65,6 +65,10 @@ fn markers_go_when_nothing_is_left_of_their_transactions() {
     assert!(rig.set().first_dirty(id) > 5);
     assert_eq!(markers(&mut rig, id, 6), [1, 3, 5], "readers are still told of them");
     rig.aborted.clear();
+    rig.set().set_peers_first_dirty(id, 6);
+    (0..30).for_each(|_| churn(&mut rig));
+    assert_eq!(markers(&mut rig, id, 6), [1, 3, 5], "another replica has compacted less");
+    rig.set().set_peers_first_dirty(id, i64::MAX);
     // Of the committed transaction a record is there, so its marker stays.
     for round in 0.. {
         assert!(round < 200, "markers at {:?}", markers(&mut rig, id, 6));

@@ -526,3 +526,20 @@ fn tombstones_stay_beyond_their_retention_while_a_replica_is_away() {
         assert_eq!(read_all(&mut rig, id).records.contains_key(&tombstone), is_away);
     }
 }
+
+#[test]
+fn a_tombstone_stays_until_the_other_replicas_have_compacted_past_it() {
+    let world = world(7);
+    let mut rig = boot(&world, often());
+    let id = rig.create("t-0", LogConfig { delete_retention_ms: 1, ..config() });
+    let tombstone = append_key(&mut rig, id, "deleted", None);
+    for peers_first_dirty in [tombstone, tombstone, tombstone + 1] {
+        rig.set().set_peers_first_dirty(id, peers_first_dirty);
+        for _ in 0..60 {
+            append_key(&mut rig, id, "key", Some(&[0; 300]));
+            rig.until_durable(id);
+        }
+        rig.pass(300);
+        assert_eq!(read_all(&mut rig, id).records.contains_key(&tombstone), peers_first_dirty == tombstone);
+    }
+}

@@ -122,6 +122,56 @@ fn a_full_disk_passes_without_a_restart() {
 }
 
 #[test]
+fn a_log_that_filled_the_disk_can_be_emptied() {
+    for seed in 0..8 {
+        let world = world(seed);
+        let mut rig = boot(&world);
+        let id = rig.create("t-0", small());
+        world.faults(|faults| faults.capacity = (2 << 20) + seed * 4096);
+        assert_eq!(fill(&mut rig, id, 4000), Some(AppendError::Short(Shortage::Room)));
+        rig.until_event("rejection", |event| matches!(event, LogEvent::Rejected { .. }));
+
+        rig.set().empty_at(id, 9000).unwrap();
+        rig.until_event("the reset", |event| *event == LogEvent::Truncated { id, end: 9000 });
+        assert_eq!(fill(&mut rig, id, 100), None, "seed {seed}");
+        rig.until_durable(id);
+        rig.check_whole(id);
+    }
+}
+
+#[test]
+fn a_log_can_be_emptied_on_a_disk_that_others_have_filled() {
+    let world = world(1);
+    let mut rig = boot(&world);
+    let id = rig.create("t-0", small());
+    assert_eq!(fill(&mut rig, id, 400), None);
+    rig.pass_and_finish(300);
+    let used = world.used_bytes();
+    world.faults(|faults| faults.capacity = used);
+
+    rig.set().empty_at(id, 9000).unwrap();
+    rig.until_event("the reset", |event| *event == LogEvent::Truncated { id, end: 9000 });
+    assert_eq!(fill(&mut rig, id, 100), None);
+    rig.until_durable(id);
+    rig.check_whole(id);
+}
+
+#[test]
+fn one_retention_check_frees_an_expired_active_segment() {
+    let world = world(1);
+    let limits = LogLimits { scrub_interval_ms: 0, retention_check_ms: 10_000, ..limits() };
+    let mut rig = Rig::boot(Box::new(world.restart()), Path::new("/data"), &small(), limits);
+    let id = rig.create("t-0", LogConfig { retention_ms: 1000, ..small() });
+    rig.append_at(id, 1, 2000, 5).unwrap();
+    rig.until_durable(id);
+
+    rig.until("retention", |rig| rig.set().offsets(id).start == 1);
+    rig.pass(1_000);
+    assert_eq!(rig.set().size_bytes(id), 0);
+    assert_eq!(rig.set().segments(id).len(), 1);
+}
+
+#[test]
 fn a_write_that_finds_no_space_is_a_full_disk_too() {
     let world = world(3);
     let mut rig = boot(&world);

@@ -14,6 +14,7 @@ mod journal;
 mod leases;
 mod life;
 mod names;
+mod repair;
 mod replacement;
 mod rig;
 mod rot;

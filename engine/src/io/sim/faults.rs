@@ -101,6 +101,8 @@ pub struct SimFaults {
     pub disk_latency_ns: Range<u64>,
     /// What the disk's latency is multiplied by.
     pub disk_slowness: u64,
+    /// Milliseconds that are added to every flush.
+    pub flush_delay_ms: u64,
     /// Until when the disk completes nothing.
     pub disk_stuck_until: Mono,
     /// How long bytes and connections travel, in nanoseconds.
@@ -132,6 +134,7 @@ impl Default for SimFaults {
         SimFaults {
             disk_latency_ns: 20_000..200_000,
             disk_slowness: 1,
+            flush_delay_ms: 0,
             disk_stuck_until: Mono(0),
             net_latency_ns: 1_000..50_000,
             capacity: u64::MAX,
@@ -165,7 +168,7 @@ impl SimFaults {
         self.odds.clear();
         self.failures.clear();
         (self.disk_slowness, self.disk_stuck_until, self.capacity) = (1, Mono(0), u64::MAX);
-        self.short_of = 0;
+        (self.short_of, self.flush_delay_ms) = (0, 0);
     }
 
     /// Draws whether `chance` strikes now. Draws nothing where it never does, so that runs without it do not depend on it.

@@ -410,7 +410,9 @@ impl World {
         let machine = self.drivers[driver].machine;
         self.machines[machine].check_alignment(&op);
         let covered = self.machines[machine].covers(&op);
-        let at = self.disk_done_at(machine);
+        let is_flush = matches!(op, Op::SyncData { .. } | Op::SyncDir { .. } | Op::WriteSynced { .. });
+        let delay_ms = if is_flush { self.machines[machine].faults.flush_delay_ms } else { 0 };
+        let at = self.disk_done_at(machine).plus_millis(delay_ms);
         self.plan(at, Event::Op(Pending { driver, token, op, covered, fails }));
     }
 

@@ -27,7 +27,8 @@ pub(in crate::log) struct Filter {
     last_batches: BTreeSet<i64>,
     /// Base offsets of more such batches.
     pub(in crate::log) first_batches: BTreeSet<i64>,
-    pub(in crate::log) keeps_tombstones: bool,
+    /// Tombstones and markers from this offset on stay, however old they are.
+    pub(in crate::log) expires_below: i64,
     /// Records of these transactions count for nothing: they go, and no other record goes for their sake.
     aborted: ByProducer,
     /// Producers of which this pass has met records since their last marker, be they gone now.
@@ -75,7 +76,7 @@ impl Filter {
             delete_retention_ms,
             last_batches,
             first_batches: BTreeSet::new(),
-            keeps_tombstones: false,
+            expires_below: i64::MAX,
             aborted,
             in_transaction: BTreeSet::new(),
             thinner: Thinner::default(),
@@ -179,7 +180,9 @@ impl Filter {
             return Ok(Thinned::All);
         }
         if let Some(over) = batch.delete_horizon_ms() {
-            return Ok(if over <= self.wall.0 && !self.keeps_tombstones { Thinned::Nothing } else { Thinned::All });
+            // Another replica keeps the transaction's records until it has also compacted those that superseded them here.
+            let is_needed = offset >= self.expires_below || self.from > self.expires_below;
+            return Ok(if over <= self.wall.0 && !is_needed { Thinned::Nothing } else { Thinned::All });
         }
         let opened = self.open(io, throttle, batch).await?;
         self.thinner.keep(&opened, &mut Walk::default(), usize::MAX, |_| true)?;
@@ -202,7 +205,8 @@ impl Filter {
         if self.live.as_ref().is_some_and(|live| live.has_none(batch.base_offset(), batch.last_offset())) {
             return Ok(Thinned::Nothing);
         }
-        let is_over = !self.keeps_tombstones && batch.delete_horizon_ms().is_some_and(|over| over <= self.wall.0);
+        let is_over = batch.last_offset() < self.expires_below
+            && batch.delete_horizon_ms().is_some_and(|over| over <= self.wall.0);
         let is_over = is_over || marks::planted!("engine: compaction drops tombstones at once");
         let opened = self.open(io, throttle, batch).await?;
         let mut walk = Walk::default();

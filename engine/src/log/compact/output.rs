@@ -56,6 +56,11 @@ impl Output {
         self.index.bytes
     }
 
+    /// The chained checksum of their headers.
+    pub(in crate::log) fn header_crc(&self) -> u32 {
+        self.index.header_crc
+    }
+
     /// Whether Kafka's index files would surely have room for a segment of `bytes` behind what is there: it has an entry each
     /// `index_interval_bytes` at most, and no batch is smaller than its header.
     pub(super) fn indexes_take(&self, bytes: u64, config: &LogConfig) -> bool {

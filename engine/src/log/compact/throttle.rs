@@ -34,7 +34,7 @@ impl Throttle {
     }
 
     /// Before `bytes` are read or written: the right to do so, once it is time for them.
-    pub(super) async fn turn(&mut self, io: &Io, bytes: usize) -> Result<Permit, CleanError> {
+    pub(in crate::log) async fn turn(&mut self, io: &Io, bytes: usize) -> Result<Permit, CleanError> {
         while let Some(next) = self.next().filter(|&next| next > io.now() && !self.is_stopped()) {
             io.sleep_until(next.min(io.now().plus_millis(CLEAN_WAIT_MS))).await;
         }
@@ -57,7 +57,7 @@ impl Throttle {
 
     /// Between two pieces of work, the last of which went through `bytes`: once they took long enough, everything else that
     /// is ready goes first.
-    pub(super) async fn pause(&mut self, io: &Io, bytes: usize) -> Result<(), CleanError> {
+    pub(in crate::log) async fn pause(&mut self, io: &Io, bytes: usize) -> Result<(), CleanError> {
         self.slice.1 += bytes;
         let (began, bytes) = self.slice;
         if bytes < CLEAN_SLICE_BYTES && io.now().0 < began.0 + CLEAN_SLICE_US * 1_000 {

@@ -9,6 +9,7 @@ use crate::log::journal::{ReplayError, load, replay};
 use crate::log::limits::STATE_BYTES_MAX;
 use crate::log::{kafka_files, names, set, tasks};
 use crate::shard::{Io, side_by_side};
+use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
@@ -263,7 +264,7 @@ async fn unfinished_journals(io: &Io, data: &Path) -> io::Result<()> {
 async fn kafka_offsets(io: &Io, path: &Path) -> BTreeMap<(String, i32), i64> {
     let text = tasks::read_whole(io, path, STATE_BYTES_MAX).await;
     let offsets = text.ok().and_then(|text| kafka_files::offsets(&String::from_utf8(text).ok()?));
-    offsets.into_iter().flatten().map(|(topic, partition, offset)| ((topic, partition), offset)).collect()
+    offsets.into_iter().flatten().map(|(topic, partition, offset)| ((topic, partition), offset)).collect_map()
 }
 
 /// The checkpoints of all shards that ever wrote here, merged: the latest start of the folder wins.

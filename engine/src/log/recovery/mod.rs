@@ -31,6 +31,7 @@ use crate::io::OpenMode;
 use crate::shard::Io;
 use crate::time::Wall;
 use protocol::batch::ProducerBatch;
+use protocol::btree::CollectBTree;
 use segments::Found;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -148,6 +149,9 @@ pub struct RecoveredLog {
     pub read_only: bool,
     /// Another broker wrote its end in a format that is not written any more, and nothing else keeps it from taking appends.
     pub is_of_old_format: bool,
+    missing_start: Option<i64>,
+    /// Kept for a damaged log.
+    hints: Option<Box<RecoverHints>>,
     found: Vec<Found>,
     carry: Vec<u8>,
     snapshots: Vec<i64>,
@@ -185,6 +189,8 @@ pub async fn recover(io: &Io, name: LogName, hints: RecoverHints) -> Result<Reco
     let end = opened.found.last().map_or(hints.start.unwrap_or(0), |last| last.index.end_offset);
     let first = opened.found.first().map_or(end, |first| first.index.base_offset);
     let start = hints.start.unwrap_or(first).clamp(first, end);
+    let is_promised = hints.recovery_point.is_some() && !hints.promises_nothing();
+    let missing_start = hints.start.filter(|promised| is_promised && *promised < start);
     let mut epochs = Epochs::default();
     opened.found.iter().for_each(|found| found.index.add_epochs(&mut epochs));
     if epochs.entries().is_empty() {
@@ -222,7 +228,9 @@ pub async fn recover(io: &Io, name: LogName, hints: RecoverHints) -> Result<Reco
         read_only,
         is_of_old_format: opened.is_of_old_format && !listing.refused && opened.damage.is_empty(),
         report: opened.report,
+        hints: (!opened.damage.is_empty() && !listing.refused).then(|| Box::new(hints)),
         damage: opened.damage,
+        missing_start,
         found: opened.found,
         carry: opened.carry,
         snapshots,
@@ -337,7 +345,7 @@ impl Listing {
         let seal = seal.filter(|_| listing.ours);
         listing.uid = topic_file::settle(io, &name.dir, partition, listing.ours, seal, &mut listing.report).await?;
         listing.segments.sort_unstable();
-        listing.indexes = indexes.iter().map(|(base, _)| *base).collect();
+        listing.indexes = indexes.iter().map(|(base, _)| *base).collect_set();
         remove_orphans(io, &name.dir, &listing.segments, indexes).await?;
         listing.snapshots.sort_unstable();
         Ok(listing)
@@ -432,6 +440,8 @@ impl RecoveredLog {
             damage: Vec::new(),
             read_only: true,
             is_of_old_format: false,
+            missing_start: None,
+            hints: None,
             found: Vec::new(),
             carry: Vec::new(),
             snapshots: Vec::new(),
@@ -440,6 +450,20 @@ impl RecoveredLog {
             is_linked: false,
             mark: Mark::default(),
         }
+    }
+
+    /// The start that the checkpoint gives, if the segments from there to [`RecoveredLog::start`] are missing.
+    pub fn missing_start(&self) -> Option<i64> {
+        self.missing_start
+    }
+
+    /// Whether recovery removed anything but zeros from the end of the log.
+    pub fn was_truncated(&self) -> bool {
+        let is_segment = |repair: &&Repair| repair.file.extension().is_some_and(|extension| extension == "log");
+        self.report
+            .iter()
+            .filter(is_segment)
+            .any(|repair| matches!(repair.action, Action::Cut | Action::CutAndDropLater))
     }
 
     /// Base offset, exclusive end and bytes of each segment, oldest first.
@@ -466,6 +490,7 @@ impl RecoveredLog {
         log.has_folder = true;
         log.snapshots = self.snapshots;
         log.damaged = self.read_only;
+        log.recovered_with = self.hints;
         log.unreadable = self.unreadable;
         log.is_adopted = !self.ours;
         log.is_linked = self.is_linked;
@@ -500,6 +525,7 @@ impl RecoveredLog {
                 alive: Rc::new(Cell::new(true)),
                 ours: self.ours,
                 damage: Rc::new(RefCell::new(damage)),
+                is_surveyed: false,
                 unsettled: None,
             });
             if at == last {

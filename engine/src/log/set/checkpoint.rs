@@ -5,11 +5,24 @@ use crate::log::checkpoint::{CheckpointEntry, CheckpointFile};
 use crate::log::config::LogId;
 use crate::log::names;
 use crate::log::state::{Health, Log};
-use crate::log::tasks::CheckpointJob;
+use crate::log::tasks::{self, CheckpointJob};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 impl LogSet {
+    /// What [`LogSet::set_missing_start`] was last given, until the log's start moves.
+    pub fn missing_start(&self, id: LogId) -> Option<i64> {
+        self.log(id)?.missing_start
+    }
+
+    /// Has checkpoints keep a start whose segments are missing, so that the next recovery misses them too. `None` accepts their loss.
+    pub fn set_missing_start(&mut self, id: LogId, start: Option<i64>) {
+        let Some(log) = self.log_mut(id) else { return };
+        assert!(start.is_none_or(|start| start < log.start), "{start:?} is not below the log's start {}", log.start);
+        log.missing_start = start;
+        self.note_checkpoint(id);
+    }
+
     /// The log's durable offset or start changed.
     pub(super) fn note_checkpoint(&mut self, id: LogId) {
         let Some(data) = self.any_log_mut(id).map(|log| log.name.data_dir().to_owned()) else { return };
@@ -50,6 +63,7 @@ impl LogSet {
 
     fn write_checkpoint(&mut self, data: PathBuf) {
         let Some(job) = self.checkpoint_job(&data, None, false) else { return };
+        let markers = self.take_obsolete_markers(&data);
         let Some(dir) = self.dirs.get_mut(&data) else { return };
         dir.checkpoint_at = None;
         dir.checkpointing.set(true);
@@ -57,6 +71,10 @@ impl LogSet {
         let io = self.io.clone();
         self.io.spawn(async move {
             let written = job.run(&io).await;
+            for marker in markers.iter().filter(|_| written.is_ok()) {
+                // One that stays is removed after the next start.
+                let _ = tasks::unlink(&io, marker).await;
+            }
             // Said once, however often it is tried.
             let had_failed = failed.replace(written.is_err());
             if let Err(error) = written

@@ -19,7 +19,6 @@ use crate::log::compact::swap;
 use crate::log::compact::throttle::Throttle;
 use crate::log::config::{LogId, LogLimits};
 use crate::log::event::LogEvent;
-use crate::log::kafka_indexes::KafkaIndexes;
 use crate::log::limits::{CLEAN_RETRY_MS_MAX, SHORT_RETRY_MS};
 use crate::log::names::FileKind;
 use crate::log::shortage::Shortage;
@@ -28,7 +27,8 @@ use crate::log::{names, tasks};
 use crate::shard::Io;
 use crate::time::{Mono, Wall};
 use protocol::batch::AbortedTransaction;
-use std::cell::{Cell, RefCell};
+use protocol::btree::CollectBTree;
+use std::cell::Cell;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -107,6 +107,12 @@ impl LogSet {
         self.log_mut(id).into_iter().for_each(|log| log.keeps_tombstones = on);
     }
 
+    /// The lowest [`LogSet::first_dirty`] of the other replicas, for the next pass. It keeps the tombstones and markers whose records
+    /// one of them may still have, so that a repair can combine batches of any two replicas.
+    pub fn set_peers_first_dirty(&mut self, id: LogId, offset: i64) {
+        self.log_mut(id).into_iter().for_each(|log| log.peers_first_dirty = offset);
+    }
+
     /// What was never compacted begins here. It rises when a pass has durably done all below it.
     pub fn first_dirty(&self, id: LogId) -> i64 {
         self.log(id).map_or(0, |log| log.compaction.mark.first_dirty)
@@ -162,10 +168,10 @@ impl LogSet {
         let stop = Rc::new(Cell::new(false));
         let keys = Keys::new(io.random(), (dirty.upto - dirty.from).unsigned_abs(), self.compacting.keys_bytes);
         let bytes_per_s = Rc::clone(&self.compacting.bytes_per_s);
-        let last_batches = terms.last_batches.into_iter().collect();
-        let aborted = terms.aborted.iter().map(|it| ((it.producer_id, it.last), it.first)).collect();
+        let last_batches = terms.last_batches.into_iter().collect_set();
+        let aborted = terms.aborted.iter().map(|it| ((it.producer_id, it.last), it.first)).collect_map();
         let mut filter = Filter::new(keys, dirty.from, wall, log.config.delete_retention_ms, last_batches, aborted);
-        filter.keeps_tombstones = log.keeps_tombstones;
+        filter.expires_below = if log.keeps_tombstones { i64::MIN } else { log.peers_first_dirty };
         if log.retained_from != i64::MAX {
             // A new replica learns from the batches alone where each epoch began, and cuts other replicas by that when it leads.
             filter.first_batches.extend(log.epochs.entries().iter().map(|(_, offset)| *offset));
@@ -315,6 +321,11 @@ impl LogSet {
 
     fn compaction_failed(&mut self, id: LogId, error: &CleanError) {
         self.end_compaction(id);
+        if let CleanError::Damaged { file, .. } = error
+            && let Some(segment) = self.log(id).and_then(|log| log.segments.iter().find(|it| it.path == *file))
+        {
+            self.suspects.add(id, segment.base);
+        }
         let (now, backoff_ms) = (self.now, self.compacting.backoff_ms.unwrap_or_default().max(1));
         let Some(log) = self.any_log_mut(id) else { return };
         if matches!(error, CleanError::Stopped) {
@@ -386,7 +397,7 @@ async fn commit(io: &Io, pass: Box<Pass>, cleaned: Box<Cleaned>, base: i64) -> S
 }
 
 /// Without it the next start walks the segment.
-async fn write_index(io: &Io, path: PathBuf, index: &crate::log::index::SegmentIndex) -> bool {
+pub(super) async fn write_index(io: &Io, path: PathBuf, index: &crate::log::index::SegmentIndex) -> bool {
     let written = match index.to_file() {
         Ok(file) => tasks::replace(io, &path, file).await,
         Err(error) => Err(io::Error::other(error.to_string())),
@@ -409,7 +420,9 @@ async fn end(io: &Io, mut pass: Box<Pass>) -> Step {
 impl Log {
     /// What a pass up to `upto` would be; none for a log that is not compacted, or is not well.
     fn dirty(&self, upto: i64, wall: Wall) -> Option<Dirty> {
-        if !self.config.compact_policy || self.damaged || !matches!(self.health, Health::Good) {
+        // Tombstones must stay while the records that they delete may come back.
+        let awaits_repair = self.damaged || self.repair.is_some() || self.missing_start.is_some();
+        if !self.config.compact_policy || awaits_repair || !matches!(self.health, Health::Good) {
             return None;
         }
         let or_created = |timestamp: i64, created: Wall| if timestamp >= 0 { timestamp } else { created.0 };
@@ -457,23 +470,8 @@ impl Log {
         let Some(first) = sources.first() else { return };
         let Some(at) = self.segment_of(first.base) else { return };
         let end = index.end_offset.max(sources.last().map_or(first.end, |last| last.end));
-        let segment = Segment {
-            base: first.base,
-            end,
-            bytes: index.bytes,
-            first_timestamp: index.first_timestamp,
-            max_timestamp: index.max_timestamp,
-            offset_of_max_timestamp: index.offset_of_max_timestamp,
-            created: sources.iter().map(|source| source.created).max().unwrap_or(first.created),
-            path: first.path.clone(),
-            kafka_indexes: KafkaIndexes::of(index),
-            index: SegmentIndexState::Memory(Rc::clone(index)),
-            alive: Rc::new(Cell::new(true)),
-            ours: false,
-            is_sealed: true,
-            damage: Rc::new(RefCell::new(Vec::new())),
-            unsettled: Some(file),
-        };
+        let created = sources.iter().map(|source| source.created).max().unwrap_or(first.created);
+        let segment = Segment { end, unsettled: Some(file), ..Segment::sealed(&self.name.dir, index, created) };
         self.segments.drain(at..at + sources.len());
         self.segments.insert(at, segment);
     }

@@ -2,7 +2,8 @@
 
 use super::outcome::{Opened, Result};
 use super::retain::Checkpoints;
-use super::{LogOp, LogSet, health::Trouble};
+use super::unlinked::unlinked_error;
+use super::{LogOp, LogSet, health::Trouble, markers};
 use crate::io::{Op, OpenMode};
 use crate::log::config::{Durability, LogConfig, LogId};
 use crate::log::event::LogEvent;
@@ -60,9 +61,13 @@ impl LogSet {
         self.publish_durable(id, &mut log);
         self.start_snapshot(id, &mut log);
         log.check_order();
+        let is_repairing = log.repair.is_some();
         self.logs[id.0 as usize] = Some(log);
         self.retire_writers(id);
         self.take_obsolete_away(id, &mut Checkpoints::default());
+        if is_repairing {
+            self.drive_repair(id);
+        }
     }
 
     fn cut(&mut self, id: LogId, log: &mut Log) {
@@ -129,13 +134,18 @@ impl LogSet {
         let has_gap = log.writers[at].has_unannounced_gap;
         if !log.writers[at].unnamed {
             log.writers[at].file = WriterFile::Opening;
-            let end = Some(log.writers[at].written()).filter(|_| log.writers[at].rough);
+            let (written, is_rough) = (log.writers[at].written(), log.writers[at].rough);
             let (io, dir) = (self.io.clone(), log.name.dir.clone());
             let task = async move {
                 if has_gap {
                     gaps::announce(&io, &dir).await?;
                 }
-                reopen_at(&io, path, end).await
+                let opened = reopen(&io, path.clone()).await?;
+                // Opening a deleted file for writing creates an empty one in its place.
+                if opened.file.len < written {
+                    return Err(unlinked_error());
+                }
+                if is_rough { reopen_at(&io, path, opened, written).await } else { Ok(opened) }
             };
             self.start_on(id, log, async move { Result::Opened { base, result: task.await } });
             return;
@@ -146,6 +156,7 @@ impl LogSet {
             return;
         }
         let needs_zeros = (has_gap || believes_any_gap) && !marks::planted!("engine: put gaps into a recycled file");
+        let marker = self.new_marker(id, log, base);
         if let Some(Prepared { path: from, file, reserved, stale, hollow }) =
             log.prepared.take_if(|_| !has_gap && !needs_zeros)
         {
@@ -158,6 +169,8 @@ impl LogSet {
                 if result.is_err() {
                     // Nothing of it counts yet. A start removes it otherwise.
                     let _ = tasks::unlink(&io, &from).await;
+                } else {
+                    markers::create(&io, marker).await;
                 }
                 Result::Named { base, result }
             });
@@ -177,12 +190,15 @@ impl LogSet {
                 gaps::announce(&io, &dir).await?;
             }
             if let Some((from, stale)) = ready_made {
-                return Ok(Opened { stale, ..take_over(&io, from, path).await? });
+                let opened = take_over(&io, from, path).await?;
+                markers::create(&io, marker).await;
+                return Ok(Opened { stale, ..opened });
             }
             let (file, hollow) = match has_folder || has_gap {
                 true => tasks::create(&io, &path, reserved).await?,
                 false => tasks::make_log(&io, (&dir, &path), &uid, partition, reserved).await?,
             };
+            markers::create(&io, marker).await;
             Ok(Opened { file, reserved, stale: false, hollow })
         };
         self.start_on(id, log, async move { Result::Opened { base, result: task.await } });
@@ -462,11 +478,10 @@ fn new_file_bytes(writer: &Writer, config: &LogConfig) -> u64 {
     if writer.no_ahead { writer.appended.next_multiple_of(BLOCK_BYTES) } else { grow_to(0, writer.appended, config) }
 }
 
-/// Opens a file again; one that ends at `end`, as a start found it, is cut there first.
-async fn reopen_at(io: &Io, path: PathBuf, end: Option<u64>) -> io::Result<Opened> {
-    if let Some(end) = end {
-        cut(io, &path, end).await?;
-    }
+/// Cuts a file that ends at `end`, as a start found it, and opens it again.
+async fn reopen_at(io: &Io, path: PathBuf, opened: Opened, end: u64) -> io::Result<Opened> {
+    drop(opened);
+    cut(io, &path, end).await?;
     reopen(io, path).await
 }
 

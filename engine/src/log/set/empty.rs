@@ -14,8 +14,8 @@ use crate::log::event::{AppendError, LogEvent};
 use crate::log::names::{self, FileKind};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Compaction, Cut, Health, Log, Obsolete};
-use crate::log::tasks;
 use crate::log::writer::Writer;
+use crate::log::{aside, tasks};
 use crate::shard::Io;
 use std::io;
 use std::path::Path;
@@ -32,14 +32,17 @@ pub(super) enum Step {
 impl LogSet {
     /// Removes all batches, snapshots and epochs, durably; the log then starts and ends at `offset`, which is not negative and may
     /// lie above or below what it had (Kafka's `truncateFullyAndStartAt`). `Truncated` says when, and `StartMoved` follows if the
-    /// start rose. A crash before that leaves the same, or a prefix of the old log. Appends are busy meanwhile.
+    /// start rose. A crash before that leaves the same, or a prefix of the old log; on a full disk, a suffix. Appends are busy
+    /// meanwhile.
     ///
-    /// A log that takes no appends now says why, and nothing happens.
+    /// A log that takes no appends now says why, and nothing happens, unless it only waits for space: emptying frees some.
     pub fn empty_at(&mut self, id: LogId, offset: i64) -> Result<(), AppendError> {
         assert!(offset >= 0, "a log cannot begin at {offset}");
         let log = self.log_mut(id).ok_or(AppendError::Deleted)?;
-        log.accepts()?;
-        log.empty_at = Some(offset);
+        if !matches!(log.health, Health::Short { lack, .. } if lack.shortage == Shortage::Room) {
+            log.accepts()?;
+        }
+        (log.empty_at, log.missing_start) = (Some(offset), None);
         log.health = Health::Cutting { to: log.start, why: Cut::Asked, started: false };
         log.stop_compaction();
         self.mark_dirty(id);
@@ -96,18 +99,23 @@ impl LogSet {
             Step::Begin => marks::planted!("engine: forget where an emptied log begins"),
         };
         let checkpoint = self.checkpoint_job(log.name.data_dir(), Some(log), false).filter(|_| !is_skipped);
-        let (io, dir) = (self.io.clone(), log.name.dir.clone());
+        let (io, dir, stray) = (self.io.clone(), log.name.dir.clone(), log.aside.clone());
         let Log { uid, partition, has_folder, .. } = *log;
         self.start_on(id, log, async move {
             let done = async {
                 if let Some(checkpoint) = checkpoint {
-                    checkpoint.run(&io).await?;
+                    let written = checkpoint.run(&io).await;
+                    let is_full = written.as_ref().is_err_and(|error| Shortage::of(error) == Some(Shortage::Room));
+                    if is_full && step == Step::Remove && has_folder && stray.is_none() {
+                        remove_all_but_newest(&io, &dir).await?;
+                    }
+                    written?;
                 }
                 // A start finds logs by their folders.
                 if !has_folder {
                     tasks::make_folder(&io, &dir, &uid, partition).await?;
                 }
-                if step == Step::Remove { remove_contents(&io, &dir).await } else { Ok(()) }
+                if step == Step::Remove { remove_contents(&io, &dir, stray.as_deref()).await } else { Ok(()) }
             };
             let result = done.await;
             pause_if_short(&io, &result).await;
@@ -116,8 +124,29 @@ impl LogSet {
     }
 }
 
+/// Makes room for the checkpoint. As in retention, segments that go oldest first need none.
+async fn remove_all_but_newest(io: &Io, dir: &Path) -> io::Result<()> {
+    let base = |name: &str| if let FileKind::Segment(base) = FileKind::of(name) { Some(base) } else { None };
+    let mut bases: Vec<i64> = tasks::list(io, dir).await?.iter().filter_map(|entry| base(&entry.name)).collect();
+    bases.sort_unstable();
+    bases.pop();
+    for base in bases {
+        remove_segment(io, dir, base).await?;
+    }
+    Ok(())
+}
+
+/// Durably, so that a crash leaves no gap.
+async fn remove_segment(io: &Io, dir: &Path, base: i64) -> io::Result<()> {
+    for path in names::kafka_indexes(dir, base).into_iter().chain([names::index(dir, base), names::segment(dir, base)])
+    {
+        tasks::unlink(io, &path).await?;
+    }
+    tasks::sync_dir(io, dir).await
+}
+
 /// Removes the segments and all that speaks of them. Goes by the folder: it may still hold segments that left the log earlier.
-async fn remove_contents(io: &Io, dir: &Path) -> io::Result<()> {
+async fn remove_contents(io: &Io, dir: &Path, stray: Option<&Path>) -> io::Result<()> {
     let mut bases = Vec::new();
     for entry in tasks::list(io, dir).await? {
         let kind = FileKind::of(&entry.name);
@@ -131,13 +160,10 @@ async fn remove_contents(io: &Io, dir: &Path) -> io::Result<()> {
     tasks::sync_dir(io, dir).await?;
     bases.sort_unstable();
     for &base in bases.iter().rev() {
-        for path in
-            names::kafka_indexes(dir, base).into_iter().chain([names::index(dir, base), names::segment(dir, base)])
-        {
-            tasks::unlink(io, &path).await?;
+        if let Some(stray) = stray {
+            aside::keep_segment(io, &names::segment(dir, base), stray).await?;
         }
-        // One by one, so that a crash leaves a prefix.
-        tasks::sync_dir(io, dir).await?;
+        remove_segment(io, dir, base).await?;
     }
     for name in [names::COMPACTED, names::GAPS] {
         tasks::unlink(io, &dir.join(name)).await?;

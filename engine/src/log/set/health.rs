@@ -131,9 +131,12 @@ impl LogSet {
     pub(super) fn after_cut(&mut self, id: LogId, why: Cut, end: i64) {
         let probe_at = self.now.plus_millis(SHORT_RETRY_MS);
         let Some(log) = self.any_log_mut(id) else { return };
+        log.aside = None;
         match why {
             Cut::Asked => {
-                log.health = Health::Good;
+                // If the log was short of something before the cut, its next write shows whether it still is.
+                (log.health, log.unopened) = (Health::Good, None);
+                self.is_short_no_more(id);
                 self.events.push_back(LogEvent::Truncated { id, end });
             }
             Cut::Short(lack) => {

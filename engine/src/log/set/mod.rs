@@ -11,23 +11,30 @@ mod drive;
 mod empty;
 mod health;
 mod journal;
+mod markers;
 mod outcome;
 mod read;
+mod readback;
 mod relocate;
 mod remove;
+mod repair;
 mod retain;
+mod salvage;
 mod scrub;
 mod seal;
 mod shutdown;
 mod snapshot;
 mod truncate;
+mod unlinked;
 mod verbatim;
 
 pub use compact::{CompactionPace, CompactionTerms};
 pub(super) use journal::LogJournal;
+pub(super) use readback::Readback;
 pub(super) use relocate::Relocation;
 pub use relocate::{FutureLog, RelocateError};
 pub(super) use remove::remove_folder;
+pub(super) use repair::RepairPass;
 pub use shutdown::{Shutdown, ShutdownError};
 
 use super::config::{LogConfig, LogId, LogLimits, LogName};
@@ -37,12 +44,14 @@ use super::files::ReadFiles;
 use super::limits::BEGIN_AT_ONCE;
 use super::reader::IndexCache;
 use super::recovery::RecoveredLog;
+use super::repair::{Suspects, exchange};
 use super::state::{Health, Log};
 use crate::io::{Done, Op, Owner, Token};
 use crate::mem::Gauge;
 use crate::shard::{Class, Io};
 use crate::time::{Mono, Wall};
 use outcome::Outcome;
+use protocol::btree::CollectBTree;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
@@ -120,8 +129,12 @@ pub struct LogSet {
     /// The set ends; tasks look at it too.
     closing: Rc<Cell<bool>>,
     scrub: scrub::Scrub,
+    readbacks: readback::Readbacks,
+    unlink_check: unlinked::UnlinkCheck,
     relocations: relocate::Pace,
     compacting: compact::Compacting,
+    suspects: Suspects,
+    repair_events: exchange::Events,
     /// Logs that refuse appends because the system is short of something.
     short: BTreeSet<LogId>,
 }
@@ -136,6 +149,9 @@ struct DirState {
     checkpoint_failed: Rc<Cell<bool>>,
     /// One writer of the checkpoint file at a time, in the order of what they wrote down.
     lock: Class,
+    markers: Vec<markers::Marker>,
+    /// Checks for unlinked segments take one descriptor at a time, and do not wait for another disk.
+    unlink_check: Class,
     /// Zero-written spares, ready to take.
     spares: Vec<(PathBuf, u64)>,
     sparing: bool,
@@ -196,9 +212,10 @@ impl LogSet {
         let scrub = scrub::Scrub::new(&io, &limits, background.clone(), Rc::clone(&closing));
         let relocations = relocate::Pace::new(&io, limits.relocate_bytes_per_s);
         let compacting = compact::Compacting::new(now, &limits);
-        let dirs = dirs.into_iter().map(|dir| (dir.path, DirState::new(&io, dir.incarnation))).collect();
+        let dirs = dirs.into_iter().map(|dir| (dir.path, DirState::new(&io, dir.incarnation))).collect_map();
         LogSet {
             retention_at: now.plus_millis(limits.retention_check_ms),
+            unlink_check: unlinked::UnlinkCheck::new(&io),
             io,
             limits,
             shard,
@@ -229,8 +246,11 @@ impl LogSet {
             idle_at: None,
             closing,
             scrub,
+            readbacks: readback::Readbacks::default(),
             relocations,
             compacting,
+            suspects: Suspects::default(),
+            repair_events: Rc::default(),
             short: BTreeSet::new(),
         }
     }
@@ -360,11 +380,12 @@ impl LogSet {
         let logs = self.logs.iter().any(Option::is_some);
         let scrub = self.scrub.deadline(self.now).filter(|_| logs && !self.closing.get());
         let compacting = self.compacting.deadline().filter(|_| logs && !self.closing.get());
+        let unlinked = self.unlink_check.deadline().filter(|_| logs && !self.closing.get());
         let logs = logs.then_some(self.retention_at);
         let timer = self.timers.first().map(|&(at, _)| at);
         let checkpoint =
             self.dirs.values().filter(|dir| !dir.checkpointing.get()).filter_map(|dir| dir.checkpoint_at).min();
-        [logs, scrub, compacting, timer, checkpoint, self.idle_at].into_iter().flatten().min()
+        [logs, scrub, compacting, unlinked, timer, checkpoint, self.idle_at].into_iter().flatten().min()
     }
 
     fn log(&self, id: LogId) -> Option<&Log> {
@@ -472,6 +493,7 @@ impl LogSet {
         self.pump_journals();
         self.give_back_idle();
         self.scrub();
+        self.check_unlinked();
         self.look_for_compaction();
         self.write_checkpoints();
     }
@@ -485,6 +507,8 @@ impl DirState {
             checkpointing: Rc::default(),
             checkpoint_failed: Rc::default(),
             lock: Class::new(io, 1),
+            markers: Vec::new(),
+            unlink_check: Class::new(io, 1),
             spares: Vec::new(),
             sparing: false,
             spare_at: Mono::default(),

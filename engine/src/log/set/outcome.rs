@@ -1,7 +1,7 @@
 //! What tasks hand back to the set, and what the set makes of it.
 
 use super::{
-    LogSet, compact::Step, empty, health::Trouble, journal::Made, relocate, retain::Removed, truncate::CutJob,
+    LogSet, compact::Step, empty, health::Trouble, journal::Made, relocate, repair, retain::Removed, truncate::CutJob,
 };
 use crate::log::config::LogId;
 use crate::log::files::OpenFile;
@@ -26,8 +26,10 @@ pub(super) enum Result {
     Prepared(io::Result<Prepared>),
     /// A prepared file has its real name, durably.
     Named { base: i64, result: io::Result<()> },
-    /// A segment is flushed, cut and indexed.
-    Sealed { base: i64, result: io::Result<()> },
+    /// A segment is flushed, cut and indexed. With whether its file turned out to be deleted.
+    Sealed { base: i64, result: io::Result<bool> },
+    /// It is known whether an active segment still has its file.
+    UnlinkChecked { base: i64, is_unlinked: bool },
     /// It is known where the log ends once its suffix is gone.
     Measured { cut: Suffix, result: io::Result<CutEnd> },
     /// A suffix is gone.
@@ -46,12 +48,20 @@ pub(super) enum Result {
     Compaction(Step),
     /// The snapshot is durable, or was given up with a warning; or it comes back, to be tried again.
     Snapshot(Option<(i64, Vec<u8>)>),
+    /// A segment was verified on request. Not one of the log's tasks.
+    ReadBack(Box<crate::log::scrub::Outcome>),
     /// The folder has its deleted name.
     FolderRenamed(io::Result<()>),
+    /// The unreadable batches are given up, and the log is recovered again.
+    Salvaged(Box<super::salvage::Salvaged>),
     /// The folder is gone.
     Deleted,
     /// A move of the log has come further. Not one of the log's tasks.
     Relocating(relocate::Step),
+    /// A repair has surveyed or rebuilt a segment. Not one of the log's tasks.
+    Repairing(repair::Progress),
+    /// A step of putting a repaired segment into service is done.
+    Repair(repair::Step),
 }
 
 /// An open segment, ready to be written.
@@ -70,6 +80,8 @@ pub(super) struct Suffix {
     /// The segment in which the log ends then.
     pub(super) path: PathBuf,
     pub(super) base: i64,
+    /// Its size before the truncation.
+    pub(super) bytes: u64,
     /// The file may not exist.
     pub(super) unnamed: bool,
     /// What goes as a whole, oldest first.
@@ -93,7 +105,7 @@ impl LogSet {
             let next = self.outcomes.borrow_mut().pop_front();
             let Some(Outcome { id, result }) = next else { return };
             if let Some(log) = self.any_log_mut(id)
-                && !matches!(result, Result::Relocating(_))
+                && !matches!(result, Result::Relocating(_) | Result::Repairing(_) | Result::ReadBack(_))
             {
                 log.tasks -= 1;
             }
@@ -112,6 +124,7 @@ impl LogSet {
                 Err(error) => self.trouble(id, Trouble::at_segment("name", base, error)),
             },
             Result::Sealed { base, result } => self.sealed(id, base, result),
+            Result::UnlinkChecked { base, is_unlinked } => self.unlink_checked(id, base, is_unlinked),
             Result::Measured { cut, result } => self.measured(id, cut, result),
             Result::Cut { job, result } => self.cut_done(id, job, result),
             Result::Emptying { step, result } => self.emptying(id, step, result),
@@ -121,9 +134,13 @@ impl LogSet {
             Result::Journal { data, made } => self.journal_made(&data, made),
             Result::Compaction(step) => self.compaction(id, step),
             Result::Snapshot(again) => self.snapshot_written(id, again),
+            Result::ReadBack(outcome) => self.segment_read_back(*outcome),
             Result::FolderRenamed(result) => self.folder_renamed(id, result),
+            Result::Salvaged(salvaged) => self.salvaged(id, *salvaged),
             Result::Deleted => self.deleted(id),
             Result::Relocating(step) => self.relocating(id, step),
+            Result::Repairing(progress) => self.repairing(id, progress),
+            Result::Repair(step) => self.repair_step(id, step),
         }
     }
 

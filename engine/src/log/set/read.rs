@@ -73,7 +73,14 @@ impl LogSet {
 
     fn reader(&self) -> Reader {
         let (files, indexes) = (Rc::clone(&self.files), Rc::clone(&self.indexes));
-        Reader { io: self.io.clone(), class: self.catch_up.clone(), files, indexes, held: self.read_held.clone() }
+        Reader {
+            io: self.io.clone(),
+            class: self.catch_up.clone(),
+            files,
+            indexes,
+            held: self.read_held.clone(),
+            suspects: self.suspects.clone(),
+        }
     }
 }
 
@@ -112,6 +119,7 @@ impl Log {
             ours: !self.is_adopted,
             open: segment.unsettled.clone(),
             damage: Rc::clone(&segment.damage),
+            is_surveyed: segment.is_surveyed,
             start: match &segment.index {
                 SegmentIndexState::Memory(index) => Some(start(index)),
                 SegmentIndexState::File => None,

@@ -64,6 +64,7 @@ impl LogSet {
     fn leave(&mut self, id: LogId, leaves: Leaves) {
         let Some(log) = self.log_mut(id) else { return };
         log.leaves = leaves;
+        log.repair = None;
         log.health = Health::Deleting { started: false };
         log.stop_compaction();
         for segment in &log.segments {

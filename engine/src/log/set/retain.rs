@@ -96,7 +96,7 @@ impl LogSet {
         let choice = choose(&candidates, wall, &log.config);
         if choice.remove == 0 {
             log.tell_of_future(wall);
-            // DeleteRecords leaves behind a segment that is being sealed.
+            // A segment stays below the start while compaction swaps it.
             return log.segments.len() > 1 && log.segments[0].is_sealed && log.segments[0].end <= log.start;
         }
         if choice.roll {
@@ -121,7 +121,7 @@ impl LogSet {
     fn remove_with(&mut self, id: LogId, checkpoints: &mut Checkpoints) {
         loop {
             let Some(log) = self.log_mut(id) else { return };
-            // A segment that is still being sealed goes with the next look.
+            // A segment that is still being sealed goes once it is sealed.
             let front = log.segments.front().map_or(log.end, |oldest| oldest.base);
             let is_swapping = log.compaction.swapping.as_ref().is_some_and(|range| range.contains(&front));
             let is_obsolete = log.segments.len() > 1

@@ -95,7 +95,7 @@ impl LogSet {
     fn end_pass(&mut self) {
         let Pass { began, segments, bytes, findings } = std::mem::take(&mut self.scrub.pass);
         if segments > 0 {
-            tracing::info!(segments, bytes, findings, "stored records were read again and verified");
+            tracing::info!(segments, bytes, findings, "scrub finished");
         }
         self.scrub.next = (0, 0);
         let due = began.plus_millis(self.limits.scrub_interval_ms);
@@ -117,8 +117,8 @@ impl LogSet {
         None
     }
 
-    fn scrubbed(&mut self, outcome: Outcome) {
-        let Outcome { id, segment, bytes, damage, others } = outcome;
+    pub(super) fn scrubbed(&mut self, outcome: Outcome) {
+        let Outcome { id, segment, bytes, damage, others, .. } = outcome;
         self.scrub.pass.segments += 1;
         self.scrub.pass.bytes += bytes;
         // A file that left service meanwhile may hold anything, and one that changes its folder may not be found.
@@ -127,12 +127,19 @@ impl LogSet {
             return;
         }
         for (file, reason) in others {
+            if file == segment.path {
+                self.suspects.add(id, segment.base);
+            }
             let lost = Damage { position: 0, bytes: 0, base_offset: segment.base, end_offset: segment.base, reason };
             self.report_damage(id, file, lost);
         }
+        // A repair knows the bounds of the damage more exactly.
+        let is_surveyed =
+            self.log(id).is_some_and(|log| log.segments.iter().any(|it| it.base == segment.base && it.is_surveyed));
         for found in damage {
             let is_known = segment.damage.borrow().contains(&found);
-            if !is_known {
+            self.suspects.add(id, segment.base);
+            if !is_known && !is_surveyed {
                 segment.damage.borrow_mut().push(found.clone());
                 self.report_damage(id, segment.path.clone(), found);
             }
@@ -147,7 +154,7 @@ impl LogSet {
 
 impl Log {
     /// The first segment from `base` on that has something on the device.
-    fn scrub_job(&self, id: LogId, base: i64) -> Option<Job> {
+    pub(super) fn scrub_job(&self, id: LogId, base: i64) -> Option<Job> {
         if !self.has_folder
             || matches!(self.health, Health::Cutting { .. } | Health::Switching { .. } | Health::Deleting { .. })
         {

@@ -5,6 +5,7 @@ use super::LogSet;
 use super::drive::is_complete;
 use super::health::Trouble;
 use super::outcome::Result;
+use super::unlinked::is_unlinked;
 use crate::io::OpenMode;
 use crate::log::config::LogId;
 use crate::log::event::LogEvent;
@@ -58,7 +59,10 @@ impl LogSet {
         std::mem::take(bases).into_iter().for_each(|base| self.start_seal(id, base, None));
     }
 
-    pub(super) fn sealed(&mut self, id: LogId, base: i64, result: io::Result<()>) {
+    pub(super) fn sealed(&mut self, id: LogId, base: i64, result: io::Result<bool>) {
+        if matches!(result, Ok(true)) {
+            self.report_unlinked(id, base);
+        }
         if let Err(error) = result {
             if Shortage::of(&error).is_none() {
                 return self.trouble(id, Trouble::at_segment("seal", base, error));
@@ -80,10 +84,15 @@ impl LogSet {
         if let SegmentIndexState::Memory(index) = std::mem::replace(&mut segment.index, SegmentIndexState::File) {
             indexes.borrow_mut().keep(id, base, index);
         }
+        let is_obsolete = end <= log.start && matches!(log.health, Health::Good | Health::Short { .. });
         self.events.push_back(LogEvent::Sealed { id, base, end });
+        if is_obsolete && !self.closing.get() {
+            self.remove_below_start(id);
+        }
     }
 }
 
+/// Returns whether the file has been deleted.
 async fn seal(
     io: Io,
     class: Class,
@@ -92,14 +101,18 @@ async fn seal(
     bytes: u64,
     index: Rc<SegmentIndex>,
     path: PathBuf,
-) -> io::Result<()> {
+) -> io::Result<bool> {
     let _turn = class.acquire().await;
+    let is_reopened = file.is_none();
     let file = match file {
         Some(file) => file,
         None => OpenFile::open(&io, &segment, OpenMode::Write).await?,
     };
     tasks::set_len(&io, &file, bytes).await?;
     tasks::sync_data(&io, &file).await?;
+    // Opening a deleted file for writing creates an empty one in its place.
+    let is_deleted = (is_reopened && file.len < bytes) || is_unlinked(&io, &segment).await;
+
     let archived = index.to_file().map_err(|error| io::Error::other(error.to_string()))?;
-    tasks::replace(&io, &path, archived).await
+    tasks::replace(&io, &path, archived).await.map(|()| is_deleted)
 }

@@ -8,6 +8,7 @@ use crate::log::files::OpenFile;
 use crate::log::index::SegmentIndex;
 use crate::log::state::{Health, SegmentIndexState};
 use crate::log::tasks::CheckpointJob;
+use crate::log::writer::Writer;
 use crate::log::{names, tasks};
 use crate::shard::{Class, Io};
 use crate::time::{Mono, Wall};
@@ -49,8 +50,10 @@ pub struct Shutdown {
     /// Files that are still to be closed, once the last job runs.
     unclosed: Rc<Cell<usize>>,
     /// Where the last job leaves its result, once it runs.
-    closed: Option<Rc<RefCell<Option<io::Result<()>>>>>,
+    closed: Option<Rc<Cell<Option<Closed>>>>,
 }
+
+type Closed = Result<(), ShutdownError>;
 
 impl Shutdown {
     /// Takes a completion of `Owner::Log`.
@@ -84,16 +87,25 @@ impl Shutdown {
         self.set.pump(now, wall);
         while self.set.poll_event().is_some() {}
         if let Some(slot) = &self.closed {
-            return slot.take().map(|closed| Ok(closed?));
+            return slot.take();
         }
         if !self.set.is_drained() {
             return None;
         }
-        if self.set.has_fenced() {
-            return Some(Err(ShutdownError::Fenced));
-        }
-        let slot = Rc::new(RefCell::new(None));
+        let slot = Rc::new(Cell::new(None));
         self.closed = Some(Rc::clone(&slot));
+        if self.set.has_fenced() {
+            // The next start can only miss deleted files if a checkpoint says how far their records went.
+            let (io, checkpoints) = (self.set.io.clone(), self.set.unclean_checkpoints());
+            self.set.io.spawn(async move {
+                for checkpoint in checkpoints {
+                    // The disk has probably failed, which is reported already.
+                    let _ = checkpoint.run(&io).await;
+                }
+                slot.set(Some(Err(ShutdownError::Fenced)));
+            });
+            return None;
+        }
         let job = self.set.closing_job();
         self.unclosed.set(job.segments.len());
         let (unclosed, steps) = (Rc::clone(&self.unclosed), Rc::clone(&self.steps));
@@ -103,7 +115,7 @@ impl Shutdown {
         };
         self.set.io.spawn(async move {
             let closed = job.run(note_closed).await;
-            slot.replace(Some(closed));
+            slot.set(Some(closed.map_err(ShutdownError::Io)));
         });
         None
     }
@@ -171,16 +183,24 @@ impl LogSet {
         self.logs.iter().filter_map(Option::as_deref).filter(move |log| !settled(log) || log.is_copied())
     }
 
+    fn unclean_checkpoints(&self) -> Vec<CheckpointJob> {
+        self.dirs.keys().filter_map(|data| self.checkpoint_job(data, None, false)).collect()
+    }
+
     fn closing_job(&mut self) -> ClosingJob {
-        let unclean = self.dirs.keys().filter_map(|data| self.checkpoint_job(data, None, false)).collect();
+        let unclean = self.unclean_checkpoints();
         let mut segments = Vec::new();
         let mut obsolete = Vec::new();
         for log in
             self.logs.iter_mut().flatten().filter(|log| matches!(log.health, Health::Good | Health::Short { .. }))
         {
             obsolete.extend(log.recycled.drain(..).chain(log.prepared.take().map(|made| made.path)));
-            let written = log.writers.drain(..).filter(|writer| writer.reserved > 0 && !writer.unnamed);
+            let is_written = |writer: &Writer| writer.reserved > 0 && !writer.unnamed;
+            let written = log.writers.iter().filter(|writer| is_written(writer));
             let bases: Vec<_> = written.map(|writer| writer.base).chain(log.unsealed.1.drain(..)).collect();
+            // A segment that was idle since a crash gets no index, so the checkpoint must keep the checksum of its headers for
+            // a repair. Kafka may rewrite the segments of an adopted log before the next start.
+            log.writers.retain(|writer| !is_written(writer) && !log.is_adopted);
             for base in bases {
                 let Some(segment) = log.segments.iter().find(|segment| segment.base == base) else { continue };
                 let SegmentIndexState::Memory(index) = &segment.index else { continue };

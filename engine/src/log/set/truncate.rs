@@ -16,7 +16,7 @@ use crate::log::shortage::Shortage;
 use crate::log::state::{Cut, Health, Log, Segment, SegmentIndexState};
 use crate::log::tasks::CheckpointJob;
 use crate::log::writer::{Mark as End, Writer};
-use crate::log::{names, tasks};
+use crate::log::{aside, names, place, tasks};
 use crate::shard::Io;
 use std::cell::Cell;
 use std::io;
@@ -69,6 +69,17 @@ impl LogSet {
         Ok(())
     }
 
+    /// Makes the truncation or [reset](LogSet::empty_at) that was just requested keep the batches that it removes. Returns the new
+    /// `-stray` directory that they go to, or `None` if nothing is being removed.
+    pub fn keep_truncated(&mut self, id: LogId) -> Option<PathBuf> {
+        let unique = place::random_id(&self.io);
+        let log = self
+            .log_mut(id)
+            .filter(|log| matches!(log.health, Health::Cutting { why: Cut::Asked, started: false, .. }))?;
+        log.aside = Some(names::stray_folder(&log.name.dir, &unique));
+        log.aside.clone()
+    }
+
     /// Nothing is in flight: forgets the suffix in memory and starts looking for the batch that the cut falls into.
     pub(super) fn start_cut(&mut self, id: LogId, log: &mut Log) {
         let Health::Cutting { to, started, .. } = &mut log.health else { return };
@@ -96,7 +107,14 @@ impl LogSet {
         // Those of older segments may have a flush and a seal before them.
         log.writers.retain(|writer| writer.base < base);
         log.unsealed.1.retain(|unsealed| *unsealed < base);
-        let cut = Suffix { path, base, unnamed, obsolete, lowers_recovery_point: to < log.durable };
+        let cut = Suffix {
+            path,
+            base,
+            bytes: log.segments[at].bytes,
+            unnamed,
+            obsolete,
+            lowers_recovery_point: to < log.durable,
+        };
         log.lower_end(to);
         let (io, interval) = (self.io.clone(), log.config.index_interval_bytes);
         self.start_on(id, log, measuring(io, cut, to, interval, 0));
@@ -131,8 +149,9 @@ impl LogSet {
             *mark = Mark { gaps_below: upto, first_dirty: mark.first_dirty.min(upto) };
             (log.name.dir.clone(), *mark)
         });
+        let aside = log.aside.clone().map(|stray| (stray, cut.bytes));
         let checkpoint = lowers_recovery_point.then(|| self.checkpoint_job(&data, None, false)).flatten();
-        let job = CutJob { io: self.io.clone(), base, path, end, folder_exists, obsolete, checkpoint, mark };
+        let job = CutJob { io: self.io.clone(), base, path, end, folder_exists, obsolete, checkpoint, mark, aside };
         self.start(id, cutting(Box::new(job)));
     }
 
@@ -182,6 +201,8 @@ impl LogSet {
         segment.alive = Rc::new(Cell::new(true));
         segment.is_sealed = false;
         segment.ours = false;
+        // The scan that measured the cut has verified what remains.
+        (segment.damage, segment.is_surveyed) = (Rc::default(), false);
         let mut writer = Writer::new(base, end);
         writer.unnamed = !cut.exists;
         log.writers.push_back(writer);
@@ -205,7 +226,7 @@ impl LogSet {
 
     pub(super) fn move_start(&mut self, id: LogId, start: i64) {
         let Some(log) = self.any_log_mut(id) else { return };
-        log.start = start;
+        (log.start, log.missing_start) = (start, None);
         log.epochs.truncate_prefix(start);
         self.events.push_back(LogEvent::StartMoved { id, start });
     }
@@ -263,6 +284,8 @@ pub(super) struct CutJob {
     checkpoint: Option<CheckpointJob>,
     /// What is to be remembered of compaction from then on.
     mark: Option<(PathBuf, Mark)>,
+    /// Where the removed batches are kept, and the segment's size before the cut.
+    aside: Option<(PathBuf, u64)>,
 }
 
 impl CutJob {
@@ -272,11 +295,18 @@ impl CutJob {
         }
         // Youngest first, so that a crash in between leaves no gap; and each index before its segment.
         for path in self.obsolete.iter().rev() {
+            if let Some((stray, _)) = self.aside.as_ref().filter(|_| path.extension() == self.path.extension()) {
+                aside::keep_segment(&self.io, path, stray).await?;
+            }
             tasks::unlink(&self.io, path).await?;
         }
         let dir = self.path.parent().unwrap_or(std::path::Path::new("."));
         if self.folder_exists || self.end.exists {
             tasks::sync_dir(&self.io, dir).await?;
+        }
+        if let Some((stray, bytes)) = self.aside.as_ref().filter(|(_, bytes)| *bytes > self.end.index.bytes) {
+            let kept = names::segment(stray, self.end.index.end_offset);
+            aside::keep_bytes(&self.io, &self.path, self.end.index.bytes..*bytes, &kept).await?;
         }
         // Only now: an index that came back would vouch for a file whose cut is half done.
         if self.end.exists {

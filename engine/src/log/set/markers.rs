@@ -1,0 +1,88 @@
+//! Markers for the segments of replicated logs that no checkpoint covers yet.
+//!
+//! Recovery notices a lost segment by the checkpoint, which is seconds old. A log that has lost a newer one looks complete, and as
+//! the leader it would make the other replicas truncate. So an empty file names each new segment before its first record counts as
+//! durable. The file is outside the log's directory, which may be lost as a whole, and is removed once a checkpoint covers the segment.
+
+use super::LogSet;
+use crate::io::OpenMode;
+use crate::log::config::LogId;
+use crate::log::files::OpenFile;
+use crate::log::state::Log;
+use crate::log::{names, tasks};
+use crate::shard::Io;
+use std::io;
+use std::path::{Path, PathBuf};
+
+const PREFIX: &str = "new-segment-";
+
+pub(super) struct Marker {
+    id: LogId,
+    base: i64,
+    path: PathBuf,
+}
+
+impl LogSet {
+    /// The topic ids and partitions that had a new segment, and whose records this set lacks: the log ends before the segment, or is
+    /// not in this set at all. Call it once, after adopting the recovered logs.
+    pub async fn lost_segments(&mut self) -> io::Result<Vec<([u8; 16], i32)>> {
+        let mut lost = Vec::new();
+        for (data, dir) in &mut self.dirs {
+            for entry in tasks::list(&self.io, &names::private(data)).await? {
+                let Some((uid, partition, base)) = parse(&entry.name) else { continue };
+                let mut logs = (0..).zip(&self.logs).filter_map(|(at, log)| Some((LogId(at), log.as_deref()?)));
+                let found = logs.find(|(_, log)| (log.uid, log.partition) == (uid, partition));
+                if found.is_none_or(|(_, log)| log.end <= base) {
+                    lost.push((uid, partition));
+                }
+                dir.markers.extend(found.map(|(id, _)| Marker {
+                    id,
+                    base,
+                    path: names::private(data).join(entry.name),
+                }));
+            }
+        }
+        Ok(lost)
+    }
+
+    /// The marker that the new segment at `base` needs, if any. A log that does not flush promises nothing after a crash.
+    pub(super) fn new_marker(&mut self, id: LogId, log: &Log, base: i64) -> Option<PathBuf> {
+        let is_replicated = log.retained_from != i64::MAX;
+        let dir = self.dirs.get_mut(log.name.data_dir()).filter(|_| is_replicated && log.flushes())?;
+        let name = format!("{PREFIX}{}-{}-{base}", names::hex(&log.uid), log.partition);
+        let path = names::private(log.name.data_dir()).join(name);
+        dir.markers.push(Marker { id, base, path: path.clone() });
+        Some(path)
+    }
+
+    /// The markers that a checkpoint taken now makes obsolete, and those of segments that were truncated or deleted.
+    pub(super) fn take_obsolete_markers(&mut self, data: &Path) -> Vec<PathBuf> {
+        let mut markers = self.dirs.get_mut(data).map(|dir| std::mem::take(&mut dir.markers)).unwrap_or_default();
+        let is_needed =
+            |it: &Marker| self.log(it.id).is_some_and(|log| (log.promise(false).1..log.end).contains(&it.base));
+        let obsolete = markers.extract_if(.., |it| !is_needed(it)).map(|it| it.path).collect();
+        if let Some(dir) = self.dirs.get_mut(data) {
+            dir.markers = markers;
+        }
+        obsolete
+    }
+}
+
+/// Creates a marker durably. The segment is safe without it, so a failure does not fail the append.
+pub(super) async fn create(io: &Io, marker: Option<PathBuf>) {
+    let Some(path) = marker else { return };
+    let created = match OpenFile::open(io, &path, OpenMode::Write).await.map(drop) {
+        Ok(()) => tasks::sync_dir(io, path.parent().unwrap_or(Path::new("."))).await,
+        failed => failed,
+    };
+    if let Err(error) = created {
+        tracing::debug!(file = %path.display(), %error, "a new segment has no marker");
+    }
+}
+
+/// The topic id, partition and base offset in a marker's name.
+fn parse(name: &str) -> Option<([u8; 16], i32, i64)> {
+    let mut parts = name.strip_prefix(PREFIX)?.split('-');
+    let uid = u128::from_str_radix(parts.next()?, 16).ok()?.to_be_bytes();
+    Some((uid, parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
+}

@@ -1,0 +1,344 @@
+//! Repair by range: a damaged log gets its lost batches from a replica, takes only the right ones, and survives a crash at any step.
+
+use crate::rig::{Rig, batch, limits, small};
+use engine::io::sim::SimWorld;
+use engine::log::{Append, LogConfig, LogEvent, LogId, LogLimits, RepairError, RepairEvent, RepairPolicy};
+use std::ops::Range;
+use std::path::Path;
+
+/// Batches of one record and 1,000 bytes, in segments at 0, 65, 130 and 195.
+const END: i64 = 230;
+
+fn segment(base: i64) -> String {
+    format!("/data/t-0/{base:020}.log")
+}
+
+fn boot(world: &SimWorld, config: &LogConfig) -> Rig {
+    let limits = LogLimits { scrub_interval_ms: 0, clean_backoff_ms: None, ..limits() };
+    Rig::boot(Box::new(world.restart()), Path::new("/data"), config, limits)
+}
+
+fn written(config: &LogConfig) -> (SimWorld, Rig, LogId) {
+    let world = SimWorld::new(5);
+    world.write_file("/data/.keep", b"").unwrap();
+    let mut rig = boot(&world, config);
+    let id = rig.create("t-0", config.clone());
+    (0..END).for_each(|_| _ = rig.append(id, 1, 1000).unwrap());
+    rig.until_durable(id);
+    rig.set().put_snapshot(id, 195, b"state".to_vec());
+    rig.pass(300);
+    (world, rig, id)
+}
+
+fn stored(offsets: impl Iterator<Item = i64>, timestamp: i64) -> Vec<u8> {
+    let patched = |offset: i64| {
+        let mut bytes = batch(offset, 1, 1000, timestamp);
+        bytes[..8].copy_from_slice(&offset.to_be_bytes());
+        bytes[12..16].copy_from_slice(&7_i32.to_be_bytes());
+        bytes
+    };
+    offsets.flat_map(patched).collect()
+}
+
+fn healthy(from: i64) -> Vec<u8> {
+    stored(from..END.min(from + 20), 1000)
+}
+
+fn zero(world: &SimWorld, base: i64, positions: Range<usize>) {
+    let bytes = world.read_file(segment(base)).unwrap();
+    for position in positions {
+        for bit in (0..8).filter(|bit| bytes[position] >> bit & 1 == 1) {
+            world.flip_bit(segment(base), position as u64, bit).unwrap();
+        }
+    }
+}
+
+/// Serves a pass from `replica` for at most so many turns. Returns its result, with the offsets that were fetched from.
+fn serve(
+    rig: &mut Rig,
+    id: LogId,
+    turns: usize,
+    replica: impl Fn(i64) -> Vec<u8>,
+) -> Option<Result<Vec<i64>, RepairError>> {
+    let mut fetched = Vec::new();
+    for _ in 0..turns {
+        match rig.set().poll_repair() {
+            Some((_, RepairEvent::Wanted { offsets, .. })) => {
+                fetched.push(offsets.start);
+                if rig.set().supply(id, &replica(offsets.start), 7).is_err() {
+                    rig.set().supply_nothing(id);
+                }
+            }
+            Some((_, RepairEvent::Ended(result))) => return Some(result.map(|()| fetched)),
+            _ => rig.turn(),
+        }
+    }
+    None
+}
+
+fn pass(
+    rig: &mut Rig,
+    id: LogId,
+    policy: RepairPolicy,
+    replica: impl Fn(i64) -> Vec<u8>,
+) -> Result<Vec<i64>, RepairError> {
+    rig.set().repair(id, policy);
+    serve(rig, id, 100_000, replica).unwrap()
+}
+
+fn heal(rig: &mut Rig, id: LogId) {
+    (0..END).step_by(5).for_each(|offset| _ = rig.fetch(id, offset, 1));
+    for _ in 0..4 {
+        pass(rig, id, RepairPolicy::Identical, healthy).unwrap();
+    }
+    assert!(!rig.set().needs_repair(id) && !rig.set().is_fenced(id));
+    assert_eq!(rig.read_all(id).len() as i64, END);
+}
+
+#[test]
+fn only_the_lost_batches_are_fetched_and_appends_continue() {
+    let (world, mut rig, id) = written(&small());
+    world.flip_bit(segment(0), 30_500, 1).unwrap();
+    world.flip_bit(segment(0), 40_015, 3).unwrap();
+    zero(&world, 195, 8_192..12_288);
+    assert!(rig.fetch(id, 30, 1).is_err() && rig.fetch(id, 205, 1).is_err());
+
+    rig.set().repair(id, RepairPolicy::Identical);
+    rig.append(id, 1, 1000).unwrap();
+    assert_eq!(serve(&mut rig, id, 100_000, healthy), Some(Ok(vec![30, 40, 203])));
+    assert!(!rig.set().needs_repair(id));
+    assert_eq!(world.read_file(segment(0)).unwrap(), stored(0..65, 1000));
+    rig.append(id, 1, 1000).unwrap();
+    rig.check_whole(id);
+}
+
+#[test]
+fn a_log_without_a_source_serves_what_follows_its_holes() {
+    let (world, rig, _) = written(&small());
+    drop(rig);
+    world.crash();
+    zero(&world, 195, 5_000..6_100);
+    let mut rig = boot(&world, &small());
+    let id = rig.logs["t-0"];
+    assert!(rig.fetch(id, 202, 1).is_err());
+
+    assert_eq!(pass(&mut rig, id, RepairPolicy::Identical, |_| Vec::new()), Err(RepairError::NoCopy(200)));
+    assert!(rig.fetch(id, 201, 1).is_err());
+    assert_eq!(&rig.fetch(id, 202, 1).unwrap()[0][..], stored(202..203, 1000));
+    heal(&mut rig, id);
+}
+
+#[test]
+fn a_lost_segment_is_verified_by_a_next_one_that_is_damaged_too() {
+    let (world, rig, _) = written(&small());
+    rig.shutdown();
+    for lost in [segment(65), segment(130).replace(".log", ".ridx")] {
+        world.remove_file(lost).unwrap();
+    }
+    zero(&world, 130, 0..100);
+    let mut rig = boot(&world, &small());
+    let id = rig.logs["t-0"];
+
+    for _ in 0..2 {
+        _ = pass(&mut rig, id, RepairPolicy::Identical, |from| stored(from..130, 1000));
+    }
+    assert_eq!(world.read_file(segment(65)).unwrap(), stored(65..130, 1000));
+    heal(&mut rig, id);
+}
+
+#[test]
+fn a_salvaged_log_remembers_that_an_epoch_may_begin_in_its_hole() {
+    let (world, rig, _) = written(&small());
+    rig.shutdown();
+    // Epoch 6 ends at offset 30, and the first two batches of epoch 7 are lost.
+    (0..30).for_each(|offset| world.flip_bit(segment(0), offset * 1000 + 15, 0).unwrap());
+    zero(&world, 0, 30_000..32_000);
+    world.remove_file(segment(0).replace(".log", ".ridx")).unwrap();
+    let mut rig = boot(&world, &small());
+    let id = rig.logs["t-0"];
+
+    assert!(pass(&mut rig, id, RepairPolicy::Identical, |_| Vec::new()).is_err());
+    assert_eq!(rig.set().unreadable_offsets(id), Some(2));
+    rig.set().salvage(id);
+    assert_eq!(serve(&mut rig, id, 100_000, |_| Vec::new()), Some(Ok(Vec::new())));
+
+    let salvaged = world.read_file(segment(0)).unwrap();
+    assert_eq!((&salvaged[30_000..30_008], salvaged[30_015]), (&30_i64.to_be_bytes()[..], 7));
+    assert_eq!(salvaged[30_061..], stored(32..65, 1000));
+    assert!(!rig.set().is_fenced(id));
+}
+
+#[test]
+fn the_end_of_a_log_that_was_idle_between_a_crash_and_a_clean_stop_is_repaired() {
+    let (world, rig, _) = written(&small());
+    drop(rig);
+    world.crash();
+    boot(&world, &small()).shutdown();
+    zero(&world, 195, 33_000..35_000);
+
+    let mut rig = boot(&world, &small());
+    let id = rig.logs["t-0"];
+    heal(&mut rig, id);
+}
+
+#[test]
+fn a_damaged_log_learns_the_epochs_after_its_holes() {
+    let (world, mut rig, id) = written(&small());
+    let (base_offset, last_offset, offset_of_max_timestamp) = (END, END, END);
+    let bytes = &batch(END, 1, 1000, 1000);
+    let append =
+        Append { bytes, base_offset, last_offset, leader_epoch: 8, max_timestamp: 1000, offset_of_max_timestamp };
+    rig.set().append(id, append).unwrap();
+    rig.pass(300);
+    drop(rig);
+    world.crash();
+    zero(&world, 195, 5_000..6_100);
+    let mut rig = boot(&world, &small());
+    let id = rig.logs["t-0"];
+
+    assert!(pass(&mut rig, id, RepairPolicy::Identical, |_| Vec::new()).is_err());
+    assert_eq!(rig.set().end_offset_for_epoch(id, 8), Some((8, END + 1)));
+}
+
+#[test]
+fn a_deleted_active_segment_fences_its_log() {
+    // With an open descriptor, and with one that was closed while the log was idle.
+    for is_reopened in [false, true] {
+        let (world, mut rig, id) = written(&small());
+        if !is_reopened {
+            rig.append(id, 1, 1000).unwrap();
+            rig.until_durable(id);
+        }
+        world.remove_file(segment(195)).unwrap();
+        if is_reopened {
+            rig.append(id, 1, 1000).unwrap();
+        }
+        rig.pass(1_500);
+        assert!(rig.set().is_fenced(id), "{is_reopened}");
+        assert_eq!(rig.set().offsets(id).durable, END + i64::from(!is_reopened));
+    }
+}
+
+#[test]
+fn a_segment_that_is_deleted_just_before_it_rolls_is_repaired() {
+    let (world, mut rig, id) = written(&small());
+    rig.tolerates_damage = true;
+    rig.append(id, 1, 1000).unwrap();
+    rig.until_durable(id);
+    world.remove_file(segment(195)).unwrap();
+    (0..40).for_each(|_| _ = rig.append(id, 1, 1000).unwrap());
+    rig.pass(300);
+
+    assert_eq!(rig.set().suspect_logs(), [id]);
+    pass(&mut rig, id, RepairPolicy::Identical, |from| stored(from..260, 1000)).unwrap();
+    assert_eq!(world.read_file(segment(195)).unwrap(), stored(195..260, 1000));
+}
+
+#[test]
+fn other_batches_are_refused_and_change_nothing() {
+    let (world, mut rig, id) = written(&small());
+    world.flip_bit(segment(65), 500, 1).unwrap();
+    assert!(rig.fetch(id, 65, 1).is_err());
+    let before = world.fs_list();
+
+    let result = pass(&mut rig, id, RepairPolicy::AnyCompaction, |from| stored(from..END, 2000));
+    assert!(matches!(result, Err(RepairError::Failed(_))), "{result:?}");
+    rig.pass(100);
+    assert_eq!(world.fs_list(), before);
+    assert!(rig.fetch(id, 65, 1).is_err());
+}
+
+#[test]
+fn another_compaction_is_taken_only_on_request() {
+    let config = LogConfig { compact_policy: true, ..small() };
+    let (world, mut rig, id) = written(&config);
+    zero(&world, 0, 60_000..65_000);
+    assert!(rig.fetch(id, 60, 1).is_err());
+
+    let compacted = |from| stored([61, 70].into_iter().filter(|offset| *offset >= from), 1000);
+    assert!(pass(&mut rig, id, RepairPolicy::Identical, compacted).is_err());
+    pass(&mut rig, id, RepairPolicy::AnyCompaction, compacted).unwrap();
+    drop(rig);
+    world.crash();
+
+    let mut rig = boot(&world, &config);
+    let id = rig.logs["t-0"];
+    assert!(!rig.set().is_fenced(id));
+    assert_eq!(rig.read_all(id)[59..63], [(59, 59), (61, 61), (64, 64), (65, 65)]);
+}
+
+#[test]
+fn a_second_restart_does_not_hide_a_corrupt_leader_epoch() {
+    let (world, rig, _) = written(&small());
+    drop(rig);
+    world.crash();
+    world.flip_bit(segment(195), 34_015, 4).unwrap();
+    boot(&world, &small()).pass(100);
+    world.crash();
+
+    let mut rig = boot(&world, &small());
+    let id = rig.logs["t-0"];
+    assert!(rig.set().is_fenced(id));
+    heal(&mut rig, id);
+}
+
+#[test]
+fn missing_oldest_segments_are_restored() {
+    let (world, rig, _) = written(&small());
+    rig.shutdown();
+    [0, 65].into_iter().for_each(|base| world.remove_file(segment(base)).unwrap());
+    let mut rig = boot(&world, &small());
+    let id = rig.logs["t-0"];
+    rig.set().set_missing_start(id, Some(0));
+
+    pass(&mut rig, id, RepairPolicy::Identical, healthy).unwrap();
+    assert_eq!(rig.set().segments(id)[..2], [(0, 65, 65_000), (65, 130, 65_000)]);
+    assert_eq!((rig.set().offsets(id).start, rig.set().missing_start(id)), (0, None));
+    rig.check_whole(id);
+}
+
+#[test]
+fn a_power_cut_at_any_step_leaves_a_log_that_can_be_repaired() {
+    let faults: [fn(&SimWorld); 4] = [
+        |world| world.flip_bit(segment(65), 500, 1).unwrap(),
+        |world| zero(world, 195, 5_000..5_100),
+        |world| world.write_file(segment(65), b"").unwrap(),
+        |world| [65, 130].into_iter().for_each(|base| world.remove_file(segment(base)).unwrap()),
+    ];
+    for fault in faults {
+        for turns in (0..).step_by(2) {
+            let (world, rig, _) = written(&small());
+            drop(rig);
+            world.crash();
+            fault(&world);
+            let mut rig = boot(&world, &small());
+            let id = rig.logs["t-0"];
+            _ = rig.fetch(id, 65, 1);
+            assert!(rig.set().needs_repair(id));
+
+            rig.set().repair(id, RepairPolicy::Identical);
+            let result = serve(&mut rig, id, turns, healthy);
+            drop(rig);
+            world.crash();
+            let mut rig = boot(&world, &small());
+            assert!(result.is_none() || !rig.set().is_fenced(id));
+            heal(&mut rig, id);
+            if result.is_some() {
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn a_truncation_can_keep_what_it_removes() {
+    let (world, mut rig, id) = written(&small());
+    rig.set().truncate_suffix(id, 100);
+    let stray = rig.set().keep_truncated(id).unwrap();
+    rig.until_event("the truncation", |event| matches!(event, LogEvent::Truncated { end: 100, .. }));
+    drop(rig);
+    world.crash();
+
+    let kept = [100, 130, 195].map(|base| world.read_file(stray.join(format!("{base:020}.log"))).unwrap()).concat();
+    assert!(kept.starts_with(&stored(100..END, 1000)));
+}

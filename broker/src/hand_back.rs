@@ -285,7 +285,7 @@ mod tests {
             setting(Topic, "t", "remote.storage.enable", "true"),
             // Taken back here since.
             setting(Topic, "t", "segment.ms", "99999"),
-            setting(Broker, "1", "listener.name.plaintext.max.connections", "777"),
+            setting(Broker, "1", "listener.name.plaintext.max.connection.creation.rate", "777"),
             setting(Broker, "2", "log.retention.ms", "5"),
             quota(false).into(),
             rule(1).into(),
@@ -304,7 +304,7 @@ mod tests {
         let own = [("remote.storage.enable", "true"), ("retention.ms", "5")].map(|(k, v)| (k.to_owned(), v.to_owned()));
         assert_eq!(configs(kafka, Topic, "t"), own.into());
         assert_eq!(configs(kafka, Topic, "deleted here"), Values::new());
-        assert_eq!(configs(kafka, Broker, "1")["listener.name.plaintext.max.connections"], "777");
+        assert_eq!(configs(kafka, Broker, "1")["listener.name.plaintext.max.connection.creation.rate"], "777");
         assert_eq!(configs(kafka, Broker, "2")["log.retention.ms"], "5");
         assert_eq!(*kafka.features(), [(METADATA_VERSION.to_owned(), 19)].into(), "levels stay");
         let (again, _) = handed_back(&log);

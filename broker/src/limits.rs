@@ -69,6 +69,17 @@ pub const JOINING_MS: u64 = 500;
 /// Milliseconds between two looks at all partitions of a shard, for followers that lag and replicas that have moved.
 pub const REVIEW_MS: u64 = 500;
 
+/// Replicas that a shard repairs at a time. Each needs a few megabytes of memory, and disk space for a segment.
+pub(crate) const REPAIRS_AT_ONCE: usize = 4;
+/// The first backoff after a failed repair, in milliseconds.
+pub(crate) const REPAIR_RETRY_MS: u64 = 100;
+/// The longest one. Every attempt reads the damaged segments in full.
+pub(crate) const REPAIR_RETRY_MS_MAX: u64 = 600_000;
+/// Bytes of one fetch for a repair.
+pub(crate) const REPAIR_FETCH_BYTES: i32 = 1 << 20;
+/// Its timeout, in milliseconds.
+pub(crate) const REPAIR_FETCH_MS: u64 = 10_000;
+
 /// Milliseconds after which a proposal that the metadata does not show yet goes to the controller again.
 pub const PROPOSAL_RETRY_MS: u64 = 1_000;
 

@@ -5,6 +5,7 @@
 
 use crate::connections::Client;
 use crate::metadata::MetadataImage;
+use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -137,7 +138,7 @@ impl Allowance {
         pairs.find_map(|(of_user, of_id): (Option<Option<&str>>, _)| {
             let parts = [(USER, of_user), (CLIENT_ID, of_id)].into_iter();
             let entity: Entity =
-                parts.filter_map(|(kind, name)| Some((kind.to_owned(), name?.map(str::to_owned)))).collect();
+                parts.filter_map(|(kind, name)| Some((kind.to_owned(), name?.map(str::to_owned)))).collect_map();
             let per_second = *quotas.get(&entity)?.get(kind.key())?;
             let sharers = (kind, of_user.map(|_| user.to_owned()), of_id.map(|_| id.to_owned()));
             Some(image.settings().security.meters.allowance(sharers, per_second, now_ms))
@@ -181,9 +182,19 @@ impl Allowance {
         self.meter.0.load(Ordering::Relaxed).saturating_sub(nanos(now_ms)).max(0).unsigned_abs() / 1_000_000
     }
 
-    /// What can be saved up.
-    pub(crate) fn burst(&self) -> f64 {
-        self.per_second * self.burst_ns as f64 / 1e9
+    /// How much one request may take now; nothing while the debt is at its bound, which is the window or the longest delay.
+    ///
+    /// Without savings each connection gets an equal part of that bound. They then take turns, and none is starved by another.
+    pub(crate) fn available(&self, now_ms: u64) -> f64 {
+        let saved_ns = nanos(now_ms).saturating_sub(self.meter.0.load(Ordering::Relaxed)).min(self.burst_ns);
+        let debt_ns_max = self.burst_ns.min(nanos(crate::limits::THROTTLE_MS_MAX));
+        if saved_ns <= -debt_ns_max {
+            return 0.0;
+        }
+
+        // The registry holds one reference, and each connection another.
+        let connections = Arc::strong_count(&self.meter).saturating_sub(1).max(1);
+        self.per_second * (saved_ns as f64).max(debt_ns_max as f64 / connections as f64) / 1e9
     }
 }
 

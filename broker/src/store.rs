@@ -3,7 +3,7 @@
 
 use crate::config::CleanerSettings;
 use crate::log_dirs::DirId;
-use protocol::batch::{AbortedTransaction, BatchView};
+use protocol::batch::{AbortedTransaction, BatchView, ProducerBatch};
 use std::ops::{Deref, Range};
 
 /// A shared, immutable run of bytes: a frame as received, or a piece of a log. Cloning is a reference count.
@@ -310,6 +310,50 @@ impl StoreEvent {
     }
 }
 
+/// What a repair may put in place of the lost batches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RepairPolicy {
+    /// Only the same bytes.
+    Identical,
+    /// In a compacted log, also what another replica's compaction has left of them.
+    AnyCompaction,
+}
+
+/// What a repair needs or reports.
+#[derive(Clone, Debug)]
+pub enum RepairEvent {
+    /// Respond with [`Store::supply`] or [`Store::supply_nothing`].
+    Wanted {
+        /// The offsets to fetch. Any prefix will do.
+        offsets: Range<i64>,
+        /// The leader epoch of the batch after them, or -1.
+        next_epoch: i32,
+    },
+    /// A log that was fenced since startup has been recovered again.
+    Reopened {
+        /// As in [`RecoveredLog`](crate::RecoveredLog).
+        snapshot: Option<(i64, Vec<u8>)>,
+        /// The producers' batches after the snapshot.
+        batches: Vec<ProducerBatch>,
+    },
+    /// The pass is over.
+    Ended(Result<(), RepairError>),
+}
+
+/// Why a repair pass has left damage.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RepairError {
+    /// The log was busy, or the system was short of a resource.
+    #[error("{0}")]
+    Interrupted(String),
+    /// Nothing was supplied for this offset.
+    #[error("no running replica has offset {0} intact")]
+    NoCopy(i64),
+    /// The supplied batches are not the lost ones, or the disk has failed.
+    #[error("{0}")]
+    Failed(String),
+}
+
 /// Storage of one shard.
 pub trait Store {
     /// Its shared bytes.
@@ -351,6 +395,9 @@ pub trait Store {
     /// While on, compaction leaves tombstones and markers however old they are.
     fn keep_tombstones(&mut self, _log: LogId, _on: bool) {}
 
+    /// The lowest [`Store::first_dirty`] of the other replicas. The next compaction keeps the tombstones and markers from there on.
+    fn set_peers_first_dirty(&mut self, _log: LogId, _offset: i64) {}
+
     /// Whether the log takes no appends for the rest of this run.
     fn is_fenced(&self, log: LogId) -> bool;
 
@@ -385,6 +432,54 @@ pub trait Store {
     fn set_cleaner(&mut self, settings: &CleanerSettings);
     /// Replaces the set of directories that [`Home::Any`] avoids.
     fn set_cordoned(&mut self, _dirs: &[DirId]) {}
+    /// A log directory has failed: no log is created in it or moved to it any more.
+    fn take_offline(&mut self, _dir: DirId) {}
+    /// Where the log should start, if its oldest segment files are missing. It is remembered across restarts until the start moves.
+    fn missing_start(&self, _log: LogId) -> Option<i64> {
+        None
+    }
+    /// Replaces [`Store::missing_start`] by an offset below the log's start, or forgets it.
+    fn set_missing_start(&mut self, _log: LogId, _start: Option<i64>) {}
+    /// Makes the truncation or reset that was just requested keep what it removes. Returns the directory, if it removes anything.
+    fn keep_truncated(&mut self, _log: LogId) -> Option<String> {
+        None
+    }
+    /// Verifies the log's files in the background. What that finds makes [`Store::needs_repair`] true.
+    fn read_back(&mut self, _log: LogId) {}
+    /// Whether [`Store::read_back`] has finished; `None` if it has to be called again.
+    fn is_read_back(&self, _log: LogId) -> Option<bool> {
+        Some(true)
+    }
+    /// The logs that could not be read since their last repair.
+    fn suspect_logs(&self) -> Vec<LogId> {
+        Vec::new()
+    }
+    /// Whether the log has damage that [`Store::repair`] can try to repair.
+    fn needs_repair(&self, _log: LogId) -> bool {
+        false
+    }
+    /// Begins a pass over the log's damage, in the background. It ends with [`RepairEvent::Ended`].
+    fn repair(&mut self, _log: LogId, _policy: RepairPolicy) {}
+    /// Offers another replica's batches, or learns why they are refused. `peer_epoch` is its highest epoch up to `next_epoch`.
+    fn supply(&mut self, _log: LogId, _records: &[u8], _peer_epoch: i32) -> Result<(), String> {
+        Ok(())
+    }
+    /// No replica has what was wanted.
+    fn supply_nothing(&mut self, _log: LogId) {}
+    /// How many offsets [`Store::salvage`] would give up; `None` if it is not possible now.
+    fn unreadable_offsets(&self, _log: LogId) -> Option<i64> {
+        None
+    }
+    /// Reopens a log that was fenced since startup, without its unreadable batches. It runs in place of a repair pass, and ends like one.
+    fn salvage(&mut self, _log: LogId) {}
+    /// Whether [`Store::poll_repair`] has an event.
+    fn has_repair_event(&self) -> bool {
+        false
+    }
+    /// The next event of any repair.
+    fn poll_repair(&mut self) -> Option<(LogId, RepairEvent)> {
+        None
+    }
     /// Throttles the moves between log directories of all shards together; `None` restores the rate of the start.
     fn set_move_rate(&mut self, _bytes_per_s: Option<u64>) {}
     /// Keeps the owner's opaque state as of offset `upto`; recovery hands the newest usable one back.

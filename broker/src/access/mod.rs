@@ -170,6 +170,14 @@ impl<'a> Access<'a> {
         match ResourceType::of(kind) {
             Some(ResourceType::Topic) => self.topic_name(name),
             Some(ResourceType::Group) => self.group(name),
+            // Kafka's controllers require this permission. ALTER_CONFIGS, which brokers require, also works here.
+            Some(ResourceType::BrokerLogger)
+                if self.client.is_at_controller
+                    && self.key == ApiKey::IncrementalAlterConfigs
+                    && self.quietly().may_on_cluster(Operation::ClusterAction) =>
+            {
+                self.as_node().cluster()
+            }
             Some(_) => {
                 self.check(self.rights().topic, Resource::Cluster, CLUSTER, ErrorCode::ClusterAuthorizationFailed)
             }

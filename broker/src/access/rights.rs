@@ -42,7 +42,8 @@ impl Rights {
     pub const fn of(key: ApiKey) -> Rights {
         use ApiKey as Key;
         const WRITTEN: Rights = Rights { transactional_id: Some(Write), ..NONE };
-        const CONFIGS: &str = "Checked on the cluster for brokers, loggers and client metrics";
+        const CONFIGS: &str =
+            "Checked on the cluster for brokers, loggers and client metrics. `region.*` also needs CLUSTER_ACTION";
         match key {
             Key::ApiVersions | Key::SaslHandshake | Key::SaslAuthenticate => NONE,
             Key::Produce => {
@@ -91,7 +92,9 @@ impl Rights {
             }
             Key::DeleteGroups => group(Delete),
             Key::OffsetDelete => Rights { topic: Some(Read), ..group(Delete) },
-            Key::DescribeCluster => Rights { also: "On a controller listener: ALTER on the cluster", ..NONE },
+            Key::DescribeCluster => {
+                Rights { also: "On a controller listener: ALTER or CLUSTER_ACTION on the cluster", ..NONE }
+            }
             Key::DescribeProducers => topic(Read),
             Key::DescribeTransactions => Rights { topic: Some(Describe), transactional_id: Some(Describe), ..NONE },
             Key::ListTransactions => Rights { transactional_id: Some(Describe), ..NONE },

@@ -2,13 +2,15 @@
 //! each of them. What an alteration comes to is planned by the [controller](crate::controller::plan).
 
 use super::answer::Planning;
-use crate::config::Values;
 use crate::config::alter::{Operation, Step};
 use crate::config::resource::ResourceType;
 use crate::controller::plan::{How, Plan, Rejection, Target};
 use crate::loggers::{LoggerError, Loggers};
+use crate::metadata::{MetadataImage, region};
 use crate::settings::BrokerSettings;
 use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
+use security::acl;
 use std::collections::BTreeMap;
 
 /// One key of a resource as a request names it. AlterConfigs sets only.
@@ -70,6 +72,14 @@ pub(crate) fn plan(planning: &Planning<'_>, asked: &[Asked<'_>], mode: Mode) -> 
     let outcomes = asked.iter().map(|resource| {
         let result = match times.get(&(resource.kind, resource.name)) {
             Some(1) if let Err(code) = planning.access.configs(resource.kind, resource.name) => Err(code.into()),
+            // These keys make the nodes log in elsewhere with their own credentials, and stop producers.
+            Some(1)
+                if alters_region(plan.image(), resource, mode)
+                    && !planning.access.may_on_cluster(acl::Operation::ClusterAction) =>
+            {
+                let message = "Changing region.* needs the CLUSTER_ACTION permission on the cluster.";
+                Err(Rejection::new(ErrorCode::ClusterAuthorizationFailed, message))
+            }
             Some(1) if resource.kind == ResourceType::BrokerLogger as i8 && mode == Mode::Incremental => {
                 alter_loggers(plan.image().settings(), &loggers, resource).map(|next| loggers = next)
             }
@@ -80,6 +90,17 @@ pub(crate) fn plan(planning: &Planning<'_>, asked: &[Asked<'_>], mode: Mode) -> 
     });
     let outcomes = outcomes.collect();
     Planned { plan, loggers, outcomes }
+}
+
+/// Whether a request names a `region.*` key or, where it replaces all values, leaves one out that is set.
+fn alters_region(image: &MetadataImage, resource: &Asked<'_>, mode: Mode) -> bool {
+    if resource.kind != ResourceType::Broker as i8 {
+        return false;
+    }
+
+    let stored = image.configs(ResourceType::Broker, resource.name).filter(|_| mode == Mode::Replace);
+    let replaced = stored.into_iter().flat_map(|values| values.keys().map(String::as_str));
+    resource.configs.iter().map(|config| config.key).chain(replaced).any(|key| key.starts_with(region::PREFIX))
 }
 
 /// All steps of a request for loggers, or none.
@@ -138,7 +159,7 @@ fn how(resource: &Asked<'_>, mode: Mode) -> Result<How, Rejection> {
     }
     Ok(match mode {
         Mode::Incremental => How::Steps(steps),
-        Mode::Replace => How::Replace(steps.into_iter().map(|step| (step.key, step.value)).collect::<Values>()),
+        Mode::Replace => How::Replace(steps.into_iter().map(|step| (step.key, step.value)).collect_map()),
     })
 }
 

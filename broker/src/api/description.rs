@@ -1,6 +1,7 @@
 //! The entries of a described configuration, by kind of resource: value, source, synonyms, type, documentation.
 //!
-//! `durability` is shown only where someone set it, because tools show every key they are told.
+//! `durability` has the value in force, which flush settings can change. It is shown only where it is set or is not `fsync`, because
+//! tools show every key they are told.
 
 use crate::config::broker::{self, BrokerKey, Scope};
 use crate::config::client_metrics::{self, ClientMetricsKey};
@@ -8,14 +9,17 @@ use crate::config::group::{self, GroupKey};
 use crate::config::layers::{Source, Values};
 use crate::config::topic::{self, TopicKey};
 use crate::config::value::{Kind, shown};
+use crate::config::{DurabilityClass, TopicSettings};
 use crate::loggers::Loggers;
 use crate::metadata::features::BOOTSTRAP_PREFIX;
 use crate::metadata::{MetadataImage, TopicImage};
+use protocol::btree::CollectBTree;
 use protocol::messages::describe_configs::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
 use std::collections::BTreeSet;
 
 /// Kafka's number for the type of a value that nobody knows.
 const UNKNOWN_TYPE: i8 = 0;
+const DURABILITY: &str = "durability";
 
 /// One key of an answer.
 pub(crate) type Entry = DescribeConfigsResourceResult<'static>;
@@ -33,12 +37,27 @@ pub(crate) struct TopicEntry {
 /// What the configuration of a topic comes to, by key.
 pub(crate) fn topic_entries(image: &MetadataImage, topic: &TopicImage) -> Vec<TopicEntry> {
     let entries = topic::described(&topic.overrides).map(|key| {
-        let (value, source) = image.layers().topic_value(key, &topic.overrides);
-        TopicEntry { name: key.name, value: shown(key.kind, &value), source }
+        let (value, source) = topic_value(image, topic, key);
+        TopicEntry { name: key.name, value, source }
     });
-    entries
-        .filter(|entry| !crate::config::topic::OWN.contains(&entry.name) || entry.source != Source::Default)
-        .collect()
+    let is_shown = |entry: &TopicEntry| {
+        !topic::OWN.contains(&entry.name) || entry.source != Source::Default || is_weakened(entry.name, &entry.value)
+    };
+    entries.filter(is_shown).collect()
+}
+
+/// The source of a `durability` that results from `flush.ms` stays that of the key itself. Tools would take the source "topic" for
+/// an override, and copy it to clusters that do not know the key.
+fn topic_value(image: &MetadataImage, topic: &TopicImage, key: &TopicKey) -> (String, Source) {
+    let (value, source) = image.layers().topic_value(key, &topic.overrides);
+    match key.name {
+        DURABILITY => (DurabilityClass::word_of(topic.settings.durability).to_owned(), source),
+        _ => (shown(key.kind, &value), source),
+    }
+}
+
+fn is_weakened(name: &str, value: &str) -> bool {
+    name == DURABILITY && value != "fsync"
 }
 
 /// Describes what an image says.
@@ -57,8 +76,7 @@ impl Describe<'_> {
     }
 
     fn topic_entry(&self, topic: &TopicImage, key: &'static TopicKey) -> Entry {
-        let layers = self.image.layers();
-        let (value, source) = layers.topic_value(key, &topic.overrides);
+        let (value, source) = topic_value(self.image, topic, key);
         let mut synonyms = Vec::new();
         if self.synonyms {
             let own = topic.overrides.get(key.name);
@@ -66,7 +84,7 @@ impl Describe<'_> {
             let names: Vec<&'static str> = key.synonyms.iter().map(|synonym| synonym.key).collect();
             synonyms.extend(self.said_of(&names, key.kind));
         }
-        self.entry(key.name, Some(shown(key.kind, &value)), source, synonyms, key.kind, key.doc)
+        self.entry(key.name, Some(value), source, synonyms, key.kind, key.doc)
     }
 
     /// What was said about broker keys, and their defaults behind it. Only the first of several keys is known to a reader by that
@@ -113,7 +131,7 @@ impl Describe<'_> {
     /// What was set in these layers, strongest first, under names that are no broker's key: for plug-ins, as far as anybody knows,
     /// and so perhaps secret. Those of one listener are like the key that they are based on.
     fn others(&self, layers: &[(&Values, Source)]) -> Vec<Entry> {
-        let names: BTreeSet<&String> = layers.iter().flat_map(|(values, _)| values.keys()).collect();
+        let names: BTreeSet<&String> = layers.iter().flat_map(|(values, _)| values.keys()).collect_set();
         let others =
             names.into_iter().filter(|name| broker::find(name).is_none() && !name.starts_with(BOOTSTRAP_PREFIX));
         others.filter_map(|name| self.other(name, layers)).collect()
@@ -147,6 +165,9 @@ impl Describe<'_> {
         let (value, source) = match (key.name, layers.broker_value(key.name)) {
             // They name the same broker, whichever of them was set.
             ("node.id" | "broker.id", _) => (Some(settings.node_id.to_string()), self.source_of_id()),
+            (DURABILITY, Some((_, source))) => {
+                (Some(DurabilityClass::word_of(TopicSettings::default_durability(layers)).to_owned()), source)
+            }
             (_, None) => (None, Source::Default),
             (_, Some((value, source))) => (Some(shown(key.kind, &value)), source),
         };
@@ -265,7 +286,9 @@ impl Describe<'_> {
 /// Some keys are shown only where somebody set them.
 fn is_shown(entry: &Entry) -> bool {
     let quiet = crate::config::topic::OWN.contains(&&*entry.name) || !broker::is_listed(&entry.name);
-    !quiet || entry.config_source != Source::Default as i8
+    !quiet
+        || entry.config_source != Source::Default as i8
+        || is_weakened(&entry.name, entry.value.as_deref().unwrap_or_default())
 }
 
 fn synonym(name: &str, value: &str, source: Source) -> Synonym {

@@ -4,6 +4,7 @@ use crate::connections::sessions::Want;
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::ask::{Fetcher, ReplicaFetch};
 use crate::partition::lookup::DEBUGGING_REPLICA;
+use crate::replication::repair::REPAIRING_REPLICA;
 use protocol::ErrorCode;
 use protocol::messages::FetchRequest;
 
@@ -27,7 +28,7 @@ pub(super) enum Sender<'a> {
 impl<'a> Sender<'a> {
     pub(super) fn of(body: &'a FetchRequest<'_>, version: i16) -> Self {
         match if version >= REPLICA_STATE_SINCE { body.replica_state.replica_id } else { body.replica_id } {
-            id @ 0.. => Sender::Replica { id, broker_epoch: body.replica_state.replica_epoch },
+            id @ (0.. | REPAIRING_REPLICA) => Sender::Replica { id, broker_epoch: body.replica_state.replica_epoch },
             OBSERVER => Sender::Observer,
             id if id == DEBUGGING_REPLICA || version >= FOLLOWERS_SINCE => Sender::Consumer { rack: &body.rack_id },
             _ => Sender::OldConsumer,

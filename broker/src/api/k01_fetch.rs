@@ -297,7 +297,12 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
     let converted: Vec<Fetched<S::Chunk>>;
     let mut fetched: SmallVec<[&Fetched<S::Chunk>; 8]> =
         gather.slots.iter().map(|slot| fetched_of(slot).unwrap_or(&lost)).collect();
-    let mut records = within(gather, wait.bytes_max);
+    // Other connections may have used the quota up while this fetch waited.
+    let allowed = if wait.is_replica { usize::MAX } else { broker.fetch_bytes_max(gather.origin.conn) };
+    let mut records = within(gather, wait.bytes_max.min(allowed));
+    if allowed == 0 {
+        records.iter_mut().for_each(Vec::clear);
+    }
     if gather.header.version < FETCH_BATCHES_SINCE {
         converted = match down_convert_all(broker, gather.header.version, wait, &fetched, &records) {
             Ok(converted) => converted,

@@ -38,6 +38,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         broker.keep_early(request);
         return Ok(());
     }
+    if broker.withholds_metadata(request.origin) {
+        return Ok(());
+    }
     let body = request.body(MetadataRequest::decode)?;
     let missing = to_be_made(&broker.image, broker.access(request).quietly(), &body);
     if missing.is_empty() {

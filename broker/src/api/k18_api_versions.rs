@@ -16,6 +16,7 @@ use crate::limits::CLIENT_SOFTWARE_BYTES_MAX;
 use crate::metadata::features;
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Client, Store};
+use protocol::btree::CollectBTree;
 use protocol::client::Api;
 use protocol::messages::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
@@ -25,6 +26,7 @@ use protocol::messages::{
     AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest,
     BrokerRegistrationRequest, ControllerRegistrationRequest, EnvelopeRequest,
 };
+use protocol::sickness::{self, Sickness};
 use protocol::{ApiVersionRow, ErrorCode};
 use std::collections::BTreeMap;
 
@@ -82,7 +84,15 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             conn.software =
                 Some(Box::new((body.client_software_name.to_string(), body.client_software_version.to_string())));
         }
-        let ringlog = if body.client_software_name == "ringlog" { 1 + i8::from(broker.has_joined()) } else { 0 };
+        let is_authenticated =
+            broker.connections.by_id.get(&request.origin.conn).is_some_and(|conn| conn.is_served(broker.now));
+        let ringlog = match &*body.client_software_name {
+            "ringlog" => 1 + i8::from(broker.has_joined()),
+            sickness::CLIENT_SOFTWARE_NAME if is_authenticated => {
+                Sickness::encode(|cause| broker.image.health().suffers(cause))
+            }
+            _ => 0,
+        };
         ApiVersionsResponse {
             ringlog,
             ..response(broker, &request.client, ErrorCode::None, request.header.version, broker.image.version())
@@ -104,7 +114,7 @@ fn response<S: Store>(
     let lowest = |row: &ApiVersionRow| broker.settings.legacy_clients.advertised_min(row.key, row.min);
     let of_controllers = raft::VERSIONS.iter().chain(&OF_CONTROLLERS).filter(|_| client.is_at_controller);
     let known: BTreeMap<i16, &ApiVersionRow> =
-        VERSIONS.iter().chain(TELEMETRY_VERSIONS).chain(of_controllers).map(|row| (row.key as i16, row)).collect();
+        VERSIONS.iter().chain(TELEMETRY_VERSIONS).chain(of_controllers).map(|row| (row.key as i16, row)).collect_map();
     let served = known.into_values().filter(|known| super::of(broker, client, known.key).is_advertised());
     let in_cluster = |(name, min, max)| {
         let finalized = broker.image.levels().find(|(known, _)| *known == name).map_or(0, |(_, level)| level);

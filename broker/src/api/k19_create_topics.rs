@@ -17,6 +17,7 @@ use crate::metadata::{MetadataImage, TopicImage};
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
 use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
 use protocol::messages::create_topics::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, CreateTopicsRequest,
     CreateTopicsResponse,
@@ -106,7 +107,7 @@ fn configs(asked: &CreatableTopic<'_>) -> Result<Values, Rejection> {
         return Err(Rejection::new(ErrorCode::InvalidConfig, message));
     }
     let pairs = asked.configs.iter().filter_map(|config| Some((config.name.to_string(), config.value.as_ref()?)));
-    Ok(pairs.map(|(key, value)| (key, value.to_string())).collect())
+    Ok(pairs.map(|(key, value)| (key, value.to_string())).collect_map())
 }
 
 fn manual(assignments: &[CreatableReplicaAssignment]) -> Result<Layout, Rejection> {

@@ -12,11 +12,11 @@ use crate::controller::plan::Rejection;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
 use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
 use protocol::messages::delete_acls::{
     DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsRequest, DeleteAclsResponse,
 };
 use security::acl::{Acl, Filter, Operation, Pattern, Permission, Resource};
-use std::collections::BTreeSet;
 
 /// Removes rules.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
@@ -40,7 +40,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     });
     let mut answer = Answer::from(DeleteAclsResponse { throttle_time_ms: 0, filter_results: results.collect() });
     let deleted = match ids.len() {
-        ..=CHANGES_PER_REQUEST_MAX => plan.delete_acls(BTreeSet::from_iter(ids).into_iter()),
+        ..=CHANGES_PER_REQUEST_MAX => plan.delete_acls(ids.into_iter().collect_set().into_iter()),
         _ => Err(Rejection::new(
             ErrorCode::InvalidRequest,
             format!("Cannot remove more than {CHANGES_PER_REQUEST_MAX} acls in a single delete operation."),

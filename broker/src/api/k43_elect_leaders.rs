@@ -1,9 +1,9 @@
 //! ElectLeaders, key 43, versions 0 to 2.
 //!
-//! Behaviour: type 0 gives a partition to its first replica if that is in sync; type 1 gives one without a leader to any replica that
+//! Behaviour: type 0 gives a partition to its first replica if that is in sync; type 1 gives one without a leader to a replica that
 //! runs, which can lose records. Where all partitions are meant, those with ELECTION_NOT_NEEDED are left out.
 //!
-//! KIPs: 183, 460 (unclean elections, version 1). Deviations: none known.
+//! KIPs: 183, 460 (unclean elections, version 1). Deviations: an unclean election picks the most complete log, not the first replica.
 
 use super::answer::{Change, Planning, error_of};
 use crate::controller::elect::Election;
@@ -17,7 +17,7 @@ use protocol::messages::elect_leaders::{
 /// Elects leaders.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(ElectLeadersRequest::decode)?;
-    let mut plan = planning.controller.plan();
+    let (mut plan, controller) = (planning.controller.plan(), &*planning.controller);
     let asked: Vec<(String, Vec<i32>)> = match &body.topic_partitions {
         None => plan
             .image()
@@ -32,7 +32,12 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         for partition_id in partitions {
             let outcome = match body.election_type {
                 0 => plan.elect_leader(&topic, partition_id, Election::Preferred),
-                1 => plan.elect_leader(&topic, partition_id, Election::Unclean),
+                1 => plan.elect_unclean(
+                    &controller.logs,
+                    &controller.sessions,
+                    (&topic, partition_id),
+                    planning.now.mono_ms,
+                ),
                 _ => Err(ErrorCode::InvalidRequest),
             };
             if body.topic_partitions.is_some() || outcome != Err(ErrorCode::ElectionNotNeeded) {

@@ -7,6 +7,7 @@
 use super::answer::{Change, Planning};
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
+use protocol::btree::CollectBTree;
 use protocol::messages::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, OngoingPartitionReassignment,
     OngoingTopicReassignment,
@@ -22,7 +23,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         .iter()
         .flatten()
         .flat_map(|topic| topic.partition_indexes.iter().map(|index| (&*topic.name, *index)))
-        .collect();
+        .collect_set();
     let mut response = ListPartitionReassignmentsResponse { error_message: None, ..Default::default() };
     for topic in plan.image().topics() {
         let moving =

@@ -11,6 +11,7 @@ use crate::quota::{Entity, IP, Kind};
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
 use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
 use protocol::messages::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, AnsweredEntry, EntityData, EntryData,
 };
@@ -26,7 +27,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
             .entity
             .iter()
             .map(|it| (it.entity_type.to_string(), it.entity_name.as_deref().map(str::to_owned)))
-            .collect();
+            .collect_map();
         let outcome = if seen.insert(entity.clone()) {
             alter(&mut plan, &entity, entry)
         } else {

@@ -3,7 +3,7 @@
 //! Behaviour: a broker hands on a client's request, and gets the answer to it as bytes. NOT_CONTROLLER is said of the envelope, so
 //! that the broker tries again and the client hears nothing of it.
 //!
-//! KIPs: 590. Deviations: an envelope without a principal is its sender's own.
+//! KIPs: 590. Deviations: an envelope without a principal is its sender's own; nodes of release 19c43844 send those.
 
 use super::Api;
 use crate::connections::client::Identity;

@@ -4,7 +4,8 @@
 //! a controller's listener for the controllers. At the wrong listener it is MISMATCHED_ENDPOINT_TYPE.
 //! Other types are UNSUPPORTED_ENDPOINT_TYPE.
 //!
-//! KIPs: 700, 919 (endpoint type), 1073 (fenced brokers). Deviations: none known.
+//! KIPs: 700, 919 (endpoint type), 1073 (fenced brokers). Deviations: a controller also accepts CLUSTER_ACTION, which can read the
+//! same from the metadata log.
 
 use crate::access::NOT_ASKED;
 use crate::request::{Disconnect, Request};

@@ -3,10 +3,12 @@
 //! Behaviour: a broker says in which directories its replicas lie. One in a directory that the broker does not have leaves the ISR and
 //! the lead, which is how a broker gives up a replica that it cannot serve.
 //!
-//! KIPs: 858. Deviations: a partition without a leader gets one as soon as an eligible replica has a directory again.
+//! KIPs: 858. Deviations: a partition without a leader gets one as soon as an eligible replica has a directory again. A request
+//! without directories may carry [replica reports](crate::replication::report).
 
 use super::answer::{Change, Planning};
 use crate::metadata::features::DIRECTORIES_SINCE;
+use crate::replication::report;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
 use protocol::ErrorCode;
@@ -18,6 +20,14 @@ use protocol::messages::assign_replicas_to_dirs::{
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let body = request.body(AssignReplicasToDirsRequest::decode)?;
     let (mut plan, mut response) = (planning.controller.plan(), AssignReplicasToDirsResponse::default());
+    if body.directories.is_empty() && plan.check_broker_epoch(body.broker_id, body.broker_epoch).is_ok() {
+        for report in request.body(|reader, _| report::decode(reader))? {
+            if report.kind == report::Kind::HandOver {
+                planning.controller.sessions.note_unreachable(body.broker_id, planning.now.mono_ms);
+            }
+            plan.take_report(&mut planning.controller.logs, body.broker_id, report, planning.now.mono_ms);
+        }
+    }
     let too_old = (plan.image().metadata_version() < DIRECTORIES_SINCE).then_some(ErrorCode::UnsupportedVersion);
     if let Some(code) = too_old.or(plan.check_broker_epoch(body.broker_id, body.broker_epoch).err()) {
         return Ok(Change::of(plan, AssignReplicasToDirsResponse { error_code: code.code(), ..response }));

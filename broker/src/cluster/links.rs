@@ -38,6 +38,8 @@ pub(crate) enum Lane {
     /// Those of the others, which read old records from disk.
     CatchingUp(u8),
     Throttled,
+    /// Fetches of damaged ranges.
+    Repairs,
     /// What a follower asks that is answered at once.
     Acknowledgements,
     /// What leaders ask the coordinators of transactions.
@@ -145,6 +147,8 @@ struct Failing {
     warn_ms: u64,
     /// What was wrong the last time, if it was more than silence or a closed port.
     fault: Option<String>,
+    /// The port was closed the last time.
+    is_refused: bool,
 }
 
 /// The connections of one shard. `P` is the caller's note of what a call is for.
@@ -260,7 +264,9 @@ impl<P, C: Chunk> Links<P, C> {
                     self.failing.remove(&link.to);
                     self.send(id);
                 }
-                Err(why) => self.handle_closed(id, &io::Error::other(format!("the login fails: {why}")), now_ms),
+                Err(why) => {
+                    self.handle_closed(id, &io::Error::other(format!("SASL authentication failed: {why}")), now_ms)
+                }
             }
         } else if let Some(Ok(body)) = link.sent.front().map(|(request, ..)| request.body(frame))
             && let Some((request, purpose, _)) = link.sent.pop_front()
@@ -279,9 +285,11 @@ impl<P, C: Chunk> Links<P, C> {
             return self.close(id, CallError::Broken);
         }
         self.failing.retain(|_, it| now_ms < it.last_ms + WARN_AGAIN_MS);
-        let first = Failing { since_ms: now_ms, last_ms: now_ms, warn_ms: now_ms + WARN_MS, fault: None };
+        let first =
+            Failing { since_ms: now_ms, last_ms: now_ms, warn_ms: now_ms + WARN_MS, fault: None, is_refused: false };
         let failing = self.failing.entry(to.clone()).or_insert(first);
         (failing.last_ms, failing.fault) = (now_ms, (error.kind() == io::ErrorKind::Other).then(|| error.to_string()));
+        failing.is_refused = error.kind() == io::ErrorKind::ConnectionRefused;
         if now_ms >= failing.warn_ms {
             failing.warn_ms = now_ms + WARN_AGAIN_MS;
             let keys = if lane.is_between_regions() { "region.peer" } else { "controller.quorum.voters" };
@@ -302,6 +310,11 @@ impl<P, C: Chunk> Links<P, C> {
     /// What has kept connections to an address from being made for some seconds, if waiting will not mend it.
     pub(crate) fn fault(&self, to: &Address) -> Option<&str> {
         self.failing.get(to).filter(|it| it.last_ms >= it.since_ms + WARN_MS)?.fault.as_deref()
+    }
+
+    /// Whether the last attempt to connect to an address found its port closed.
+    pub(crate) fn is_refused(&self, to: &Address) -> bool {
+        self.failing.get(to).is_some_and(|it| it.is_refused)
     }
 
     /// Gives up the connections on which an answer is overdue, and logs in again where a session is about to end.

@@ -4,6 +4,8 @@
 //! metadata read ─► registration ─► it is in the image ─► all shards have their roles ─► unfenced ─► controlled shutdown
 //! ```
 
+use super::disk_report::DiskReport;
+use super::health::{DirHealth, NodeHealth};
 use super::links::{Call, CallError};
 use super::{Predecessors, incarnation_id};
 use crate::config::cordon;
@@ -17,6 +19,7 @@ use protocol::messages::{
     ControllerRegistrationRequest, broker_registration, controller_registration,
 };
 use protocol::{ErrorCode, Uuid};
+use raft::VoterSet;
 
 /// Milliseconds between heartbeats while the broker waits to be unfenced, to be let go, or for its cordons to be recorded.
 const HURRIED_MS: u64 = 20;
@@ -36,6 +39,10 @@ pub(crate) struct Member {
     unanswered: usize,
     sent_ms: Option<u64>,
     has_failed: bool,
+    /// When a controller last accepted a heartbeat.
+    heard_ms: Option<u64>,
+    /// What it responded then. The metadata cannot say so while its disk hangs.
+    pub(crate) is_fenced: bool,
     /// Since when the controller says that another process has this id, and whether the operator knows.
     duplicate: Option<(u64, bool)>,
     /// In a controlled shutdown: when it began, and when it ends at the latest.
@@ -51,6 +58,8 @@ impl Member {
             unanswered: 0,
             sent_ms: None,
             has_failed: false,
+            heard_ms: None,
+            is_fenced: false,
             duplicate: None,
             leaving: None,
         }
@@ -89,15 +98,30 @@ impl Member {
         is_due
     }
 
-    /// There is another controller, which is to hear from this broker at once.
-    pub(crate) fn controller_changed(&mut self) {
+    /// The next heartbeat is due at once: there is another controller, or news of the disks.
+    pub(crate) fn hurry(&mut self) {
         self.sent_ms = None;
     }
 
+    /// Whether the controller has been silent for so long that it has probably fenced this broker.
+    pub(crate) fn has_lost_controller(&self, cluster: &ClusterSettings, extra_ms: u64, timer: &mut Timer) -> bool {
+        self.heard_ms.is_some_and(|ms| timer.is_due(ms + cluster.unheard_ms() + extra_ms))
+    }
+
     /// The registration, by metadata that is up to date.
-    pub(crate) fn registration(&self, image: &MetadataImage, cluster: &ClusterSettings) -> Call {
+    pub(crate) fn registration(&self, image: &MetadataImage, cluster: &ClusterSettings, voters: &VoterSet) -> Call {
         let (settings, broker_id) = (image.settings(), image.settings().node_id);
-        let previous = self.past.vouches_for(image, &cluster.directory_ids);
+        // Where logs are compared, each replica reports whether it may have lost its end, so one topic need not cost all their eligibility.
+        let previous = if always_compares_logs(image, voters) {
+            self.past.last_epoch(image, &cluster.directory_ids)
+        } else {
+            self.past.vouches_for(image, &cluster.directory_ids)
+        };
+        // A directory that failed has left the registration, so one that is not in it may be that disk's empty replacement.
+        let registered = image.broker(broker_id).map(|last| &last.log_dirs).filter(|all| !all.is_empty());
+        let has_new_dir =
+            registered.is_some_and(|all| directories(settings, cluster).any(|(_, id)| !all.contains(&id)));
+        let previous = previous.filter(|_| !has_new_dir);
         let listeners = settings.listeners.iter().map(|listener| {
             let (host, port) = listener.endpoint(listener.bind);
             broker_registration::Listener {
@@ -176,27 +200,58 @@ impl Member {
     }
 
     /// The heartbeat, when all shards act on the metadata below `applied`.
-    pub(crate) fn heartbeat(&self, image: &MetadataImage, cluster: &ClusterSettings, applied: i64) -> Call {
+    pub(crate) fn heartbeat(
+        &self,
+        image: &MetadataImage,
+        cluster: &ClusterSettings,
+        applied: i64,
+        health: &NodeHealth,
+        flush_latency_ms: u64,
+    ) -> Call {
         let settings = image.settings();
+        let failed = cluster.directory_ids.iter().zip(&health.dirs).filter(|(_, state)| **state == DirHealth::Failed);
+        let failed: Vec<Uuid> = failed.map(|(id, _)| *id).collect();
+        let has_none_left = directories(settings, cluster).all(|(_, id)| failed.contains(&id));
         let cordoned = directories(settings, cluster)
             .filter(|(dir, _)| cordon::is_cordoned(image.layers(), &dir.path))
             .map(|(_, id)| id);
-        let request = BrokerHeartbeatRequest {
+        let mut request = BrokerHeartbeatRequest {
             broker_id: settings.node_id,
             broker_epoch: self.epoch.unwrap_or(-1),
             current_metadata_offset: applied - 1,
-            want_fence: applied == 0,
+            want_fence: applied == 0 || has_none_left || health.has(DirHealth::Hanging),
             want_shut_down: self.leaving.is_some(),
-            offline_log_dirs: Vec::new(),
+            // A registration cannot lose its last directory. Kafka's controller would try again at every heartbeat.
+            offline_log_dirs: if has_none_left { Vec::new() } else { failed },
             cordoned_log_dirs: Some(cordoned.collect()),
         };
-        Call::fitted(request, |request, version| _ = request.cordoned_log_dirs.take_if(|_| version < 2))
+
+        let takes_partitions = |(at, (dir, state)): (usize, (&LogDir, &DirHealth))| {
+            *state == DirHealth::Healthy
+                && !dir.is_offline
+                && settings.is_for_partitions(at)
+                && !cordon::is_cordoned(image.layers(), &dir.path)
+        };
+        let report = DiskReport {
+            is_unwritable: !settings.log_dirs.iter().zip(&health.dirs).enumerate().any(takes_partitions),
+            is_hanging: health.has(DirHealth::Hanging),
+            latency_ms: flush_latency_ms,
+        };
+        let encode = move |writer: &mut protocol::Writer, version| {
+            request.offline_log_dirs.retain(|_| version >= 1);
+            request.cordoned_log_dirs.take_if(|_| version < 2);
+            report.encode(&request, writer, version)
+        };
+        Call { encode: Box::new(encode), ..Call::of(BrokerHeartbeatRequest::default()) }
     }
 
     /// The controller's answer to it.
     pub(crate) fn heard(&mut self, answer: Result<BrokerHeartbeatResponse, CallError>, now_ms: u64) {
         let answer = answer.ok().filter(|answer| answer.error_code == ErrorCode::None.code());
         (self.unanswered, self.has_failed) = (self.unanswered - 1, answer.is_none());
+        if let Some(answer) = &answer {
+            (self.heard_ms, self.is_fenced) = (Some(now_ms), answer.is_fenced);
+        }
         if let (Some(answer), Some((begin_ms, end_ms))) = (answer, &mut self.leaving)
             && now_ms < *end_ms
         {
@@ -243,6 +298,17 @@ impl Member {
     }
 }
 
+/// Whether every broker reports its logs and every possible controller compares them.
+fn always_compares_logs(image: &MetadataImage, voters: &VoterSet) -> bool {
+    let compares = |id: i32| {
+        let controller = image.members().controllers.get(&id);
+        controller.is_some_and(|controller| controller.features.iter().any(|it| it.name == features::RINGLOG_REPORTS))
+    };
+    image.has_elr()
+        && image.brokers().into_iter().all(|id| image.sends_reports(id))
+        && voters.iter().all(|voter| compares(voter.key.id))
+}
+
 /// Whether this broker's registration, by which the controller places replicas, lags behind its `cordoned.log.dirs`.
 pub(crate) fn has_unregistered_cordons(image: &MetadataImage) -> bool {
     let settings = image.settings();
@@ -264,19 +330,5 @@ fn directories<'a>(
 
 /// Whether this version has all feature levels that are in force; if not, what the operator can do.
 pub(crate) fn check_levels(image: &MetadataImage) -> Result<(), String> {
-    let lacking: Vec<(&str, i16)> =
-        image.levels().filter(|(name, level)| !features::has(features::SUPPORTED, name, *level)).collect();
-    if lacking.is_empty() {
-        return Ok(());
-    }
-    let highest =
-        |name: &str| features::SUPPORTED.iter().find(|(known, ..)| *known == name).map_or(0, |(.., max)| *max);
-    let levels: Vec<String> = lacking.iter().map(|(name, level)| format!("{name}={level}")).collect();
-    let options: Vec<String> = lacking.iter().map(|(name, _)| format!("--feature {name}={}", highest(name))).collect();
-    Err(format!(
-        "the cluster has {}, which this version lacks. Use a version that has it or, if no client needs it: kafka-features \
-         --bootstrap-server HOST:PORT downgrade {}",
-        levels.join(", "),
-        options.join(" ")
-    ))
+    features::check(image.levels())
 }

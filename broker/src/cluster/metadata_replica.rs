@@ -40,12 +40,13 @@ pub(crate) struct MetadataReplica {
 }
 
 impl MetadataReplica {
-    /// Goes on from what is on disk.
+    /// Goes on from what is on disk. For `lost_end`, see [`Recovery::lost_until`].
     pub(crate) fn new(
         now: Now,
         settings: &Arc<BrokerSettings>,
         cluster: &ClusterSettings,
         found: &FoundMetadata,
+        lost_end: OffsetAndEpoch,
     ) -> Result<Self, Box<dyn Error>> {
         let (mut replay, mut checked, mut snapshot) =
             (Replay::new(empty_image(settings)), raft::Snapshot::default(), Default::default());
@@ -56,7 +57,7 @@ impl MetadataReplica {
                 replay.restore(id.offset, bytes)?;
             }
         }
-        let mut recovery = Recovery::new(found.state, checked, found.log_start)?;
+        let mut recovery = Recovery::new(found.state, checked, found.log_start)?.lost_until(lost_end);
         recovery.replay(&found.log)?;
         let quorum = Quorum::new(now.into(), config(settings, cluster)?, recovery)?;
         let mut replica = Self {

@@ -1,13 +1,16 @@
 //! A node among others: the words between its broker and the host, and the machines that only such a node has.
 //!
 //! [`links`] are its connections to other nodes, [`metadata_replica`] its copy of the metadata log, [`member`] its registration and
-//! heartbeats. `serve::cluster` drives them; docs/design/cluster.md has the whole picture.
+//! heartbeats, [`health`] the state of its disks. `serve::cluster` drives them; docs/design/cluster.md has the whole picture.
 
+pub(crate) mod disk_report;
+pub mod health;
 pub(crate) mod links;
 pub(crate) mod member;
 pub(crate) mod metadata_replica;
 
 use crate::controller::random::Random;
+use crate::log_dirs::DirId;
 use crate::metadata::{MetadataImage, random_uuid};
 use crate::settings::BrokerSettings;
 use crate::store::Durability;
@@ -43,6 +46,8 @@ pub enum ClusterEffect {
     StoreSnapshot(OffsetAndEpoch, Vec<u8>),
     /// Keep this shard's [high watermarks](crate::replication::checkpoint) for the next start.
     StoreHighWatermarks(Vec<u8>),
+    /// Write and flush a few bytes in this log directory, then give [`ClusterInput::DirProbed`]. On shard 0.
+    ProbeDir(DirId),
 }
 
 /// What the host tells it.
@@ -60,6 +65,8 @@ pub enum ClusterInput<C> {
     DiskFailed(String),
     /// The process is to end: hand everything over, until [`Broker::may_stop`](crate::Broker::may_stop). On shard 0.
     Leave,
+    /// The result of [`ClusterEffect::ProbeDir`].
+    DirProbed(DirId, health::Probed),
 }
 
 /// What a start found of the metadata log, for shard 0.
@@ -96,13 +103,14 @@ impl Predecessors {
             .filter(|topic| topic.settings.durability != Durability::Fsync)
             .flat_map(|topic| &topic.partitions);
         let may_have_lost = unsynced.any(|partition| partition.replicas.len() > 1 && partition.replicas.contains(&id));
-        let last = image
-            .members()
-            .brokers
-            .get(&id)
-            .filter(|last| last.log_dirs.iter().all(|id| directory_ids.contains(id)))?;
-        let is_ours = !may_have_lost && self.incarnations.contains(&last.incarnation_id);
-        (is_ours || self.kafka_epoch == Some(last.broker_epoch)).then_some(last.broker_epoch)
+        self.last_epoch(image, directory_ids).filter(|epoch| !may_have_lost || self.kafka_epoch == Some(*epoch))
+    }
+
+    /// The same epoch, if the directories are as its process left them. Logs that are not flushed may still lack their end.
+    pub(crate) fn last_epoch(&self, image: &MetadataImage, directory_ids: &[Uuid]) -> Option<i64> {
+        let last = image.members().brokers.get(&image.settings().node_id)?;
+        let is_known = self.incarnations.contains(&last.incarnation_id) || self.kafka_epoch == Some(last.broker_epoch);
+        (is_known && last.log_dirs.iter().all(|id| directory_ids.contains(id))).then_some(last.broker_epoch)
     }
 }
 

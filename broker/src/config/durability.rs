@@ -28,6 +28,15 @@ impl DurabilityClass {
             _ => None,
         }
     }
+
+    /// The value of `durability` that describes `durability`.
+    pub fn word_of(durability: Durability) -> &'static str {
+        match durability {
+            Durability::Fsync => "fsync",
+            Durability::Interval { .. } => "interval",
+            Durability::None => "none",
+        }
+    }
 }
 
 /// What was said about one topic's durability. `explicit_*` are values that someone set, on the topic or on the broker;
@@ -36,7 +45,7 @@ impl DurabilityClass {
 pub struct Wishes {
     /// Internal topics are always flushed.
     pub internal: bool,
-    /// The topic's own `durability`.
+    /// The topic's own `durability`, or else the broker's if that is an explicit `fsync`.
     pub topic: Option<DurabilityClass>,
     /// `flush.messages`, if set.
     pub explicit_flush_messages: Option<i64>,

@@ -202,7 +202,8 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Min(0),
         NEVER,
         &[same("log.flush.interval.ms"), same("log.flush.scheduler.interval.ms")],
-        "Maximum time that an acknowledged write may wait for its flush. Setting it asks for interval durability.",
+        "Maximum time that an acknowledged write may wait for its flush. Setting it asks for interval durability, \
+         unless durability=fsync is set.",
     ),
     key(
         "follower.replication.throttled.replicas",

@@ -147,6 +147,11 @@ impl TopicSettings {
         }
     }
 
+    /// The durability of a topic without overrides.
+    pub fn default_durability(layers: Layers<'_>) -> Durability {
+        durability::choose(Look { layers, overrides: &Values::new() }.wishes(false))
+    }
+
     /// The part that storage acts on.
     pub fn log_settings(&self) -> LogSettings {
         LogSettings {
@@ -226,15 +231,16 @@ impl Look<'_> {
 
     fn wishes(&self, internal: bool) -> Wishes {
         let number = |name| self.explicit(name).and_then(|text| text.parse().ok());
+        let own = self.overrides.get("durability").and_then(|word| DurabilityClass::parse(word.trim()));
         let broker = self.layers.said(["durability"].into_iter()).next();
+        let broker = broker.and_then(|(_, word, _)| DurabilityClass::parse(word.trim()));
         Wishes {
             internal,
-            topic: self.overrides.get("durability").and_then(|word| DurabilityClass::parse(word.trim())),
+            // fsync satisfies every flush interval, so an interval must not weaken an explicit request for it.
+            topic: own.or(broker.filter(|class| *class == DurabilityClass::Fsync)),
             explicit_flush_messages: number("flush.messages"),
             explicit_flush_ms: number("flush.ms"),
-            broker: broker
-                .and_then(|(_, word, _)| DurabilityClass::parse(word.trim()))
-                .unwrap_or(DurabilityClass::Fsync),
+            broker: broker.unwrap_or(DurabilityClass::Fsync),
         }
     }
 }
@@ -320,6 +326,24 @@ mod tests {
         assert_eq!(resolve(&[("durability", "fsync")], &[], &[("durability", "none")]).durability, Durability::Fsync);
         let flushed = resolve(&[], &[], &[("durability", "none"), ("log.flush.interval.messages", "1")]);
         assert_eq!(flushed.durability, Durability::Fsync);
+    }
+
+    #[test]
+    fn an_explicit_fsync_on_the_broker_overrides_flush_intervals() {
+        let (fsync, interval) = (("durability", "fsync"), ("log.flush.interval.ms", "20"));
+        for (overrides, dynamic, statics, expect) in [
+            (&[][..], &[][..], &[fsync, interval][..], Durability::Fsync),
+            (&[], &[], &[fsync, ("log.flush.scheduler.interval.ms", "20")], Durability::Fsync),
+            (&[], &[interval], &[fsync], Durability::Fsync),
+            (&[("flush.ms", "20")], &[], &[fsync], Durability::Fsync),
+            (&[("durability", "interval")], &[], &[fsync, interval], Durability::Interval { ms: 20 }),
+        ] {
+            assert_eq!(
+                resolve(overrides, dynamic, statics).durability,
+                expect,
+                "{overrides:?} {dynamic:?} {statics:?}"
+            );
+        }
     }
 
     #[test]

@@ -43,6 +43,8 @@ pub(crate) struct Conn {
     pub(crate) throttle: Option<Box<Throttle>>,
     /// Its requests that have no answer yet: position, key, and since when in microseconds.
     pub(crate) asked: VecDeque<(u64, ApiKey, u64)>,
+    /// When it first sent a request that only a leader or coordinator serves, in microseconds.
+    pub(crate) routed_since_us: Option<u64>,
     /// Name and version, as its ApiVersions has said.
     pub(crate) software: Option<Box<(String, String)>>,
     /// Once it has asked which of its metrics are wanted.
@@ -61,6 +63,7 @@ impl Conn {
             login: None,
             throttle: None,
             asked: VecDeque::new(),
+            routed_since_us: None,
             software: None,
             pushes: None,
         }
@@ -69,6 +72,12 @@ impl Conn {
     pub(crate) fn note_request(&mut self, seq: u64, frame: &[u8], now_us: u64) {
         let key = frame.first_chunk().and_then(|key| ApiKey::try_from(i16::from_be_bytes(*key)).ok());
         self.asked.extend(key.map(|key| (seq, key, now_us)));
+
+        use ApiKey::{ConsumerGroupHeartbeat, EndTxn, Fetch, Heartbeat, JoinGroup, OffsetCommit, Produce};
+        if matches!(key, Some(Produce | Fetch | Heartbeat | ConsumerGroupHeartbeat | JoinGroup | OffsetCommit | EndTxn))
+        {
+            self.routed_since_us.get_or_insert(now_us);
+        }
     }
 
     /// Whether its listener asks for no login, or it has one that holds.

@@ -1,14 +1,17 @@
 //! The controller's rules for brokers and leaders, on one partition with the replicas 1, 2 and 3 and `min.insync.replicas=2`.
 
-use super::elect::Election;
+use super::compare::LogReports;
+use super::limits::COMPARE_WAIT_MS;
 use super::plan::{How, Layout, NewTopic, Plan, Target};
 use super::random::Random;
 use super::sessions::Sessions;
+use crate::cluster::disk_report::DiskReport;
 use crate::config::Values;
-use crate::metadata::image::LOST_DIRECTORY;
+use crate::metadata::image::{LOST_DIRECTORY, RECOVERING};
 use crate::metadata::{MetadataImage, PartitionImage, features};
+use crate::replication::report::{Condition, Kind, LogState, Report};
 use crate::settings::ClusterSettings;
-use crate::{BrokerSettings, ConnId};
+use crate::{BrokerSettings, ConnId, PartitionKey};
 use protocol::messages::alter_partition::{BrokerState, PartitionData};
 use protocol::messages::metadata_records::BrokerFeature;
 use protocol::messages::{BrokerHeartbeatRequest, RegisterBrokerRecord};
@@ -18,6 +21,7 @@ use std::sync::Arc;
 struct Cluster {
     plan: Plan,
     sessions: Sessions,
+    logs: LogReports,
     random: Random,
 }
 
@@ -34,7 +38,8 @@ impl Cluster {
             ..BrokerSettings::new(1, Vec::new(), statics)
         };
         let plan = Plan::new(MetadataImage::new(Arc::new(settings)));
-        let mut cluster = Cluster { plan, sessions: Sessions::default(), random: Random::new(1) };
+        let mut cluster =
+            Cluster { plan, sessions: Sessions::default(), logs: LogReports::default(), random: Random::new(1) };
         cluster.plan.activate();
         (1..=4).for_each(|id| cluster.start(id, disk(id)).unwrap());
         cluster.create("t", Layout::Manual(vec![vec![1, 2, 3]]));
@@ -85,6 +90,31 @@ impl Cluster {
         }
     }
 
+    fn report(&mut self, id: i32, kind: Kind) {
+        let PartitionImage { topic_id, leader_epoch, .. } = self.partition();
+        let report = Report { key: PartitionKey { topic: topic_id, index: 0 }, leader_epoch, kind };
+        self.plan.take_report(&mut self.logs, id, report, 0);
+    }
+
+    /// Brokers report logs with these ends, and the controller has waited for the others.
+    fn compare(&mut self, condition: Condition, ends: &[(i32, i64)]) {
+        for &(id, end) in ends {
+            let last_epoch = if end == 0 { -1 } else { 0 };
+            self.report(
+                id,
+                Kind::Log(LogState {
+                    condition,
+                    last_epoch,
+                    end,
+                    high_watermark: 0,
+                    lacks_start: false,
+                    unreadable: 0,
+                }),
+            );
+        }
+        self.plan.compare_logs(&mut self.logs, &self.sessions, COMPARE_WAIT_MS);
+    }
+
     fn partition(&self) -> PartitionImage {
         self.plan.partition_by_name("t", 0).unwrap()
     }
@@ -121,23 +151,130 @@ fn only_replicas_with_all_committed_records_are_elected() {
     cluster.expect(2, &[2, 3], &[]);
     cluster.kill(&[2, 3]);
     cluster.start(1, disk(1)).unwrap();
+    cluster.compare(Condition::Recovered, &[(1, 5)]);
     cluster.expect(-1, &[], &[2, 3]);
     cluster.start(3, disk(30)).unwrap();
+    cluster.compare(Condition::Recovered, &[(3, 0)]);
     cluster.expect(-1, &[], &[2]);
     cluster.start(2, disk(2)).unwrap();
+    cluster.compare(Condition::Recovered, &[(2, 9)]);
     cluster.expect(2, &[2], &[]);
 }
 
 #[test]
-fn a_last_leader_with_an_empty_disk_waits_for_an_unclean_election() {
+fn a_last_leader_with_an_empty_disk_yields_to_the_most_complete_log() {
     let mut cluster = Cluster::new();
     cluster.kill(&[3, 2, 1]);
     for (id, directory) in [(1, 10), (2, 20), (3, 3)] {
         cluster.start(id, disk(directory)).unwrap();
     }
+    cluster.compare(Condition::Recovered, &[(1, 0), (2, 0)]);
     cluster.expect(-1, &[], &[]);
-    assert_eq!(cluster.plan.elect_leader("t", 0, Election::Unclean), Ok(()));
+    cluster.compare(Condition::Recovered, &[(3, 9)]);
     cluster.expect(3, &[3], &[]);
+}
+
+#[test]
+fn a_truncated_replica_loses_the_election_and_its_eligibility() {
+    let mut cluster = Cluster::new();
+    cluster.kill(&[3, 2, 1]);
+    cluster.start(1, disk(1)).unwrap();
+    cluster.compare(Condition::Suspect, &[(1, 5)]);
+    cluster.expect(-1, &[], &[1, 2]);
+    cluster.start(2, disk(2)).unwrap();
+    cluster.compare(Condition::Recovered, &[(2, 9)]);
+    cluster.expect(2, &[2], &[]);
+}
+
+#[test]
+fn an_unclean_election_picks_a_damaged_last_copy_that_was_reported_lost() {
+    for others in [&[][..], &[2, 3]] {
+        let mut cluster = Cluster::new();
+        cluster.kill(&[3, 2, 1]);
+        cluster.start(1, disk(1)).unwrap();
+        cluster.plan.assign_directory(1, cluster.partition().topic_id, 0, LOST_DIRECTORY).unwrap();
+        for &id in others {
+            cluster.start(id, disk(10 * id)).unwrap();
+            cluster.compare(Condition::Recovered, &[(id, 0)]);
+        }
+        cluster.compare(Condition::Damaged, &[(1, 9)]);
+        assert_eq!(cluster.partition().leader, -1);
+
+        cluster.plan.elect_unclean(&cluster.logs, &cluster.sessions, ("t", 0), 0).unwrap();
+        cluster.expect(1, &[1], &[]);
+        assert_eq!(cluster.partition().leader_recovery_state, RECOVERING);
+    }
+}
+
+#[test]
+fn an_isr_that_falls_silent_together_stays_eligible() {
+    let mut cluster = Cluster::new();
+    cluster.sessions.disconnected(ConnId(1), 100);
+    for now_ms in (0..2_000).step_by(50) {
+        let expired = cluster.sessions.expire_together(cluster.plan.image(), now_ms);
+        cluster.plan.fence_together(&expired);
+    }
+    cluster.expect(-1, &[], &[1, 2, 3]);
+}
+
+#[test]
+fn replicas_with_full_disks_leave_the_isr_only_down_to_its_minimum() {
+    let mut cluster = Cluster::new();
+    [1, 2, 3].into_iter().for_each(|id| cluster.report(id, Kind::LeaveIsr));
+    cluster.expect(2, &[2, 3], &[]);
+    cluster.report(2, Kind::HandOver);
+    cluster.expect(3, &[2, 3], &[]);
+}
+
+#[test]
+fn at_most_half_of_the_brokers_are_fenced_for_hanging_disks() {
+    let mut cluster = Cluster::new();
+    (1..=4).for_each(|id| cluster.beat(id, |beat| beat.want_fence = true).unwrap());
+    assert_eq!([1, 2, 3, 4].map(|id| cluster.plan.image().is_alive(id)), [false, false, true, true]);
+}
+
+#[test]
+fn a_hanging_disk_is_fenced_only_once_it_is_far_slower_than_the_others() {
+    let mut cluster = Cluster::new();
+    for id in 2..=4 {
+        cluster.sessions.touch(cluster.plan.image(), id, None, 0).disks.latency_ms = 2_000;
+    }
+    for (latency_ms, is_alive) in [(6_000, true), (16_000, false)] {
+        cluster.sessions.touch(cluster.plan.image(), 1, None, 0).disks =
+            DiskReport { is_unwritable: true, is_hanging: true, latency_ms };
+        cluster.beat(1, |beat| beat.want_fence = true).unwrap();
+        assert_eq!(cluster.plan.image().is_alive(1), is_alive);
+    }
+}
+
+#[test]
+fn sessions_last_longer_only_while_the_controller_is_overloaded() {
+    let expiry_ms = |disk_slack_ms, first_check_ms: u64| {
+        let mut sessions = Cluster::new().sessions;
+        (first_check_ms..10_000).step_by(50).find(|now_ms| {
+            sessions.allow_for_overload(disk_slack_ms, *now_ms);
+            !sessions.expire(*now_ms).is_empty()
+        })
+    };
+    assert_eq!([expiry_ms(0, 0), expiry_ms(60_000, 0), expiry_ms(0, 500)], [1_500, 6_000, 3_600].map(Some));
+
+    let mut sessions = Cluster::new().sessions;
+    sessions.note_exited(2);
+    sessions.allow_for_overload(60_000, 0);
+    assert_eq!((0..=30).flat_map(|check| sessions.expire(50 * check)).collect::<Vec<_>>(), [2]);
+}
+
+#[test]
+fn sick_brokers_get_new_replicas_only_where_they_are_needed_and_never_lead() {
+    let mut cluster = Cluster::new();
+    cluster.sessions.touch(cluster.plan.image(), 1, None, 0).disks.is_unwritable = true;
+    cluster.sessions.note_unreachable(3, 0);
+    cluster.plan = cluster.plan.avoiding(cluster.sessions.sick());
+    for factor in [2, 4] {
+        let layout = Layout::Count { partitions: Some(8), replication_factor: Some(factor) };
+        let partitions = cluster.create(&format!("t{factor}"), layout);
+        assert!(partitions.iter().all(|it| matches!(it.replicas[..2], [2, 4] | [4, 2])), "{partitions:?}");
+    }
 }
 
 #[test]
@@ -148,6 +285,7 @@ fn the_last_replica_in_sync_stays_eligible_when_it_steps_down() {
     cluster.plan.assign_directory(1, topic, 0, LOST_DIRECTORY).unwrap();
     cluster.expect(-1, &[], &[1, 2]);
     cluster.plan.assign_directory(1, topic, 0, disk(1)).unwrap();
+    cluster.compare(Condition::Verified, &[(1, 9)]);
     cluster.expect(1, &[1], &[2]);
     assert!(cluster.partition().leader_epoch > epoch);
 }
@@ -171,7 +309,8 @@ fn old_replicas_go_when_the_new_are_in_sync() {
     let mut cluster = Cluster::new();
     cluster.plan.reassign(&cluster.partition(), &[4, 3, 2]).unwrap();
     cluster.expect(1, &[1, 2, 3], &[]);
-    assert_eq!(cluster.propose(&cluster.proposal(&[1, 2, 3, 4])), Err(ErrorCode::NewLeaderElected));
+    cluster.propose(&cluster.proposal(&[1, 2, 3, 4])).unwrap();
+    cluster.report(4, Kind::Intact);
     cluster.expect(4, &[2, 3, 4], &[]);
     cluster.plan.reassign(&cluster.partition(), &[1]).unwrap();
     cluster.plan.cancel_reassignment(&cluster.partition()).unwrap();
@@ -179,6 +318,44 @@ fn old_replicas_go_when_the_new_are_in_sync() {
         (cluster.partition().replicas, cluster.partition().directories),
         (vec![4, 3, 2], [4, 3, 2].map(disk).to_vec())
     );
+}
+
+#[test]
+fn old_replicas_stay_until_a_remaining_one_in_sync_is_intact() {
+    let mut cluster = Cluster::new();
+    cluster.kill(&[2]);
+    cluster.plan.reassign(&cluster.partition(), &[1, 2]).unwrap();
+    cluster.start(2, disk(2)).unwrap();
+    cluster.report(2, Kind::Intact);
+    cluster.propose(&cluster.proposal(&[1, 2, 3])).unwrap();
+    cluster.report(3, Kind::Intact);
+    assert_eq!(cluster.partition().replicas, [1, 2, 3]);
+    cluster.report(2, Kind::Intact);
+    assert_eq!(cluster.partition().replicas, [1, 2]);
+
+    // A broker that is down may return with the only good copy.
+    cluster.kill(&[2]);
+    cluster.plan.reassign(&cluster.partition(), &[1]).unwrap();
+    assert_eq!(cluster.partition().replicas, [1, 2]);
+    cluster.plan.unregister_broker(2);
+    assert_eq!(cluster.partition().replicas, [1]);
+}
+
+#[test]
+fn a_redirected_move_drops_what_it_had_added_unless_the_isr_needs_it() {
+    let mut cluster = Cluster::new();
+    (5..=6).for_each(|id| cluster.start(id, disk(id)).unwrap());
+    for target in [[1, 2, 4], [1, 2, 5]] {
+        cluster.plan.reassign(&cluster.partition(), &target).unwrap();
+    }
+    cluster.plan.cancel_reassignment(&cluster.partition()).unwrap();
+    assert_eq!(cluster.partition().replicas, [1, 2, 3]);
+
+    cluster.plan.reassign(&cluster.partition(), &[1, 4, 5]).unwrap();
+    cluster.propose(&cluster.proposal(&[1, 4])).unwrap();
+    cluster.plan.reassign(&cluster.partition(), &[1, 2, 6]).unwrap();
+    assert_eq!(cluster.partition().replicas, [1, 2, 6, 4, 3]);
+    cluster.expect(1, &[1, 4], &[]);
 }
 
 #[test]

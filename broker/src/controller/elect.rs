@@ -6,7 +6,11 @@
 //! | the first replica; it becomes the ISR | the eligible leader replicas (KIP-966), if the ISR is empty |
 //! | the last leader, if it still has its directory | all, if both are empty |
 //! | the first replica that runs | all, in an unclean election |
+//!
+//! The last three rows are Kafka's rules, for partitions with a replica that does not report its log. Other partitions stay without a
+//! leader here, and get one from `compare`.
 
+use super::compare::Choice;
 use crate::metadata::image::{LOST_DIRECTORY, RECOVERING, UNASSIGNED_DIRECTORY, directory_of};
 use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
 use protocol::messages::PartitionChangeRecord;
@@ -29,28 +33,60 @@ pub fn elect(
     image: &MetadataImage,
     topic: &TopicImage,
     old: &PartitionImage,
-    mut new: PartitionImage,
+    new: PartitionImage,
     election: Election,
 ) -> PartitionImage {
+    decide(image, topic, old, new, election, None)
+}
+
+/// What becomes of `old` under the chosen leader, whose broker is active.
+pub(super) fn install(
+    image: &MetadataImage,
+    topic: &TopicImage,
+    old: &PartitionImage,
+    choice: &Choice,
+) -> PartitionImage {
+    decide(image, topic, old, old.clone(), Election::AsNeeded, Some(choice))
+}
+
+fn decide(
+    image: &MetadataImage,
+    topic: &TopicImage,
+    old: &PartitionImage,
+    mut new: PartitionImage,
+    election: Election,
+    choice: Option<&Choice>,
+) -> PartitionImage {
     new.isr = new.isr.iter().copied().filter(|id| image.is_usable(&new, *id)).collect();
-    finish_reassignment(topic, &mut new);
+    if !awaits_intact_replica(image, &new) {
+        finish_reassignment(topic, &mut new);
+    }
     // All of these have every committed record: the high watermark stands still while the ISR is too small.
     let mut eligible: Vec<i32> = old.isr.iter().chain(old.eligible_leader_replicas.iter().flatten()).copied().collect();
     eligible.retain(|id| new.replicas.contains(id) && !new.isr.contains(id));
     if image.has_elr() && !marks::planted!("controller: keep a replica eligible that lost its disk") {
         eligible.retain(|id| election != Election::Without(*id));
     }
+    eligible.retain(|id| choice.is_none_or(|choice| !choice.behind.contains(id)));
     let is_kept = |id: &i32| directory_of(&new, *id) != LOST_DIRECTORY;
     let usable = || new.replicas.iter().copied().filter(|id| image.is_usable(&new, *id));
     let preferred = new.replicas.first().copied().filter(|_| election == Election::Preferred);
-    let in_sync = preferred.into_iter().chain([old.leader]).chain(usable()).find(|id| new.isr.contains(id));
-    let clean = in_sync.or_else(|| usable().find(|id| eligible.contains(id)));
+    let chosen = choice.map(|choice| choice.leader);
+    let in_sync =
+        chosen.into_iter().chain(preferred).chain([old.leader]).chain(usable()).find(|id| new.isr.contains(id));
+    let is_compared = election != Election::Unclean && image.compares_logs(&new);
+    let clean = in_sync
+        .or(chosen.filter(|_| choice.is_some_and(|choice| choice.is_clean)))
+        .or_else(|| usable().find(|id| !is_compared && eligible.contains(id)));
     let last = usable().find(|id| eligible.is_empty() && old.last_known_elr.as_deref() == Some(&[*id]));
     let may_lose = election == Election::Unclean
         || topic.settings.unclean_leader_election_enable
         || marks::planted!("controller: elect any replica rather than none");
     let running = new.replicas.iter().copied().filter(|id| image.is_active(*id) && is_kept(id));
-    let unclean = last.or_else(|| usable().chain(running).next().filter(|_| may_lose));
+    let by_kafkas_rules = last.or_else(|| usable().chain(running).next().filter(|_| may_lose));
+    let unclean = chosen
+        .or(by_kafkas_rules
+            .filter(|_| !is_compared || marks::planted!("controller: elect any replica rather than none")));
 
     // A replica that was reported lost may be copied anew, once there is a leader to copy from.
     eligible.retain(|id| is_kept(id) || clean.is_none());
@@ -82,6 +118,10 @@ pub fn elect(
     } else if old.leader >= 0 && image.has_elr() {
         new.last_known_elr = Some(vec![old.leader]);
     }
+
+    assert!(new.leader < 0 || new.isr.contains(&new.leader), "the leader is not in the ISR: {new:?}");
+    let mut eligible = new.eligible_leader_replicas.iter().flatten();
+    assert!(eligible.all(|id| new.replicas.contains(id) && !new.isr.contains(id)), "wrong eligible replicas: {new:?}");
     new
 }
 
@@ -134,8 +174,14 @@ pub fn end_reassignment(partition: &mut PartitionImage, go: &[i32]) {
     (partition.adding_replicas, partition.removing_replicas) = (Vec::new(), Vec::new());
 }
 
+/// Whether a reassignment completes only when a replica that stays reports its log intact. Being in sync says nothing about damage,
+/// and the replicas that go may have the only good copy. An unregistered broker's copy is given up already.
+fn awaits_intact_replica(image: &MetadataImage, partition: &PartitionImage) -> bool {
+    partition.removing_replicas.iter().any(|id| image.broker(*id).is_some()) && image.has_reports(partition)
+}
+
 /// The old replicas go once the new ones are in sync, and enough are in sync without them.
-fn finish_reassignment(topic: &TopicImage, partition: &mut PartitionImage) {
+pub(super) fn finish_reassignment(topic: &TopicImage, partition: &mut PartitionImage) {
     let PartitionImage { adding_replicas: adding, removing_replicas: removing, .. } = &*partition;
     if (adding.is_empty() && removing.is_empty()) || adding.iter().any(|id| !partition.isr.contains(id)) {
         return;

@@ -29,6 +29,19 @@ pub const SESSION_CHECK_MS: u64 = 50;
 /// Milliseconds in which a broker of ours has to be back when its connection was closed: one heartbeat and a few tries to connect.
 pub const RECONNECT_MS: u64 = 400;
 
+/// The most milliseconds that an overloaded controller adds to a session. An isolated leader is still replaced within ten seconds.
+pub(crate) const SESSION_GRACE_MS_MAX: u64 = 4_500;
+
+/// A hanging disk is one broker's fault once its flush has taken so many times longer than those of most other brokers.
+pub(crate) const HANGING_LATENCY_RATIO: u64 = 8;
+
+/// Milliseconds for which new partitions avoid a broker whose followers could not connect to it.
+pub(crate) const UNREACHABLE_MS: u64 = 60_000;
+
+/// Milliseconds that a restarted replica waits for the others to report their logs before it leads without them. Nodes that start
+/// together register within this time.
+pub(crate) const COMPARE_WAIT_MS: u64 = 3_000;
+
 /// Partitions that go back to their preferred leaders in one change, as in Kafka.
 pub const REBALANCED_MAX: usize = 1_000;
 

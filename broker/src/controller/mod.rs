@@ -3,6 +3,7 @@
 //! What it writes is [`metadata`](crate::metadata)'s; [`plan`] decides what a request comes to.
 //! How the broker drives it is in `serve::controller_host`; what clients ask and are answered is in `api`.
 
+pub(crate) mod compare;
 pub mod elect;
 pub mod limits;
 pub mod names;
@@ -70,6 +71,7 @@ struct Staged {
 pub struct Controller {
     /// Of the brokers of a cluster.
     pub sessions: Sessions,
+    pub(crate) logs: compare::LogReports,
     random: Random,
     next_ticket: u64,
     unclean_elections: u64,
@@ -92,6 +94,7 @@ impl Controller {
     pub fn new(image: Arc<MetadataImage>, shards: u16, seed: u64) -> Self {
         Self {
             sessions: Sessions::default(),
+            logs: compare::LogReports::default(),
             random: Random::new(seed),
             next_ticket: 0,
             unclean_elections: 0,
@@ -139,7 +142,7 @@ impl Controller {
 
     /// An empty change on top of the newest metadata.
     pub fn plan(&self) -> Plan {
-        Plan::new(MetadataImage::clone(&self.newest))
+        Plan::new(MetadataImage::clone(&self.newest)).avoiding(self.sessions.sick())
     }
 
     /// The newest change that is not done yet.

@@ -13,6 +13,7 @@ mod leaders;
 mod place;
 mod reassign;
 mod region;
+mod reports;
 mod takeover;
 
 pub use configs::{How, Target};
@@ -104,13 +105,20 @@ pub struct Plan {
     image: MetadataImage,
     records: Vec<Record>,
     new_partitions: usize,
+    placer: place::Placer,
     /// For the operator, if the plan is carried out.
     warnings: Vec<String>,
 }
 
 impl Plan {
     pub(super) fn new(image: MetadataImage) -> Self {
-        Self { image, records: Vec::new(), new_partitions: 0, warnings: Vec::new() }
+        Self { image, records: Vec::new(), new_partitions: 0, placer: place::Placer::default(), warnings: Vec::new() }
+    }
+
+    /// The same plan, whose new partitions keep away from `sick` brokers.
+    pub(super) fn avoiding(mut self, sick: Vec<i32>) -> Self {
+        self.placer.sick = sick;
+        self
     }
 
     /// The metadata with what is planned so far.
@@ -236,7 +244,7 @@ impl Plan {
         self.check_size(more)?;
         let factor = topic.partitions.first().map_or(1, |partition| partition.replicas.len());
         let assignments = match manual {
-            None => place::place(&self.image, factor, have..have + more)?,
+            None => self.placer.place(&self.image, factor, have..have + more)?,
             Some(manual) if manual.len() == more => self.check_manual(manual, Some(factor))?,
             Some(manual) => {
                 let message = format!(
@@ -278,7 +286,7 @@ impl Plan {
         Ok(())
     }
 
-    fn assign(&self, layout: &Layout) -> Result<Vec<Vec<i32>>, Rejection> {
+    fn assign(&mut self, layout: &Layout) -> Result<Vec<Vec<i32>>, Rejection> {
         let (partitions, factor) = match layout {
             Layout::Manual(manual) => return self.check_manual(manual.clone(), None),
             Layout::Count { partitions, replication_factor } => (*partitions, *replication_factor),
@@ -304,7 +312,7 @@ impl Plan {
                 Ok(partitions) if partitions > PARTITIONS_PER_REQUEST_MAX => {
                     Err(Rejection::new(ErrorCode::PolicyViolation, TOO_MANY_PARTITIONS))
                 }
-                Ok(partitions) => place::place(&self.image, factor, 0..partitions),
+                Ok(partitions) => self.placer.place(&self.image, factor, 0..partitions),
             },
         }
     }

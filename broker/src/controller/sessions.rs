@@ -1,6 +1,7 @@
 //! Which brokers the active controller has heard from. None of it is written down: a new controller begins all sessions anew.
 
-use super::limits::{RECONNECT_MS, SESSION_CHECK_MS};
+use super::limits::{HANGING_LATENCY_RATIO, RECONNECT_MS, SESSION_CHECK_MS, SESSION_GRACE_MS_MAX, UNREACHABLE_MS};
+use crate::cluster::disk_report::DiskReport;
 use crate::io::ConnId;
 use crate::metadata::MetadataImage;
 use std::collections::BTreeMap;
@@ -9,12 +10,20 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Session {
     expires_ms: u64,
+    /// When its last heartbeat came; `None` before the first, and after its connection has closed.
+    heard_ms: Option<u64>,
     /// The connection of its heartbeats, if it is a broker that makes another at once when that breaks.
     conn: Option<ConnId>,
     /// The last offset of the metadata log that it has applied.
     pub offset: i64,
     /// In a controlled shutdown: the offset by which its partitions have other leaders.
     pub handed_over_at: Option<i64>,
+    /// From its last heartbeat.
+    pub(crate) disks: DiskReport,
+    /// Until when new partitions avoid it.
+    unreachable_until_ms: u64,
+    /// Its port was found closed, and it has not been heard since.
+    has_exited: bool,
 }
 
 /// The sessions of all brokers.
@@ -22,15 +31,18 @@ pub struct Session {
 pub struct Sessions {
     by_broker: BTreeMap<i32, Session>,
     checked_ms: u64,
+    /// Added to every session while the controller is overloaded.
+    grace_ms: u64,
 }
 
 impl Sessions {
     /// Those of a new controller. The broker beside its `predecessor` has been silent for an election already.
     pub fn new(image: &MetadataImage, predecessor: Option<i32>, now_ms: u64) -> Self {
-        let mut sessions = Sessions { by_broker: BTreeMap::new(), checked_ms: now_ms };
+        let mut sessions = Sessions { by_broker: BTreeMap::new(), checked_ms: now_ms, grace_ms: 0 };
         let timeouts = image.settings().cluster.as_ref().map(|cluster| cluster.quorum_timeouts).unwrap_or_default();
         for id in image.brokers().into_iter().filter(|id| image.is_alive(*id)) {
             let session = sessions.touch(image, id, None, now_ms);
+            session.heard_ms = None;
             if predecessor == Some(id) && image.is_ringlog(id) {
                 session.expires_ms = session.expires_ms.saturating_sub(timeouts.fetch_ms).max(now_ms + RECONNECT_MS);
             } else if !image.members().controllers.contains_key(&id) {
@@ -53,7 +65,8 @@ impl Sessions {
             session.expires_ms =
                 now_ms + if is_ours { cluster.session_timeout_ms } else { cluster.kafka_session_timeout_ms };
         }
-        session.conn = conn.filter(|_| is_ours);
+        (session.conn, session.heard_ms) = (conn.filter(|_| is_ours), Some(now_ms));
+        session.has_exited = false;
         session
     }
 
@@ -65,8 +78,51 @@ impl Sessions {
     /// A connection was closed, as those of a killed process are.
     pub fn disconnected(&mut self, conn: ConnId, now_ms: u64) {
         for session in self.by_broker.values_mut().filter(|session| session.conn == Some(conn)) {
-            session.expires_ms = session.expires_ms.min(now_ms + RECONNECT_MS);
+            (session.expires_ms, session.heard_ms) = (session.expires_ms.min(now_ms + RECONNECT_MS), None);
         }
+    }
+
+    /// The process of a broker is gone, so overload does not explain its silence.
+    pub(crate) fn note_exited(&mut self, broker: i32) {
+        if let Some(session) = self.by_broker.get_mut(&broker) {
+            session.has_exited = true;
+        }
+    }
+
+    /// A leader has reported that none of its followers fetches.
+    pub(crate) fn note_unreachable(&mut self, broker: i32, now_ms: u64) {
+        if let Some(session) = self.by_broker.get_mut(&broker) {
+            session.unreachable_until_ms = now_ms + UNREACHABLE_MS;
+        }
+    }
+
+    /// The running brokers that new partitions avoid.
+    pub(crate) fn sick(&self) -> Vec<i32> {
+        let is_sick =
+            |it: &Session| it.disks.is_unwritable || it.disks.is_hanging || self.checked_ms < it.unreachable_until_ms;
+        self.by_broker.iter().filter(|(_, session)| is_sick(session)).map(|(id, _)| *id).collect()
+    }
+
+    /// Whether most other brokers flush about as slowly as `node`, so that moving its work to them would not help.
+    pub(crate) fn are_others_as_slow(&self, node: i32, latency_ms: u64) -> bool {
+        let others = self.by_broker.iter().filter(|(id, _)| **id != node);
+        let as_slow = others.clone().filter(|(_, it)| it.disks.latency_ms > latency_ms / HANGING_LATENCY_RATIO);
+        2 * as_slow.count() > others.count()
+    }
+
+    /// Gives brokers that do not vote time to find a new controller, where the quorum's timeouts have this slack.
+    pub(crate) fn allow_for_search(&mut self, image: &MetadataImage, slack_ms: u64) {
+        let observers = self.by_broker.iter_mut().filter(|(id, _)| !image.members().controllers.contains_key(id));
+        // They wait for one fetch timeout and one request timeout.
+        observers.for_each(|(_, session)| session.expires_ms += 2 * slack_ms);
+    }
+
+    /// Lengthens all sessions while this node's disk is slow or its checks run late. Call it before each check.
+    ///
+    /// Overload is rarely confined to one node, and fencing a broker that is merely late adds to it.
+    pub(crate) fn allow_for_overload(&mut self, disk_slack_ms: u64, now_ms: u64) {
+        let decayed_ms = self.grace_ms.saturating_sub(now_ms.saturating_sub(self.checked_ms) / 2);
+        self.grace_ms = decayed_ms.max(disk_slack_ms).max(8 * self.stalled_ms(now_ms)).min(SESSION_GRACE_MS_MAX);
     }
 
     /// When [`Sessions::expire`] is due.
@@ -76,9 +132,50 @@ impl Sessions {
 
     /// Ends the sessions whose time is over, and says whose they were. Time in which the controller itself stood still does not count.
     pub fn expire(&mut self, now_ms: u64) -> Vec<i32> {
-        let stalled_ms = now_ms.saturating_sub(self.deadline_ms() + SESSION_CHECK_MS);
+        let expired = self.advance(now_ms);
+        expired.iter().for_each(|id| self.end(*id));
+        expired
+    }
+
+    /// As [`Sessions::expire`], but while a whole ISR is silent, its members wait for each other.
+    ///
+    /// Fenced one by one, the first would lose their eligibility to lead, although nothing was committed without them.
+    pub(crate) fn expire_together(&mut self, image: &MetadataImage, now_ms: u64) -> Vec<i32> {
+        let mut expired = self.advance(now_ms);
+        let is_silent = |id: &i32| {
+            let is_overdue = |session: &Session| session.heard_ms.is_none_or(|ms| now_ms > ms + RECONNECT_MS);
+            self.of(*id).is_some_and(|it| it.expires_ms <= now_ms || (image.is_ringlog(*id) && is_overdue(it)))
+        };
+        while !expired.is_empty() {
+            let mut isrs = image.topics().flat_map(|topic| &topic.partitions).map(|partition| &partition.isr);
+            let is_split = |isr: &[i32]| (1..isr.len()).contains(&isr.iter().filter(|id| expired.contains(id)).count());
+            let Some(waiting) = isrs.find(|isr| is_split(isr) && isr.iter().all(is_silent)) else { break };
+            expired.retain(|id| !waiting.contains(id));
+        }
+        expired.iter().for_each(|id| self.end(*id));
+        expired
+    }
+
+    /// The brokers whose time is over.
+    fn advance(&mut self, now_ms: u64) -> Vec<i32> {
+        let stalled_ms = self.stalled_ms(now_ms);
         self.checked_ms = now_ms;
         self.by_broker.values_mut().for_each(|session| session.expires_ms += stalled_ms);
-        self.by_broker.extract_if(.., |_, session| session.expires_ms <= now_ms).map(|(id, _)| id).collect()
+
+        let is_over = |session: &Session| {
+            let grace_ms = match session {
+                Session { has_exited: true, .. } => 0,
+                // A closed connection is better evidence than silence.
+                Session { conn: Some(_), heard_ms: None, .. } => self.grace_ms / 4,
+                _ => self.grace_ms,
+            };
+            session.expires_ms + grace_ms <= now_ms
+        };
+        self.by_broker.iter().filter(|(_, session)| is_over(session)).map(|(id, _)| *id).collect()
+    }
+
+    /// For how long the controller itself stood still before this check.
+    fn stalled_ms(&self, now_ms: u64) -> u64 {
+        now_ms.saturating_sub(self.deadline_ms() + SESSION_CHECK_MS)
     }
 }

@@ -5,6 +5,7 @@ use super::coordinator::Coordinator;
 use super::ids::GroupId;
 use super::offsets::{Committed, TopicPartition};
 use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -31,7 +32,7 @@ impl Coordinator {
     /// The offsets of a group that a transaction may be about to replace.
     pub(crate) fn unstable_offsets(&self, group: &GroupId) -> BTreeSet<TopicPartition> {
         let group = self.groups.get(group).filter(|_| !marks::planted!("coordinator: call staged offsets stable"));
-        group.into_iter().flat_map(|group| group.offsets.unstable()).collect()
+        group.into_iter().flat_map(|group| group.offsets.unstable()).collect_set()
     }
 
     /// Whether requests for the group can be served here and now.

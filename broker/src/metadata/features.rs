@@ -14,6 +14,9 @@ pub const BOOTSTRAP_PREFIX: &str = "internal.bootstrap.feature.";
 pub const KRAFT_VERSION: &str = "kraft.version";
 /// Ours, and never in force: a node that registers with it sends quick heartbeats and understands our tagged fields in Fetch.
 pub const RINGLOG_REPLICATION: &str = "ringlog.replication";
+/// Ours, and never in force: a node that registers with it sends replica reports and serves repairs as a broker, and acts on
+/// reports as a controller.
+pub(crate) const RINGLOG_REPORTS: &str = "ringlog.replica.reports";
 /// Ours, and never in force: a node whose ApiVersions name it takes links over QUIC.
 pub const RINGLOG_QUIC: &str = "ringlog.quic";
 
@@ -45,7 +48,7 @@ pub const SUPPORTED: [(&str, i16, i16); 7] = [
 
 /// What a node registers with.
 pub fn registered() -> impl Iterator<Item = (&'static str, i16, i16)> {
-    SUPPORTED.into_iter().filter(|(_, _, max)| *max > 0).chain([(RINGLOG_REPLICATION, 0, 1)])
+    SUPPORTED.into_iter().filter(|(_, _, max)| *max > 0).chain([(RINGLOG_REPLICATION, 0, 1), (RINGLOG_REPORTS, 0, 1)])
 }
 
 /// Whether `ranges` have a level. A feature that they do not name is there at level 0.
@@ -54,4 +57,21 @@ pub fn has<'a>(ranges: impl IntoIterator<Item = (&'a str, i16, i16)>, feature: &
         .into_iter()
         .find(|(name, ..)| *name == feature)
         .map_or(level == 0, |(_, min, max)| (min..=max).contains(&level))
+}
+
+/// Whether this version has all of these levels; if not, what the operator can do.
+pub fn check<'a>(levels: impl Iterator<Item = (&'a str, i16)>) -> Result<(), String> {
+    let lacking: Vec<(&str, i16)> = levels.filter(|(name, level)| !has(SUPPORTED, name, *level)).collect();
+    if lacking.is_empty() {
+        return Ok(());
+    }
+    let highest = |name: &str| SUPPORTED.iter().find(|(known, ..)| *known == name).map_or(0, |(.., max)| *max);
+    let levels: Vec<String> = lacking.iter().map(|(name, level)| format!("{name}={level}")).collect();
+    let options: Vec<String> = lacking.iter().map(|(name, _)| format!("--feature {name}={}", highest(name))).collect();
+    Err(format!(
+        "the cluster has {}, which this version lacks. Use a version that has it or, if no client needs it: kafka-features \
+         --bootstrap-server HOST:PORT downgrade {}",
+        levels.join(", "),
+        options.join(" ")
+    ))
 }

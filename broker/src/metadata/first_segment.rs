@@ -8,6 +8,7 @@ use super::batches::{Batches, NO_TIMESTAMP};
 use super::record::{self, FEATURES, METADATA_VERSIONS, Record, config_changes};
 use super::replay::Replay;
 use crate::config::resource::ResourceType;
+use protocol::btree::CollectBTree;
 use protocol::messages::quorum_records::ElectionVoter;
 use protocol::messages::{AbortTransactionRecord, LeaderChangeMessage, PartitionRecord};
 use protocol::metadata_record::QuorumRecord;
@@ -68,7 +69,7 @@ fn changes(before: &MetadataImage, after: &MetadataImage) -> Vec<Record> {
         }
     }
     for kind in ResourceType::ALL {
-        let names: BTreeSet<&str> = before.configured(kind).chain(after.configured(kind)).collect();
+        let names: BTreeSet<&str> = before.configured(kind).chain(after.configured(kind)).collect_set();
         for name in names {
             let old = before.configs(kind, name).filter(|_| kind != ResourceType::Topic || !is_removed(name));
             let [old, new] = [old, after.configs(kind, name)].map(|values| values.cloned().unwrap_or_default());

@@ -107,6 +107,8 @@ pub struct MetadataImage {
     next_producer_id: i64,
     /// Id and address of the active controller. No record says it: the quorum does.
     controller: Option<Arc<(i32, raft::Address)>>,
+    /// Of this node. No record says it either.
+    health: Arc<crate::cluster::health::NodeHealth>,
 }
 
 impl Default for MetadataImage {
@@ -134,6 +136,7 @@ impl MetadataImage {
             clients: Clients::default(),
             next_producer_id: 0,
             controller: None,
+            health: Arc::default(),
         }
     }
 

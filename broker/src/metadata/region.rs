@@ -6,6 +6,8 @@
 use super::MetadataImage;
 use raft::Address;
 
+/// What all keys of regions begin with.
+pub const PREFIX: &str = "region.";
 /// The key of the [`RegionRole`].
 pub const ROLE: &str = "region.role";
 /// Brokers of the other region.

@@ -107,6 +107,10 @@ impl<S: Store> Partitions<S> {
             self.tell_produced(ticket, Err(failure));
             return Outcome::Settled;
         }
+        if partition.is_disk_full {
+            self.tell_produced(ticket, Err(storage_failure(AppendRefused::Full)));
+            return Outcome::Settled;
+        }
         if ask.mirror_at.is_some() || partition.rules.is_mirrored {
             return self.try_mirror(now, ticket, key, ask);
         }
@@ -161,6 +165,9 @@ impl<S: Store> Partitions<S> {
                         return Outcome::Busy;
                     }
                     Err(refused) => {
+                        if partition.is_replicated && !std::mem::replace(&mut partition.is_short, true) {
+                            self.wants_review = true;
+                        }
                         self.tell_produced(ticket, Err(storage_failure(refused)));
                         return Outcome::Settled;
                     }
@@ -261,7 +268,7 @@ impl<S: Store> Partitions<S> {
         if upto <= partition.offsets.durable {
             return;
         }
-        partition.offsets.durable = upto;
+        (partition.offsets.durable, partition.is_short) = (upto, false);
         if let Some((covers, state)) = partition.snapshots.taken.take_if(|(covers, _)| *covers <= upto) {
             partition.snapshots.kept = Some(covers);
             self.store.put_snapshot(partition.log, covers, state);
@@ -287,7 +294,10 @@ impl<S: Store> Partitions<S> {
                 (partition.is_stepping_down, self.wants_review) = (true, true)
             }
             Role::Leader(_) => {}
-            Role::Follower(_) => _ = self.progressed.insert(key),
+            Role::Follower(_) => {
+                (partition.is_short, self.wants_review) = (true, true);
+                self.progressed.insert(key);
+            }
         }
         for waiter in partition.take_waiters(from) {
             match waiter {

@@ -8,6 +8,7 @@ use super::{PartitionKey, Partitions};
 use crate::io::{Now, Timer};
 use crate::limits::{CLOCK_SKEW_MS, COPY_PAUSE_MS_MIN, FETCH_PAUSE_MS};
 use crate::metadata::region::{first_epoch, generation_of};
+use crate::replication::report::Condition;
 use crate::replication::session::{is_setback, place};
 use crate::store::{AppendRefused, Store, VerbatimRefused};
 use protocol::ErrorCode;
@@ -26,6 +27,8 @@ pub(crate) struct Follower {
     first_offset: i64,
     /// When it last appended, in monotonic milliseconds, if all of its log has come from this leader without a long pause.
     copied_ms: Option<u64>,
+    /// The log start offset that the leader gave with OFFSET_OUT_OF_RANGE, because it lacks its oldest segments.
+    leader_lacks_from: Option<i64>,
     /// The last pause; 0 while all goes well.
     pause_ms: u64,
     paused_until_ms: u64,
@@ -47,6 +50,8 @@ enum Setback {
     Leader(ErrorCode),
     #[error("its log is too old to resume from")]
     Outdated,
+    #[error("its leader lacks its committed records from offset {0} on")]
+    Committed(i64),
     #[error("its controller has yet to hear from the other region")]
     Generation,
     #[error(transparent)]
@@ -69,10 +74,14 @@ impl<S: Store> Partitions<S> {
             (_, Some(observer)) => (&observer.copy, observer.epoch_to_ask(last_fetched_epoch)?),
             (Role::Leader(_), None) => return None,
         };
+        if partition.missing_start.is_some() && partition.is_repairing() && partition.condition != Condition::Verified {
+            return None;
+        }
         timer.is_due(follower.paused_until_ms).then(|| FetchPartition {
             partition: key.index,
             current_leader_epoch,
-            partition_epoch: partition.partition_epoch,
+            // A leader does not add a follower to the ISR by a fetch with an outdated epoch.
+            partition_epoch: if partition.stays_out { 0 } else { partition.partition_epoch },
             fetch_offset: partition.offsets.end.max(follower.first_offset),
             flushed_offset: partition.offsets.durable.max(follower.first_offset),
             last_fetched_epoch,
@@ -99,7 +108,7 @@ impl<S: Store> Partitions<S> {
             return false;
         }
         let Some(partition) = self.by_key.get_mut(&key) else { return false };
-        let outcome = take(&mut self.store, partition, answer, now);
+        let outcome = take(&mut self.store, partition, answer, now, &mut self.records_set_aside);
         if partition.observer.is_some() {
             self.hear_observed(key, answer);
         } else {
@@ -132,6 +141,8 @@ impl<S: Store> Partitions<S> {
             self.store.advance_start(partition.log, start);
             partition.offsets.start = start;
             self.progressed.insert(key);
+        } else if partition.missing_start.is_some() {
+            self.raise_missing_start(key, answer.log_start_offset);
         }
         self.commit(key);
     }
@@ -166,7 +177,11 @@ impl<S: Store> Partitions<S> {
                 && partition.keeps_tail(key.index, partition.offsets.start))
         {
             marks::reached!("follower: a log began again at its leader's start");
+            let leader_lacks_from = partition.copy_mut().and_then(|copy| copy.leader_lacks_from);
             let outcome = begin_again(&mut self.store, partition, start, start);
+            if let Some(from) = leader_lacks_from.filter(|_| outcome.is_ok()) {
+                self.records_set_aside += set_aside(&mut self.store, partition, key.index, from);
+            }
             if outcome.is_ok() {
                 tracing::info!(
                     "{}-{} restarts at offset {start}, its leader's log start offset",
@@ -185,15 +200,29 @@ impl<S: Store> Partitions<S> {
         match outcome {
             Ok(()) => (follower.pause_ms, follower.has_warned) = (0, false),
             Err(Setback::Outdated) => self.worsen(key, Health::Outdated),
+            Err(Setback::Committed(from)) => {
+                let upto = partition.high_watermark;
+                tracing::error!(
+                    "{name}-{}: the records {from} to {} were committed, and the leader lacks them after an unclean election. \
+                     This log is set aside in a directory that ends in -stray",
+                    key.index,
+                    upto - 1
+                );
+                self.records_set_aside += upto.abs_diff(from);
+                self.worsen(key, Health::Outdated);
+            }
             Err(Setback::Store(VerbatimRefused::Log(AppendRefused::Busy))) => {
                 follower.paused_until_ms = self.now_ms + FETCH_PAUSE_MS
             }
             Err(setback) => {
                 if follower.pause_ms == longest_ms && !std::mem::replace(&mut follower.has_warned, true) {
-                    tracing::warn!("{name}-{} does not catch up: {setback}", key.index);
+                    tracing::warn!("{name}-{} cannot catch up with its leader: {setback}", key.index);
                 }
                 follower.pause_ms = (follower.pause_ms * 2).max(FETCH_PAUSE_MS).min(longest_ms);
                 follower.paused_until_ms = self.now_ms + follower.pause_ms;
+                if let Setback::Store(VerbatimRefused::Log(_)) = setback {
+                    (partition.is_short, self.wants_review) = (true, true);
+                }
             }
         }
     }
@@ -220,6 +249,7 @@ impl<S: Store> Partitions<S> {
         }
         (partition.offsets, partition.is_truncating) = (offsets, false);
         partition.high_watermark = partition.high_watermark.min(offsets.durable).max(offsets.start);
+        assert!(offsets.start <= offsets.durable && offsets.durable <= offsets.end, "{key:?}: {offsets:?}");
         self.store.retain_from(partition.log, partition.high_watermark);
         match &mut partition.role {
             Role::Leader(leader) => leader.cut(offsets.end),
@@ -245,11 +275,16 @@ fn take<S: Store>(
     partition: &mut Partition<S::Chunk>,
     answer: &PartitionData<'_>,
     now: Now,
+    records_set_aside: &mut u64,
 ) -> Result<(), Setback> {
+    assert!(partition.is_serving(), "{}: a replica that is out of service fetches nothing", partition.name);
     let last_epoch = |store: &S| store.end_of_epoch(partition.log, i32::MAX).map_or(-1, |(epoch, _)| epoch);
     // What a later generation than the other region's has written, that one knows nothing of.
     let outrun = partition.observer.and_then(|it| it.peer_epoch).filter(|epoch| *epoch < last_epoch(store));
     if outrun.is_none() && answer.error_code != ErrorCode::None.code() {
+        if let Some(copy) = partition.copy_mut().filter(|_| answer.error_code == ErrorCode::OffsetOutOfRange.code()) {
+            copy.leader_lacks_from = Some(answer.log_start_offset).filter(|start| *start >= 0);
+        }
         return Err(Setback::Leader(answer.error_code.try_into().unwrap_or(ErrorCode::UnknownServerError)));
     }
     let (epoch, end) =
@@ -276,8 +311,20 @@ fn take<S: Store>(
             );
             return begin_again(store, partition, partition.offsets.start, 0);
         }
+        // Between regions, a tail is truncated only after the operator has agreed.
+        let is_between_regions = partition.is_read_only || generation_of(partition.leader_epoch) > 0;
+        // Where any replica may be elected, the unfinished new copy could lead, and the shared records would go too.
+        if cut < partition.high_watermark && partition.can_set_aside && !partition.allows_unclean && !is_between_regions
+        {
+            return Err(Setback::Committed(cut));
+        }
         marks::reached!("follower: a log was cut to its leader's");
         store.truncate_by_epoch(partition.log, epoch, end)?;
+        // After a restart the high watermark is seconds old, and a follower's is always a fetch behind.
+        let has_restarted = partition.condition != Condition::Verified && cut < partition.inherited_end;
+        if (cut < partition.high_watermark || has_restarted || partition.allows_unclean) && !is_between_regions {
+            *records_set_aside += set_aside(store, partition, answer.partition_index, cut);
+        }
         partition.copy_mut().into_iter().for_each(|copy| copy.copied_ms = None);
         partition.is_truncating = true;
         partition.snapshots.taken = None;
@@ -380,6 +427,18 @@ fn may_miss_removals<S: Store>(store: &S, partition: &Partition<S::Chunk>, next:
     !age_ms.is_some_and(|ms| safe_ages_ms.contains(&ms)) && !marks::planted!("follower: go on from a log of any age")
 }
 
+/// Makes the truncation that was just requested keep the records from offset `from` on. Returns their number.
+fn set_aside<S: Store>(store: &mut S, partition: &Partition<S::Chunk>, index: i32, from: i64) -> u64 {
+    let (from, end) = (from.max(partition.offsets.start), partition.offsets.end);
+    let Some(directory) = (from < end).then(|| store.keep_truncated(partition.log)).flatten() else { return 0 };
+    tracing::warn!(
+        "{}-{index}: the leader lacks the records {from} to {}, which may have been acknowledged. They are set aside in {directory}",
+        partition.name,
+        end - 1
+    );
+    end.abs_diff(from)
+}
+
 /// Empties the log, which then starts at `start`; the leader is asked for `first_offset`.
 fn begin_again<S: Store>(
     store: &mut S,
@@ -390,7 +449,7 @@ fn begin_again<S: Store>(
     store.empty_at(partition.log, start)?;
     (partition.is_truncating, partition.producers, partition.snapshots) =
         (true, Producers::default(), Default::default());
-    partition.high_watermark = partition.high_watermark.min(start);
+    (partition.high_watermark, partition.missing_start) = (partition.high_watermark.min(start), None);
     partition.copy_mut().into_iter().for_each(|copy| *copy = Follower { first_offset, ..Follower::default() });
     Ok(())
 }

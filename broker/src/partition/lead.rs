@@ -6,6 +6,8 @@ use super::read::diverging;
 use super::state::Role;
 use super::{PartitionKey, Partitions};
 use crate::limits::REVIEW_MS;
+use crate::replication::repair::REPAIRING_REPLICA;
+use crate::settings::ClusterSettings;
 use crate::store::Store;
 use protocol::ErrorCode;
 use protocol::messages::alter_partition::{BrokerState, PartitionData};
@@ -16,7 +18,7 @@ impl<S: Store> Partitions<S> {
         let Some(partition) = self.by_key.get_mut(&key).filter(|partition| partition.is_serving()) else { return };
         let committed = match &partition.role {
             Role::Leader(leader) => {
-                let start = leader.lowest_start(partition.offsets.start);
+                let start = leader.lowest_start(partition.intended_start());
                 let deleted = partition.deleting.extract_if(.., |(_, offset)| *offset <= start);
                 self.outputs
                     .extend(deleted.map(|(ticket, _)| super::PartitionOutput::Tell(ticket, Tell::Deleted(Ok(start)))));
@@ -25,6 +27,7 @@ impl<S: Store> Partitions<S> {
             Role::Follower(follower) => Some(follower.committed.min(partition.offsets.durable)),
         };
         let Some(upto) = committed.filter(|upto| *upto > partition.high_watermark) else { return };
+        assert!(upto <= partition.offsets.durable, "{key:?}: {upto} is committed, but not durable here");
         partition.high_watermark = upto;
         partition.producers.transactions.settle(upto);
         partition.follow_start(&mut self.store);
@@ -46,6 +49,9 @@ impl<S: Store> Partitions<S> {
         fetch: ReplicaFetch,
     ) -> Result<(), ErrorCode> {
         let partition = self.by_key.get_mut(&key).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        if fetch.id == REPAIRING_REPLICA {
+            return Ok(());
+        }
         partition.check_leader(ask.current_epoch)?;
         let offsets = partition.offsets;
         if (offsets.start..=offsets.end).contains(&ask.offset)
@@ -69,15 +75,25 @@ impl<S: Store> Partitions<S> {
     }
 
     /// The ISRs that the controller has to be asked for now; `me` is this broker.
-    pub(crate) fn propose(&mut self, me: &BrokerState, lag_ms_max: u64) -> Vec<(PartitionKey, PartitionData)> {
+    pub(crate) fn propose(
+        &mut self,
+        me: &BrokerState,
+        cluster: &ClusterSettings,
+    ) -> Vec<(PartitionKey, PartitionData)> {
         let mut proposals = Vec::new();
         for (key, partition) in self.by_key.iter_mut().filter(|(_, partition)| partition.is_serving()) {
             let Role::Leader(leader) = &mut partition.role else { continue };
+            let mut lag_ms_max = cluster.replica_lag_time_max_ms;
+            if partition.has_reports && leader.would_stand_alone(lag_ms_max, self.now_ms) {
+                // The fault may be this leader's, and a successor has to be in the ISR.
+                lag_ms_max = lag_ms_max.max(cluster.unheard_ms() + 3 * REVIEW_MS);
+            }
             let Some(followers) =
                 leader.propose(partition.high_watermark, partition.offsets.end, lag_ms_max, self.now_ms)
             else {
                 continue;
             };
+            assert!(followers.iter().all(|it| it.broker_id != me.broker_id), "{key:?}: the leader is its own follower");
             let proposal = PartitionData {
                 partition_index: key.index,
                 leader_epoch: partition.leader_epoch,

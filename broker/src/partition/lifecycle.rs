@@ -7,7 +7,8 @@ use super::producers::Producers;
 use super::state::{Health, Partition, Role};
 use super::{METADATA_LOG, PartitionKey, Partitions, snapshot};
 use crate::io::Now;
-use crate::store::{CompactionTerms, Home, LogId, LogSettings, LogSpec, Store, StoreEvent};
+use crate::replication::report::Condition;
+use crate::store::{CompactionTerms, Durability, Home, LogId, LogSettings, LogSpec, Store, StoreEvent};
 use protocol::Uuid;
 use protocol::batch::ProducerBatch;
 use std::sync::Arc;
@@ -73,6 +74,12 @@ impl<S: Store> Partitions<S> {
         self.adopted.insert(key, Adopted { is_offline: true, ..Adopted::of(log, topic) });
     }
 
+    pub(crate) fn note_truncated(&mut self, key: PartitionKey) {
+        if self.settings.cluster.is_some() {
+            self.checkpointed.mark_suspect(key);
+        }
+    }
+
     /// Logs that were adopted and not opened yet, with the names that their topics had.
     pub(crate) fn adopted(&self) -> impl Iterator<Item = (PartitionKey, &str)> {
         self.adopted.iter().map(|(key, adopted)| (*key, &*adopted.topic))
@@ -117,7 +124,7 @@ impl<S: Store> Partitions<S> {
         partition.snapshots.kept = adopted.snapshot;
         partition.is_offline = adopted.is_offline;
         if self.settings.cluster.is_some() {
-            let checkpointed = self.checkpointed.0.remove(&key).map_or(0, |(_, offset)| offset);
+            let (checkpointed, was_suspect) = self.checkpointed.take(key);
             let checkpointed = if marks::planted!("follower: take its whole log for committed at a start") {
                 i64::MAX
             } else {
@@ -126,6 +133,25 @@ impl<S: Store> Partitions<S> {
             partition.high_watermark = checkpointed.min(partition.offsets.durable).max(partition.offsets.start);
             self.store.retain_from(log, partition.high_watermark);
             partition.role = Role::Follower(Follower::default());
+            // A clean shutdown says nothing about an unflushed log: a crash may have come before it.
+            let is_flushed = spec.settings.durability == Durability::Fsync;
+            if was_suspect || !is_flushed || checkpointed > partition.offsets.end {
+                partition.condition = Condition::Suspect;
+            }
+            if marks::planted!("follower: overlook missing oldest segments") {
+                self.store.set_missing_start(log, None);
+            }
+            partition.missing_start = self.store.missing_start(log);
+            if let Some(missing) = partition.missing_start {
+                marks::reached!("follower: a log lacked its oldest segments");
+                tracing::warn!(
+                    "{}-{}: the segment files with offsets {missing} to {} are missing. They are replicated again if another \
+                     broker has them",
+                    partition.name,
+                    key.index,
+                    partition.offsets.start - 1
+                );
+            }
             if adopted.is_offline {
                 partition.health = Health::OutOfService;
             } else if self.store.is_fenced(log) {
@@ -133,9 +159,10 @@ impl<S: Store> Partitions<S> {
             }
         }
         partition.producers.transactions.settle(partition.high_watermark);
-        partition.producers.transactions.trim(partition.offsets.start, self.store.first_dirty(log));
+        partition.producers.transactions.trim(partition.intended_start(), self.store.first_dirty(log));
         self.by_log.insert(log, key);
         self.by_key.insert(key, partition);
+        self.note_damage(key);
     }
 
     /// Gives a partition these settings from now on.
@@ -176,6 +203,7 @@ impl<S: Store> Partitions<S> {
         self.dismiss(key, self.absent());
         let partition = self.by_key.remove(&key)?;
         self.by_log.remove(&partition.log);
+        self.repairing.remove(&key);
         Some(partition.log)
     }
 
@@ -187,9 +215,9 @@ impl<S: Store> Partitions<S> {
             StoreEvent::Rejected { from, why, .. } => self.rejected(key, from, why),
             StoreEvent::StartMoved { start, .. } => self.start_moved(key, start),
             StoreEvent::Sealed { .. } => self.sealed(key),
-            StoreEvent::Uncompacted { .. } => self.compact(key),
+            StoreEvent::Uncompacted { .. } => self.compaction_due(key),
             StoreEvent::Truncated { .. } => self.truncated(key),
-            StoreEvent::Damaged { .. } => self.worsen(key, Health::Damaged),
+            StoreEvent::Damaged { .. } => self.note_damage(key),
             // It is not this partition's any more.
             StoreEvent::Left { .. } => {}
         }
@@ -197,6 +225,11 @@ impl<S: Store> Partitions<S> {
 
     fn start_moved(&mut self, key: PartitionKey, start: i64) {
         let Some(partition) = self.by_key.get_mut(&key) else { return };
+        if partition.missing_start.take().is_some() {
+            // A repair pass that is still running may have restored the start.
+            partition.offsets.start = self.store.offsets(partition.log).start;
+            partition.repair.iter_mut().for_each(|repair| repair.retry_now());
+        }
         partition.offsets.start = partition.offsets.start.max(start);
         partition.producers.transactions.trim(partition.offsets.start, self.store.first_dirty(partition.log));
         // A fetch that waits below the new start has to learn that its offset is gone.
@@ -220,7 +253,7 @@ impl<S: Store> Partitions<S> {
     }
 
     /// What is below the last stable offset may be compacted; a producer's last batch stays, for its sequence numbers.
-    fn compact(&mut self, key: PartitionKey) {
+    pub(super) fn compact(&mut self, key: PartitionKey, peers_first_dirty: i64) {
         // Of one that is offline it is unknown what was aborted.
         let Some(partition) = self.by_key.get_mut(&key).filter(|partition| !partition.is_offline) else { return };
         // A read that is out may bring records that the last pass has removed.
@@ -230,6 +263,7 @@ impl<S: Store> Partitions<S> {
         let last_batches = partition.producers.last_offsets().collect();
         let aborted = partition.producers.transactions.aborted();
         let aborted = aborted.filter(|_| !marks::planted!("partition: let compaction count aborted records")).collect();
+        self.store.set_peers_first_dirty(partition.log, peers_first_dirty);
         self.store
             .compact(partition.log, CompactionTerms { upto: partition.last_stable_offset(), last_batches, aborted });
     }

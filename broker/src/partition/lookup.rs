@@ -137,9 +137,9 @@ impl<S: Store> Partitions<S> {
         if let Some(code) = partition.check_leader(-1).err().or(is_copy).or(out_of_range) {
             return self.tell(ticket, Tell::Deleted(Err(code)));
         }
-        if to > partition.offsets.start {
+        if to > partition.intended_start() {
             self.store.advance_start(partition.log, to);
-            partition.offsets.start = to;
+            partition.offsets.start = partition.offsets.start.max(to);
             // Followers that wait are answered as for a new high watermark, and so hear of the start.
             for ask in partition.watches.values_mut() {
                 if let Fetcher::Replica(fetch) = &mut ask.fetcher {
@@ -148,6 +148,7 @@ impl<S: Store> Partitions<S> {
             }
         }
         partition.deleting.push((ticket, to));
+        self.raise_missing_start(key, to);
         self.commit(key);
         self.wake(key);
     }
@@ -204,6 +205,9 @@ fn named<S: Store>(store: &S, partition: &Partition<S::Chunk>, ask: &ListAsk) ->
             offset: partition.readable_end(ask.read_committed),
             epoch: partition.leader_epoch,
         }),
+        EARLIEST | EARLIEST_LOCAL if partition.awaits_start() => {
+            Some(Listed { offset: partition.intended_start(), ..Listed::NONE })
+        }
         EARLIEST | EARLIEST_LOCAL => {
             let epoch = epoch_at(store, partition, offsets.start);
             Some(Listed { timestamp: -1, offset: offsets.start, epoch })

@@ -4,7 +4,10 @@
 //! [`ask`] has the words. [`state`] is what is known of one partition. [`accept`] decides whether a record set may be
 //! appended, [`append`] does it, [`read`] serves fetches, [`lookup`] finds offsets, [`replay`] reads an internal log for its
 //! owner. [`lifecycle`] opens and removes partitions and hears of storage. [`convert`] and [`restore`] rebuild batches for
-//! clients that cannot have them as they are. In a cluster [`role`] says what a replica is, [`lead`] commits and [`follow`] copies.
+//! clients that cannot have them as they are. In a cluster [`role`] says what a replica is, [`lead`] commits and [`follow`] copies;
+//! [`step_aside`] and [`missing_start`] keep a sick or incomplete replica from harming the others, and [`repair`] restores it.
+//! [`intact`] verifies a replica before a reassignment deletes the others, and [`salvage`] lets a damaged last copy lead.
+//! [`source_check`] and [`peer_compaction`] keep the records that a repair may need.
 //! [`transactions`] are known of the log; [`verify`] lets one begin, and [`mark`] ends it.
 
 pub mod ask;
@@ -15,21 +18,28 @@ pub mod append_then;
 pub(crate) mod convert;
 mod disk;
 pub(crate) mod follow;
+mod intact;
 pub mod kafka_snapshot;
 mod lead;
 pub mod lifecycle;
 pub(crate) mod lookup;
 mod mark;
 mod mirror;
+mod missing_start;
 mod observe;
+mod peer_compaction;
 pub mod producers;
 mod read;
+pub(crate) mod repair;
 pub mod replay;
 mod replicas;
 pub(crate) mod restore;
 mod role;
+mod salvage;
 pub mod snapshot;
+mod source_check;
 mod state;
+mod step_aside;
 pub mod transactions;
 mod verify;
 
@@ -130,6 +140,17 @@ pub(crate) struct Partitions<S: Store> {
     replaced: BTreeSet<PartitionKey>,
     /// Those whose outdated log was put aside, until they are in sync. Their unfinished copies are not worth keeping.
     renewing: BTreeSet<PartitionKey>,
+    /// The partitions that have a repair.
+    repairing: BTreeSet<PartitionKey>,
+    /// Numbers their fetches.
+    repair_fetches: u64,
+    pub(crate) repairs_completed: u64,
+    /// The partitions whose source check has a fetch to send, and the number of such fetches in flight.
+    source_checks: VecDeque<PartitionKey>,
+    source_fetches: usize,
+    pending_passes: Vec<peer_compaction::PendingPass>,
+    /// Records that replicas here have set aside because their leaders lacked them.
+    pub(crate) records_set_aside: u64,
     region: RegionRole,
     /// When the other region has last answered this shard, in monotonic milliseconds.
     pub(crate) peer_heard_ms: Option<u64>,
@@ -162,6 +183,13 @@ impl<S: Store> Partitions<S> {
             wants_review: false,
             replaced: BTreeSet::new(),
             renewing: BTreeSet::new(),
+            repairing: BTreeSet::new(),
+            repair_fetches: 0,
+            repairs_completed: 0,
+            source_checks: VecDeque::new(),
+            source_fetches: 0,
+            pending_passes: Vec::new(),
+            records_set_aside: 0,
             region: RegionRole::First,
             peer_heard_ms: None,
             leader_throttle: Throttle::default(),
@@ -214,7 +242,12 @@ impl<S: Store> Partitions<S> {
 
     /// When to look at the time again, in monotonic milliseconds.
     pub(crate) fn next_deadline(&self, now: Now) -> u64 {
-        if !self.unsent.is_empty() || !self.progressed.is_empty() || self.wants_review {
+        if !self.unsent.is_empty()
+            || !self.progressed.is_empty()
+            || self.wants_review
+            || self.store.has_repair_event()
+            || self.has_unsent_pass()
+        {
             return now.mono_ms;
         }
         let producers = self.producers_checked_ms + self.settings.producer_id_expiration_check_interval_ms;

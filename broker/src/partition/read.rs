@@ -5,6 +5,7 @@ use super::disk::DiskWait;
 use super::state::{Health, Partition, Role};
 use super::{PartitionKey, Partitions};
 use crate::io::{ReadFault, ShardId};
+use crate::replication::repair::REPAIRING_REPLICA;
 use crate::store::{Chunk, LogId, ReadRange, Store, StoreRead};
 use protocol::ErrorCode;
 use protocol::batch::iter_batches;
@@ -56,6 +57,7 @@ impl<S: Store> Partitions<S> {
         let is_held_back = is_throttled && self.leader_throttle.free_ms() > self.now_ms;
         let ask = &FetchAsk { bytes_max: if is_held_back { 0 } else { ask.bytes_max }, ..*ask };
         let found = match self.by_key.get(&key) {
+            Some(partition) if is_for_repair(ask) => find_for_repair(&mut self.store, partition, ask),
             Some(partition) => find(&mut self.store, partition, ask, budget),
             None => Err(self.absent()),
         };
@@ -67,7 +69,7 @@ impl<S: Store> Partitions<S> {
                 }
                 budget.found += bytes;
                 budget.left = budget.left.saturating_sub(bytes);
-                budget.failed |= fetched.diverging.is_some();
+                budget.failed |= fetched.diverging.is_some() || fetched.code != ErrorCode::None;
                 self.tell(ticket, Tell::Fetched(fetched));
             }
             Ok(Found::Disk(log, range, fetched)) => {
@@ -103,8 +105,8 @@ impl<S: Store> Partitions<S> {
         {
             partition.refused_by_disk = failed;
         }
-        if let Err(ReadFault::Corrupt(_)) = result {
-            self.worsen(key, Health::Damaged);
+        if failed {
+            self.note_damage(key);
         }
         if self.settings.cluster.is_some() && self.by_key.get(&key).is_none_or(|it| check_fetcher(it, ask).is_err()) {
             // The log may have been cut while it was read.
@@ -128,6 +130,10 @@ impl<S: Store> Partitions<S> {
             // Its topic was deleted meanwhile; to be told of an offset, a consumer would look for another one.
             Err(ReadFault::Gone) if !self.by_key.contains_key(&key) => {
                 fetched = Fetched::failed(self.absent());
+            }
+            // Clients retry this error, whereas CORRUPT_MESSAGE reaches the application.
+            Err(_) if failed && self.by_key.get(&key).is_some_and(Partition::is_repairing) => {
+                fetched = Fetched::failed(ErrorCode::KafkaStorageError);
             }
             Err(fault) => {
                 let name = self.by_key.get(&key).map_or("deleted", |partition| &partition.name);
@@ -180,7 +186,7 @@ fn find<S: Store>(
     check_fetcher(partition, ask)?;
     let offsets = partition.offsets;
     let is_replica = matches!(ask.fetcher, Fetcher::Replica(_));
-    let mut fetched = Fetched {
+    let fetched = Fetched {
         code: ErrorCode::None,
         high_watermark: if marks::planted!("broker: publish the watermark early") {
             offsets.end
@@ -188,7 +194,7 @@ fn find<S: Store>(
             partition.high_watermark
         },
         last_stable_offset: partition.last_stable_offset(),
-        log_start: offsets.start,
+        log_start: partition.missing_start.filter(|_| is_replica).unwrap_or(offsets.start),
         diverging: diverging(store, partition, ask),
         aborted: Vec::new(),
         is_inherited: ask.offset < partition.inherited_end && !is_replica,
@@ -198,6 +204,13 @@ fn find<S: Store>(
     };
     if fetched.diverging.is_some() && ask.offset >= offsets.start {
         return Ok(Found::Now(fetched));
+    }
+    if (partition.intended_start()..offsets.start).contains(&ask.offset) {
+        if partition.awaits_start() {
+            return Err(ErrorCode::KafkaStorageError);
+        } else if is_replica {
+            return Ok(out_of_range(partition.intended_start()));
+        }
     }
     if ask.offset < offsets.start || ask.offset > offsets.end {
         return Err(ErrorCode::OffsetOutOfRange);
@@ -221,6 +234,62 @@ fn find<S: Store>(
     if range.from >= range.upto || (range.max_bytes == 0 && !range.at_least_one) {
         return Ok(Found::Now(fetched));
     }
+    read(store, partition, ask, range, fetched)
+}
+
+/// Serves whatever is durable here. The repairing replica decides whether it fits its own log, so the response also has the
+/// highest epoch up to the requested one as its diverging epoch, and the log end offset as its last stable offset.
+/// OFFSET_OUT_OF_RANGE has the first offset that was never compacted as its high watermark.
+fn find_for_repair<S: Store>(
+    store: &mut S,
+    partition: &Partition<S::Chunk>,
+    ask: &FetchAsk,
+) -> Result<Found<S::Chunk>, ErrorCode> {
+    check_fetcher(partition, ask)?;
+    let offsets = partition.offsets;
+    let may_get_it = ask.offset < offsets.end || (partition.health == Health::Fenced && partition.awaits_repair());
+    // Only a source check names a leader epoch. It must not take missing segments for deleted records.
+    let awaits_it = ask.current_epoch >= 0 && ask.offset < offsets.start && partition.awaits_start();
+    if (ask.offset >= offsets.durable && may_get_it) || awaits_it {
+        return Err(ErrorCode::KafkaStorageError);
+    } else if !(offsets.start..offsets.durable).contains(&ask.offset) {
+        let first_dirty = store.first_dirty(partition.log).max(partition.intended_start());
+        let refusal = Fetched::failed(ErrorCode::OffsetOutOfRange);
+        return Ok(Found::Now(Fetched { log_start: offsets.start, high_watermark: first_dirty, ..refusal }));
+    }
+
+    let diverging = store.end_of_epoch(partition.log, ask.last_epoch);
+    let fetched = Fetched {
+        last_stable_offset: offsets.end,
+        log_start: offsets.start,
+        diverging,
+        ..Fetched::failed(ErrorCode::None)
+    };
+    let range = ReadRange {
+        from: ask.offset,
+        upto: offsets.durable,
+        max_bytes: ask.bytes_max.min(ask.budget),
+        at_least_one: true,
+    };
+    read(store, partition, ask, range, fetched)
+}
+
+fn is_for_repair(ask: &FetchAsk) -> bool {
+    matches!(ask.fetcher, Fetcher::Replica(fetch) if fetch.id == REPAIRING_REPLICA)
+}
+
+/// Unlike Kafka's response, this one has a log start offset.
+fn out_of_range<C: Chunk>(log_start: i64) -> Found<C> {
+    Found::Now(Fetched { log_start, ..Fetched::failed(ErrorCode::OffsetOutOfRange) })
+}
+
+fn read<S: Store>(
+    store: &mut S,
+    partition: &Partition<S::Chunk>,
+    ask: &FetchAsk,
+    range: ReadRange,
+    mut fetched: Fetched<S::Chunk>,
+) -> Result<Found<S::Chunk>, ErrorCode> {
     match store.read(partition.log, range) {
         StoreRead::Bytes(pieces) => {
             fetched.pieces = pieces;
@@ -266,6 +335,7 @@ fn check_fetcher<C>(partition: &Partition<C>, ask: &FetchAsk) -> Result<(), Erro
     let has_offset = partition.is_serving() && (partition.offsets.start..=partition.offsets.end).contains(&ask.offset);
     match ask.fetcher {
         Fetcher::OfAnyReplica { .. } if has_offset => Ok(()),
+        _ if is_for_repair(ask) && !partition.is_truncating => Ok(()),
         _ => partition.leader().map(drop),
     }
 }

@@ -34,8 +34,13 @@ impl<S: Store> Partitions<S> {
     /// [`PartitionOutput::Replay`], and [`PartitionOutput::ReplayDone`] at the end.
     pub(crate) fn start_replay(&mut self, key: PartitionKey, of: ReplayOf, from: i64) {
         let Some(partition) = self.by_key.get_mut(&key) else { return };
+        let awaits_salvage =
+            partition.is_replicated && partition.health == Health::Fenced && partition.repair.is_some();
         if self.settings.cluster.is_some()
-            && (partition.is_truncating || partition.high_watermark < partition.offsets.end)
+            && (partition.is_truncating
+                || partition.awaits_start()
+                || awaits_salvage
+                || partition.high_watermark < partition.offsets.end)
         {
             // Another leader may do without what is not committed. This is looked at again whenever more is.
             return wait(&mut partition.pending, partition.high_watermark + 1, Waiter::Replay(of));
@@ -106,20 +111,18 @@ impl<S: Store> Partitions<S> {
 
     fn replay_ends(&mut self, log: LogId, result: Result<(), ReadFault>) {
         let Some(replay) = self.replays.remove(&log) else { return };
-        if let (Err(fault), Some(key)) = (&result, self.key_of(log)) {
-            self.replay_failed(key, fault);
+        if let (Err(_), Some(key)) = (&result, self.key_of(log)) {
+            self.replay_failed(key);
         }
         self.outputs.push_back(PartitionOutput::ReplayDone(replay.of, result));
     }
 
     /// Another replica may be able to read its copy: this one gives up the lead as soon as there is one in sync.
-    fn replay_failed(&mut self, key: PartitionKey, fault: &ReadFault) {
+    fn replay_failed(&mut self, key: PartitionKey) {
         if let Some(Role::Leader(leader)) = self.by_key.get_mut(&key).map(|partition| &mut partition.role) {
             leader.wants_successor = !marks::planted!("leader: keep a log that its coordinator cannot read");
         }
-        if let ReadFault::Corrupt(_) = fault {
-            self.worsen(key, Health::Damaged);
-        }
+        self.note_damage(key);
     }
 }
 

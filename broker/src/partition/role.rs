@@ -2,12 +2,14 @@
 
 use super::ask::{Failure, Fetched, Tell};
 use super::follow::Follower;
+use super::repair::isr_can_spare;
 use super::state::{Health, Role, Waiter};
 use super::{PartitionKey, Partitions};
 use crate::metadata::image::{LOST_DIRECTORY, directory_of};
-use crate::metadata::{MetadataImage, PartitionImage};
+use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
 use crate::replication::checkpoint::HighWatermarks;
 use crate::replication::leader::Leader;
+use crate::replication::report::Condition;
 use crate::store::{LogOffsets, Store};
 use protocol::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
@@ -49,16 +51,26 @@ impl<S: Store> Partitions<S> {
     }
 
     /// Leads or follows, as `state` says.
-    pub(crate) fn assign(&mut self, key: PartitionKey, state: &PartitionImage, min_isr: usize) {
+    pub(crate) fn assign(&mut self, key: PartitionKey, topic: &TopicImage, state: &PartitionImage) {
+        let min_isr = topic.min_isr(state);
         let Some(partition) = self.by_key.get_mut(&key) else { return };
         let is_new_epoch = std::mem::replace(&mut partition.leader_epoch, state.leader_epoch) != state.leader_epoch;
         partition.partition_epoch = state.partition_epoch;
         partition.is_replicated = state.replicas.len() > 1;
+        partition.is_awaited &= !state.removing_replicas.is_empty();
         let others = state.isr.iter().filter(|id| **id != self.settings.node_id).count();
         if others < state.isr.len() {
             self.renewing.remove(&key);
+            partition.stays_out = false;
+            if state.leader >= 0 {
+                partition.condition = Condition::Verified;
+            }
+        } else {
+            partition.is_short = false;
         }
-        partition.is_last_reserve = others < 2 && !state.directories.is_empty() && !self.renewing.contains(&key);
+        partition.allows_unclean = topic.settings.unclean_leader_election_enable;
+        partition.can_set_aside = !state.directories.is_empty();
+        partition.is_last_reserve = others < 2 && partition.can_set_aside && !self.renewing.contains(&key);
         self.store.keep_tombstones(partition.log, state.isr.len() < state.replicas.len());
         partition.is_stepping_down &= !is_new_epoch;
         self.wants_review = true;
@@ -138,6 +150,7 @@ impl<S: Store> Partitions<S> {
     /// the ISR, and replaced only when the metadata says that another leads and this one cannot be elected.
     pub(crate) fn care(&self, image: &MetadataImage, directory_ids: &[Uuid]) -> Care {
         let (me, mut care) = (self.settings.node_id, Care::default());
+        let is_hasty = marks::planted!("follower: copy a damaged replica again instead of repairing it");
         for (key, partition) in &self.by_key {
             let Some(state) = image.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index)) else {
                 continue;
@@ -145,13 +158,21 @@ impl<S: Store> Partitions<S> {
             let is_eligible =
                 state.isr.iter().chain(state.eligible_leader_replicas.iter().flatten()).any(|id| *id == me);
             let may_replace = match partition.health {
+                Health::Damaged | Health::Fenced if partition.awaits_repair() => false,
+                Health::Damaged if partition.has_reports && !isr_can_spare(state, me) && !is_hasty => false,
                 Health::Damaged | Health::Fenced => !self.replaced.contains(key),
                 Health::Outdated => true,
                 Health::Good | Health::OutOfService => false,
             };
             let wants_successor = matches!(&partition.role, Role::Leader(leader) if leader.wants_successor);
+            // Outside the ISR it leads only after its log was compared, so it can stay eligible.
+            let is_on_hold = partition.health == Health::Fenced
+                && partition.awaits_repair()
+                && !state.isr.contains(&me)
+                && image.compares_logs(state);
+            let is_salvaging = self.is_salvaging(partition, image, state);
             let is_lost = partition.is_stepping_down
-                || (partition.is_replicated && partition.health >= Health::Fenced)
+                || (partition.is_replicated && partition.health >= Health::Fenced && !is_on_hold && !is_salvaging)
                 || ((may_replace || wants_successor) && state.isr.iter().any(|id| *id != me));
             let own =
                 self.store.place(partition.log).dir.and_then(|dir| directory_ids.get(usize::from(dir.0)).copied());
@@ -173,7 +194,14 @@ impl<S: Store> Partitions<S> {
 
     /// What a restart should know.
     pub(crate) fn high_watermarks(&self) -> HighWatermarks {
-        let replicated = self.by_key.iter().filter(|(_, it)| it.is_replicated);
-        HighWatermarks(replicated.map(|(key, it)| (*key, (it.leader_epoch, it.high_watermark))).collect())
+        let mut stored = HighWatermarks::default();
+        self.adopted.keys().for_each(|key| stored.carry_over(&self.checkpointed, *key));
+        for (key, partition) in self.by_key.iter().filter(|(_, it)| it.is_replicated) {
+            stored.0.insert(*key, (partition.leader_epoch, partition.high_watermark));
+            if partition.condition == Condition::Suspect {
+                stored.mark_suspect(*key);
+            }
+        }
+        stored
     }
 }

@@ -9,6 +9,8 @@ use super::producers::Producers;
 use super::replay::ReplayOf;
 use super::verify::Verifying;
 use crate::replication::leader::Leader;
+use crate::replication::repair::Repair;
+use crate::replication::report::Condition;
 use crate::store::{LogId, LogOffsets};
 use protocol::ErrorCode;
 use std::collections::{BTreeMap, VecDeque};
@@ -61,9 +63,9 @@ pub(crate) enum Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Health {
     Good,
-    /// Some records cannot be read. It is copied anew if another replica is in sync.
+    /// Some records cannot be read. It is [repaired](super::repair) while it serves.
     Damaged,
-    /// Its log takes no appends, and may lack acknowledged records. It never leads, and is copied anew.
+    /// Its log takes no appends, and may lack acknowledged records. It does not lead until it is repaired or copied again.
     Fenced,
     /// The same for a sound log that is too old to go on from, and may be the only one beside the leader's.
     Outdated,
@@ -97,7 +99,30 @@ pub(crate) struct Partition<C> {
     pub(crate) is_replicated: bool,
     /// Fewer than two other replicas are in sync, and the metadata can say that this one is lost.
     pub(crate) is_last_reserve: bool,
+    /// The metadata can say that this replica is lost, which setting its log aside needs.
+    pub(crate) can_set_aside: bool,
+    /// `unclean.leader.election.enable`.
+    pub(crate) allows_unclean: bool,
+    /// All its replicas send reports to the controller.
+    pub(crate) has_reports: bool,
     pub(crate) health: Health,
+    pub(crate) repair: Option<Box<Repair>>,
+    pub(crate) source_check: Option<Box<super::source_check::SourceCheck>>,
+    pub(crate) condition: Condition,
+    /// How often it has tried to [salvage](super::salvage) its log.
+    pub(crate) salvages: u8,
+    /// See [`missing_start`](super::missing_start).
+    pub(crate) missing_start: Option<i64>,
+    /// A reassignment waits for this replica to be [intact](super::intact).
+    pub(crate) is_awaited: bool,
+    /// Its log directory has only its reserve left.
+    pub(crate) is_disk_full: bool,
+    /// Storage has refused its last append for lack of space, descriptors or memory.
+    pub(crate) is_short: bool,
+    /// It copies nothing and does not rejoin the ISR.
+    pub(crate) stays_out: bool,
+    /// The leader epoch in which it last asked for a successor, and when.
+    pub(crate) handover: Option<(i32, u64)>,
     /// Storage dropped records that followers may have: other records must not get their offsets in this epoch.
     pub(crate) is_stepping_down: bool,
     /// Storage is cutting the log, whose end is unknown meanwhile.
@@ -151,7 +176,20 @@ impl<C> Partition<C> {
             is_replicated: false,
             is_last_reserve: false,
             partition_epoch: -1,
+            can_set_aside: false,
+            allows_unclean: false,
+            has_reports: false,
             health: Health::Good,
+            repair: None,
+            source_check: None,
+            condition: Condition::Recovered,
+            salvages: 0,
+            missing_start: None,
+            is_awaited: false,
+            is_disk_full: false,
+            is_short: false,
+            stays_out: false,
+            handover: None,
             is_stepping_down: false,
             is_truncating: false,
             inherited_end: offsets.end,

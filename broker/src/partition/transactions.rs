@@ -66,6 +66,9 @@ impl Transactions {
 
     /// The first offset of the oldest transaction that is open, or whose marker is not committed.
     pub fn first_unstable(&self) -> Option<i64> {
+        // An offset without its transaction would hold the last stable offset back for ever.
+        assert!(self.open_firsts.len() <= self.open.len(), "a first offset outlives its open transaction");
+        assert!(self.ended_firsts.len() <= self.ended.len(), "a first offset outlives its ended transaction");
         self.open_firsts.first().into_iter().chain(self.ended_firsts.first()).min().copied()
     }
 
@@ -115,6 +118,14 @@ impl Transactions {
                 self.add(producer_id, was.epoch, was.first);
             }
         }
+
+        // Otherwise the next records at these offsets would be held back, or skipped as aborted.
+        assert!(self.open.values().all(|open| open.first < end), "a transaction is open beyond the log end {end}");
+        assert!(
+            self.open_firsts.last().is_none_or(|first| *first < end),
+            "an unstable offset beyond the log end {end}"
+        );
+        assert!(!self.has_aborted_from(end), "an abort marker beyond the log end {end}");
     }
 
     /// Forgets the aborted ones of which no record is left: below the log's `start`, and where a pass of compaction has been

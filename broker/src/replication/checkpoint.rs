@@ -4,6 +4,9 @@
 //! ```text
 //! for each partition: topic id 16 | index i32 | leader epoch i32 | high watermark i64      big-endian
 //! ```
+//!
+//! A second entry, with the index complemented, marks a log that may have lost its end. Recovery sees that only once, and a second
+//! restart must not make the log look complete.
 
 use crate::PartitionKey;
 use protocol::{DecodeError, Reader};
@@ -34,6 +37,24 @@ impl HighWatermarks {
         self.0.get(key).map(|(_, offset)| *offset)
     }
 
+    pub(crate) fn mark_suspect(&mut self, key: PartitionKey) {
+        let entry = *self.0.entry(key).or_insert((-1, 0));
+        self.0.insert(suspect_key(key), entry);
+    }
+
+    /// Copies what `other` has for a partition.
+    pub(crate) fn carry_over(&mut self, other: &HighWatermarks, key: PartitionKey) {
+        for key in [key, suspect_key(key)] {
+            self.0.extend(other.0.get(&key).map(|entry| (key, *entry)));
+        }
+    }
+
+    /// Removes a partition's high watermark, and whether its log is suspect. A newer entry from another shard voids the mark.
+    pub(crate) fn take(&mut self, key: PartitionKey) -> (i64, bool) {
+        let (entry, mark) = (self.0.remove(&key), self.0.remove(&suspect_key(key)));
+        (entry.map_or(0, |(_, offset)| offset), mark.is_some() && mark >= entry)
+    }
+
     /// What [`HighWatermarks::read`] takes.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -44,4 +65,8 @@ impl HighWatermarks {
         }
         bytes
     }
+}
+
+fn suspect_key(key: PartitionKey) -> PartitionKey {
+    PartitionKey { index: !key.index, ..key }
 }

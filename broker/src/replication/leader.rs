@@ -48,6 +48,8 @@ struct Progress {
     joining_until_ms: u64,
     /// Outside the ISR: until when its last fetch is fresh enough to propose it by.
     heard_until_ms: u64,
+    /// When it last fetched, or became a follower or a member of the ISR.
+    fetched_ms: u64,
 }
 
 /// The leader's state. The default is that of a partition with one replica.
@@ -92,14 +94,14 @@ impl Leader {
             self.withdraw(0);
         }
         let follower = |id: &i32| {
-            let new = Progress { id: *id, caught_up_ms: now_ms, ..Progress::default() };
+            let new = Progress { id: *id, caught_up_ms: now_ms, fetched_ms: now_ms, ..Progress::default() };
             let known = self.followers.iter().copied().find(|known| known.id == *id).unwrap_or(new);
             let is_in_isr = state.isr.contains(id);
             match (known.is_in_isr, is_in_isr) {
                 // It has to show again what it has.
                 (true, false) => new,
                 (_, false) if directory_of(state, *id) == LOST_DIRECTORY => new,
-                (false, true) => Progress { is_in_isr, caught_up_ms: now_ms, ..known },
+                (false, true) => Progress { is_in_isr, caught_up_ms: now_ms, fetched_ms: now_ms, ..known },
                 _ => known,
             }
         };
@@ -149,6 +151,18 @@ impl Leader {
             .fold(own, i64::min)
     }
 
+    /// Whether there are followers in the ISR, and none of them has fetched for so many milliseconds.
+    pub(crate) fn is_unheard(&self, for_ms: u64, now_ms: u64) -> bool {
+        let last_ms = self.followers.iter().filter(|it| it.is_in_isr).map(|it| it.fetched_ms).max();
+        last_ms.is_some_and(|ms| now_ms >= ms + for_ms)
+    }
+
+    /// Whether removing the followers that lag by so many milliseconds would leave the leader alone and under min ISR.
+    pub(crate) fn would_stand_alone(&self, lag_ms_max: u64, now_ms: u64) -> bool {
+        let mut in_sync = self.followers.iter().filter(|it| it.is_in_isr);
+        self.min_isr > 1 && in_sync.all(|it| now_ms > it.caught_up_ms.saturating_add(lag_ms_max))
+    }
+
     /// Whether a consumer finds `offset` at this follower.
     pub(crate) fn can_serve(&self, id: i32, offset: i64) -> bool {
         let fetch = self.followers.iter().find(|it| it.id == id && it.is_in_isr).and_then(|it| it.fetch);
@@ -164,6 +178,7 @@ impl Leader {
         now_ms: u64,
     ) -> Result<(), ErrorCode> {
         let follower = self.followers.iter_mut().find(|it| it.id == fetch.id).ok_or(ErrorCode::UnknownLeaderEpoch)?;
+        follower.fetched_ms = now_ms;
         fetch.flushed = if marks::planted!("leader: take what is fetched for flushed") {
             offset
         } else {

@@ -5,5 +5,7 @@
 
 pub mod checkpoint;
 pub(crate) mod leader;
+pub(crate) mod repair;
+pub(crate) mod report;
 pub(crate) mod session;
 pub(crate) mod throttle;

@@ -208,6 +208,7 @@ impl<S: Store> Broker<S> {
         let partitions = Some(self.partitions.next_deadline(self.now));
         let groups = self.groups.coordinator.next_deadline();
         let cluster = self.settings.cluster.as_ref().map(|_| self.cluster.wake_ms);
+        let cluster = cluster.or_else(|| self.cluster.watchdog.as_ref()?.deadline_ms());
         let connections = self.connections.dues.first_key_value().map(|((ms, _), _)| *ms);
         let (transactions, changes) = (self.transactions.next_deadline(), self.controller_host.deadline());
         [waits, partitions, groups, transactions, cluster, changes, connections, self.audit.deadline()]
@@ -368,6 +369,7 @@ impl<S: Store> Broker<S> {
             Message::ImageApplied { version } if self.image.is_alone() => self.image_applied(from, version),
             Message::ImageApplied { version } => self.shard_applied(from, version),
             Message::Left => self.cluster.has_left = true,
+            Message::Stranded => self.send_clients_away(),
             Message::AllLeft { version } => self.all_left(from, version),
             Message::EnsureTopic { name } => self.ensure_topic(&name),
             Message::WantProducerIds => self.reserve_ids(from),

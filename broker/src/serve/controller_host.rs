@@ -270,7 +270,10 @@ impl<S: Store> Broker<S> {
         self.set_loggers(loggers);
         match timeout_ms {
             Some(timeout_ms) => self.answer_after(ticket, timeout_ms, request, answer),
-            None => self.respond_admin(request.origin, &request.header, &answer),
+            None => {
+                self.respond_admin(request.origin, &request.header, &answer);
+                self.drive_controller();
+            }
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Following the metadata image: which partitions a shard opens, configures and removes. What stays of removed ones is
 //! `leaving`'s.
 
+use crate::cluster::health::DirHealth;
 use crate::config::{CleanerSettings, TopicSettings};
 use crate::controller::CONTROLLER;
 use crate::controller::elect::is_dispensable;
@@ -80,6 +81,9 @@ impl<S: Store> Broker<S> {
         }
         if !self.image.is_alone() {
             self.cluster_follows_image(&old);
+        } else if self.image.health().dirs != old.health().dirs || self.image.health().has(DirHealth::Full) {
+            self.configure_log_dirs();
+            self.partitions.follow_health(&self.image);
         }
         self.has_image = true;
         self.tell_left();
@@ -87,6 +91,7 @@ impl<S: Store> Broker<S> {
 
     /// Makes `image` current here and sends it to all other shards, each of which answers `ImageApplied`.
     pub fn publish_image(&mut self, image: &Arc<MetadataImage>) {
+        let image = &self.with_standalone_health(image);
         self.apply_image(Arc::clone(image));
         self.effects.push_back(Effect::Published);
         for to in (0..self.shards).map(ShardId).filter(|shard| *shard != self.me) {
@@ -137,7 +142,7 @@ impl<S: Store> Broker<S> {
     fn assign_role(&mut self, key: PartitionKey, topic: &TopicImage) {
         match topic.partition(key.index) {
             Some(state) if self.image.is_alone() => self.partitions.lead(&key, state.leader_epoch),
-            Some(state) => self.partitions.assign(key, state, topic.min_isr(state)),
+            Some(state) => self.partitions.assign(key, topic, state),
             None => {}
         }
     }

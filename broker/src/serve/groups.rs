@@ -18,6 +18,7 @@ use crate::serve::group_gather::GroupGather;
 use crate::settings::BrokerSettings;
 use crate::store::Store;
 use crate::{Broker, Message};
+use protocol::btree::CollectBTree;
 use protocol::{ApiKey, ErrorCode};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
@@ -230,8 +231,11 @@ impl<S: Store> Broker<S> {
         let count = Coordinated::Groups.partition_count(&new);
         self.groups.coordinator.follow(Arc::clone(&new));
         self.groups.coordinator.set_partition_count(count);
-        let gone: BTreeSet<Arc<str>> =
-            old.topics().filter(|topic| new.topic_by_id(topic.id).is_none()).map(|topic| topic.name.clone()).collect();
+        let gone: BTreeSet<Arc<str>> = old
+            .topics()
+            .filter(|topic| new.topic_by_id(topic.id).is_none())
+            .map(|topic| topic.name.clone())
+            .collect_set();
         for topic in &gone {
             if &**topic == OFFSETS_TOPIC {
                 self.groups.coordinator.unload_all(self.now);

@@ -3,6 +3,7 @@
 
 use super::effects::Effect;
 use super::message::Message;
+use crate::cluster::health::DirHealth;
 use crate::config::cordon;
 use crate::io::{Origin, ShardId};
 use crate::limits::DIR_WISHES_MAX;
@@ -61,13 +62,17 @@ impl<S: Store> Broker<S> {
         cordon::is_cordoned(self.image.layers(), &dir.path)
     }
 
-    /// Passes the dynamic settings of log directories on to storage, which places and moves the logs.
+    /// Passes the dynamic settings and the health of log directories on to storage, which places and moves the logs.
     pub(super) fn configure_log_dirs(&mut self) {
         let rate = self.image.layers().dynamic("replica.alter.log.dirs.io.max.bytes.per.second");
         self.partitions.store_mut().set_move_rate(rate.and_then(|rate| rate.parse().ok()));
 
-        let dirs = (0..).map(DirId).take(self.settings.log_dirs.len());
-        let cordoned: Vec<DirId> = dirs.filter(|dir| self.is_cordoned(*dir)).collect();
+        let (dirs, health) = ((0..).map(DirId).take(self.settings.log_dirs.len()), self.image.health());
+        let cordoned: Vec<DirId> =
+            dirs.clone().filter(|dir| self.is_cordoned(*dir) || health.of(*dir) != DirHealth::Healthy).collect();
+        for dir in dirs.filter(|dir| health.of(*dir) == DirHealth::Failed) {
+            self.partitions.store_mut().take_offline(dir);
+        }
         self.partitions.store_mut().set_cordoned(&cordoned);
     }
 

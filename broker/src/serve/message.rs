@@ -132,4 +132,6 @@ pub enum Message<C: Chunk> {
         /// The first id.
         first: Option<i64>,
     },
+    /// The sender's partitions probably have other leaders by now: disconnect clients, so that they find out.
+    Stranded,
 }

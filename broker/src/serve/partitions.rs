@@ -26,6 +26,12 @@ impl<S: Store> Broker<S> {
         self.partitions.adopt(self.now, found);
     }
 
+    /// Says that a log may lack its end: recovery missed its newest segment, or truncated it. What looked like a torn write may have been
+    /// a corrupt, acknowledged batch.
+    pub fn note_truncated(&mut self, key: PartitionKey) {
+        self.partitions.note_truncated(key);
+    }
+
     /// Takes over a log that recovery found and could not read: its clients get KAFKA_STORAGE_ERROR (56), as for an offline
     /// log folder of Kafka's, until a start that can. Call it as [`Broker::adopt`].
     pub fn adopt_unreadable(&mut self, log: LogId, topic: &str, topic_id: Uuid, partition: i32) {

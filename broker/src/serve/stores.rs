@@ -10,6 +10,7 @@ use crate::config::broker::dynamic::is_of_stores;
 use crate::controller::plan::Rejection;
 use crate::request::Request;
 use crate::{Broker, Store};
+use protocol::btree::CollectBTree;
 use protocol::{ApiKey, ErrorCode};
 use std::collections::BTreeMap;
 
@@ -46,7 +47,7 @@ impl<S: Store> Broker<S> {
     fn stores_in(&self, request: &Request<S::Chunk>) -> BTreeMap<String, Option<String>> {
         let local = BrokerChange::all_in(request).into_iter().filter(|change| change.is_local(&self.settings));
         let steps = local.flat_map(|change| change.steps).filter(|step| is_of_stores(&step.key));
-        steps.map(|step| (step.key, (step.operation != Operation::Delete).then_some(step.value))).collect()
+        steps.map(|step| (step.key, (step.operation != Operation::Delete).then_some(step.value))).collect_map()
     }
 
     pub(super) fn stores_tried(&mut self, ticket: u64, result: Result<(), String>) {

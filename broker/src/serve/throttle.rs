@@ -79,9 +79,12 @@ impl<S: Store> Broker<S> {
         self.connections.by_id.get(&conn)?.throttle.as_deref()
     }
 
-    /// The most that one answer to a consumer should have, so that it is not followed by minutes of silence.
+    /// The most that one answer to a consumer should have, so that it is not followed by minutes of silence. At 0 it
+    /// gets no records, not even the first batch.
     pub(crate) fn fetch_bytes_max(&self, conn: ConnId) -> usize {
-        self.throttle_of(conn).and_then(|it| it.fetch.as_ref()).map_or(usize::MAX, |it| it.burst() as usize)
+        self.throttle_of(conn)
+            .and_then(|it| it.fetch.as_ref())
+            .map_or(usize::MAX, |it| it.available(self.now.mono_ms).ceil() as usize)
     }
 
     /// Counts records that a consumer gets; the delay that it is to be told, in milliseconds.

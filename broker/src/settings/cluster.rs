@@ -90,6 +90,11 @@ pub struct ClusterSettings {
 }
 
 impl ClusterSettings {
+    /// After so many milliseconds without a request or response, a peer that was merely down would have been fenced.
+    pub(crate) fn unheard_ms(&self) -> u64 {
+        self.session_timeout_ms + self.replica_fetch_wait_max_ms + 1_500
+    }
+
     /// A broker that knows no controller and no folder yet, with the times and sizes of `statics`.
     pub fn new(statics: &Values) -> Self {
         let at = Typed(statics);

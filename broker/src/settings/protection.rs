@@ -3,6 +3,7 @@
 use super::Typed;
 use crate::config::Values;
 use crate::quota::Meters;
+use protocol::btree::CollectBTree;
 use security::acl::Authorizer;
 use security::sasl::client::Credentials;
 use security::sasl::scram::{Credential, Salted};
@@ -64,7 +65,7 @@ impl SecuritySettings {
         SecuritySettings {
             listeners: BTreeMap::new(),
             authorizer: text("authorizer.class.name").map(|_| Authorizer {
-                super_users: super_users.map(str::to_owned).collect(),
+                super_users: super_users.map(str::to_owned).collect_set(),
                 allows_without_rule: at.flag("allow.everyone.if.no.acl.found"),
             }),
             tokens: text("delegation.token.secret.key").map(|key| TokenSettings {

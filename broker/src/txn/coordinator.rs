@@ -9,7 +9,7 @@ use super::ending::Marking;
 use super::limits::{DEFER_MS, HELD_MAX, HOLD_MS, ID_BYTES_MAX, IDS_MAX, WRITE_WAIT_MS};
 use super::record;
 use super::settings::TxnSettings;
-use super::state::{State, Transaction, TxnId};
+use super::state::{State, Transaction, TxnId, assert_transition};
 use crate::Now;
 use crate::controller::producer_ids::Block;
 use crate::group::effects::append_error;
@@ -18,6 +18,7 @@ use crate::group::offsets::TopicPartition;
 use crate::partition::ask::PartTicket;
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, Limits};
+use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// One thing to do.
@@ -265,7 +266,7 @@ impl TxnCoordinator {
             Some(_) => return Err(ErrorCode::CoordinatorNotAvailable),
             None => {}
         }
-        let producer_ids: BTreeSet<i64> = filter.producer_ids.iter().copied().collect();
+        let producer_ids: BTreeSet<i64> = filter.producer_ids.iter().copied().collect_set();
         let known = self.entries.iter().filter_map(|(id, entry)| Some((id, entry.durable.as_ref()?)));
         let wanted = known.filter(|(id, it)| {
             filter.states.as_ref().is_none_or(|states| states.contains(&it.state))
@@ -386,6 +387,7 @@ impl TxnCoordinator {
     fn stage(&mut self, id: &TxnId, state: Option<Transaction>, due_ms: u64) {
         let Ok(partition) = self.home_of(id) else { return };
         let entry = self.entries.entry(id.clone()).or_insert_with(|| Entry { partition, ..Entry::default() });
+        assert_transition(entry.newest(), state.as_ref());
         let is_open = |state: &&Transaction| state.state == State::Ongoing;
         if let Some(begun) = state.as_ref().filter(is_open).filter(|_| entry.newest().filter(is_open).is_none()) {
             entry.abort_ms = self.now.mono_ms + u64::from(begun.timeout_ms.unsigned_abs());
@@ -408,7 +410,8 @@ impl TxnCoordinator {
             self.serial += 1;
             write.token = Some(self.serial);
             let batch = record::batch(&id, write.state.as_ref(), self.settings.level, self.now.wall_ms);
-            self.appends.insert(self.serial, id);
+            let earlier = self.appends.insert(self.serial, id);
+            assert!(earlier.is_none(), "each append has its own token");
             self.awaited.insert(self.serial, self.now.mono_ms + WRITE_WAIT_MS);
             return Some(TxnOutput::Append { partition: entry.partition, batch, token: self.serial });
         }

@@ -7,6 +7,7 @@ use super::state::{BUMPS_SINCE, NO_PRODUCER, State, Transaction};
 use crate::controller::producer_ids::Block;
 use crate::group::offsets::TopicPartition;
 use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
 
 /// What a decision has at hand.
 pub(super) struct Means<'a> {
@@ -30,6 +31,7 @@ pub(super) enum Decision {
 }
 
 pub(super) fn decide(known: Option<&Transaction>, request: &TxnRequest, means: &mut Means<'_>) -> Decision {
+    assert!(known.is_none_or(|it| !it.state.is_prepared()), "a request never changes a decided transaction");
     let decided = match (request, known) {
         (&TxnRequest::Init { timeout_ms, current }, _) => init(known, timeout_ms, current, means),
         (_, None) => Err(ErrorCode::InvalidProducerIdMapping),
@@ -39,7 +41,7 @@ pub(super) fn decide(known: Option<&Transaction>, request: &TxnRequest, means: &
         (TxnRequest::Verify { producer, partitions }, Some(known)) => known.check_producer(*producer).map(|()| {
             let missing =
                 partitions.iter().filter(|at| known.state != State::Ongoing || !known.partitions.contains(at));
-            Decision::Answer(Ok(Told::Missing(missing.cloned().collect())))
+            Decision::Answer(Ok(Told::Missing(missing.cloned().collect_set())))
         }),
         (&TxnRequest::End { producer, is_commit, version }, Some(known)) => {
             end(known, producer, is_commit, version, means)
@@ -105,7 +107,7 @@ fn add(known: &Transaction, partitions: &[TopicPartition], version: i16, now_ms:
     let next = Transaction {
         last_epoch: -1,
         state: State::Ongoing,
-        partitions: known.partitions.iter().filter(|_| is_open).chain(partitions).cloned().collect(),
+        partitions: known.partitions.iter().filter(|_| is_open).chain(partitions).cloned().collect_set(),
         updated_ms: now_ms,
         started_ms: if is_open { known.started_ms } else { now_ms },
         version,
@@ -155,6 +157,7 @@ fn end(
 
 /// Aborts a transaction against its producer's will, in an epoch that it does not have. `None` without a producer id.
 pub(super) fn fence(open: &Transaction, means: &mut Means<'_>) -> Option<Transaction> {
+    assert_eq!(open.state, State::Ongoing, "only an open transaction is aborted against its producer");
     let bumps = !marks::planted!("coordinator: abort without raising the epoch");
     let version = if means.settings.level >= BUMPS_SINCE && bumps { BUMPS_SINCE } else { 0 };
     prepare(open, false, version, bumps, means)
@@ -167,6 +170,7 @@ fn prepare(
     bumps: bool,
     means: &mut Means<'_>,
 ) -> Option<Transaction> {
+    assert!(!is_commit || known.state == State::Ongoing, "only an open transaction commits, not {:?}", known.state);
     let is_exhausted = version >= BUMPS_SINCE && known.epoch >= means.settings.epoch_max;
     if is_exhausted {
         marks::reached!("coordinator: a producer ran out of epochs");

@@ -8,6 +8,7 @@ use super::state::{State, TxnId};
 use crate::Now;
 use crate::group::offsets::TopicPartition;
 use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
 use std::collections::BTreeSet;
 
 /// The markers of a prepared transaction.
@@ -31,7 +32,7 @@ impl TxnCoordinator {
         let Some(prepared) = entry.durable.as_ref().filter(|it| it.state.is_prepared()) else { return };
         self.serial += 1;
         let unsent: Vec<_> = prepared.partitions.iter().filter(|_| sends).cloned().collect();
-        let left = unsent.iter().cloned().collect();
+        let left = unsent.iter().cloned().collect_set();
         entry.marking = Some(Box::new(Marking {
             round: self.serial,
             left,
@@ -47,6 +48,7 @@ impl TxnCoordinator {
     fn go_on(&mut self, id: &TxnId) {
         let Some(entry) = self.entries.get_mut(id).filter(|entry| !entry.is_writing()) else { return };
         let (Some(prepared), Some(marking)) = (&entry.durable, &mut entry.marking) else { return };
+        assert!(prepared.state.is_prepared(), "markers are sent only for a durable decision, not {:?}", prepared.state);
         if marking.left.is_empty() {
             let complete = prepared.completed(self.now.wall_ms);
             self.write_later(id, Some(complete));

@@ -75,6 +75,7 @@ impl Transaction {
 
     /// A prepared one, when every partition has its marker.
     pub(super) fn completed(&self, now_ms: i64) -> Transaction {
+        assert!(self.state.is_prepared(), "only a decided transaction completes, not {:?}", self.state);
         let (producer_id, epoch) = self.next_producer();
         let is_new = producer_id != self.producer_id;
         Transaction {
@@ -88,5 +89,31 @@ impl Transaction {
             updated_ms: now_ms,
             ..*self
         }
+    }
+}
+
+/// Asserts that the coordinator may replace an id's newest state `old` by `new`. `None` is an unknown id.
+///
+/// `old` may come from the log, so nothing is assumed of it: only the step is checked.
+pub(super) fn assert_transition(old: Option<&Transaction>, new: Option<&Transaction>) {
+    use State::*;
+    let (from, to) = (old.map(|it| it.state), new.map(|it| it.state));
+    let is_valid = match from {
+        None => matches!(to, None | Some(Empty)),
+        Some(Empty | CompleteCommit | CompleteAbort) => {
+            to == from || matches!(to, None | Some(Empty | Ongoing | PrepareAbort))
+        }
+        Some(Ongoing) => matches!(to, Some(Ongoing | PrepareCommit | PrepareAbort)),
+        Some(PrepareCommit) => to == Some(CompleteCommit),
+        Some(PrepareAbort) => to == Some(CompleteAbort),
+        Some(Dead | PrepareEpochFence) => false,
+    };
+    assert!(is_valid, "a transaction goes from {from:?} to {to:?}");
+
+    // Its markers must reach every partition that may have its records, under a producer id and epoch that are accepted there.
+    if let (Some(Ongoing), Some(old), Some(new)) = (from, old, new) {
+        assert_eq!(new.producer_id, old.producer_id, "an open transaction keeps its producer id");
+        assert!(new.epoch >= old.epoch, "the epoch of an open transaction falls from {} to {}", old.epoch, new.epoch);
+        assert!(new.partitions.is_superset(&old.partitions), "an open transaction keeps its partitions");
     }
 }

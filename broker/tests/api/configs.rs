@@ -743,3 +743,26 @@ fn brokers_are_unregistered_when_they_are_gone() {
         assert_eq!(answer.error_code, code.code());
     }
 }
+
+#[test]
+fn the_durability_in_force_is_described() {
+    let interval = ("log.flush.interval.ms", "50");
+    for (statics, expect) in [
+        (&[interval][..], ("interval", 5)),
+        (&[interval, ("durability", "none")], ("interval", 4)),
+        (&[interval, ("durability", "fsync")], ("fsync", 4)),
+        (&[("log.flush.interval.messages", "1"), ("durability", "none")], ("fsync", 4)),
+    ] {
+        let mut cluster = Cluster::started(1, statics);
+        cluster.topic("t", 1);
+        for (kind, name) in [(BROKER, "1"), (TOPIC, "t")] {
+            assert_eq!(cluster.value(kind, name, "durability"), (expect.0.to_owned(), expect.1), "{statics:?}");
+        }
+    }
+
+    let mut cluster = Cluster::started(1, &[]);
+    cluster.topic("t", 1);
+    assert_eq!(cluster.alter(TOPIC, "t", &[("flush.ms", SET, Some("50"))]), expect(OK));
+    assert_eq!(cluster.value(TOPIC, "t", "durability").0, "interval");
+    assert_eq!(cluster.overrides("t"), pairs([("flush.ms", "50")]), "tools must not copy it as an override");
+}

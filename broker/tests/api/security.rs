@@ -307,3 +307,98 @@ fn api_versions_after_the_handshake_is_an_illegal_state() {
     assert_eq!(body[..2], ErrorCode::IllegalSaslState.code().to_be_bytes());
     assert!(has_ended(&mut world, conn));
 }
+
+#[test]
+fn region_settings_need_cluster_action() {
+    const REFUSED: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
+    let mut world = world(1);
+    let (admin, alice) = (session(&mut world, 0, "admin"), session(&mut world, 1, "alice"));
+    let allow = |world: &mut World, operation: Operation| {
+        let rule = AclCreation {
+            resource_type: Resource::Cluster as i8,
+            resource_name: security::acl::CLUSTER.into(),
+            resource_pattern_type: Pattern::Literal as i8,
+            principal: "User:alice".into(),
+            host: "*".into(),
+            operation: operation as i8,
+            permission_type: Permission::Allow as i8,
+        };
+        assert_eq!(ask(world, admin, &CreateAclsRequest { creations: vec![rule] }).read().results[0].error_code, 0);
+    };
+    let set = |world: &mut World, conn, key: &'static str, value: Option<&'static str>| {
+        use incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+        let config = AlterableConfig {
+            name: key.into(),
+            config_operation: i8::from(value.is_none()),
+            value: value.map(Into::into),
+        };
+        let resources =
+            vec![AlterConfigsResource { resource_type: 4, resource_name: "".into(), configs: vec![config] }];
+        let answer = ask(world, conn, &IncrementalAlterConfigsRequest { resources, validate_only: false });
+        ErrorCode::try_from(answer.read().responses[0].error_code).unwrap()
+    };
+    let replace_all = |world: &mut World| {
+        let resources = vec![alter_configs::AlterConfigsResource {
+            resource_type: 4,
+            resource_name: "".into(),
+            configs: Vec::new(),
+        }];
+        let answer = ask(world, alice, &AlterConfigsRequest { resources, validate_only: false });
+        ErrorCode::try_from(answer.read().responses[0].error_code).unwrap()
+    };
+
+    allow(&mut world, Operation::AlterConfigs);
+    assert_eq!(set(&mut world, alice, "region.peer", Some("other:9092")), REFUSED);
+    assert_eq!(replace_all(&mut world), ErrorCode::None);
+    assert_eq!(set(&mut world, admin, "region.peer", Some("other:9092")), ErrorCode::None);
+    assert_eq!(set(&mut world, alice, "log.retention.ms", Some("5")), ErrorCode::None);
+    assert_eq!([set(&mut world, alice, "region.peer", None), replace_all(&mut world)], [REFUSED; 2]);
+
+    allow(&mut world, Operation::ClusterAction);
+    assert_eq!(set(&mut world, alice, "region.peer", None), ErrorCode::None);
+}
+
+#[test]
+fn consumers_that_share_a_quota_keep_to_it_and_all_get_records() {
+    const RATE: usize = 10_000;
+    const SECONDS: usize = 120;
+    // Batches below and above a connection's part of the window.
+    for batch_bytes in [2_000, 30_000] {
+        let mut world = World::new(3, 1);
+        world.restart_from_metadata(3);
+        let (admin, records) = (world.connect(0), calls::records(1, &[&"x".repeat(batch_bytes)]));
+        assert_eq!(create(&mut world, admin, "t", 1).0, 0);
+        for _ in 0..200_000 / batch_bytes {
+            calls::produce(&mut world, admin, &[("t", 0, &records)]);
+        }
+        let entity = vec![EntityData { entity_type: "client-id".into(), entity_name: None }];
+        let ops = vec![OpData { key: "consumer_byte_rate".into(), value: RATE as f64, remove: false }];
+        let quota = AlterClientQuotasRequest { entries: vec![EntryData { entity, ops }], validate_only: false };
+        assert_eq!(ask(&mut world, admin, &quota).read().entries[0].error_code, 0);
+
+        // For each consumer: its connection, when its throttle time is over, and the bytes that it got.
+        let mut consumers = Vec::from_iter((0..12).map(|n| (world.connect(n % 3), 0, 0)));
+        let call = calls::FetchCall::default();
+        let fetch = |world: &mut World, conn| {
+            let outcome = world.ask(conn, call.frame(&[("t", Uuid::ZERO, 0, 0)]));
+            let body = calls::body_of(&outcome, ApiKey::Fetch, call.version);
+            (u64::from(u32::from_be_bytes(body[..4].try_into().unwrap())), call.read(&outcome).2[0].batches.len())
+        };
+        for _ in 0..SECONDS * 10 {
+            for (conn, until_ms, bytes) in &mut consumers {
+                if *until_ms <= world.now.mono_ms {
+                    let (throttle_ms, batches) = fetch(&mut world, *conn);
+                    (*until_ms, *bytes) = (world.now.mono_ms + throttle_ms, *bytes + batches * records.len());
+                }
+            }
+            world.advance(100);
+        }
+
+        // The window is 10 s: that much was saved at the start, and as much again plus one response may be owed at the end.
+        let total: usize = consumers.iter().map(|(.., bytes)| bytes).sum();
+        assert!((SECONDS * RATE..=(SECONDS + 30) * RATE).contains(&total), "{batch_bytes}: {total}");
+        assert!(batch_bytes > RATE || consumers.iter().all(|(.., bytes)| *bytes > total / 24), "{consumers:?}");
+        world.advance(30_000);
+        assert_eq!(fetch(&mut world, consumers[0].0).0, 0, "no debt is left");
+    }
+}

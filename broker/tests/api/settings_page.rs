@@ -34,7 +34,7 @@ fn tables() -> String {
     section(
         &mut page,
         "Broker: keys of Ringlog",
-        "Kafka does not know these.",
+        "Kafka does not have these keys.",
         &["key", "default", "change", "what it does"],
         keys().filter(|key| is_own(key)).map(with_effect),
     );
@@ -48,8 +48,8 @@ fn tables() -> String {
     section(
         &mut page,
         "Broker: keys that name a Java class",
-        "No class is loaded. What those of Kafka listed here do is [built in](security.md); any other stops the start.",
-        &["key", "what is taken"],
+        "No class is loaded. The Kafka classes listed here are [built in](security.md); any other fails startup.",
+        &["key", "accepted values"],
         keys().filter_map(|key| match key.fate {
             Fate::BuiltIn(classes) => {
                 let classes =
@@ -62,7 +62,7 @@ fn tables() -> String {
     section(
         &mut page,
         "Topics",
-        "A topic without a value of its own has that of the first broker key that is set.",
+        "A topic without an override inherits the first broker key that is set.",
         &["key", "default", "broker key", "what it does"],
         topic::KEYS.iter().map(|key| {
             let synonyms: Vec<String> = key.synonyms.iter().map(|synonym| code(synonym.key)).collect();
@@ -88,7 +88,7 @@ fn tables() -> String {
     section(
         &mut page,
         "Broker: keys without effect",
-        "They are accepted, and the start lists those that a file sets.",
+        "They are accepted, and those that are set are logged at startup.",
         &["key", "why it has no effect"],
         keys().filter_map(|key| match key.fate {
             Fate::Notice(why) => Some(vec![code(key.name), sentence(why)]),
@@ -98,7 +98,7 @@ fn tables() -> String {
     section(
         &mut page,
         "Broker: keys that are refused",
-        "A start takes the default only.",
+        "Only the default is accepted.",
         &["key", "default", "why another value is refused"],
         keys().filter_map(|key| match key.fate {
             Fate::Refused(why) => Some(vec![code(key.name), code(key.default.unwrap_or_default()), sentence(why)]),

@@ -39,6 +39,11 @@ pub fn validate(values: &Values, whose: Whose) -> Result<(), InvalidValue> {
         refuse_all(of_one, "Cannot update these configs at default cluster level, broker id must be specified")?;
     }
     values.iter().try_for_each(|(name, value)| validate_one(name, value))?;
+    validate_count(values)
+}
+
+/// Checks that not too many of a resource's values have names outside the table.
+pub(crate) fn validate_count(values: &Values) -> Result<(), InvalidValue> {
     let unknown = values.keys().filter(|name| find(name).is_none()).count();
     if unknown > UNKNOWN_MAX {
         let message = format!("{unknown} configs that are no broker's would be stored; at most {UNKNOWN_MAX} are");
@@ -144,7 +149,9 @@ mod tests {
         assert!(validate_one("listener.name.out.plain.sasl.jaas.config", "JndiLoginModule required;").is_err());
         assert!(validate_one("listener.name.out.sasl.oauthbearer.jwks.endpoint.url", "file:/k").is_err());
         assert!(validate_one("sasl.jaas.config", "x").is_err());
-        assert!(validate_one("listener.name.out.max.connections", "5").is_err(), "nobody would act on it");
+        assert!(validate_one("listener.name.out.max.connections", "5").is_ok());
+        assert!(validate_one("listener.name.out.max.connections", "many").is_err());
+        assert!(validate_one("listener.name.out.max.connection.creation.rate", "5").is_err(), "nobody would act on it");
         assert!(validate_one(PER_IP_OVERRIDES, "127.0.0.1:5, [::1]:6").is_ok());
         assert!(validate_one(PER_IP_OVERRIDES, "host.example:5,127.0.0.1:6").is_ok());
         assert!(validate_one(PER_IP_OVERRIDES, "host").is_err());

@@ -122,6 +122,10 @@ pub fn base(name: &str) -> Option<&'static BrokerKey> {
     let Some((_, rest)) = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) else {
         return find(name);
     };
+    let of_oauth = rest
+        .strip_prefix("oauthbearer.")
+        .filter(|key| key.starts_with("sasl.oauthbearer.") || key.starts_with("sasl.login."));
+    let rest = of_oauth.unwrap_or(rest);
     find(OF_MECHANISMS.iter().find(|key| rest.ends_with(**key)).unwrap_or(&rest))
 }
 
@@ -168,7 +172,8 @@ pub enum Standing {
 
 /// Judges one setting. An error: the value is not one that the key takes.
 pub fn judge(name: &str, value: &str) -> Result<Standing, InvalidValue> {
-    let Some(key) = find(name).or_else(|| base(name).filter(|key| is_of_protection(key.name))) else {
+    let is_per_listener = |key: &&BrokerKey| is_of_protection(key.name) || key.name == "max.connections";
+    let Some(key) = find(name).or_else(|| base(name).filter(is_per_listener)) else {
         return Ok(judge_others(name));
     };
     let value = value.trim();
@@ -194,10 +199,17 @@ pub fn is_of_protection(key: &str) -> bool {
         || ["connections.max.reauth.ms", "principal.builder.class"].contains(&key)
 }
 
+/// The SASL keys of Kafka's Java client that its broker does not have. They get into broker files with a copied block of settings.
+const OF_CLIENTS: [&str; 2] = ["sasl.mechanism", "sasl.oauthbearer.header.urlencode"];
+
 /// Names outside the table: families of names, and what Kafka had before 4.0.
 fn judge_others(name: &str) -> Standing {
     let of_listener = name.strip_prefix("listener.name.").unwrap_or_default();
-    if of_listener.contains("ssl.")
+    let is_named =
+        |key: &&str| name == *key || of_listener.strip_suffix(key).is_some_and(|prefix| prefix.ends_with('.'));
+    if OF_CLIENTS.iter().any(is_named) {
+        Standing::Notice(why::CLIENTS)
+    } else if of_listener.contains("ssl.")
         || of_listener.contains("sasl.")
         || name.starts_with("ssl.")
         || name.starts_with("sasl.")

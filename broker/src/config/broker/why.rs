@@ -2,6 +2,7 @@
 //! ask for documentation.
 
 pub(super) const BUFFERS: &str = "buffers come out of one memory budget per core";
+pub(super) const CLIENTS: &str = "it is a setting of clients";
 pub(super) const COMPACTION: &str =
     "compaction reads and writes in steps of its own size, and fills its memory for keys to three quarters";
 pub(super) const CONTROLLED: &str = "a stopping node always transfers leadership where it can";
@@ -20,7 +21,7 @@ pub(super) const NO_POLICY: &str =
 pub(super) const NO_SUCH_PROTECTION: &str =
     "there is no such setting of TLS or SASL, and going on without it might remove protection";
 pub(super) const NO_TIER: &str =
-    "tiered storage is not there yet, and going on without it would keep or delete the wrong data";
+    "tiered storage is not supported, and continuing without it would keep or delete the wrong data";
 pub(super) const OFFSETS: &str = "offsets are written through the same log as everything else";
 pub(super) const OWN_LOGINS: &str = "a node fetches its token when three quarters of the last one's life are over";
 pub(super) const PEERS: &str = "nodes use their own sizes and times for this";

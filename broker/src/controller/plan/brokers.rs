@@ -6,6 +6,7 @@ use crate::controller::sessions::Sessions;
 use crate::io::ConnId;
 use crate::metadata::features::{self, CORDONS_SINCE, DIRECTORIES_SINCE};
 use crate::metadata::record::METADATA_VERSION;
+use protocol::btree::CollectBTree;
 use protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationChangeRecord, RegisterBrokerRecord,
     RegisterControllerRecord, UnregisterBrokerRecord,
@@ -67,7 +68,7 @@ impl Plan {
 
     fn check_directories(&self, id: i32, directories: &[Uuid]) -> Result<(), Rejection> {
         let distinct: BTreeSet<&Uuid> =
-            directories.iter().filter(|it| u128::from_be_bytes(it.0) >= RESERVED_DIRECTORIES).collect();
+            directories.iter().filter(|it| u128::from_be_bytes(it.0) >= RESERVED_DIRECTORIES).collect_set();
         let mut others = self.image.members().brokers.values().filter(|other| other.broker_id != id);
         let why = if directories.is_empty() || distinct.len() < directories.len() {
             "it names no directory, a reserved one, or one twice".to_owned()
@@ -128,7 +129,14 @@ impl Plan {
                 self.fence(id);
             }
         } else if beat.want_fence {
-            self.fence(id);
+            // A Ringlog broker asks for this when its disk hangs. If most do, the cause is shared and fencing them helps nobody.
+            let disks = session.disks;
+            let is_shared = disks.is_hanging && sessions.are_others_as_slow(id, disks.latency_ms);
+            let running = || self.image.brokers().into_iter().filter(|other| sessions.of(*other).is_some());
+            let remaining = running().filter(|other| *other != id && self.image.is_active(*other)).count();
+            if !self.image.is_ringlog(id) || (!is_shared && 2 * remaining >= running().count()) {
+                self.fence(id);
+            }
         } else if is_caught_up && !is_leaving && !self.image.is_alive(id) {
             self.change_broker(id, BrokerRegistrationChangeRecord { fenced: -1, ..Default::default() });
         }
@@ -146,8 +154,20 @@ impl Plan {
 
     /// Takes a broker out of all ISRs; its partitions get other leaders.
     pub fn fence(&mut self, id: i32) {
-        if self.image.is_alive(id) {
-            self.change_broker(id, BrokerRegistrationChangeRecord { fenced: 1, ..Default::default() });
+        self.fence_together(&[id]);
+    }
+
+    /// Fences brokers in one step. Where they make up a whole ISR, all of them stay eligible to lead.
+    pub(crate) fn fence_together(&mut self, ids: &[i32]) {
+        let alive: Vec<i32> = ids.iter().copied().filter(|id| self.image.is_alive(*id)).collect();
+        for &broker_id in &alive {
+            let broker_epoch = self.image.broker_epoch(broker_id);
+            self.push(
+                BrokerRegistrationChangeRecord { broker_id, broker_epoch, fenced: 1, ..Default::default() }.into(),
+            );
+        }
+        if !alive.is_empty() {
+            self.elect_all(Election::AsNeeded, |partition| partition.replicas.iter().any(|id| alive.contains(id)));
         }
     }
 

@@ -13,7 +13,7 @@ use crate::config::value::Kind;
 use crate::config::{InvalidValue, TopicSettings, Values, broker, cordon, group, topic};
 use crate::controller::elect::Election;
 use crate::metadata::record::{self, config_changes};
-use crate::metadata::{MetadataImage, TopicImage};
+use crate::metadata::{MetadataImage, TopicImage, region};
 use protocol::ErrorCode;
 use std::sync::Arc;
 
@@ -51,7 +51,7 @@ impl Plan {
             How::Steps(steps) => alter::apply(&before, steps, &KeysOf { target, image: &self.image })
                 .map_err(|error| not_a_list(target, &error))?,
         };
-        let checked = self.check_configs(target, &after);
+        let checked = self.check_configs(target, &before, &after);
         let resource = self.resource_of(target);
         if !marks::planted!("broker: record an alteration that is refused") {
             checked.clone()?;
@@ -101,16 +101,24 @@ impl Plan {
         })
     }
 
-    fn check_configs(&self, target: &Target, values: &Values) -> Result<(), Rejection> {
-        check_sizes(values)?;
+    fn check_configs(&self, target: &Target, before: &Values, values: &Values) -> Result<(), Rejection> {
+        // A value that Kafka or an earlier release stored must not block changes of other keys.
+        let mut changed = values.clone();
+        changed.retain(|key, value| before.get(key) != Some(value));
+        let of_brokers = |whose| {
+            dynamic::validate(&changed, whose).map_err(of_request)?;
+            if values.len() > before.len() { dynamic::validate_count(values).map_err(of_request) } else { Ok(()) }
+        };
+
+        check_sizes(&changed)?;
         match target {
-            Target::Broker(_) if !self.image.supports_cordons() && self.sets_cordon(target, values) => {
+            Target::Broker(_) if !self.image.supports_cordons() && changed.contains_key(cordon::KEY) => {
                 let message = "The cordoned.log.dirs configuration value cannot be set because it requires \
                                metadata.version >= 4.3-IV0";
                 Err(Rejection::new(ErrorCode::InvalidConfig, message))
             }
             // Controller and leader must agree on when the high watermark stands still.
-            Target::Broker(_) if self.image.has_elr() && values.contains_key(MIN_ISR) => {
+            Target::Broker(_) if self.image.has_elr() && changed.contains_key(MIN_ISR) => {
                 let message = "Broker-level min.insync.replicas cannot be altered while ELR is enabled.";
                 Err(Rejection::new(ErrorCode::InvalidConfig, message))
             }
@@ -119,25 +127,22 @@ impl Plan {
                 Err(Rejection::new(ErrorCode::InvalidConfig, message))
             }
             Target::Topic(name) => {
-                check_topic_configs(&self.image, values)?;
+                changed.iter().try_for_each(|(key, value)| topic::validate(key, value))?;
+                check_compaction_lags(&self.image, values)?;
                 self.check_region_settings(name, values)?;
                 internal::check(&self.image, name, values)
             }
-            Target::Broker(_) => dynamic::validate(values, Whose::One).map_err(of_request),
-            Target::AllBrokers => {
-                dynamic::validate(values, Whose::All).map_err(of_request).and_then(|()| self.check_region(values))
+            Target::Broker(_) if changed.keys().any(|key| key.starts_with(region::PREFIX)) => {
+                Err(invalid_request("region.* has no effect on one broker; `ringlog region` sets it for all."))
             }
+            Target::Broker(_) => of_brokers(Whose::One),
+            Target::AllBrokers => of_brokers(Whose::All).and_then(|()| self.check_region(values)),
             Target::Group(_) => group::validate(self.image.layers(), values).map_err(Rejection::from),
             Target::ClientMetrics(_) => client_metrics::validate(values).map_err(|fault| match fault {
                 Fault::Config(refusal) => refusal.into(),
                 Fault::Request(refusal) => of_request(refusal),
             }),
         }
-    }
-
-    /// A value that an earlier release stored must not block changes of other keys.
-    fn sets_cordon(&self, target: &Target, values: &Values) -> bool {
-        values.get(cordon::KEY).is_some_and(|new| self.values_of(target).get(cordon::KEY) != Some(new))
     }
 
     /// Records for what differs.
@@ -171,6 +176,10 @@ pub(super) fn check_topic_configs(image: &MetadataImage, values: &Values) -> Res
     for (key, value) in values {
         topic::validate(key, value)?;
     }
+    check_compaction_lags(image, values)
+}
+
+fn check_compaction_lags(image: &MetadataImage, values: &Values) -> Result<(), Rejection> {
     let settings = TopicSettings::resolve(image.layers(), values, false);
     let min = settings.min_compaction_lag_ms;
     let max = settings.max_compaction_lag_ms;
@@ -240,5 +249,38 @@ impl Keys for KeysOf<'_> {
             Target::Group(_) | Target::ClientMetrics(_) => None,
         }
         .unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::alter::Operation;
+    use protocol::Uuid;
+    use protocol::messages::TopicRecord;
+
+    #[test]
+    fn an_inherited_value_does_not_block_other_changes() {
+        let inherited = "listener.name.in.max.connection.creation.rate";
+        let records = [
+            TopicRecord { name: "t".into(), topic_id: Uuid([7; 16]) }.into(),
+            record::config(ResourceType::Topic, "t", "message.format.version", Some("3.0")),
+            record::config(ResourceType::Broker, "1", inherited, Some("5")),
+            record::config(ResourceType::Broker, "", inherited, Some("5")),
+        ];
+        let image = MetadataImage::default().with(&records, 4).unwrap();
+        let mut plan = Plan::new(image);
+        let mut set = |target: &Target, key: &str| {
+            let step = Step { key: key.to_owned(), operation: Operation::Set, value: "9".to_owned() };
+            plan.alter_configs(target, &How::Steps(vec![step])).is_ok()
+        };
+        for (target, good, bad) in [
+            (Target::Topic("t".to_owned()), "retention.ms", "message.format.version"),
+            (Target::Broker(1), "log.retention.ms", inherited),
+            (Target::Broker(1), "log.roll.ms", region::PEER),
+            (Target::AllBrokers, "log.retention.ms", inherited),
+        ] {
+            assert_eq!([set(&target, good), set(&target, bad)], [true, false], "{target:?}");
+        }
     }
 }

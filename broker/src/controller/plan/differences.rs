@@ -5,6 +5,7 @@ use super::inherited::{self, Dropped};
 use crate::config::value::words_of;
 use crate::config::{Values, broker, topic};
 use crate::metadata::MetadataImage;
+use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 
 /// What would have to be done to a topic so that it has Kafka's settings.
@@ -36,7 +37,7 @@ fn between(here: &Values, there: &Values) -> Difference {
         .iter()
         .filter(|(key, value)| here.get(*key) != Some(value))
         .map(|(k, v)| (k.clone(), v.clone()))
-        .collect();
+        .collect_map();
     let policy = there.get("cleanup.policy").map_or("delete", String::as_str);
     let deletes = words_of(policy).any(|word| word == "delete");
     // Without deletion a limit is without effect, and without it here it would take effect before the policy does.
@@ -46,7 +47,7 @@ fn between(here: &Values, there: &Values) -> Difference {
         let default = topic::find(key).map_or("", |known| known.default);
         (key.clone(), here.get(key).map_or(default, String::as_str).to_owned())
     };
-    let here = set.keys().chain(&unset).map(now).collect();
+    let here = set.keys().chain(&unset).map(now).collect_map();
     Difference { set, unset, here }
 }
 

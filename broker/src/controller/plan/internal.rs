@@ -10,6 +10,7 @@ use crate::config::{TopicSettings, Values};
 use crate::metadata::record;
 use crate::metadata::{INTERNAL_TOPICS, MetadataImage};
 use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
 
 /// Whether an internal topic is compacted; `None` for all others, which may be as they like.
 fn must_compact(name: &str) -> Option<bool> {
@@ -38,7 +39,7 @@ pub(crate) fn defaults(image: &MetadataImage, name: &str) -> Values {
             own("unclean.leader.election.enable", "false"),
         ];
         let isr = taken("min.insync.replicas", "transaction.state.log.min.isr");
-        fixed.into_iter().chain(isr).chain(taken("segment.bytes", "transaction.state.log.segment.bytes")).collect()
+        fixed.into_iter().chain(isr).chain(taken("segment.bytes", "transaction.state.log.segment.bytes")).collect_map()
     } else if name == *shares {
         let fixed = [own("cleanup.policy", "delete"), own("compression.type", "producer"), own("retention.ms", "-1")];
         let isr = taken("min.insync.replicas", "share.coordinator.state.topic.min.isr");
@@ -46,7 +47,7 @@ pub(crate) fn defaults(image: &MetadataImage, name: &str) -> Values {
             .into_iter()
             .chain(isr)
             .chain(taken("segment.bytes", "share.coordinator.state.topic.segment.bytes"))
-            .collect()
+            .collect_map()
     } else {
         Values::new()
     }

@@ -24,16 +24,22 @@ impl Plan {
     pub(super) fn change_partition(&mut self, old: &PartitionImage, wanted: PartitionImage, election: Election) -> i32 {
         let Some(topic) = self.image.topic_by_id(old.topic_id) else { return -1 };
         let new = elect::elect(&self.image, topic, old, wanted, election);
+        self.push_partition(old, &new);
+        new.leader
+    }
+
+    /// Plans the record that turns `old` into `new`, if they differ.
+    pub(super) fn push_partition(&mut self, old: &PartitionImage, new: &PartitionImage) {
+        let Some(topic) = self.image.topic_by_id(old.topic_id) else { return };
         if new.leader != old.leader && new.leader_recovery_state > old.leader_recovery_state && new.replicas.len() > 1 {
             self.warn(format!(
                 "{}-{}: unclean leader election: broker {} may lack acknowledged records",
                 topic.name, old.partition_id, new.leader
             ));
         }
-        if new != *old {
-            self.push(elect::change(old, &new).into());
+        if new != old {
+            self.push(elect::change(old, new).into());
         }
-        new.leader
     }
 
     /// Holds the partitions that are `concerned` against the brokers as they are now.

@@ -11,7 +11,10 @@ impl Plan {
     pub fn reassign(&mut self, old: &PartitionImage, target: &[i32]) -> Result<(), Rejection> {
         let target = self.check_manual(vec![target.to_vec()], None)?.concat();
         let is_new = |id: &i32| !old.replicas.contains(id) || old.adding_replicas.contains(id);
-        let removing_replicas: Vec<i32> = old.replicas.iter().copied().filter(|id| !target.contains(id)).collect();
+        let dropped = self.abandoned_replicas(old, &target);
+        let kept = |ids: &[i32]| ids.iter().copied().filter(|id| !dropped.contains(id)).collect::<Vec<_>>();
+        let mut removing_replicas = kept(&old.replicas);
+        removing_replicas.retain(|id| !target.contains(id));
         let replicas = [&target[..], &removing_replicas].concat();
         if replicas == old.replicas && removing_replicas == old.removing_replicas {
             return Ok(());
@@ -26,7 +29,7 @@ impl Plan {
             isr: if marks::planted!("controller: take new replicas for in sync") {
                 replicas.clone()
             } else {
-                old.isr.clone()
+                kept(&old.isr)
             },
             removing_replicas,
             replicas,
@@ -34,6 +37,18 @@ impl Plan {
         };
         self.change_partition(old, wanted, Election::AsNeeded);
         Ok(())
+    }
+
+    /// The replicas that the move under way was adding, and that neither `target` nor the ISR needs.
+    ///
+    /// Kafka keeps them and counts them as original replicas from then on, so a cancellation raises the replication factor.
+    fn abandoned_replicas(&self, old: &PartitionImage, target: &[i32]) -> Vec<i32> {
+        let min_isr = self.image.topic_by_id(old.topic_id).map_or(1, |topic| topic.min_isr(old));
+        let mut abandoned: Vec<i32> = old.adding_replicas.iter().copied().filter(|id| !target.contains(id)).collect();
+        if old.isr.iter().filter(|id| !abandoned.contains(id)).count() < min_isr.max(1) {
+            abandoned.retain(|id| elect::is_dispensable(old, *id));
+        }
+        abandoned
     }
 
     /// Gives a move up.

@@ -1,12 +1,13 @@
 //! What a follower region's controller makes of the region that it follows: the same topics under the same ids, a generation above.
 
-use super::{Plan, Rejection, configs, place};
+use super::{Plan, Rejection, configs};
 use crate::config::resource::ResourceType;
 use crate::config::{Values, topic};
 use crate::controller::producer_ids;
 use crate::metadata::record::{self, Record};
 use crate::metadata::region::{self, GENERATION, PEER, PEER_ID, ROLE, RegionRole};
 use crate::metadata::{INTERNAL_TOPICS, PartitionImage};
+use protocol::btree::CollectBTree;
 use protocol::{ErrorCode, Uuid};
 
 /// Keys of a topic that speak of one cluster's brokers, and are not copied.
@@ -60,7 +61,7 @@ impl Plan {
                 theirs
                     .chain(before.iter().filter(|(key, _)| !is_copied(key)))
                     .map(|(key, value)| (key.clone(), value.clone()))
-                    .collect()
+                    .collect_map()
             }
         };
         configs::check_sizes(&after)?;
@@ -69,7 +70,7 @@ impl Plan {
             let usual = there.replication_factor.clamp(1, self.image.brokers().len().max(1));
             let factor = here.as_ref().and_then(|it| it.partitions.first()).map_or(usual, |first| first.replicas.len());
             self.check_size(there.partitions - have)?;
-            assignments = place::place(&self.image, factor, have..there.partitions)?;
+            assignments = self.placer.place(&self.image, factor, have..there.partitions)?;
             self.check_leaders(&assignments)?;
         }
         match &here {
@@ -115,7 +116,7 @@ impl Plan {
     pub(super) fn check_region(&self, values: &Values) -> Result<(), Rejection> {
         let value = |key| values.get(key).map(String::as_str);
         let why = if RegionRole::of(value(ROLE)) != RegionRole::First && self.image.is_alone() {
-            "A node that is alone has no links to others: a region is a cluster, be it of one node".to_owned()
+            "A standalone broker cannot be a region; use a cluster of one or more nodes".to_owned()
         } else if value(ROLE).is_some() && value(PEER).and_then(region::parse_peers).is_none() {
             format!("{ROLE} needs {PEER} beside it, a list of HOST:PORT")
         } else if value(PEER_ID).is_some() && value(PEER_ID) == self.image.cluster_id() {

@@ -10,6 +10,7 @@ use crate::config::Values;
 use crate::config::resource::ResourceType;
 use crate::metadata::{INTERNAL_TOPICS, MetadataImage, TRANSACTIONS_TOPIC, TopicImage, record};
 use protocol::Uuid;
+use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -136,7 +137,7 @@ impl Plan {
             }
             None => {
                 let keep = KEEP.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
-                (keep.collect(), &mut account.without_settings)
+                (keep.collect_map(), &mut account.without_settings)
             }
         };
         list.0.push(topic.name.clone());
@@ -302,7 +303,7 @@ impl Account {
 
 /// Names for a line, the first of many.
 pub fn listed<T: AsRef<str> + Ord>(names: &[T]) -> String {
-    let sorted: BTreeSet<&str> = names.iter().map(AsRef::as_ref).collect();
+    let sorted: BTreeSet<&str> = names.iter().map(AsRef::as_ref).collect_set();
     let shown: Vec<&str> = sorted.iter().copied().take(NAMES_SHOWN).collect();
     match sorted.len() - shown.len() {
         0 => shown.join(", "),

@@ -11,6 +11,7 @@ use crate::group::limits::REJOIN_WAIT_MS_MIN;
 use crate::group::records;
 use crate::group::timers::Timer;
 use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -120,7 +121,7 @@ impl ClassicGroup {
     fn form_generation(&mut self, fx: &mut Effects) {
         self.advance_generation();
         let protocol = self.elect_protocol().expect("members share a protocol");
-        let unsynced = self.members.keys().cloned().collect();
+        let unsynced = self.members.keys().cloned().collect_set();
         let formed = Formed { protocol, unsynced };
         self.enter(State::CompletingRebalance { formed, storing: false }, fx.now.wall_ms);
         if self.members.len() > 1 {

@@ -6,6 +6,7 @@ use crate::group::effects::Effects;
 use crate::group::ids::{InstanceId, MemberId};
 use crate::group::memory::Charge;
 use crate::group::state::Group;
+use protocol::btree::CollectBTree;
 use protocol::messages::group_metadata_record::{GroupMetadataValue, MemberMetadata};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ impl ClassicGroup {
         classic.protocol_type = (!value.protocol_type.is_empty()).then(|| value.protocol_type.as_ref().into());
         classic.generation =
             if marks::planted!("broker: count generations anew") { 0 } else { value.generation.max(0) };
-        classic.members = value.members.iter().map(|m| restored_member(m, &protocol)).collect();
+        classic.members = value.members.iter().map(|m| restored_member(m, &protocol)).collect_map();
         let statics = |(id, m): (&MemberId, &Member)| Some((m.instance.clone()?, id.clone()));
         classic.statics = classic.members.iter().filter_map(statics).collect();
         let leader = value.leader.as_deref().map(MemberId::from).filter(|id| classic.members.contains_key(id));

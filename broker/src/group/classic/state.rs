@@ -16,6 +16,7 @@ use crate::group::ids::{GroupId, Incarnation, InstanceId, MemberId};
 use crate::group::state::{CONSUMER, Group};
 use crate::group::subscription::topics_of;
 use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -213,7 +214,7 @@ impl ClassicGroup {
     pub(crate) fn elect_protocol(&self) -> Option<Arc<str>> {
         let leader = self.members.get(self.leader.as_ref()?)?;
         let common = leader.protocols.iter().map(|p| p.name.clone());
-        let candidates: BTreeSet<_> = common.filter(|p| self.members.values().all(|m| m.supports(p))).collect();
+        let candidates = common.filter(|p| self.members.values().all(|m| m.supports(p))).collect_set();
         let mut votes: BTreeMap<Arc<str>, usize> = BTreeMap::new();
         for vote in self.members.values().filter_map(|m| m.vote(&candidates)) {
             *votes.entry(vote).or_default() += 1;

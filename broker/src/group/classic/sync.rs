@@ -11,6 +11,7 @@ use crate::group::records;
 use crate::group::state::GroupKind;
 use crate::group::timers::Timer;
 use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -128,7 +129,7 @@ impl ClassicGroup {
         if std::mem::replace(storing, true) {
             return;
         }
-        let mut assignment: BTreeMap<MemberId, Arc<[u8]>> = request.assignments.into_iter().collect();
+        let mut assignment: BTreeMap<MemberId, Arc<[u8]>> = request.assignments.into_iter().collect_map();
         assignment.retain(|id, _| self.members.contains_key(id));
         let record = records::group_metadata(self, &assignment);
         let then = Then::Assign { generation: self.generation, assignment };
@@ -192,6 +193,6 @@ impl ClassicGroup {
 
     /// What every member has.
     pub(crate) fn assignments(&self) -> BTreeMap<MemberId, Arc<[u8]>> {
-        self.members.iter().map(|(id, m)| (id.clone(), m.assignment.clone())).collect()
+        self.members.iter().map(|(id, m)| (id.clone(), m.assignment.clone())).collect_map()
     }
 }

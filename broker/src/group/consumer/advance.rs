@@ -11,6 +11,7 @@ use super::subscriptions::partition_count;
 use crate::group::effects::timeout_ms;
 use crate::group::ids::{InstanceId, MemberId};
 use crate::group::timers::Timer;
+use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -86,7 +87,7 @@ impl ConsumerGroup {
     fn spec(&self, turn: &Turn<'_>) -> Spec {
         let image = &turn.fx.image;
         let topics = self.topic_names().into_iter().filter_map(|name| image.topic(name));
-        let topics = topics.map(|topic| (topic.id, partition_count(topic))).collect();
+        let topics = topics.map(|topic| (topic.id, partition_count(topic))).collect_map();
         let nothing = Arc::new(PartitionSet::new());
         let of = |((id, member), topics): ((&MemberId, &ConsumerMember), _)| SpecMember {
             name: member.facts.instance.as_ref().map_or(id.as_str(), InstanceId::as_str).into(),

@@ -14,6 +14,7 @@ use super::subscriptions::Resolved;
 use crate::group::classic::member::Protocol;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::records::{GroupRecord, check_text, prefixed};
+use protocol::btree::CollectBTree;
 use protocol::messages::consumer_group_records::{
     ClassicMemberMetadata, ClassicProtocol, ConsumerGroupCurrentMemberAssignmentKey,
     ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataKey, ConsumerGroupMemberMetadataValue,
@@ -225,7 +226,7 @@ pub(crate) fn decode(
         ConsumerGroupRegularExpressionKey::RECORD_TYPE => {
             let key = ConsumerGroupRegularExpressionKey::decode(key, VERSION)?;
             let value = versioned(value, ConsumerGroupRegularExpressionValue::decode)?.map(|v| Resolved {
-                topics: Arc::new(v.topics.iter().map(|name| Arc::from(&**name)).collect()),
+                topics: Arc::new(v.topics.iter().map(|name| Arc::from(&**name)).collect_set()),
                 version: v.version_,
                 matched_wall_ms: v.timestamp,
             });

@@ -8,6 +8,7 @@ use super::state::{ConsumerGroup, Turn};
 use crate::access::Access;
 use crate::group::limits::PATTERN_REFRESH_MS_MIN;
 use crate::metadata::{MetadataImage, TopicImage};
+use protocol::btree::CollectBTree;
 use protocol::{ApiKey, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -69,7 +70,8 @@ impl ConsumerGroup {
             return;
         }
         let is_wanted = |name: &&Arc<str>| pattern.matches(name) && access.is_none_or(|it| it.topic_name(name).is_ok());
-        let topics: BTreeSet<Arc<str>> = image.topics().map(|topic| &topic.name).filter(is_wanted).cloned().collect();
+        let topics: BTreeSet<Arc<str>> =
+            image.topics().map(|topic| &topic.name).filter(is_wanted).cloned().collect_set();
         let resolved =
             Resolved { topics: Arc::new(topics), version: image.version(), matched_wall_ms: turn.fx.now.wall_ms };
         let known = self.patterns.get(text).filter(|known| known.matched_wall_ms > 0);
@@ -98,7 +100,7 @@ impl ConsumerGroup {
 
     /// Names of all topics that somebody reads.
     pub(super) fn topic_names(&self) -> BTreeSet<&Arc<str>> {
-        self.names.keys().chain(self.patterns.values().flat_map(|resolved| resolved.topics.iter())).collect()
+        self.names.keys().chain(self.patterns.values().flat_map(|resolved| resolved.topics.iter())).collect_set()
     }
 
     /// FNV over those that exist. Kafka hashes otherwise: a group that it wrote gets one rebalance when it comes here.
@@ -123,7 +125,7 @@ impl ConsumerGroup {
         let ids = |key: &Key<'_>| -> Rc<[Uuid]> {
             let matched = key.1.and_then(|text| self.patterns.get(text)).into_iter().flat_map(|r| r.topics.iter());
             let all: BTreeSet<Uuid> =
-                key.0.iter().chain(matched).filter_map(|name| Some(image.topic(name)?.id)).collect();
+                key.0.iter().chain(matched).filter_map(|name| Some(image.topic(name)?.id)).collect_set();
             all.into_iter().collect()
         };
         let mut topics = Vec::with_capacity(self.members.len());

@@ -6,6 +6,7 @@
 use super::assignor::Spec;
 use super::partitions::{self, PartitionSet};
 use protocol::Uuid;
+use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::rc::Rc;
 
@@ -131,7 +132,7 @@ fn topics_of(spec: &Spec, kept: &[Vec<(Uuid, i32)>]) -> Vec<Topic> {
 
 /// Gives each partition to the subscriber with the least load.
 fn spread(topic: &mut Topic, free: &[i32], loads: &mut [usize]) {
-    let mut order: BTreeSet<(usize, usize)> = topic.shares.keys().map(|member| (loads[*member], *member)).collect();
+    let mut order: BTreeSet<(usize, usize)> = topic.shares.keys().map(|member| (loads[*member], *member)).collect_set();
     for partition in free {
         let Some((load, member)) = order.pop_first() else { return };
         if let Some(share) = topic.shares.get_mut(&member) {
@@ -144,13 +145,13 @@ fn spread(topic: &mut Topic, free: &[i32], loads: &mut [usize]) {
 
 /// Moves partitions of the topic between its subscribers as long as one that has some is two ahead of another. Whether any moved.
 fn level(topic: &mut Topic, loads: &mut [usize]) -> bool {
-    let mut order: BTreeSet<(usize, usize)> = topic.shares.keys().map(|member| (loads[*member], *member)).collect();
+    let mut order: BTreeSet<(usize, usize)> = topic.shares.keys().map(|member| (loads[*member], *member)).collect_set();
     let mut givers: BTreeSet<(usize, usize)> = topic
         .shares
         .iter()
         .filter(|(_, share)| !share.is_empty())
         .map(|(member, _)| (loads[*member], *member))
-        .collect();
+        .collect_set();
     let mut moved = false;
     while let (Some(&(most, giver)), Some(&(least, taker))) = (givers.last(), order.first()) {
         if most < least + 2 {

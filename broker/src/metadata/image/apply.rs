@@ -5,6 +5,7 @@ use crate::config::resource::ResourceType;
 use crate::config::{TopicSettings, Values};
 use crate::metadata::features::GROUP_VERSION;
 use protocol::Uuid;
+use protocol::btree::CollectBTree;
 use protocol::messages::{ConfigRecord, PartitionChangeRecord};
 use protocol::metadata_record::MetadataRecord;
 use std::sync::Arc;
@@ -105,7 +106,7 @@ impl MetadataImage {
             | RemoveDelegationToken(_) => self.clients.apply(record),
             Note(note) => {
                 self.cluster_id = Some(Arc::from(note.cluster_id.as_str()));
-                self.deleted = Arc::new(note.deleted_topics.iter().copied().collect());
+                self.deleted = Arc::new(note.deleted_topics.iter().copied().collect_set());
             }
             // What a transaction encloses is the replay's business.
             NoOp(_) | ZkMigrationState(_) | BeginTransaction(_) | EndTransaction(_) | AbortTransaction(_) => {}

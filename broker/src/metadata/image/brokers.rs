@@ -2,6 +2,7 @@
 //! is the one broker, whatever its log says of a Kafka before it.
 
 use super::{MetadataImage, PartitionImage};
+use crate::cluster::health::NodeHealth;
 use crate::config::cordon;
 use crate::cores::Endpoint;
 use crate::metadata::features::{self, ELR_VERSION, KRAFT_VERSION};
@@ -56,6 +57,21 @@ impl MetadataImage {
     /// Whether it is a Ringlog.
     pub fn is_ringlog(&self, id: i32) -> bool {
         self.broker(id).is_some_and(|broker| broker.features.iter().any(|it| it.name == features::RINGLOG_REPLICATION))
+    }
+
+    /// Whether a broker sends replica reports. One that is not registered holds nothing up.
+    pub(crate) fn sends_reports(&self, id: i32) -> bool {
+        self.broker(id).is_none_or(|broker| broker.features.iter().any(|it| it.name == features::RINGLOG_REPORTS))
+    }
+
+    /// Whether a partition has several replicas, and all of them send reports.
+    pub(crate) fn has_reports(&self, partition: &PartitionImage) -> bool {
+        !self.is_alone() && partition.replicas.len() > 1 && partition.replicas.iter().all(|id| self.sends_reports(*id))
+    }
+
+    /// Whether a leader from outside the ISR is elected by [comparing logs](crate::controller::compare).
+    pub(crate) fn compares_logs(&self, partition: &PartitionImage) -> bool {
+        self.has_elr() && self.has_reports(partition)
     }
 
     /// Whether a broker's replica may be in sync, and lead.
@@ -135,9 +151,14 @@ impl MetadataImage {
         Self { cluster_id: Some(id.into()), ..self }
     }
 
-    /// This image, under that controller.
-    pub(crate) fn under(&self, controller: Option<(i32, Address)>) -> Self {
-        Self { controller: controller.map(Arc::new), ..self.clone() }
+    /// This image, under that controller and on a node of that health.
+    pub(crate) fn under(&self, controller: Option<(i32, Address)>, health: NodeHealth) -> Self {
+        Self { controller: controller.map(Arc::new), health: Arc::new(health), ..self.clone() }
+    }
+
+    /// What this node knows about its own disks and links.
+    pub fn health(&self) -> &NodeHealth {
+        &self.health
     }
 
     /// All features above level 0, `kraft.version` among them.

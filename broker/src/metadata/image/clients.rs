@@ -3,6 +3,7 @@
 use crate::metadata::record::Record;
 use crate::quota::{Entity, Quotas};
 use protocol::Uuid;
+use protocol::btree::CollectBTree;
 use protocol::messages::metadata_records::EntityData;
 use protocol::messages::{
     AccessControlEntryRecord, ClientQuotaRecord, DelegationTokenRecord, UserScramCredentialRecord,
@@ -51,7 +52,7 @@ impl Clients {
                     .entity
                     .iter()
                     .map(|it| (it.entity_type.to_string(), it.entity_name.as_deref().map(str::to_owned)));
-                let (entity, quotas): (Entity, _) = (parts.collect(), Arc::make_mut(&mut self.quotas));
+                let (entity, quotas): (Entity, _) = (parts.collect_map(), Arc::make_mut(&mut self.quotas));
                 let values = quotas.entry(entity.clone()).or_default();
                 match quota.remove {
                     true => values.remove(&*quota.key),

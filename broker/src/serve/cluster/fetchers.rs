@@ -6,6 +6,7 @@
 
 use super::Purpose;
 use crate::api::fetchers::{OBSERVER, REPLICA_STATE_SINCE};
+use crate::cluster::health::DirHealth;
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::io::Timer;
 use crate::limits::{FETCH_PAUSE_MS, FETCHES_IN_FLIGHT, KAFKA_ANSWERS_MS, OBSERVING_BYTES, OBSERVING_IN_FLIGHT};
@@ -15,6 +16,7 @@ use crate::replication::session::{self, Positions, Session, by_topic};
 use crate::replication::throttle::Throttle;
 use crate::settings::ClusterSettings;
 use crate::{Broker, PartitionKey, Store};
+use protocol::btree::CollectBTree;
 use protocol::messages::fetch::{FetchPartition, PartitionData, ReplicaState};
 use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{ApiVersionsRequest, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
@@ -50,6 +52,8 @@ struct Fetcher {
     paused_until_ms: u64,
     /// When its fetch from a Kafka may be given up for news, in monotonic milliseconds. Never twice in a row: some must be answered.
     patient_until_ms: Option<u64>,
+    /// When the first fetch since the last response was sent.
+    unanswered_since_ms: Option<u64>,
 }
 
 /// All of a shard.
@@ -71,6 +75,15 @@ pub(super) struct Fetchers {
     pub(super) throttle: Throttle,
 }
 
+impl Fetchers {
+    /// Whether a leader of replicas that are in sync here has not responded for so many milliseconds.
+    pub(super) fn has_silent_leader(&self, for_ms: u64, now_ms: u64) -> bool {
+        let mut in_sync =
+            self.by_key.iter().filter(|((_, lane), it)| matches!(lane, Lane::InSync(_)) && !it.partitions.is_empty());
+        in_sync.any(|(_, fetcher)| fetcher.unanswered_since_ms.is_some_and(|ms| now_ms >= ms + for_ms))
+    }
+}
+
 impl<S: Store> Broker<S> {
     pub(super) fn drive_fetchers(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
         let progressed = std::mem::take(&mut self.partitions.progressed);
@@ -83,6 +96,7 @@ impl<S: Store> Broker<S> {
         let replica_id = self.settings.node_id;
         let me = ReplicaState { replica_id, replica_epoch: self.image.broker_epoch(replica_id) };
         let deadline_ms = timer.now_ms + cluster.replica_fetch_wait_max_ms + cluster.replica_socket_timeout_ms;
+        let has_full_disk = self.image.health().has(DirHealth::Full);
         let (fetchers, links) = (&mut self.cluster.fetchers, &mut self.cluster.links);
         fetchers.by_key.retain(|_, fetcher| !fetcher.session.is_idle() || !fetcher.partitions.is_empty());
         for (&(leader, lane), fetcher) in &mut fetchers.by_key {
@@ -111,8 +125,11 @@ impl<S: Store> Broker<S> {
                 {
                     continue;
                 }
-                for (_, at) in &mut wanted {
-                    at.partition_max_bytes = cluster.replica_fetch_max_bytes;
+                fetcher.unanswered_since_ms.get_or_insert(timer.now_ms);
+                for (key, at) in &mut wanted {
+                    // Without records, a response still moves the log start offset, which frees space.
+                    let stays_out = has_full_disk && self.partitions.stays_out(key);
+                    at.partition_max_bytes = if stays_out { 0 } else { cluster.replica_fetch_max_bytes };
                     if !is_ringlog || is_observing {
                         (at.flushed_offset, at.partition_epoch) = (-1, -1);
                     }
@@ -202,7 +219,7 @@ impl<S: Store> Broker<S> {
     fn deal_partitions(&mut self, cluster: &ClusterSettings) {
         let (me, image, fetchers) = (self.settings.node_id, &self.image, &mut self.cluster.fetchers);
         let mut dealt: BTreeMap<FetcherKey, BTreeMap<PartitionKey, i32>> =
-            fetchers.by_key.keys().map(|key| (*key, BTreeMap::new())).collect();
+            fetchers.by_key.keys().map(|key| (*key, BTreeMap::new())).collect_map();
         let all = image.topics().flat_map(|topic| topic.partitions.iter().map(move |state| (topic, state)));
         let (led, followed): (Vec<_>, Vec<_>) = all
             .filter(|(_, state)| state.leader >= 0 && state.replicas.contains(&me))
@@ -292,7 +309,7 @@ impl<S: Store> Broker<S> {
             return;
         };
         fetcher.session.answered(response.session_id);
-        fetcher.pause_ms = 0;
+        (fetcher.pause_ms, fetcher.unanswered_since_ms) = (0, None);
         if matches!(lane, Lane::Observing(_)) {
             self.partitions.peer_heard_ms = Some(self.now.mono_ms);
             if answers(&response).any(|(_, answer)| answer.error_code != ErrorCode::None.code()) {
@@ -394,16 +411,18 @@ fn spread(
         *loads.entry((leader, number)).or_default() += 1;
         (partition, number)
     };
-    old.into_iter().chain(new).map(give).collect()
+    old.into_iter().chain(new).map(give).collect_map()
 }
 
-fn answers<'r, 'a>(response: &'r FetchResponse<'a>) -> impl Iterator<Item = (PartitionKey, &'r PartitionData<'a>)> {
+pub(super) fn answers<'r, 'a>(
+    response: &'r FetchResponse<'a>,
+) -> impl Iterator<Item = (PartitionKey, &'r PartitionData<'a>)> {
     response.responses.iter().flat_map(|topic| {
         topic.partitions.iter().map(|it| (PartitionKey { topic: topic.topic_id, index: it.partition_index }, it))
     })
 }
 
-fn fetch_call(request: FetchRequest<'static>) -> Call {
+pub(super) fn fetch_call(request: FetchRequest<'static>) -> Call {
     Call::fitted(request, |request, version| {
         if version < REPLICA_STATE_SINCE {
             request.replica_id = std::mem::take(&mut request.replica_state).replica_id;

@@ -1,17 +1,18 @@
-//! Administration goes to the active controller in an Envelope (KIP-590), from shard 0.
+//! Administration goes to the active controller in an Envelope (KIP-590), from shard 0. As in Kafka, the node's own requests go
+//! without one, so that the controller authorizes them by the connection's principal.
 //!
 //! Kafka answers as soon as the controller has, so that a client may not find the topic that it has just made. Here the controller is
 //! then asked where its log ends, and the answer waits until this node has applied that much.
 
 use super::{NO_CONTROLLER, Purpose};
 use crate::api::{self, Api, k03_metadata, k58_envelope};
-use crate::cluster::links::{Call, Lane, Outcome};
+use crate::cluster::links::{Call, CallError, Lane, Outcome};
 use crate::cluster::member::has_unregistered_cordons;
 use crate::controller::plan::{Layout, Rejection, auto_topic, internal_defaults};
 use crate::io::{ReplyPart, Timer};
 use crate::limits::{CONTROLLER_RETRY_MS, CONTROLLER_WAIT_MS, FORWARDED_MAX};
 use crate::request::{Disconnect, Request};
-use crate::{Broker, Chunk, Store};
+use crate::{Broker, Chunk, Client, Store};
 use protocol::client::InFlight;
 use protocol::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, ScramCredentialUpsertion,
@@ -22,10 +23,10 @@ use protocol::messages::{
     CreateTopicsRequest, CreateTopicsResponse, DescribeQuorumRequest, DescribeQuorumResponse, EnvelopeRequest,
     EnvelopeResponse,
 };
-use protocol::{ApiKey, ErrorCode, Reader};
+use protocol::{ApiKey, ErrorCode, Reader, RequestHeader, ResponseHeader, VersionRange, Writer};
 use security::sasl::scram::Hash;
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 /// How this node adds the first users.
 const ADD_USERS: InFlight = InFlight { key: ApiKey::AlterUserScramCredentials, version: 0, correlation_id: 0 };
@@ -200,31 +201,24 @@ impl<S: Store> Broker<S> {
                 continue;
             }
             forward.step = Step::Sent;
-            let client = match &forward.asker {
-                Asker::Client(request) | Asker::Topics(Some(request)) => Some(&request.client),
-                Asker::Topics(None) | Asker::FirstUsers => None,
-            };
-            let host = client.map_or(Ipv4Addr::LOCALHOST.into(), |client| client.peer.ip().to_canonical());
-            // Kafka's controllers insist on a principal, and only an authorizer looks at it.
-            let is_named = client.is_some() || self.settings.security.authorizer.is_none();
-            let host = match host {
-                IpAddr::V4(ip) => ip.octets().to_vec(),
-                IpAddr::V6(ip) => ip.octets().to_vec(),
-            };
-            let envelope = EnvelopeRequest {
-                request_data: forward.request.to_vec().into(),
-                request_principal: is_named
-                    .then(|| k58_envelope::principal(client.and_then(|it| it.identity.as_deref())).into()),
-                client_host_address: host.into(),
+            let call = match &forward.asker {
+                Asker::Client(request) | Asker::Topics(Some(request)) => enveloped(&forward.request, &request.client),
+                Asker::Topics(None) => direct(&forward.request, CREATE_TOPICS),
+                Asker::FirstUsers => direct(&forward.request, ADD_USERS),
             };
             let deadline_ms = timer.now_ms + u64::from(self.settings.request_timeout_ms.unsigned_abs());
-            self.cluster.links.call(to, Lane::Forwarding, Call::of(envelope), Purpose::Forward(*id), deadline_ms);
+            self.cluster.links.call(to, Lane::Forwarding, call, Purpose::Forward(*id), deadline_ms);
         }
     }
 
     pub(super) fn forward_answered(&mut self, id: u64, outcome: &Outcome<S::Chunk>) {
         let Some(mut forward) = self.cluster.forwards.by_id.remove(&id) else { return };
-        match outcome.read(EnvelopeResponse::decode) {
+        let response = match forward.asker {
+            Asker::Client(_) | Asker::Topics(Some(_)) => outcome.read(EnvelopeResponse::decode),
+            Asker::Topics(None) => as_envelope(outcome, CREATE_TOPICS),
+            Asker::FirstUsers => as_envelope(outcome, ADD_USERS),
+        };
+        match response {
             Ok(EnvelopeResponse { error_code: 0, response_data: Some(answer) }) => {
                 let topics = vec![TopicData {
                     topic_name: raft::TOPIC.into(),
@@ -321,4 +315,46 @@ impl<S: Store> Broker<S> {
         self.respond(request.origin, &request.header, |w, version| raft::Reply::from(response).encode(w, version));
         Ok(())
     }
+}
+
+/// A request that the controller authorizes as `client`.
+fn enveloped(request: &[u8], client: &Client) -> Call {
+    let host = match client.peer.ip().to_canonical() {
+        IpAddr::V4(ip) => ip.octets().to_vec(),
+        IpAddr::V6(ip) => ip.octets().to_vec(),
+    };
+    Call::of(EnvelopeRequest {
+        request_data: request.to_vec().into(),
+        request_principal: Some(k58_envelope::principal(client.identity.as_deref()).into()),
+        client_host_address: host.into(),
+    })
+}
+
+/// The node's own request. The link writes a new header.
+fn direct(request: &[u8], InFlight { key, version, .. }: InFlight) -> Call {
+    let mut reader = Reader::new(request);
+    let header = RequestHeader::decode(&mut reader);
+    assert!(header.is_ok_and(|it| it.api_version == version), "this node wrote the request");
+
+    let body = request[reader.position()..].to_vec();
+    let encode = move |writer: &mut Writer, _| {
+        writer.put_encoded(&body);
+        Ok(())
+    };
+    Call { key, versions: VersionRange { min: version, max: version }, encode: Box::new(encode) }
+}
+
+/// The response to a [`direct`] request in the shape of an enveloped one, so that both are retried and awaited alike.
+fn as_envelope<C: Chunk>(outcome: &Outcome<C>, request: InFlight) -> Result<EnvelopeResponse<'static>, CallError> {
+    // A former controller gives every item the same error.
+    let first_code = match request.key {
+        ApiKey::CreateTopics => outcome.read(CreateTopicsResponse::decode)?.topics.first().map(|it| it.error_code),
+        _ => outcome.read(AlterUserScramCredentialsResponse::decode)?.results.first().map(|it| it.error_code),
+    };
+    let error_code = first_code.filter(|code| *code == ErrorCode::NotController.code()).unwrap_or(0);
+
+    let (mut writer, header) = (Writer::new(), ResponseHeader { correlation_id: request.correlation_id });
+    header.encode(&mut writer, request.key, request.version).map_err(|_| CallError::Broken)?;
+    writer.put_encoded(outcome.read(|reader, _| reader.take(reader.remaining()))?);
+    Ok(EnvelopeResponse { error_code, response_data: writer.into_bytes().ok().map(Into::into) })
 }

@@ -2,13 +2,15 @@
 //! on no image from before its registration: the roles there are those of an earlier process.
 
 use super::Purpose;
+use crate::cluster::ClusterEffect;
+use crate::cluster::health::{DirHealth, NodeHealth};
 use crate::cluster::links::{Lane, Outcome};
 use crate::cluster::member::check_levels;
 use crate::io::Timer;
 use crate::limits::{CONTROLLER_WAIT_MS, PROPOSAL_RETRY_MS};
 use crate::metadata::MetadataImage;
 use crate::settings::ClusterSettings;
-use crate::{Broker, ShardId, Store};
+use crate::{Broker, Effect, ShardId, Store};
 use protocol::messages::{BrokerHeartbeatResponse, BrokerRegistrationResponse};
 use raft::{Address, VoterSet};
 use std::sync::Arc;
@@ -22,7 +24,7 @@ pub(super) struct Standing {
     /// The version of the image that each shard acts on.
     applied: Vec<i64>,
     /// Where heartbeats go.
-    controller: Option<Address>,
+    pub(super) controller: Option<Address>,
     /// When this node's controller registers next; `None` once it has.
     register_ms: Option<u64>,
     /// When the operator is told that there is no controller.
@@ -49,7 +51,8 @@ impl Standing {
 
 impl<S: Store> Broker<S> {
     pub(super) fn drive_membership(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
-        if let Err(reason) = self.publish_committed(cluster) {
+        let health = self.check_health(cluster, timer);
+        if let Err(reason) = self.publish_committed(cluster, &health) {
             return self.give_up(reason);
         }
         let is_ready = self.is_ready();
@@ -72,12 +75,30 @@ impl<S: Store> Broker<S> {
             } else {
                 "This node waits, as it also does while another node has its node.id"
             };
-            tracing::warn!("{}. {meanwhile}{}", super::NO_CONTROLLER, voters_by_disk(seat.replica.quorum.voters()));
+            let mut hints = voters_by_disk(seat.replica.quorum.voters());
+            if health.is_slow {
+                let ms = seat.watchdog.latency_ms(timer.now_ms);
+                hints = format!(
+                    ". This node's disk is slow: a flush takes up to {ms} ms, and an election needs about eight{hints}"
+                );
+            }
+            let lost = self.cluster.lost.0;
+            if seat.replica.quorum.log_end() < lost {
+                tracing::warn!(
+                    "This node's metadata log was damaged, and no active controller supplies it up to offset {} in epoch {}. An \
+                     election needs a majority of the voters, and an intact log that reaches as far as theirs did. Start all \
+                     voters. If none has such a log, see --merge in `ringlog cluster recover --help`",
+                    lost.offset,
+                    lost.epoch
+                );
+            } else {
+                tracing::warn!("{}. {meanwhile}{hints}", super::NO_CONTROLLER);
+            }
         }
         // While none is known, the last one still gets the heartbeats: it may be only this node that doubts it.
         if controller.is_some() && controller != standing.controller {
             links.hang_up(|_, lane| lane == Lane::Heartbeats);
-            member.controller_changed();
+            member.hurry();
             standing.controller = controller;
         }
         let Some(to) = &standing.controller else { return };
@@ -86,12 +107,13 @@ impl<S: Store> Broker<S> {
             links.call(
                 to,
                 Lane::Heartbeats,
-                member.heartbeat(image, cluster, standing.applied()),
+                member.heartbeat(image, cluster, standing.applied(), &health, seat.watchdog.latency_ms(timer.now_ms)),
                 Purpose::Heartbeat,
                 deadline_ms,
             );
         } else if member.epoch.is_none() && cluster.is_broker && has_caught_up && member.is_due(image, cluster, timer) {
-            links.call(to, Lane::Heartbeats, member.registration(image, cluster), Purpose::Registration, deadline_ms);
+            let registration = member.registration(image, cluster, seat.replica.quorum.voters());
+            links.call(to, Lane::Heartbeats, registration, Purpose::Registration, deadline_ms);
         }
         if is_ready && standing.register_ms.is_some_and(|ms| timer.is_due(ms)) {
             standing.register_ms = member.controller_registration(image, cluster).map(|call| {
@@ -101,13 +123,47 @@ impl<S: Store> Broker<S> {
         }
     }
 
+    /// Starts the probes that are due. An active controller whose metadata log hangs resigns, unless the other nodes are as slow.
+    fn check_health(&mut self, cluster: &ClusterSettings, timer: &mut Timer) -> NodeHealth {
+        let Some(seat) = self.cluster.seat.as_mut().filter(|_| !self.cluster.has_left) else {
+            return self.image.health().clone();
+        };
+        while let Some(dir) = seat.watchdog.poll(timer) {
+            self.effects.push_back(Effect::Cluster(ClusterEffect::ProbeDir(dir)));
+        }
+
+        // On slow disks an election takes long, which does not mean that this node is isolated.
+        let mut health = seat.watchdog.health();
+        let is_merely_slow = health.is_slow && !health.has(DirHealth::Hanging);
+        let election_ms = if is_merely_slow { 2 * seat.replica.quorum.slack_ms() } else { 0 };
+        health.has_lost_controller = seat.member.has_lost_controller(cluster, election_ms, timer);
+        health.is_fenced_for_disk = health.has(DirHealth::Hanging) && seat.member.is_fenced;
+
+        if self.has_image && health.dirs != self.image.health().dirs {
+            seat.member.hurry();
+        }
+
+        let has_successor = seat.replica.quorum.voters().iter().nth(1).is_some();
+        let is_log_hanging = health.dirs.get(cluster.metadata_directory) == Some(&DirHealth::Hanging);
+        if is_log_hanging
+            && has_successor
+            && let Some(controller) = &self.controller_host.controller
+            && !controller.sessions.are_others_as_slow(self.settings.node_id, seat.watchdog.latency_ms(timer.now_ms))
+        {
+            seat.replica.quorum.resign(self.now.into());
+            self.drain_quorum();
+        }
+        health
+    }
+
     /// The error says why the node cannot go on.
-    fn publish_committed(&mut self, cluster: &ClusterSettings) -> Result<(), String> {
+    fn publish_committed(&mut self, cluster: &ClusterSettings, health: &NodeHealth) -> Result<(), String> {
         let is_first = !self.is_ready();
         let Some(seat) = &mut self.cluster.seat else { return Ok(()) };
         let (committed, controller) = (seat.replica.image(), seat.replica.controller());
         if committed.version() == self.image.version()
             && controller.as_ref().map(|(_, at)| at) == self.image.controller_address()
+            && (is_first || health == self.image.health())
         {
             return Ok(());
         }
@@ -119,7 +175,7 @@ impl<S: Store> Broker<S> {
         if is_first && !(if cluster.is_broker { seat.member.epoch.is_some() } else { is_current }) {
             return Ok(());
         }
-        let image = Arc::new(committed.under(controller));
+        let image = Arc::new(committed.under(controller, health.clone()));
         if is_first && cluster.is_broker {
             warn_of_min_isr(&image);
             // Only now is it sure that no other process has this id, whose place among the voters this one would take.
@@ -163,7 +219,7 @@ fn voters_by_disk(voters: &VoterSet) -> String {
         return String::new();
     }
     format!(
-        ". Among the voters {}. If most of these disks are lost, keep this one, and see docs/cluster.md",
+        ". Among the voters {}. If most of these disks are lost, keep this one, and see `ringlog cluster recover --help`",
         named.join(", ")
     )
 }
@@ -183,7 +239,7 @@ fn warn_of_min_isr(image: &MetadataImage) {
 /// Logs which nodes have come and gone.
 fn tell_members(old: &MetadataImage, new: &MetadataImage) {
     for id in new.brokers().into_iter().filter(|id| new.is_alive(*id) != old.is_alive(*id)) {
-        tracing::info!("broker {id} {}", if new.is_alive(id) { "serves" } else { "no longer serves" });
+        tracing::info!("broker {id} {}", if new.is_alive(id) { "is unfenced" } else { "is fenced" });
     }
     let before = old.quorum().voters();
     for (id, directory) in new.quorum().voters().into_iter().filter(|voter| !before.contains(voter)) {

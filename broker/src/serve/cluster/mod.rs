@@ -1,17 +1,21 @@
 //! Driving a node of a cluster. Inputs only note what happened; all that follows from them is done once a turn, in
 //! [`Broker::drive_cluster`], so that one request speaks for many partitions.
 //!
-//! Shard 0 has [`quorum`], [`membership`] and [`forward`]. Every shard has [`fetchers`], [`review`] and [`transactions`] for its own
-//! partitions, and in a follower [`region`].
+//! Shard 0 has [`quorum`], [`membership`] and [`forward`]. Every shard has [`fetchers`], [`review`], [`stranded`] and [`transactions`]
+//! for its own partitions, and in a follower [`region`].
 
+mod disks;
 mod fetchers;
 mod forward;
 mod membership;
 mod quorum;
 mod region;
+mod repairs;
 mod review;
+mod stranded;
 mod transactions;
 
+use crate::cluster::health::Watchdog;
 use crate::cluster::links::{Call, Lane, Links, Outcome};
 use crate::cluster::{ClusterInput, FoundMetadata};
 use crate::io::Timer;
@@ -43,10 +47,12 @@ enum Purpose {
     /// ISRs, each on top of that partition epoch.
     Proposals(BTreeMap<PartitionKey, i32>),
     Directories,
+    Reports,
     Fetch(fetchers::FetcherKey),
     /// To that leader.
     Acknowledgement(i32, Positions),
     LeaderStarts(Positions),
+    Repair(crate::partition::repair::RepairFetch),
     Questions(super::transactions::Questions),
     Markers(Vec<super::markers::Sent>),
     Region(region::RegionCall),
@@ -60,12 +66,17 @@ pub(crate) struct Cluster<C> {
     links: Links<Purpose, C>,
     /// From recovery until the start.
     found: FoundMetadata,
+    /// The end and `kraft.version` of a damaged metadata log that is being fetched again; zero otherwise.
+    lost: (raft::OffsetAndEpoch, i16),
     /// On shard 0, from the start on.
     seat: Option<Box<quorum::Seat>>,
     forwards: forward::Forwards<C>,
     fetchers: fetchers::Fetchers,
     region: region::Region,
     review: review::Review,
+    is_stranded: bool,
+    /// On shard 0 of a standalone broker, which has no seat.
+    pub(super) watchdog: Option<Watchdog>,
     /// When to drive again, in monotonic milliseconds; 0 when something has happened.
     pub(super) wake_ms: u64,
     /// The node has handed over what it could.
@@ -77,11 +88,14 @@ impl<C: Chunk> Cluster<C> {
         Cluster {
             links: Links::new(settings),
             found: FoundMetadata::default(),
+            lost: Default::default(),
             seat: None,
             forwards: forward::Forwards::new(),
             fetchers: Default::default(),
             region: Default::default(),
             review: Default::default(),
+            is_stranded: false,
+            watchdog: None,
             wake_ms: 0,
             has_left: false,
         }
@@ -92,6 +106,11 @@ impl<S: Store> Broker<S> {
     /// Takes what recovery found on a node of a cluster. Call it as [`Broker::adopt`]; `metadata` counts on shard 0.
     pub fn adopt_cluster(&mut self, metadata: FoundMetadata, high_watermarks: HighWatermarks) {
         (self.cluster.found, self.partitions.checkpointed) = (metadata, high_watermarks);
+    }
+
+    /// The adopted metadata log replaces a damaged one, which reached `end` and had this `kraft.version`. On shard 0, before the start.
+    pub fn adopt_metadata_loss(&mut self, end: raft::OffsetAndEpoch, kraft_version: i16) {
+        self.cluster.lost = (end, kraft_version);
     }
 
     /// Whether the other nodes send clients here, or never will.
@@ -108,13 +127,24 @@ impl<S: Store> Broker<S> {
         self.partitions.replica_state(key)
     }
 
+    /// The first offset that the replica should have, if its oldest segment files are missing.
+    pub fn missing_start(&self, key: &PartitionKey) -> Option<i64> {
+        self.partitions.missing_start(key)
+    }
+
+    /// Records that this shard's replicas have set aside because their leaders lacked them.
+    pub fn records_set_aside(&self) -> u64 {
+        self.partitions.records_set_aside
+    }
+
     /// The epoch in which this node leads the quorum, while it does. On shard 0.
     pub fn controller_epoch(&self) -> Option<i32> {
         let leader = self.cluster.seat.as_ref()?.replica.quorum.leader();
         (leader.leader_id == Some(self.settings.node_id)).then_some(leader.epoch)
     }
 
-    pub(super) fn quorum(&self) -> Option<&raft::Quorum> {
+    /// This node's replica of the metadata log. On shard 0.
+    pub fn quorum(&self) -> Option<&raft::Quorum> {
         Some(&self.cluster.seat.as_ref()?.replica.quorum)
     }
 
@@ -132,6 +162,7 @@ impl<S: Store> Broker<S> {
             (ClusterInput::Disk(read), Some(seat)) => seat.replica.quorum.handle_disk(now.into(), read),
             (ClusterInput::SnapshotStored(id, size_bytes), Some(seat)) => seat.replica.snapshot_stored(id, size_bytes),
             (ClusterInput::Leave, Some(seat)) => seat.member.leave(now.mono_ms),
+            (ClusterInput::DirProbed(dir, result), _) => self.dir_probed(dir, &result),
             (ClusterInput::DiskFailed(reason), _) => self.give_up(reason),
             (_, None) => {}
         }
@@ -141,7 +172,7 @@ impl<S: Store> Broker<S> {
     /// Does all that has become possible or due.
     pub(super) fn drive_cluster(&mut self) {
         let settings = Arc::clone(&self.settings);
-        let Some(cluster) = &settings.cluster else { return };
+        let Some(cluster) = &settings.cluster else { return self.drive_standalone_watchdog() };
         let mut timer = Timer::new(self.now);
         self.cluster.wake_ms = u64::MAX;
         while let Some((purpose, outcome)) = self.cluster.links.ended.pop_front() {
@@ -150,6 +181,7 @@ impl<S: Store> Broker<S> {
         self.drive_quorum(cluster, &mut timer);
         self.drive_membership(cluster, &mut timer);
         self.drive_forwards(&mut timer);
+        self.drive_repairs(cluster, &mut timer);
         self.review(cluster, &mut timer);
         self.drive_region(&mut timer);
         self.drive_fetchers(cluster, &mut timer);
@@ -185,9 +217,11 @@ impl<S: Store> Broker<S> {
             }
             Purpose::Proposals(epochs) => self.proposals_answered(&epochs, outcome),
             Purpose::Directories => self.directories_answered(),
+            Purpose::Reports => self.reports_answered(outcome),
             Purpose::Fetch(key) => self.fetch_answered(key, outcome, cluster),
             Purpose::Acknowledgement(leader, asked) => self.acknowledgement_answered(leader, &asked, outcome),
             Purpose::LeaderStarts(asked) => self.starts_answered(&asked, outcome),
+            Purpose::Repair(fetch) => self.repair_answered(fetch, outcome),
             Purpose::Questions(questions) => self.questions_answered(&questions, outcome),
             Purpose::Markers(sent) => self.markers_answered(&sent, outcome),
             Purpose::Region(about) => self.region_answered(about, outcome),
@@ -207,7 +241,9 @@ impl<S: Store> Broker<S> {
     /// False where no controller is known.
     fn call_controller(&mut self, call: Call, purpose: Purpose) -> bool {
         let Some(to) = self.image.controller_address() else { return false };
-        self.cluster.links.call(to, Lane::Changes, call, purpose, self.now.mono_ms + CONTROLLER_WAIT_MS);
+        // The response waits for the commits of all earlier changes, and a retry would queue behind them again.
+        let wait_ms = if self.image.health().is_slow { 12 * CONTROLLER_WAIT_MS } else { CONTROLLER_WAIT_MS };
+        self.cluster.links.call(to, Lane::Changes, call, purpose, self.now.mono_ms + wait_ms);
         self.cluster.wake_ms = 0;
         true
     }
@@ -223,6 +259,13 @@ impl<S: Store> Broker<S> {
         if !self.image.has_same_topics(old) || !std::ptr::eq(self.image.members(), old.members()) {
             self.cluster.fetchers.is_outdated = true;
             self.hang_up_on_fenced();
+        }
+        if self.image.health() != old.health() || self.image.controller_address() != old.controller_address() {
+            self.partitions.wants_review = true;
+        }
+        if self.image.health().dirs != old.health().dirs {
+            self.configure_log_dirs();
+            self.partitions.follow_health(&self.image);
         }
         self.region_follows_image(old);
         self.cluster.wake_ms = 0;

@@ -2,6 +2,7 @@
 
 use super::Purpose;
 use crate::cluster::ClusterEffect;
+use crate::cluster::health::Watchdog;
 use crate::cluster::links::{Call, CallError, Lane, Outcome};
 use crate::cluster::member::Member;
 use crate::cluster::metadata_replica::MetadataReplica;
@@ -25,6 +26,7 @@ use std::sync::Arc;
 pub(super) struct Seat {
     pub(super) replica: MetadataReplica,
     pub(super) member: Member,
+    pub(super) watchdog: Watchdog,
     pub(super) standing: super::membership::Standing,
     /// Requests that the quorum has yet to answer.
     asked: BTreeMap<ReplyTo, (Origin, Header)>,
@@ -42,12 +44,13 @@ impl<S: Store> Broker<S> {
     /// Takes this node's place in the quorum.
     pub(in crate::serve) fn start_quorum(&mut self, cluster: &ClusterSettings) {
         let found = std::mem::take(&mut self.cluster.found);
-        match MetadataReplica::new(self.now, &self.settings, cluster, &found) {
+        match MetadataReplica::new(self.now, &self.settings, cluster, &found, self.cluster.lost.0) {
             Err(error) => self.give_up(error.to_string()),
             Ok(replica) => {
                 self.cluster.seat = Some(Box::new(Seat {
                     replica,
                     member: Member::new(&self.settings, found.predecessors),
+                    watchdog: Watchdog::new(&self.settings.log_dirs, self.now.mono_ms),
                     standing: super::membership::Standing::new(self.shards, self.now.mono_ms),
                     asked: BTreeMap::new(),
                     asked_count: 0,
@@ -86,7 +89,10 @@ impl<S: Store> Broker<S> {
     /// On shard 0, the level of `kraft.version`: it is known before anything is committed.
     pub(crate) fn kraft_version(&self) -> Option<i16> {
         let (quorum, cluster) = (&self.cluster.seat.as_ref()?.replica.quorum, self.settings.cluster.as_ref()?);
-        Some(quorum.kraft_version().max(cluster.voters_are_in_log.into()))
+        // An empty node that heard level 0 during a refetch would take itself for a static voter.
+        let (lost_end, lost_version) = self.cluster.lost;
+        let version = if quorum.log_end() < lost_end { lost_version } else { quorum.kraft_version() };
+        Some(version.max(cluster.voters_are_in_log.into()))
     }
 
     /// The active controller or -1, and where the voters and the other registered controllers listen.
@@ -150,13 +156,14 @@ impl<S: Store> Broker<S> {
             && timer.is_due(controller.sessions.deadline_ms())
         {
             let mut plan = controller.plan();
-            for id in controller.sessions.expire(timer.now_ms) {
-                if plan.image().is_alive(id) {
-                    marks::reached!("controller: a silent broker was fenced");
-                    tracing::warn!("broker {id} is fenced: its heartbeats have stopped");
-                    plan.fence(id);
-                }
+            controller.sessions.allow_for_overload(seat.replica.quorum.slack_ms(), timer.now_ms);
+            let expired = controller.sessions.expire_together(plan.image(), timer.now_ms);
+            for id in expired.iter().filter(|id| plan.image().is_alive(**id)) {
+                marks::reached!("controller: a silent broker was fenced");
+                tracing::warn!("fencing broker {id}: its heartbeats have stopped");
             }
+            plan.fence_together(&expired);
+            plan.compare_logs(&mut controller.logs, &controller.sessions, timer.now_ms);
             timer.is_due(controller.sessions.deadline_ms());
             if let Some(ms) = cluster.rebalance_interval_ms
                 && timer.is_due(seat.rebalance_ms)
@@ -204,7 +211,7 @@ impl<S: Store> Broker<S> {
                         lane,
                         call,
                         Purpose::Quorum(id, key),
-                        self.now.mono_ms + cluster.quorum_timeouts.request_ms,
+                        self.now.mono_ms + cluster.quorum_timeouts.request_ms + seat.replica.quorum.slack_ms(),
                     );
                 }
                 raft::Effect::Reply(to, reply) => {
@@ -261,6 +268,12 @@ impl<S: Store> Broker<S> {
             let mut controller =
                 Controller::new(Arc::clone(&image), 1, self.settings.incarnation ^ u64::from(epoch.unsigned_abs()));
             controller.sessions = Sessions::new(&image, predecessor, self.now.mono_ms);
+            if let (Some(id), Some(at)) = (predecessor, &seat.standing.controller)
+                && self.cluster.links.is_refused(at)
+            {
+                controller.sessions.note_exited(id);
+            }
+            controller.sessions.allow_for_search(&image, seat.replica.quorum.slack_ms());
             let mut plan = controller.plan();
             if seat.replica.is_in_transaction() {
                 plan.abort_transaction();

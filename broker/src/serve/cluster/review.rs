@@ -1,16 +1,20 @@
-//! A look at all partitions of a shard, now and then and when one asks for it: what the controller has to be told of ISRs and
-//! directories, which replicas are copied anew, and the high watermarks for the next start.
+//! A look at all partitions of a shard, now and then and when one asks for it: what the controller has to be told of ISRs,
+//! logs and directories, which replicas are copied anew, and the high watermarks for the next start.
 
 use super::Purpose;
 use crate::cluster::ClusterEffect;
+use crate::cluster::health::DirHealth;
 use crate::cluster::links::{Call, Outcome};
 use crate::io::Timer;
 use crate::limits::{CONTROLLER_RETRY_MS, REVIEW_MS};
 use crate::metadata::features::DIRECTORIES_SINCE;
+use crate::replication::report;
 use crate::replication::session::by_topic;
 use crate::settings::ClusterSettings;
 use crate::{Broker, Effect, PartitionKey, Store};
 use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
+use protocol::messages::AssignReplicasToDirsResponse;
 use protocol::messages::alter_partition::{AlterPartitionRequest, AlterPartitionResponse, BrokerState, TopicData};
 use protocol::messages::assign_replicas_to_dirs::{self as assign, AssignReplicasToDirsRequest, DirectoryData};
 use std::collections::BTreeMap;
@@ -24,6 +28,11 @@ pub(super) struct Review {
     due_ms: u64,
     /// Requests with proposals that are not answered yet. Further proposals gather meanwhile.
     proposing: usize,
+    /// Requests with reports that are not answered yet.
+    reporting: usize,
+    /// What was reported last, and when the same is sent again: a new controller knows nothing of it.
+    reported: Vec<report::Report>,
+    report_again_ms: u64,
     /// Never while a request is out.
     assign_ms: u64,
     checkpoint_ms: u64,
@@ -46,6 +55,12 @@ impl<S: Store> Broker<S> {
             self.store_high_watermarks();
         }
         self.partitions.commit_all();
+        self.partitions.note_suspects();
+        if self.image.health().dirs.iter().any(|dir| *dir != DirHealth::Healthy) {
+            // Replicas may have been created in that directory, or moved away from it.
+            self.partitions.follow_health(&self.image);
+        }
+        self.review_isolation(cluster);
         if self.image.generation() > 0 {
             self.partitions.abort_inherited(self.now.wall_ms);
         }
@@ -57,11 +72,13 @@ impl<S: Store> Broker<S> {
         if self.cluster.review.proposing == 0 {
             self.propose(&me, cluster);
         }
+        self.partitions.salvage_elected(&self.image);
+        self.report(&me, cluster, timer);
         let mut care = self.partitions.care(&self.image, &cluster.directory_ids);
         if timer.now_ms < self.cluster.review.assign_ms || self.image.metadata_version() < DIRECTORIES_SINCE {
             return;
         }
-        care.to_replace.into_iter().for_each(|key| self.replace_replica(key));
+        care.to_replace.into_iter().for_each(|key| self.replace_when_safe(key, cluster));
         if let Some((id, keys)) = care.directories.pop_first() {
             let partitions = keys
                 .into_iter()
@@ -79,8 +96,8 @@ impl<S: Store> Broker<S> {
     }
 
     fn propose(&mut self, me: &BrokerState, cluster: &ClusterSettings) {
-        for proposals in self.partitions.propose(me, cluster.replica_lag_time_max_ms).chunks(PARTITIONS_MAX) {
-            let epochs = proposals.iter().map(|(key, proposal)| (*key, proposal.partition_epoch)).collect();
+        for proposals in self.partitions.propose(me, cluster).chunks(PARTITIONS_MAX) {
+            let epochs = proposals.iter().map(|(key, proposal)| (*key, proposal.partition_epoch)).collect_map();
             let topics = by_topic(proposals.iter().cloned(), |topic_id, partitions| TopicData { topic_id, partitions });
             let request = AlterPartitionRequest { broker_id: me.broker_id, broker_epoch: me.broker_epoch, topics };
             let call = Call::fitted(request, |request, version| {
@@ -92,6 +109,30 @@ impl<S: Store> Broker<S> {
             });
             self.cluster.review.proposing += usize::from(self.call_controller(call, Purpose::Proposals(epochs)));
         }
+    }
+
+    fn report(&mut self, me: &BrokerState, cluster: &ClusterSettings, timer: &mut Timer) {
+        let (reports, review) = (self.partitions.reports(&self.image, cluster), &mut self.cluster.review);
+        if review.reporting > 0 || (reports == review.reported && timer.now_ms < review.report_again_ms) {
+            return;
+        }
+        (review.reported, review.report_again_ms) = (reports.clone(), timer.now_ms + REVIEW_MS / 2);
+
+        let BrokerState { broker_id, broker_epoch } = *me;
+        for reports in reports.chunks(PARTITIONS_MAX).map(<[_]>::to_vec) {
+            let encode = move |writer: &mut protocol::Writer, _| {
+                report::encode(writer, broker_id, broker_epoch, &reports);
+                Ok(())
+            };
+            let call = Call { encode: Box::new(encode), ..Call::of(AssignReplicasToDirsRequest::default()) };
+            self.cluster.review.reporting += usize::from(self.call_controller(call, Purpose::Reports));
+        }
+    }
+
+    /// Reports that have changed meanwhile are sent now. After a failure they wait for the next review.
+    pub(super) fn reports_answered(&mut self, outcome: &Outcome<S::Chunk>) {
+        self.cluster.review.reporting -= 1;
+        self.partitions.wants_review |= outcome.read(AssignReplicasToDirsResponse::decode).is_ok();
     }
 
     /// Only a refusal is taken from the answer. After anything else the proposal may be in force, and the metadata will say.

@@ -42,7 +42,10 @@ pub(super) const KEYS: &[BrokerKey] = &[
     list("listeners", Some("PLAINTEXT://:9092"), Any, Broker).used("Addresses to listen on, as NAME://HOST:PORT."),
     int("max.connection.creation.rate", Some("2147483647"), Min(0), Cluster)
         .used("Maximum number of new connections per second."),
-    int("max.connections", Some("2147483647"), Min(0), Cluster).used("Maximum number of connections at a time."),
+    int("max.connections", Some("2147483647"), Min(0), Cluster).used(
+        "Maximum number of connections at a time. The inter-broker listener is exempt unless it is the only one. \
+         listener.name.NAME.max.connections limits one listener.",
+    ),
     int("max.connections.per.ip", Some("2147483647"), Min(0), Cluster)
         .used("Maximum number of connections per IP address."),
     string("max.connections.per.ip.overrides", Some(""), Any, Cluster)

@@ -11,6 +11,7 @@ use crate::io::Timer;
 use crate::metadata::region::{self, GENERATION, PEER, PEER_ID, ROLE, RegionRole, TROUBLE};
 use crate::{Broker, Store};
 use protocol::Uuid;
+use protocol::btree::CollectBTree;
 use protocol::messages::describe_configs::{DescribeConfigsResource, DescribeConfigsResult};
 use protocol::messages::describe_quorum::{PartitionData, TopicData};
 use protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
@@ -84,8 +85,12 @@ impl<S: Store> Broker<S> {
         let known: Vec<_> =
             known.into_iter().filter(|(id, _)| Some(**id) > region.lead.last_known).take(KNOWN_TOPICS_MAX).collect();
         region.lead.last_known = known.get(KNOWN_TOPICS_MAX - 1).map(|(id, _)| **id);
-        let topics: BTreeMap<_, _> =
-            new.into_iter().take(NEW_TOPICS_MAX).chain(known).map(|(id, topic)| (topic.name.clone(), *id)).collect();
+        let topics = new
+            .into_iter()
+            .take(NEW_TOPICS_MAX)
+            .chain(known)
+            .map(|(id, topic)| (topic.name.clone(), *id))
+            .collect_map();
         let resource = |kind: ResourceType, name: String, configuration_keys| DescribeConfigsResource {
             resource_type: kind as i8,
             resource_name: name.into(),
@@ -141,7 +146,7 @@ impl<S: Store> Broker<S> {
             let all = result.configs.iter().filter_map(|it| Some((it.config_source, &*it.name, it.value.as_deref()?)));
             all.filter(|(source, key, value)| is_wanted(*source, key, value))
                 .map(|(_, key, value)| (key.to_owned(), value.to_owned()))
-                .collect()
+                .collect_map()
         };
         let Some(own) = results(ResourceType::Broker).next() else { return };
         if own.configs.is_empty() {
@@ -178,7 +183,7 @@ impl<S: Store> Broker<S> {
                 };
                 let settings = results(ResourceType::Topic)
                     .filter_map(|it| Some((*topics.get(&*it.resource_name)?, values(it, &is_copied))))
-                    .collect();
+                    .collect_map();
                 let refused = self.copy_topics(role, generation, &settings);
                 let yields = "the other region is read-only, and waits for this one's promotion. `ringlog region promote --force` here \
                               ends that; there, it takes records again";

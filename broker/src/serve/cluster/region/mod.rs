@@ -10,6 +10,7 @@ use crate::io::Timer;
 use crate::metadata::region::{self, PEER, PEER_ID, RegionRole, TROUBLE};
 use crate::metadata::{INTERNAL_TOPICS, MetadataImage};
 use crate::{Broker, PartitionKey, Store};
+use protocol::btree::CollectBTree;
 use protocol::messages::{MetadataRequest, MetadataResponse};
 use protocol::{Uuid, VersionRange};
 use raft::Address;
@@ -91,8 +92,8 @@ impl Peer {
         });
         Some(Peer {
             cluster_id: answer.cluster_id.as_deref()?.to_owned(),
-            brokers: brokers.flatten().collect(),
-            topics: topics.collect(),
+            brokers: brokers.flatten().collect_map(),
+            topics: topics.collect_map(),
         })
     }
 

@@ -15,6 +15,7 @@ use crate::partition::lookup::LATEST;
 use crate::replication::session::by_topic;
 use crate::{Broker, PartitionKey, Store};
 use protocol::VersionRange;
+use protocol::btree::CollectBTree;
 use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::offset_fetch::OffsetFetchRequestGroup;
@@ -260,7 +261,7 @@ impl<S: Store> Broker<S> {
                             Some((key_of(name, it.partition_index).filter(is_copy)?, committed))
                         },
                     );
-                    side.insert(group.group_id.to_string(), offsets.collect());
+                    side.insert(group.group_id.to_string(), offsets.collect_map());
                 }
             }
             Asked::Ends => {

@@ -1,0 +1,93 @@
+//! What a Ringlog broker tells a Ringlog controller about its disks, in tagged field 7000 of BrokerHeartbeat. Other controllers
+//! ignore the field.
+//!
+//! ```text
+//! is unwritable i8 | is hanging i8 | flush latency in milliseconds i64             big-endian; further bytes are ignored
+//! ```
+
+use protocol::messages::BrokerHeartbeatRequest;
+use protocol::{DecodeError, EncodeError, Reader, Writer};
+
+const TAG: u32 = 7000;
+const SIZE_BYTES: u8 = 10;
+/// In every version, the fields before the count of tagged fields have so many bytes.
+const FIXED_BYTES: usize = 22;
+
+const _: () = assert!(BrokerHeartbeatRequest::VERSIONS.max == 2, "check FIXED_BYTES against the new version");
+
+/// The default stands for a broker that sends none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct DiskReport {
+    /// No log directory that takes new partitions is healthy.
+    pub(crate) is_unwritable: bool,
+    pub(crate) is_hanging: bool,
+    /// See [`Watchdog::latency_ms`](super::health::Watchdog::latency_ms).
+    pub(crate) latency_ms: u64,
+}
+
+impl DiskReport {
+    /// Writes the body of `request` with this report as its last tagged field.
+    pub(crate) fn encode(
+        self,
+        request: &BrokerHeartbeatRequest,
+        writer: &mut Writer,
+        version: i16,
+    ) -> Result<(), EncodeError> {
+        let mut plain = Writer::new();
+        request.encode(&mut plain, version)?;
+        let Ok(mut bytes) = plain.into_bytes() else { unreachable!("a heartbeat has no records") };
+
+        bytes[FIXED_BYTES] += 1;
+        bytes.extend([
+            TAG as u8 | 0x80,
+            (TAG >> 7) as u8,
+            SIZE_BYTES,
+            self.is_unwritable.into(),
+            self.is_hanging.into(),
+        ]);
+        bytes.extend(self.latency_ms.to_be_bytes());
+        writer.put_encoded(&bytes);
+        Ok(())
+    }
+
+    /// Reads the body of a heartbeat.
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<DiskReport, DecodeError> {
+        reader.take(FIXED_BYTES)?;
+        let mut report = DiskReport::default();
+        for _ in 0..reader.varint()? {
+            let (tag, size) = (reader.varint()?, reader.varint()?);
+            let mut field = Reader::new(reader.take(size as usize)?);
+            if tag == TAG {
+                report = DiskReport {
+                    is_unwritable: field.bool()?,
+                    is_hanging: field.bool()?,
+                    latency_ms: field.i64()?.unsigned_abs(),
+                };
+            }
+        }
+        Ok(report)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::Uuid;
+
+    #[test]
+    fn a_report_round_trips_and_leaves_the_heartbeat_as_it_was() {
+        let report = DiskReport { is_unwritable: true, is_hanging: false, latency_ms: 700 };
+        for version in 0..=2 {
+            let request = BrokerHeartbeatRequest {
+                offline_log_dirs: vec![Uuid([7; 16]); version as usize],
+                ..Default::default()
+            };
+            let mut writer = Writer::new();
+            report.encode(&request, &mut writer, version).unwrap();
+            let bytes = writer.into_bytes().unwrap();
+
+            assert_eq!(DiskReport::decode(&mut Reader::new(&bytes)), Ok(report));
+            assert_eq!(BrokerHeartbeatRequest::decode(&mut Reader::new(&bytes), version), Ok(request));
+        }
+    }
+}

@@ -1,0 +1,321 @@
+//! A node's view of its own health, and the watchdog that probes its log directories.
+//!
+//! Every second the watchdog has each log directory write and flush a few bytes. That finds a failed, full or hanging disk even when
+//! its partitions are idle. The result reaches all shards with the [image](crate::metadata::MetadataImage::health).
+
+use crate::io::Timer;
+use crate::log_dirs::{DirId, LogDir, Volume};
+use protocol::sickness::Sickness;
+
+const PROBE_INTERVAL_MS: u64 = 1_000;
+/// The interval after a failed probe.
+const PROBE_RETRY_MS: u64 = 250;
+/// A directory whose probes have failed for this long is offline until a restart.
+const FAILED_AFTER_MS: u64 = 2_000;
+/// The shortest interval, while a volume fills quickly.
+const PROBE_INTERVAL_MS_MIN: u64 = 50;
+/// A disk whose probes take this long is slow.
+const SLOW_MS: u64 = 400;
+const WARN_AGAIN_MS: u64 = 60_000;
+/// A disk hangs if for this long neither the probe completes nor any flush that it may be queued behind.
+const HANGING_AFTER_MS: u64 = 5_000;
+/// The reserve is this fraction of a volume, up to [`RESERVE_BYTES_MAX`]. It leaves room for metadata, offsets and markers.
+const RESERVE_DIVISOR: u64 = 50;
+const RESERVE_BYTES_MAX: u64 = 256 << 20;
+
+/// The state of one log directory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DirHealth {
+    /// It works.
+    #[default]
+    Healthy,
+    /// Only the reserve is free, or less. Producers are refused.
+    Full,
+    /// A write or flush does not complete.
+    Hanging,
+    /// It returns I/O errors, and is offline until a restart.
+    Failed,
+}
+
+/// What a node knows about itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NodeHealth {
+    /// By position in `log.dirs`.
+    pub dirs: Vec<DirHealth>,
+    /// No controller has responded to its heartbeats for longer than its session lasts.
+    pub has_lost_controller: bool,
+    /// Recent flushes were slow in some directory.
+    pub(crate) is_slow: bool,
+    /// A disk hangs, and the controller has fenced the broker. It does not if the other brokers' disks are as slow.
+    pub(crate) is_fenced_for_disk: bool,
+}
+
+impl NodeHealth {
+    /// The state of one directory.
+    pub fn of(&self, dir: DirId) -> DirHealth {
+        self.dirs.get(usize::from(dir.0)).copied().unwrap_or_default()
+    }
+
+    /// Whether this cause holds.
+    pub fn suffers(&self, cause: Sickness) -> bool {
+        match cause {
+            Sickness::DiskHanging => self.has(DirHealth::Hanging),
+            Sickness::DiskFailed => self.has(DirHealth::Failed),
+            Sickness::DiskFull => self.has(DirHealth::Full),
+            Sickness::NoController => self.has_lost_controller,
+            Sickness::DiskSlow => self.is_slow,
+            _ => false,
+        }
+    }
+
+    /// Whether any directory is in this state.
+    pub fn has(&self, state: DirHealth) -> bool {
+        self.dirs.contains(&state)
+    }
+}
+
+/// The result of one probe.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Probed {
+    /// The write is durable, on a volume of this size.
+    Written(Volume),
+    /// The volume or quota has no space.
+    NoSpace,
+    /// The process is short of descriptors or memory, which says nothing about the disk.
+    Inconclusive,
+    /// The I/O error.
+    Failed(String),
+}
+
+/// Calling order: [`Watchdog::poll`] until it returns `None`, and [`Watchdog::probed`] once for each directory that it returned.
+#[derive(Debug)]
+pub(crate) struct Watchdog {
+    dirs: Vec<Watched>,
+    /// When a flush last completed that probes share a queue with.
+    pub(crate) flushed_ms: u64,
+}
+
+#[derive(Debug)]
+struct Watched {
+    path: String,
+    health: DirHealth,
+    /// When the next probe starts or, while one is in flight, when it counts as hanging. `u64::MAX` for never.
+    due_ms: u64,
+    /// When the probe in flight began.
+    began_ms: Option<u64>,
+    /// The recent peak of the probes' latency. Each quicker probe takes a quarter off.
+    latency_ms: u64,
+    /// Slow probes in a row, and when the operator is warned of them again.
+    slow_count: u32,
+    warn_ms: u64,
+    /// The free bytes at the last probe, and its time.
+    last_free: (u64, u64),
+    /// When the current run of failed probes began.
+    failing_since_ms: Option<u64>,
+}
+
+impl Watchdog {
+    /// Directories that were offline at startup are not probed.
+    pub(crate) fn new(dirs: &[LogDir], now_ms: u64) -> Watchdog {
+        let watched = |dir: &LogDir| Watched {
+            path: dir.path.clone(),
+            health: DirHealth::Healthy,
+            due_ms: if dir.is_offline { u64::MAX } else { now_ms },
+            began_ms: None,
+            latency_ms: 0,
+            slow_count: 0,
+            warn_ms: 0,
+            last_free: (0, now_ms),
+            failing_since_ms: None,
+        };
+        Watchdog { dirs: dirs.iter().map(watched).collect(), flushed_ms: 0 }
+    }
+
+    pub(crate) fn dirs(&self) -> impl Iterator<Item = DirHealth> {
+        self.dirs.iter().map(|dir| dir.health)
+    }
+
+    /// The health of a node as far as its disks decide it.
+    pub(crate) fn health(&self) -> NodeHealth {
+        let is_slow = self.dirs.iter().any(|dir| dir.latency_ms >= SLOW_MS);
+        NodeHealth { dirs: self.dirs().collect(), is_slow, ..NodeHealth::default() }
+    }
+
+    /// How long a flush takes in the slowest directory. A probe in flight counts with its age.
+    pub(crate) fn latency_ms(&self, now_ms: u64) -> u64 {
+        let latency_ms = |dir: &Watched| dir.latency_ms.max(now_ms - dir.began_ms.unwrap_or(now_ms));
+        self.dirs.iter().map(latency_ms).max().unwrap_or(0)
+    }
+
+    /// When [`Watchdog::poll`] is due.
+    pub(crate) fn deadline_ms(&self) -> Option<u64> {
+        self.dirs.iter().map(|dir| dir.due_ms).min().filter(|ms| *ms < u64::MAX)
+    }
+
+    /// The next directory to probe.
+    pub(crate) fn poll(&mut self, timer: &mut Timer) -> Option<DirId> {
+        for (id, dir) in (0..).zip(&mut self.dirs) {
+            if !timer.is_due(dir.due_ms) {
+                continue;
+            }
+            if dir.began_ms.is_none() {
+                (dir.began_ms, dir.due_ms) = (Some(timer.now_ms), timer.after(HANGING_AFTER_MS));
+                return Some(DirId(id));
+            }
+
+            // A long queue that moves is a saturated disk.
+            dir.due_ms = self.flushed_ms + HANGING_AFTER_MS;
+            if !timer.is_due(dir.due_ms) {
+                continue;
+            }
+
+            dir.due_ms = u64::MAX;
+            if !marks::planted!("node: keep leading on a hanging disk") {
+                dir.health = DirHealth::Hanging;
+                tracing::error!(
+                    "log directory {} hangs: a flush has not completed in {HANGING_AFTER_MS} ms. Writes to its partitions \
+                     wait, or fail over to other brokers, until the disk responds",
+                    dir.path
+                );
+            }
+        }
+        None
+    }
+
+    /// Returns how long the probe took, in milliseconds.
+    pub(crate) fn probed(&mut self, id: DirId, result: &Probed, now_ms: u64) -> Option<u64> {
+        let dir = self.dirs.get_mut(usize::from(id.0))?;
+        let latency_ms = now_ms - dir.began_ms.take()?;
+        dir.due_ms = now_ms + PROBE_INTERVAL_MS;
+        dir.note_latency(latency_ms, now_ms);
+
+        let (was_full, path) = (dir.health == DirHealth::Full, &dir.path);
+        let is_full = match result {
+            Probed::Written(volume) => {
+                let reserve = (volume.total_bytes / RESERVE_DIVISOR).min(RESERVE_BYTES_MAX);
+
+                // The next probe comes before half of the free space is gone, so that fast producers do not overrun the reserve.
+                let (free_before, then_ms) = std::mem::replace(&mut dir.last_free, (volume.usable_bytes, now_ms));
+                let used = free_before.saturating_sub(volume.usable_bytes);
+                if let Some(ms) = (volume.usable_bytes / 2).saturating_mul(now_ms - then_ms).checked_div(used) {
+                    dir.due_ms = now_ms + ms.clamp(PROBE_INTERVAL_MS_MIN, PROBE_INTERVAL_MS);
+                }
+
+                // Twice the reserve ends the state, so that it does not flap.
+                volume.usable_bytes < if was_full { 2 * reserve } else { reserve }
+            }
+            Probed::NoSpace => true,
+            Probed::Inconclusive => was_full,
+            Probed::Failed(error) => {
+                dir.due_ms = now_ms + PROBE_RETRY_MS;
+                if now_ms >= *dir.failing_since_ms.get_or_insert(now_ms) + FAILED_AFTER_MS {
+                    tracing::error!(
+                        "log directory {path} is offline: {error}. Repair or replace the disk, then restart"
+                    );
+                    (dir.health, dir.due_ms, dir.latency_ms) = (DirHealth::Failed, u64::MAX, 0);
+                }
+                return Some(latency_ms);
+            }
+        };
+
+        let health = if is_full { DirHealth::Full } else { DirHealth::Healthy };
+        if health != dir.health && is_full {
+            tracing::warn!(
+                "log directory {path} is nearly full: its partitions refuse producers. Free space, or lower retention"
+            );
+        } else if health != dir.health {
+            tracing::info!("log directory {path} is healthy again");
+        }
+        (dir.health, dir.failing_since_ms) = (health, None);
+        Some(latency_ms)
+    }
+}
+
+impl Watched {
+    fn note_latency(&mut self, latency_ms: u64, now_ms: u64) {
+        // The length of a hang says nothing about the disk afterwards.
+        self.latency_ms = latency_ms.min(HANGING_AFTER_MS).max(self.latency_ms * 3 / 4);
+        self.slow_count = if latency_ms < SLOW_MS { 0 } else { self.slow_count.saturating_add(1) };
+        if self.slow_count >= 3 && now_ms >= self.warn_ms {
+            self.warn_ms = now_ms + WARN_AGAIN_MS;
+            tracing::warn!(
+                "the disk of log directory {} is slow: a flush took {latency_ms} ms. Writes and elections wait for it; check \
+                 its load and health",
+                self.path
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn free(usable_bytes: u64) -> Probed {
+        Probed::Written(Volume { total_bytes: 5_000, usable_bytes })
+    }
+
+    /// Completes each probe after so many milliseconds with that result, and lists every change of state.
+    fn states(probes: &[(u64, Probed)]) -> Vec<DirHealth> {
+        let mut watchdog = Watchdog::new(&[LogDir { path: "/data".into(), is_offline: false }], 0);
+        let (mut probes, mut in_flight, mut seen) = (probes.iter(), None, Vec::new());
+        for now_ms in (0..30_000).step_by(10) {
+            if watchdog.poll(&mut Timer { now_ms, wake_ms: u64::MAX }).is_some() {
+                let Some((takes_ms, result)) = probes.next() else { break };
+                in_flight = Some((now_ms + takes_ms, result));
+            }
+            if let Some((_, result)) = in_flight.take_if(|(done_ms, _)| *done_ms <= now_ms) {
+                watchdog.probed(DirId(0), result, now_ms);
+            }
+            seen.extend(watchdog.dirs());
+        }
+        seen.dedup();
+        seen
+    }
+
+    #[test]
+    fn a_slow_disk_is_healthy_and_a_hanging_one_recovers() {
+        use DirHealth::*;
+        assert_eq!(states(&[(4_900, free(900)), (4_900, free(900))]), [Healthy]);
+        assert_eq!(states(&[(9_000, free(900))]), [Healthy, Hanging, Healthy]);
+    }
+
+    #[test]
+    fn a_probe_that_waits_behind_other_flushes_does_not_hang() {
+        let mut watchdog = Watchdog::new(&[LogDir { path: "/data".into(), is_offline: false }], 0);
+        let hangs = [(0, 0), (6_000, 4_000), (12_000, 10_000), (15_000, 10_000)].map(|(now_ms, flushed_ms)| {
+            watchdog.flushed_ms = flushed_ms;
+            watchdog.poll(&mut Timer { now_ms, wake_ms: u64::MAX });
+            watchdog.health().has(DirHealth::Hanging)
+        });
+        assert_eq!(hangs, [false, false, false, true]);
+    }
+
+    #[test]
+    fn a_volume_that_fills_quickly_is_probed_sooner() {
+        let mut watchdog = Watchdog::new(&[LogDir { path: "/data".into(), is_offline: false }], 0);
+        for (now_ms, bytes) in [(0, 1_400), (1_000, 400)] {
+            watchdog.poll(&mut Timer { now_ms, wake_ms: u64::MAX });
+            watchdog.probed(DirId(0), &free(bytes), now_ms);
+        }
+        assert_eq!(watchdog.deadline_ms(), Some(1_200));
+    }
+
+    #[test]
+    fn a_disk_is_full_below_its_reserve_until_twice_that_is_free() {
+        use DirHealth::*;
+        assert_eq!(states(&[100, 99, 199].map(|bytes| (0, free(bytes)))), [Healthy, Full]);
+        assert_eq!(states(&[(0, Probed::NoSpace), (0, Probed::Inconclusive), (0, free(200))]), [Full, Healthy]);
+    }
+
+    #[test]
+    fn only_lasting_errors_take_a_directory_offline_and_for_good() {
+        use DirHealth::*;
+        let errors = |count| [vec![(0, Probed::Failed("EIO".into())); count], vec![(0, free(900))]].concat();
+        assert_eq!(states(&[errors(8), errors(8)].concat()), [Healthy]);
+        assert_eq!(states(&errors(9)), [Healthy, Failed]);
+    }
+}

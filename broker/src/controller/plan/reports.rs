@@ -1,0 +1,137 @@
+//! Acting on [replica reports](crate::replication::report): elections by log comparison, replicas that step aside, and the end
+//! of a reassignment.
+
+use super::Plan;
+use crate::PartitionKey;
+use crate::controller::compare::{self, Choice, LogReports, Policy, Replica, Round, Wait};
+use crate::controller::elect::{self, Election};
+use crate::controller::sessions::Sessions;
+use crate::metadata::PartitionImage;
+use crate::metadata::image::{LOST_DIRECTORY, directory_of};
+use crate::replication::report::{Condition, Kind, Report};
+use protocol::ErrorCode;
+
+impl Plan {
+    /// Takes one report of a broker whose epoch is current.
+    pub(crate) fn take_report(&mut self, logs: &mut LogReports, broker: i32, report: Report, now_ms: u64) {
+        let Report { key, leader_epoch, kind } = report;
+        let Ok(old) = self.partition(key.topic, key.index) else { return };
+        if old.leader_epoch != leader_epoch || !old.replicas.contains(&broker) || !self.image.has_reports(&old) {
+            return;
+        }
+
+        let others: Vec<i32> = old.isr.iter().copied().filter(|id| *id != broker).collect();
+        let min_isr = self.image.topic_by_id(key.topic).map_or(1, |topic| topic.min_isr(&old));
+        match kind {
+            Kind::Log(log) if old.leader < 0 => {
+                logs.add(key, leader_epoch, (broker, self.image.broker_epoch(broker)), log, now_ms);
+            }
+            // Under min ISR nothing is written anyway. So when all disks are full, enough replicas stay to serve reads.
+            Kind::LeaveIsr if others.len() >= min_isr => {
+                self.change_partition(&old, PartitionImage { isr: others, ..old.clone() }, Election::AsNeeded);
+            }
+            Kind::HandOver if old.leader == broker => {
+                if let Some(&leader) = others.first() {
+                    self.install(&old, &Choice { leader, is_clean: true, behind: Vec::new() });
+                }
+            }
+            Kind::Intact if old.isr.contains(&broker) && !old.removing_replicas.contains(&broker) => {
+                let (Some(topic), mut wanted) = (self.image.topic_by_id(key.topic), old.clone()) else { return };
+                elect::finish_reassignment(topic, &mut wanted);
+                self.change_partition(&old, wanted, Election::AsNeeded);
+            }
+            Kind::Log(_) | Kind::LeaveIsr | Kind::HandOver | Kind::Intact => {}
+        }
+    }
+
+    /// Elects a leader wherever the reports allow it, and forgets those that are outdated.
+    pub(crate) fn compare_logs(&mut self, logs: &mut LogReports, sessions: &Sessions, now_ms: u64) {
+        logs.0.retain(|key, round| {
+            let Ok(old) = self.partition(key.topic, key.index) else { return false };
+            let Some(topic) = self.image.topic_by_id(key.topic).cloned() else { return false };
+            if old.leader >= 0 || old.leader_epoch != round.leader_epoch || !self.image.compares_logs(&old) {
+                return false;
+            }
+
+            let policy = if topic.settings.unclean_leader_election_enable { Policy::Unclean } else { Policy::Clean };
+            match compare::choose(&self.replicas(&old, Some(round), sessions, now_ms), policy) {
+                Ok(choice) => self.install(&old, &choice),
+                Err(Wait::SecondCopy(id)) if !std::mem::replace(&mut round.has_warned, true) => tracing::warn!(
+                    "{}-{} stays offline: the log on broker {id} may have lost its last records in a crash. Start another of \
+                     its replicas {:?}, or run an unclean leader election",
+                    topic.name,
+                    key.index,
+                    old.eligible_leader_replicas.iter().flatten().collect::<Vec<_>>()
+                ),
+                Err(Wait::Repair(id)) if !std::mem::replace(&mut round.has_warned, true) => tracing::warn!(
+                    "{}-{} stays offline: its most complete log, on broker {id}, is damaged. Start any of its replicas that are \
+                     down, or run an unclean leader election, which gives up only the unreadable records",
+                    topic.name,
+                    key.index
+                ),
+                Err(_) => {}
+            }
+            true
+        });
+    }
+
+    /// An operator's unclean election. It picks the most complete log of the replicas that are running.
+    pub(crate) fn elect_unclean(
+        &mut self,
+        logs: &LogReports,
+        sessions: &Sessions,
+        (topic, index): (&str, i32),
+        now_ms: u64,
+    ) -> Result<(), ErrorCode> {
+        let old = self.partition_by_name(topic, index)?;
+        let running = old.replicas.iter().filter(|id| self.image.is_active(**id)).count();
+        if old.leader >= 0 || !self.image.compares_logs(&old) {
+            return self.elect_leader(topic, index, Election::Unclean);
+        }
+
+        let round = logs.0.get(&PartitionKey { topic: old.topic_id, index });
+        let replicas = self.replicas(&old, round.filter(|it| it.leader_epoch == old.leader_epoch), sessions, now_ms);
+        match compare::choose(&replicas, Policy::Forced) {
+            Ok(choice) => self.install(&old, &choice),
+            // There is nothing to compare it with, so a single replica need not have reported.
+            Err(_) if running < 2 => return self.elect_leader(topic, index, Election::Unclean),
+            Err(_) => return Err(ErrorCode::EligibleLeadersNotAvailable),
+        }
+        Ok(())
+    }
+
+    fn replicas(
+        &self,
+        state: &PartitionImage,
+        round: Option<&Round>,
+        sessions: &Sessions,
+        now_ms: u64,
+    ) -> Vec<Replica> {
+        let replica = |&id: &i32| {
+            // A report counts only while the process that sent it is running.
+            let reported = round.and_then(|round| round.logs.get(&id));
+            let reported =
+                reported.filter(|it| it.broker_epoch == self.image.broker_epoch(id) && sessions.of(id).is_some());
+            let mut log = reported.map(|it| (it.log, now_ms.saturating_sub(it.since_ms)));
+            // A replica whose repair has failed reports its directory as lost, and can still be salvaged.
+            let is_lost = directory_of(state, id) == LOST_DIRECTORY;
+            if let Some((log, _)) = log.as_mut().filter(|(log, _)| is_lost && log.condition != Condition::Damaged) {
+                log.condition = Condition::Unavailable;
+            }
+            Replica {
+                id,
+                is_eligible: state.eligible_leader_replicas.iter().flatten().any(|eligible| *eligible == id),
+                is_active: self.image.is_active(id),
+                was_leader: state.last_known_elr.as_deref() == Some(&[id]) && self.image.is_usable(state, id),
+                log,
+            }
+        };
+        state.replicas.iter().map(replica).collect()
+    }
+
+    fn install(&mut self, old: &PartitionImage, choice: &Choice) {
+        let Some(topic) = self.image.topic_by_id(old.topic_id) else { return };
+        let new = elect::install(&self.image, topic, old, choice);
+        self.push_partition(old, &new);
+    }
+}

@@ -1,0 +1,133 @@
+//! What a shard's replicas [report](crate::replication::report) to the controller, and how they react to their node's health.
+
+use super::state::{Health, Partition, Role};
+use super::{PartitionKey, Partitions};
+use crate::cluster::health::DirHealth;
+use crate::metadata::MetadataImage;
+use crate::replication::report::{Condition, Kind, LogState, Report};
+use crate::settings::ClusterSettings;
+use crate::store::Store;
+
+/// A replica asks for a successor at most once in so many milliseconds. If no broker can reach any other, leadership must come to
+/// rest, so that the ISR can shrink.
+const HANDOVER_INTERVAL_MS: u64 = 60_000;
+
+impl<S: Store> Partitions<S> {
+    /// Applies the health of the log directories to their replicas.
+    pub(crate) fn follow_health(&mut self, image: &MetadataImage) {
+        let mut failed = Vec::new();
+        for (key, partition) in &mut self.by_key {
+            let health = self.store.place(partition.log).dir.map(|dir| image.health().of(dir));
+            partition.is_disk_full = health == Some(DirHealth::Full);
+            if health == Some(DirHealth::Failed) {
+                failed.push(*key);
+            }
+        }
+        failed.into_iter().for_each(|key| self.worsen(key, Health::OutOfService));
+    }
+
+    /// What the controller has to be told now.
+    pub(crate) fn reports(&mut self, image: &MetadataImage, cluster: &ClusterSettings) -> Vec<Report> {
+        let (me, mut reports) = (self.settings.node_id, Vec::new());
+        for (key, partition) in self.by_key.iter_mut().filter(|(_, it)| it.is_replicated && !it.is_truncating) {
+            let Some(topic) = image.topic_by_id(key.topic) else { continue };
+            let Some(state) = topic.partition(key.index) else { continue };
+            // A broker that is upgraded registers again, which need not change the partition.
+            partition.has_reports = image.has_reports(state);
+            if !partition.has_reports {
+                partition.stays_out = false;
+                continue;
+            }
+
+            let is_member = state.isr.contains(&me);
+            let is_spare = state.isr.len() - usize::from(is_member) >= topic.min_isr(state);
+            partition.stays_out = partition.is_disk_full && is_spare && !is_member;
+
+            let is_intact = super::intact::vouches(&mut self.store, partition, state, me);
+            let kind = if state.leader < 0 && image.compares_logs(state) {
+                if partition.health == Health::Fenced && partition.is_repairing() {
+                    // Its end is not known yet.
+                    continue;
+                }
+                let mut log = log_state(&self.store, partition);
+                if image.health().has(DirHealth::Hanging) {
+                    // The election must not wait for this broker to be unfenced.
+                    log.condition = Condition::Unavailable;
+                }
+                Kind::Log(log)
+            } else if (partition.is_disk_full || partition.is_short) && is_spare && is_member {
+                marks::reached!("follower: a replica that cannot write asked to leave the ISR");
+                Kind::LeaveIsr
+            } else if wants_handover(partition, key.index, self.now_ms, cluster)
+                || (state.leader == me && state.isr.len() > 1 && yields_to_intact_replica(partition, self.now_ms))
+            {
+                Kind::HandOver
+            } else if is_intact {
+                Kind::Intact
+            } else {
+                continue;
+            };
+            reports.push(Report { key: *key, leader_epoch: partition.leader_epoch, kind });
+        }
+        reports
+    }
+
+    /// Whether the replica copies no records, because its disk is full and the ISR can do without it.
+    pub(crate) fn stays_out(&self, key: &PartitionKey) -> bool {
+        self.by_key.get(key).is_some_and(|partition| partition.stays_out)
+    }
+
+    /// Whether this shard leads a partition whose in-sync followers have all stopped fetching.
+    pub(crate) fn has_silent_followers(&self, for_ms: u64) -> bool {
+        self.by_key
+            .values()
+            .any(|it| matches!(&it.role, Role::Leader(leader) if leader.is_unheard(for_ms, self.now_ms)))
+    }
+}
+
+fn log_state<S: Store>(store: &S, partition: &Partition<S::Chunk>) -> LogState {
+    let unreadable = super::salvage::unreadable_offsets(store, partition);
+    LogState {
+        condition: if partition.is_serving() && !partition.is_offline {
+            partition.condition
+        } else if unreadable.is_some() {
+            Condition::Damaged
+        } else {
+            Condition::Unavailable
+        },
+        last_epoch: store.end_of_epoch(partition.log, i32::MAX).map_or(-1, |(epoch, _)| epoch),
+        end: partition.offsets.end,
+        high_watermark: partition.high_watermark,
+        lacks_start: partition.missing_start.is_some(),
+        unreadable: unreadable.unwrap_or(0),
+    }
+}
+
+/// Consumers and new replicas cannot read past the leader's damage.
+fn yields_to_intact_replica<C>(partition: &mut Partition<C>, now_ms: u64) -> bool {
+    if !partition.cannot_repair_itself() {
+        return false;
+    }
+    if partition.handover.is_none_or(|(_, since_ms)| now_ms >= since_ms + HANDOVER_INTERVAL_MS) {
+        partition.handover = Some((partition.leader_epoch, now_ms));
+    }
+    partition.handover.is_some_and(|(epoch, _)| epoch == partition.leader_epoch)
+}
+
+/// Followers that stay in the ISR without fetching reach the controller but not this leader, so the fault is probably here.
+fn wants_handover<C>(partition: &mut Partition<C>, index: i32, now_ms: u64, cluster: &ClusterSettings) -> bool {
+    if !matches!(&partition.role, Role::Leader(leader) if leader.is_unheard(cluster.unheard_ms(), now_ms)) {
+        return false;
+    }
+    if partition.handover.is_none_or(|(_, since_ms)| now_ms >= since_ms + HANDOVER_INTERVAL_MS) {
+        marks::reached!("leader: asked for a successor because no follower fetches");
+        tracing::warn!(
+            "{}-{index}: no in-sync follower has fetched for {} ms, so this broker asks to hand over its leadership. Check that \
+             the other brokers can connect to it",
+            partition.name,
+            cluster.unheard_ms()
+        );
+        partition.handover = Some((partition.leader_epoch, now_ms));
+    }
+    partition.handover.is_some_and(|(epoch, _)| epoch == partition.leader_epoch)
+}

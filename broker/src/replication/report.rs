@@ -1,0 +1,174 @@
+//! Replica reports: what a Ringlog broker tells a Ringlog controller about its replicas, beyond Kafka's protocol.
+//!
+//! They travel in tagged field 7000 of an AssignReplicasToDirs request that assigns nothing. Other controllers ignore the field.
+//!
+//! ```text
+//! for each replica: topic id 16 | partition i32 | leader epoch i32 | kind i8                         big-endian
+//! kind 0 continues: condition i8 | last epoch i32 | end i64 | high watermark i64 | lacks start i8 | unreadable i64
+//! ```
+
+use crate::PartitionKey;
+use protocol::{DecodeError, Reader, Writer};
+
+const TAG: u32 = 7000;
+
+/// One replica's report. It is void in any other leader epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Report {
+    pub(crate) key: PartitionKey,
+    pub(crate) leader_epoch: i32,
+    pub(crate) kind: Kind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// The partition has no leader, and this is the replica's log.
+    Log(LogState),
+    /// The replica cannot write, and asks to leave the ISR.
+    LeaveIsr,
+    /// This leader asks for a successor: no follower reaches it, or it cannot repair its log.
+    HandOver,
+    /// This replica has verified its whole log, so a reassignment may remove the others.
+    Intact,
+}
+
+/// What an election compares.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LogState {
+    pub(crate) condition: Condition,
+    /// The leader epoch of the last batch; -1 for an empty log.
+    pub(crate) last_epoch: i32,
+    pub(crate) end: i64,
+    pub(crate) high_watermark: i64,
+    /// Its oldest segment files are missing.
+    pub(crate) lacks_start: bool,
+    /// How many offsets a [`Condition::Damaged`] log would give up.
+    pub(crate) unreadable: i64,
+}
+
+/// How far a log can be trusted to still hold what its replica has acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Condition {
+    /// The replica has been in the ISR since its broker started.
+    Verified = 0,
+    /// It was read from disk, and recovery found nothing wrong.
+    Recovered = 1,
+    /// Its end may be missing: recovery truncated it, it ends below its high watermark, or its durability is not `fsync`.
+    Suspect = 2,
+    /// It cannot lead.
+    Unavailable = 3,
+    /// Recovery found damage that no running replica can repair. It can lead only by giving those records up.
+    Damaged = 4,
+}
+
+/// Writes the body of the request.
+pub(crate) fn encode(writer: &mut Writer, broker_id: i32, broker_epoch: i64, reports: &[Report]) {
+    let mut field = Vec::new();
+    for Report { key, leader_epoch, kind } in reports {
+        field.extend(key.topic.0);
+        field.extend(key.index.to_be_bytes());
+        field.extend(leader_epoch.to_be_bytes());
+        match kind {
+            Kind::Log(log) => {
+                field.extend([0, log.condition as u8]);
+                field.extend(log.last_epoch.to_be_bytes());
+                field.extend(log.end.to_be_bytes());
+                field.extend(log.high_watermark.to_be_bytes());
+                field.push(log.lacks_start.into());
+                field.extend(log.unreadable.to_be_bytes());
+            }
+            Kind::LeaveIsr => field.push(1),
+            Kind::HandOver => field.push(2),
+            Kind::Intact => field.push(3),
+        }
+    }
+
+    writer.put_encoded(&broker_id.to_be_bytes());
+    writer.put_encoded(&broker_epoch.to_be_bytes());
+    // An empty compact array of directories, then one tagged field.
+    [1, 1, TAG, field.len() as u32].into_iter().for_each(|number| put_varint(writer, number));
+    writer.put_encoded(&field);
+}
+
+fn put_varint(writer: &mut Writer, mut number: u32) {
+    while number >= 0x80 {
+        writer.put_encoded(&[number as u8 | 0x80]);
+        number >>= 7;
+    }
+    writer.put_encoded(&[number as u8]);
+}
+
+/// Reads the body of a request that assigns nothing. Reports from the first unknown kind on are ignored.
+pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Vec<Report>, DecodeError> {
+    let (_broker_id, _broker_epoch, _directories) = (reader.i32()?, reader.i64()?, reader.varint()?);
+    let mut field: &[u8] = &[];
+    for _ in 0..reader.varint()? {
+        let (tag, size) = (reader.varint()?, reader.varint()?);
+        let bytes = reader.take(size as usize)?;
+        if tag == TAG {
+            field = bytes;
+        }
+    }
+
+    let (mut reader, mut reports) = (Reader::new(field), Vec::new());
+    while reader.position() < field.len() {
+        let (key, leader_epoch) = (PartitionKey { topic: reader.uuid()?, index: reader.i32()? }, reader.i32()?);
+        let kind = match reader.i8()? {
+            0 => Kind::Log(LogState {
+                condition: match reader.i8()? {
+                    0 => Condition::Verified,
+                    1 => Condition::Recovered,
+                    2 => Condition::Suspect,
+                    4 => Condition::Damaged,
+                    _ => Condition::Unavailable,
+                },
+                last_epoch: reader.i32()?,
+                end: reader.i64()?,
+                high_watermark: reader.i64()?,
+                lacks_start: reader.i8()? != 0,
+                unreadable: reader.i64()?,
+            }),
+            1 => Kind::LeaveIsr,
+            2 => Kind::HandOver,
+            3 => Kind::Intact,
+            _ => break,
+        };
+        reports.push(Report { key, leader_epoch, kind });
+    }
+    Ok(reports)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::Uuid;
+    use protocol::messages::AssignReplicasToDirsRequest;
+
+    #[test]
+    fn reports_round_trip_and_are_an_empty_assignment_to_other_controllers() {
+        let log = LogState {
+            condition: Condition::Damaged,
+            last_epoch: 4,
+            end: 90,
+            high_watermark: 80,
+            lacks_start: true,
+            unreadable: 6,
+        };
+        let key = PartitionKey { topic: Uuid([7; 16]), index: 3 };
+        let reports = [Kind::Log(log), Kind::LeaveIsr, Kind::HandOver, Kind::Intact].map(|kind| Report {
+            key,
+            leader_epoch: 5,
+            kind,
+        });
+        let mut writer = Writer::new();
+        encode(&mut writer, 2, 11, &reports);
+        let bytes = writer.into_bytes().unwrap();
+
+        assert_eq!(decode(&mut Reader::new(&bytes)), Ok(reports.to_vec()));
+        assert_eq!(
+            AssignReplicasToDirsRequest::decode(&mut Reader::new(&bytes), 0),
+            Ok(AssignReplicasToDirsRequest { broker_id: 2, broker_epoch: 11, directories: Vec::new() })
+        );
+        assert!((0..bytes.len()).all(|len| decode(&mut Reader::new(&bytes[..len])).is_err()));
+    }
+}

@@ -1,0 +1,71 @@
+//! Sending clients away from a node that can no longer learn that it has been replaced.
+//!
+//! A node that is cut off from its peers, or whose metadata log hangs, keeps describing itself as the leader. Clients refresh their
+//! metadata over a connection that they already have, so an error code would not move them. A closed connection does. Young
+//! connections stay, so that reads and tools keep working when this node is in fact the only survivor.
+
+use crate::cluster::health::DirHealth;
+use crate::settings::ClusterSettings;
+use crate::{Broker, Control, Effect, Message, Origin, ShardId, Store};
+
+/// A connection is closed so many microseconds after it first produced, fetched or acted in a group.
+const CONNECTION_AGE_US: u64 = 2_000_000;
+
+impl<S: Store> Broker<S> {
+    /// Whether this shard's partitions probably have other leaders than its metadata says.
+    pub fn is_stranded(&self) -> bool {
+        self.cluster.is_stranded
+    }
+
+    pub(super) fn review_isolation(&mut self, cluster: &ClusterSettings) {
+        let (health, me, silent_ms) = (self.image.health(), self.settings.node_id, cluster.unheard_ms());
+        let is_silent = || {
+            self.partitions.has_silent_followers(silent_ms)
+                || self.cluster.fetchers.has_silent_leader(silent_ms, self.now.mono_ms)
+        };
+        let shares_isr = || {
+            self.image.topics().flat_map(|topic| &topic.partitions).any(|it| it.isr.len() > 1 && it.isr.contains(&me))
+        };
+        let is_replaced_for_disk =
+            health.is_fenced_for_disk || (health.has(DirHealth::Hanging) && health.has_lost_controller);
+        // Brokers that still replicate are not stranded by an outage of the controllers.
+        self.cluster.is_stranded =
+            (health.has_lost_controller && is_silent()) || (is_replaced_for_disk && shares_isr());
+        if self.cluster.is_stranded {
+            marks::reached!("node: a stranded node sent its clients away");
+            let others = (0..self.shards).map(ShardId).filter(|shard| *shard != self.me);
+            self.effects.extend(others.map(|to| Effect::Send { to, msg: Message::Stranded }));
+            self.send_clients_away();
+        }
+    }
+
+    /// Closes the connection of a Metadata request if the controller has said that this broker is fenced, and its hanging metadata
+    /// log has not. A response would send the client straight back here. Ringlog's tools are served, to diagnose the node.
+    pub(crate) fn withholds_metadata(&mut self, origin: Origin) -> bool {
+        let is_outdated = self.image.health().is_fenced_for_disk && self.image.is_alive(self.settings.node_id);
+        if !is_outdated || origin.shard != self.me {
+            return false;
+        }
+        let software = self.connections.by_id.get(&origin.conn).and_then(|conn| conn.software.as_ref());
+        if software.is_some_and(|it| it.0 == "ringlog-cli") {
+            return false;
+        }
+
+        let reason =
+            "this broker is fenced and its disk hangs, so the client has to get its metadata from another".to_owned();
+        self.effects.push_back(Effect::Close { conn: origin.conn, seq: origin.seq, reason });
+        true
+    }
+
+    pub(in crate::serve) fn send_clients_away(&mut self) {
+        let now_us = self.clock_us;
+        let old = self.connections.by_id.iter_mut().filter_map(|(id, conn)| {
+            conn.routed_since_us.take_if(|since_us| now_us >= *since_us + CONNECTION_AGE_US)?;
+            (!conn.client.is_at_controller).then_some(*id)
+        });
+        for conn in old.collect::<Vec<_>>() {
+            let reason = "this node may have been replaced as a leader, so the client has to refresh its metadata";
+            self.control(conn, Control::End(reason.to_owned()));
+        }
+    }
+}

@@ -6,6 +6,7 @@ use crate::io::Io;
 use crate::options::KafkaArgs;
 use clap::Args;
 use protocol::ApiKey;
+use protocol::btree::CollectBTree;
 use protocol::messages::keys::supported;
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use std::collections::BTreeMap;
@@ -44,7 +45,7 @@ pub fn api_versions(args: &ApiVersionsArgs, io: &mut Io<'_>) -> Outcome {
 /// One broker in the words of Kafka's tool, whose client speaks the versions that are known here.
 fn shown(broker: &Broker, answer: &ApiVersionsResponse<'_>) -> String {
     let served = answer.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version)));
-    let served: BTreeMap<i16, (i16, i16)> = served.collect();
+    let served: BTreeMap<i16, (i16, i16)> = served.collect_map();
     let known = (0..=LAST_KEY).filter(|key| !INTERNAL.contains(key));
     let mut keys: Vec<i16> = known.chain(served.keys().copied()).collect();
     keys.sort_unstable();

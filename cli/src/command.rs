@@ -31,7 +31,7 @@ pub enum Command {
     DeleteRecords(records::DeleteRecordsArgs),
     /// Print the disk usage of each broker's log directories.
     LogDirs(log_dirs::LogDirsArgs),
-    /// List, describe and abort transactions, and find those that hang.
+    /// List, describe and abort transactions, and find hanging transactions.
     Transactions(transactions::TransactionsArgs),
     /// Replicate a cluster to another region, show replication lag, and fail over.
     Region(region::RegionArgs),

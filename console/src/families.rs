@@ -25,13 +25,13 @@ pub(crate) fn ours(views: &Views<'_>, out: &mut Exposition<'_>) {
     out.family(
         "ringlog_cluster_seen_timestamp_seconds",
         Gauge,
-        "When all offsets of the cluster were last read; 0 if not lately.",
+        "When all offsets of the cluster were last read; 0 if stale.",
     );
     for (cluster, view) in views {
         out.series(&[("cluster", cluster)], view.as_ref().map_or(0, |it| it.seen_ms / 1000));
     }
     let each: [Family<OfGroup>; 2] = [
-        ("ringlog_group_status", "The verdict: 1 OK, 2 WARN, 3 ERR.", |group| group.status as u64),
+        ("ringlog_group_status", "Consumer lag status: 1 OK, 2 WARN, 3 ERR.", |group| group.status as u64),
         ("ringlog_group_members", "Members of the group.", |group| group.members as u64),
     ];
     for (family, help, value) in each {
@@ -112,7 +112,9 @@ pub(crate) fn of_kafka_exporter(view: &View, out: &mut Exposition<'_>) {
 pub(crate) fn of_burrow(views: &Views<'_>, out: &mut Exposition<'_>) {
     let each: [(&str, _, &str, OfGroup); 2] = [
         ("burrow_kafka_consumer_lag_total", Untyped, "Total consumer lag of the group.", Group::lag),
-        ("burrow_kafka_consumer_status", Gauge, "The verdict: 1 OK, 2 WARN, 3 ERR.", |group| group.status as u64),
+        ("burrow_kafka_consumer_status", Gauge, "Consumer lag status: 1 OK, 2 WARN, 3 ERR.", |group| {
+            group.status as u64
+        }),
     ];
     for (family, kind, help, value) in each {
         out.family(family, kind, help);

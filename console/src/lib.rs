@@ -21,6 +21,8 @@ mod telemetry;
 mod watch;
 
 pub use http::Listener;
+#[doc(hidden)]
+pub use telemetry::render_push;
 pub use watch::Judging;
 
 use cli::client::Settings as ClientSettings;
@@ -37,6 +39,10 @@ use watch::Watch;
 pub trait Node: Send + Sync {
     /// How far it is.
     fn health(&self) -> Health;
+    /// A fault that the node has although it is ready.
+    fn warning(&self) -> Option<&'static str> {
+        None
+    }
     /// Its numbers now; `None` while it starts, or if a shard does not answer.
     fn summary(&self) -> Option<Summary>;
     /// How many records producers have appended since its start.

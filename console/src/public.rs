@@ -23,7 +23,10 @@ pub(crate) fn read(console: &Arc<Console>, request: &Request) -> Response {
     let text = |is_well, text: &str| Response::new(if is_well { 200 } else { 503 }, TEXT, text.to_owned());
     match request.path.as_str() {
         "/livez" | "/readyz" => match console.node.health() {
-            Health::Ready => text(true, "ok\n"),
+            Health::Ready => match console.node.warning().filter(|_| request.path == "/readyz") {
+                Some(warning) => text(true, &format!("ok\nwarning: {warning}\n")),
+                None => text(true, "ok\n"),
+            },
             Health::Unready(why) => text(request.path == "/livez", &format!("{why}\n")),
             Health::Stuck => text(false, "a shard does not answer\n"),
         },

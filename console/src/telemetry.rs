@@ -3,6 +3,7 @@
 
 use crate::exposition::{Exposition, Kind, Label};
 use crate::lock;
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -68,6 +69,16 @@ impl Telemetry {
     }
 }
 
+/// What a scrape shows of one push, for the fuzzer.
+pub fn render_push(otlp: &[u8]) -> Vec<u8> {
+    let (telemetry, mut text) = (Telemetry::default(), Vec::new());
+    telemetry.take("instance".to_owned(), "client".to_owned(), Duration::ZERO, otlp);
+    let mut out = Exposition::new(&mut text);
+    telemetry.expose(&mut out);
+    assert!(out.finish().is_ok(), "writing to memory succeeds");
+    text
+}
+
 /// Of a `MetricsData`; `None` if it is none. The numbers are those of the fields in `metrics.proto`.
 fn points(data: &[u8]) -> Option<Points> {
     let mut all = Points::new();
@@ -99,7 +110,7 @@ fn attributes(point: &[u8]) -> Option<BTreeMap<String, String>> {
             .replace(|c: char| !c.is_ascii_alphanumeric(), "_");
         let value = match first(pair, 2)?.unwrap_or_default() {
             // Field 3, a whole number: so librdkafka names a broker.
-            [0x18, number @ ..] => varint(&mut &*number)?.cast_signed().to_string(),
+            [0x18, number @ ..] => decode_varint(&mut &*number).ok()?.cast_signed().to_string(),
             any => short(first(any, 1)?.unwrap_or_default()),
         };
         // To Prometheus an empty label is none, which would make two series one.
@@ -119,7 +130,7 @@ fn short(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&bytes[..bytes.len().min(TEXT_MAX)]).into_owned()
 }
 
-fn first(message: &[u8], field: u64) -> Option<Option<&[u8]>> {
+fn first(message: &[u8], field: u32) -> Option<Option<&[u8]>> {
     let mut found = None;
     each(message, field, &mut |bytes| {
         found.get_or_insert(bytes);
@@ -129,27 +140,21 @@ fn first(message: &[u8], field: u64) -> Option<Option<&[u8]>> {
 }
 
 /// Hands out the bytes of every field of that number that is no varint.
-fn each<'a>(mut message: &'a [u8], field: u64, take: &mut dyn FnMut(&'a [u8]) -> Option<()>) -> Option<()> {
+fn each<'a>(mut message: &'a [u8], field: u32, take: &mut dyn FnMut(&'a [u8]) -> Option<()>) -> Option<()> {
     while !message.is_empty() {
-        let tag = varint(&mut message)?;
-        let len = match tag & 7 {
-            0 => varint(&mut message).map(|_| None)?,
-            1 => Some(8),
-            2 => Some(usize::try_from(varint(&mut message)?).ok()?),
-            5 => Some(4),
-            _ => return None,
-        };
-        let bytes = message.split_off(..len.unwrap_or(0))?;
-        if tag >> 3 == field && len.is_some() {
-            take(bytes)?;
+        let (number, wire_type) = decode_key(&mut message).ok()?;
+        let start = message;
+        skip_field(wire_type, number, &mut message, DecodeContext::default()).ok()?;
+
+        let mut value = &start[..start.len() - message.len()];
+        match wire_type {
+            _ if number != field => {}
+            WireType::LengthDelimited => decode_varint(&mut value).ok().and_then(|_length| take(value))?,
+            WireType::ThirtyTwoBit | WireType::SixtyFourBit => take(value)?,
+            WireType::Varint | WireType::StartGroup | WireType::EndGroup => {}
         }
     }
     Some(())
-}
-
-fn varint(bytes: &mut &[u8]) -> Option<u64> {
-    let len = bytes.iter().take(10).position(|byte| byte & 0x80 == 0)? + 1;
-    Some(bytes.split_off(..len)?.iter().rev().fold(0, |value, byte| value << 7 | u64::from(byte & 0x7f)))
 }
 
 #[cfg(test)]

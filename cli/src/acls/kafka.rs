@@ -8,6 +8,7 @@ use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::ControllerArgs;
 use clap::{ArgGroup, Args};
+use protocol::btree::CollectBTree;
 use security::acl::{Acl, CLUSTER, Filter, Operation, Pattern, Permission, Resource, WILDCARD};
 use std::collections::BTreeSet;
 
@@ -79,7 +80,7 @@ pub fn run(args: &AclsArgs, io: &mut Io<'_>) -> Outcome {
         return Err(Failure::usage("exactly one of --list, --add and --remove is needed"));
     }
     let pattern = args.resource_pattern_type;
-    let mut named: BTreeSet<(Resource, &str)> = args.resources.named().into_iter().collect();
+    let mut named: BTreeSet<(Resource, &str)> = args.resources.named().into_iter().collect_set();
     named.extend(args.idempotent.then_some((Resource::Cluster, CLUSTER)));
     let filters = named.into_iter().map(|(resource, name)| {
         let pattern = if resource == Resource::Cluster { Pattern::Literal } else { pattern };

@@ -2,6 +2,7 @@
 //! take another.
 
 use super::{Address, Client, Error};
+use protocol::btree::CollectBTree;
 use protocol::messages::metadata::{MetadataRequestTopic, MetadataResponsePartition, MetadataResponseTopic};
 use protocol::messages::{MetadataRequest, MetadataResponse};
 use protocol::{ErrorCode, Uuid};
@@ -102,7 +103,7 @@ impl Client {
         let response = answer.read();
         Error::check(response.error_code, None, || "metadata".to_owned())?;
         let cluster = Cluster::new(&response);
-        self.brokers = cluster.brokers.iter().map(|broker| (broker.id, broker.address.clone())).collect();
+        self.brokers = cluster.brokers.iter().map(|broker| (broker.id, broker.address.clone())).collect_map();
         Ok(cluster)
     }
 

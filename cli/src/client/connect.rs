@@ -78,7 +78,7 @@ fn resolve(address: &Address, within: Duration) -> Result<Vec<SocketAddr>, Cause
     match told.recv_timeout(within) {
         Ok(Ok(found)) => Ok(found),
         Ok(Err(error)) => Err(Cause::Name(plain(&error))),
-        Err(_) => Err(Cause::Name(format!("no answer of the name service within {} ms", within.as_millis()))),
+        Err(_) => Err(Cause::Name(format!("DNS lookup timed out after {} ms", within.as_millis()))),
     }
 }
 
@@ -94,7 +94,7 @@ fn cause(error: io::Error, within: Duration) -> Cause {
         io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock => Cause::Timeout(within),
         io::ErrorKind::PermissionDenied if error.raw_os_error().is_none() => Cause::Security(error),
         io::ErrorKind::UnexpectedEof => Cause::Security(io::Error::other(
-            "it has closed the connection during the login; does its listener speak TLS?",
+            "it closed the connection during SASL authentication; does its listener use TLS?",
         )),
         _ => Cause::Io(error),
     }

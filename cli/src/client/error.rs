@@ -25,7 +25,7 @@ pub enum Error {
         cause: io::Error,
     },
     /// No answer in time.
-    #[error("{address} has not answered {api:?} within {} ms", .after.as_millis())]
+    #[error("{address} did not respond to {api:?} within {} ms", .after.as_millis())]
     Late {
         /// The broker.
         address: Address,
@@ -47,7 +47,7 @@ pub enum Error {
         theirs: Option<VersionRange>,
     },
     /// An answer that is none.
-    #[error("{address} answered {api:?} with bytes that cannot be read: {cause}")]
+    #[error("{address} sent a malformed {api:?} response: {cause}")]
     Unreadable {
         /// The broker.
         address: Address,
@@ -57,7 +57,7 @@ pub enum Error {
         cause: DecodeError,
     },
     /// What is asked cannot be said in the version that both sides speak.
-    #[error("{address} serves {api:?} up to version {version}, which cannot say what is asked: {cause}")]
+    #[error("{address} supports {api:?} up to version {version}, which cannot express this request: {cause}")]
     Unsayable {
         /// The broker.
         address: Address,
@@ -175,7 +175,7 @@ pub enum Cause {
     #[error("connection refused: nothing listens on this port")]
     RefusedConnection,
     /// No answer at all.
-    #[error("no answer within {} ms (wrong address, or a firewall drops packets), or the node still starts or waits for its controllers", .0.as_millis())]
+    #[error("no response within {} ms (wrong address, or a firewall drops packets), or the node is starting or waits for its controllers", .0.as_millis())]
     Timeout(Duration),
     /// Connected, but what came is no answer of a Kafka broker.
     #[error("something listens, but it does not speak Kafka's protocol in plaintext ({0})")]
@@ -231,7 +231,7 @@ mod tests {
         ];
         let text = Unreachable { attempts, named_by_cluster: false }.to_string();
         assert!(
-            text.contains("\n  a:1: connection refused") && text.contains("\n  b:2: no answer within 3000 ms"),
+            text.contains("\n  a:1: connection refused") && text.contains("\n  b:2: no response within 3000 ms"),
             "{text}"
         );
     }

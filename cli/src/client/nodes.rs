@@ -2,7 +2,9 @@
 
 use super::{Address, Answer, Api, Broker, Cause, Client, Error, Settings, connect};
 use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
 use protocol::messages::{ApiVersionsRequest, DescribeClusterRequest};
+use protocol::sickness::{self, Sickness};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -70,12 +72,12 @@ impl Client {
         Ok(Hello {
             program: if said.ringlog == 0 { Program::Kafka } else { Program::Ringlog },
             is_joining: said.ringlog == 1,
-            supported: said.supported_features.iter().map(|row| (row.name.to_string(), row.max_version)).collect(),
+            supported: said.supported_features.iter().map(|row| (row.name.to_string(), row.max_version)).collect_map(),
             finalized: said
                 .finalized_features
                 .iter()
                 .map(|row| (row.name.to_string(), row.max_version_level))
-                .collect(),
+                .collect_map(),
         })
     }
 
@@ -109,8 +111,8 @@ impl Client {
         });
         let mut all: Vec<Broker> = all.collect();
         all.sort_by_key(|node| node.id);
-        self.brokers = all.iter().map(|node| (node.id, node.address.clone())).collect();
-        let fenced = response.brokers.iter().filter(|row| row.is_fenced).map(|row| row.broker_id).collect();
+        self.brokers = all.iter().map(|node| (node.id, node.address.clone())).collect_map();
+        let fenced = response.brokers.iter().filter(|row| row.is_fenced).map(|row| row.broker_id).collect_set();
         Ok(Nodes { cluster_id: response.cluster_id.to_string(), controller: response.controller_id, all, fenced })
     }
 
@@ -137,17 +139,28 @@ impl Client {
         })
     }
 
-    /// Tries all addresses at once; for each, why no node answers there, if none does.
-    pub fn probe(&self, addresses: &[&Address], within: Duration) -> Vec<Option<Cause>> {
+    /// As [`Client::probe`], with what each node that responds says is wrong with it.
+    pub(crate) fn examine(&self, addresses: &[&Address], within: Duration) -> Vec<Result<Vec<Sickness>, Cause>> {
         let (name, way) = (self.settings.client_id.as_str(), &self.way);
+        let examine = move |address: &Address| {
+            let request = ApiVersionsRequest {
+                client_software_name: sickness::CLIENT_SOFTWARE_NAME.into(),
+                client_software_version: env!("CARGO_PKG_VERSION").into(),
+            };
+            let response = connect::one(address, name, way, within)?.ask(&request, within);
+            Ok(Sickness::decode(response.map_or(0, |response| response.read().ringlog)))
+        };
         std::thread::scope(|scope| {
-            let begun =
-                addresses.iter().map(|address| scope.spawn(move || connect::one(address, name, way, within).err()));
-            let begun: Vec<_> = begun.collect();
+            let begun: Vec<_> = addresses.iter().map(|address| scope.spawn(move || examine(address))).collect();
             begun
                 .into_iter()
                 .map(|probe| probe.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
                 .collect()
         })
+    }
+
+    /// Tries all addresses at once; for each, why no node answers there, if none does.
+    pub fn probe(&self, addresses: &[&Address], within: Duration) -> Vec<Option<Cause>> {
+        self.examine(addresses, within).into_iter().map(Result::err).collect()
     }
 }

@@ -5,6 +5,7 @@ use super::address::{self, Address, AddressError};
 use super::quic;
 use crate::progress::Signs;
 use crate::properties::{self, Entry, SyntaxError};
+use protocol::btree::CollectBTree;
 use security::client::Protection;
 use security::{Keys, Protocol, Secret, SettingError};
 use std::collections::BTreeMap;
@@ -205,7 +206,7 @@ impl Settings {
             _ => Protocol::Plaintext,
         };
         let mut values: BTreeMap<String, String> =
-            entries.map(|entry| (entry.key.clone(), entry.value.clone())).collect();
+            entries.map(|entry| (entry.key.clone(), entry.value.clone())).collect_map();
         // librdkafka's name for it.
         if let Some(path) = values.remove("ssl.ca.location") {
             values.entry("ssl.truststore.location".to_owned()).or_insert(path);

@@ -1,6 +1,7 @@
 //! The versions that a broker serves, which is its answer to ApiVersions, kept for as long as the connection; and those that
 //! we speak.
 
+use protocol::btree::CollectBTree;
 use protocol::client::Api;
 use protocol::messages::ApiVersionsResponse;
 use protocol::{ApiKey, VersionRange};
@@ -18,7 +19,7 @@ impl Served {
         let row = |row: &protocol::messages::api_versions::ApiVersion| {
             (row.api_key, VersionRange::new(row.min_version, row.max_version))
         };
-        Served { ranges: answer.api_keys.iter().map(row).collect() }
+        Served { ranges: answer.api_keys.iter().map(row).collect_map() }
     }
 
     /// The versions of one API.

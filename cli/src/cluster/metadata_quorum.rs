@@ -184,7 +184,8 @@ impl Voter {
             |key: &str| value(entries, key).ok_or_else(|| format!("{key} is missing; is this a controller's file?"));
         let id =
             needed("node.id")?.parse().ok().filter(|id| *id >= 0).ok_or("node.id: expected a non-negative integer")?;
-        if !items(needed("process.roles")?).any(|role| role == "controller") {
+        // Without the key, a node has both roles.
+        if value(entries, "process.roles").is_some_and(|roles| !items(roles).any(|role| role == "controller")) {
             return Err("process.roles does not have `controller`".to_owned());
         }
         let folders = needed("metadata.log.dir").or_else(|_| needed("log.dirs"))?;
@@ -242,12 +243,13 @@ mod tests {
 
     #[test]
     fn a_controller_from_its_file() {
-        let file = "node.id=4\nprocess.roles=broker, controller\nlog.dirs=/a,/b\nlisteners=P://:1,C://:2\ncontroller.listener.names=c";
+        let file = "node.id=4\nlog.dirs=/a,/b\nlisteners=P://:1,C://:2\ncontroller.listener.names=c";
         let voter = |more: &str| Voter::new(&crate::properties::parse(format!("{file}\n{more}").as_bytes()).unwrap());
         let expect = |folder: &str, host, port| {
             Ok(Voter { id: 4, folder: folder.into(), listeners: vec![("C".into(), Address::new(host, port))] })
         };
         assert_eq!(voter(""), expect("/a", "localhost", 2));
+        assert_eq!(voter("process.roles=broker, controller"), voter(""));
         assert_eq!(voter("metadata.log.dir=/m\nadvertised.listeners=C://[::1]:3"), expect("/m", "::1", 3));
         for wrong in ["node.id=-1", "process.roles=broker", "listeners=P://:1"] {
             assert!(voter(wrong).unwrap_err().starts_with(wrong.split('=').next().unwrap()), "{wrong}");

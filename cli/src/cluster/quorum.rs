@@ -2,6 +2,7 @@
 
 use crate::client::{Address, Error};
 use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
 use protocol::messages::describe_quorum::{PartitionData, PartitionState, ReplicaState, TopicData};
 use protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 use std::collections::BTreeMap;
@@ -51,7 +52,7 @@ impl Quorum {
             high_watermark: log.high_watermark,
             voters: log.current_voters.clone(),
             observers: log.observers.clone(),
-            listeners: listeners.collect(),
+            listeners: listeners.collect_map(),
         })
     }
 

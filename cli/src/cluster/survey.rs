@@ -5,6 +5,7 @@ use super::{TopicPartition, election};
 use crate::client::{Address, Client, Error, Hello, Partition, Program, Settings, Topics};
 use crate::configs::resource::{Kind, Resource};
 use crate::topics::read;
+use protocol::btree::CollectBTree;
 use protocol::messages::add_raft_voter::Listener;
 use protocol::messages::describe_quorum::ReplicaState;
 use protocol::messages::{AddRaftVoterRequest, ListGroupsRequest, RemoveRaftVoterRequest};
@@ -112,7 +113,12 @@ impl Surveyor {
         let topic = |it: read::Described| Topic {
             min_isr: it.min_isr(),
             is_lazy: is_lazy(&it),
-            own: it.configs.into_iter().filter(|it| it.is_own).filter_map(|it| Some((it.name, it.value?))).collect(),
+            own: it
+                .configs
+                .into_iter()
+                .filter(|it| it.is_own)
+                .filter_map(|it| Some((it.name, it.value?)))
+                .collect_map(),
             name: it.topic.name,
             partitions: it.topic.partitions,
         };
@@ -185,7 +191,7 @@ impl Surveyor {
             found.other_groups.extend(typed.filter(|(_, kind)| !["", "classic", "consumer"].contains(&kind.as_str())));
             let entries = Resource::new(Kind::Brokers, id.to_string()).read(&mut self.client, true)?;
             let made = entries.into_iter().filter(|entry| entry.source.name() != "DEFAULT_CONFIG");
-            found.settings.insert(id, made.filter_map(|entry| Some((entry.name, entry.value?))).collect());
+            found.settings.insert(id, made.filter_map(|entry| Some((entry.name, entry.value?))).collect_map());
             let folders = crate::log_dirs::read::read(&mut self.client, &[id], &[])?;
             found.hidden.extend(folders.iter().flat_map(|dir| &dir.replicas).map(|replica| replica.topic.clone()));
             found.folders.extend(

@@ -1,6 +1,7 @@
 //! Who reads what: the strategies by which the leader of a classic group divides partitions among its members. They give
 //! what Kafka's own give, so that any client may be the leader of a mixed group.
 
+use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A partition by the name of its topic.
@@ -64,7 +65,7 @@ impl Assignor {
 }
 
 fn empty(members: &[&Subscriber]) -> Assignment {
-    members.iter().map(|member| (member.id.clone(), Vec::new())).collect()
+    members.iter().map(|member| (member.id.clone(), Vec::new())).collect_map()
 }
 
 fn wants(member: &Subscriber, topic: &str) -> bool {
@@ -116,7 +117,7 @@ fn sticky(members: &[&Subscriber], counts: &BTreeMap<String, i32>) -> Assignment
         .iter()
         .filter(|(topic, _)| members.iter().any(|member| wants(member, topic)))
         .flat_map(|(topic, &count)| (0..count).map(|partition| (topic.clone(), partition)))
-        .collect();
+        .collect_set();
     // Who got a partition in the newest generation owns it; an older claim is of a member that was away.
     let mut claims: Vec<_> = members.iter().flat_map(|member| member.owned.iter().map(move |p| (*member, p))).collect();
     claims.sort_by_key(|(member, _)| std::cmp::Reverse(member.generation));
@@ -158,7 +159,7 @@ fn improvement(members: &[&Subscriber], assignment: &Assignment) -> Option<(Stri
 /// Takes what another member still owns off the new owner: that one gives it up in this round and a next one follows.
 fn give_up_first(members: &[&Subscriber], mut assignment: Assignment) -> Assignment {
     for member in members {
-        let owned: BTreeSet<&Place> = member.owned.iter().collect();
+        let owned: BTreeSet<&Place> = member.owned.iter().collect_set();
         for (id, places) in &mut assignment {
             if *id != member.id {
                 places.retain(|place| !owned.contains(place));

@@ -3,6 +3,7 @@
 use super::assign::{Assignor, Place, Subscriber};
 use super::member::{Beat, GroupSettings, Link, Protocol, Shared};
 use crate::client::{Client, Error, Topics};
+use protocol::btree::CollectBTree;
 use protocol::messages::consumer_protocol::TopicPartition;
 use protocol::messages::join_group::{JoinGroupRequestProtocol, JoinGroupResponse};
 use protocol::messages::leave_group::MemberIdentity;
@@ -266,11 +267,12 @@ fn divide(client: &mut Client, joined: &JoinGroupResponse<'_>) -> Result<Vec<(St
             Subscriber { id: member.member_id.to_string(), instance, ..subscriber(&member.metadata) }
         })
         .collect();
-    let topics: BTreeSet<&str> = members.iter().flat_map(|member| member.topics.iter().map(String::as_str)).collect();
+    let topics: BTreeSet<&str> =
+        members.iter().flat_map(|member| member.topics.iter().map(String::as_str)).collect_set();
     let topics: Vec<&str> = topics.into_iter().collect();
     let cluster = client.metadata(Topics::Named(&topics))?;
     let count = |len: usize| i32::try_from(len).unwrap_or(i32::MAX);
-    let counts = cluster.topics.iter().map(|topic| (topic.name.clone(), count(topic.partitions.len()))).collect();
+    let counts = cluster.topics.iter().map(|topic| (topic.name.clone(), count(topic.partitions.len()))).collect_map();
     let chosen = joined.protocol_name.as_deref().unwrap_or_default();
     let strategy = Assignor::by_name(chosen).unwrap_or(Assignor::Range);
     Ok(strategy.assign(&members, &counts).into_iter().map(|(id, places)| (id, share(&places))).collect())

@@ -42,7 +42,7 @@ pub struct ConsumerArgs {
     /// Read this partition only.
     #[arg(long, value_name = "N")]
     partition: Option<i32>,
-    /// Where to begin in the partition: an offset, earliest or latest [default: latest].
+    /// Start offset in the partition: a number, earliest or latest [default: latest].
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
     offset: Option<String>,
     /// Stop after this many records.

@@ -32,7 +32,7 @@ pub struct ProducerArgs {
     /// none, gzip, snappy, lz4 or zstd; gzip if none is named.
     #[arg(long, value_name = "CODEC", num_args = 0..=1, default_missing_value = "gzip")]
     compression_codec: Option<String>,
-    /// Bytes of a batch for one partition [default: 16384].
+    /// Batch size per partition, in bytes [default: 16384].
     #[arg(long, value_name = "BYTES")]
     batch_size: Option<usize>,
     /// Maximum number of retries [default: 3].

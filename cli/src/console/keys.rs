@@ -4,6 +4,7 @@ use crate::client::Settings;
 use crate::failure::Failure;
 use crate::io::Io;
 use crate::properties::Entry;
+use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
@@ -26,7 +27,7 @@ impl Keys {
         let entries = pairs(options).into_iter().map(|(key, value)| Entry { line: 0, key, value }).collect();
         let (rest, notices) = settings.apply(entries, known)?;
         notices.into_iter().for_each(|notice| io.notice(notice));
-        Ok(Keys { values: file.into_iter().chain(rest).map(|entry| (entry.key, entry.value)).collect() })
+        Ok(Keys { values: file.into_iter().chain(rest).map(|entry| (entry.key, entry.value)).collect_map() })
     }
 
     pub(super) fn text(&self, key: &str) -> Option<&str> {
@@ -63,7 +64,7 @@ pub(super) fn pairs(options: &[String]) -> BTreeMap<String, String> {
         Some((key, value)) => (key.to_owned(), value.to_owned()),
         None => (option.clone(), String::new()),
     };
-    options.iter().map(pair).collect()
+    options.iter().map(pair).collect_map()
 }
 
 /// The properties of a reader or formatter: a file, then options over it.

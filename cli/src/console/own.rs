@@ -58,7 +58,7 @@ pub struct ProduceArgs {
     /// Input encoding, such as windows-1252 [default: UTF-8, or UTF-16 by byte order mark].
     #[arg(long, value_name = "NAME", conflicts_with = "whole")]
     encoding: Option<String>,
-    /// The partition; by key, or any, if omitted.
+    /// Target partition; if omitted, chosen by key, or freely without one.
     #[arg(short, long, value_name = "N")]
     partition: Option<i32>,
     /// none, gzip, snappy, lz4 or zstd.
@@ -265,13 +265,13 @@ pub struct ConsumeArgs {
     /// Read this partition only.
     #[arg(short, long, value_name = "N")]
     partition: Option<i32>,
-    /// Where to begin, and after a colon where to stop [default: start; end for a group].
+    /// Start offset, and after a colon the end offset [default: start; end for a group].
     #[arg(short = 's', long, value_name = "FROM[:TO]", allow_hyphen_values = true)]
     offset: Option<String>,
     /// Stop after this many records.
     #[arg(short = 'n', long, value_name = "N")]
     max: Option<u64>,
-    /// Stop where the topic ends now; the same as --offset FROM:end.
+    /// Stop at the current end offsets; the same as --offset FROM:end.
     #[arg(short, long)]
     exit: bool,
     /// Stop if no record arrives for this many milliseconds.

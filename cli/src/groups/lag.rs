@@ -4,6 +4,7 @@ use super::plan::Place;
 use super::read::{self, Committed, Group, Member};
 use super::reset;
 use crate::client::{At, Client, Error, Isolation};
+use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A partition that a group has committed, or that one of its members has.
@@ -28,7 +29,7 @@ impl Row {
 pub(crate) fn of_group(client: &mut Client, group: &Group) -> Result<Vec<Row>, Error> {
     let committed = read::committed(client, &group.id)?;
     let places: BTreeSet<Place> =
-        committed.keys().cloned().chain(group.members.iter().flat_map(|member| member.assigned.clone())).collect();
+        committed.keys().cloned().chain(group.members.iter().flat_map(|member| member.assigned.clone())).collect_set();
     let places: Vec<Place> = places.into_iter().collect();
     let ends = ends(client, &places)?;
     Ok(rows(&group.members, &committed, &ends))
@@ -40,7 +41,7 @@ pub(crate) fn ends(client: &mut Client, places: &[Place]) -> Result<BTreeMap<Pla
     let wanted: Vec<_> = places.iter().map(|(topic, partition)| (topic.as_str(), *partition, At::Latest)).collect();
     let found = client.list_offsets(&cluster, &wanted, Isolation::ReadUncommitted)?;
     let known = found.into_iter().filter_map(|row| Some(((row.topic, row.partition), row.result.ok()?.0)));
-    Ok(known.collect())
+    Ok(known.collect_map())
 }
 
 fn rows(members: &[Member], committed: &BTreeMap<Place, Committed>, ends: &BTreeMap<Place, i64>) -> Vec<Row> {
@@ -58,7 +59,7 @@ fn rows(members: &[Member], committed: &BTreeMap<Place, Committed>, ends: &BTree
         places.sort_by_key(|(_, partition)| *partition);
         rows.extend(places.iter().map(|place| row(place, Some(at))));
     }
-    let held: BTreeSet<&Place> = members.iter().flat_map(|member| &member.assigned).collect();
+    let held: BTreeSet<&Place> = members.iter().flat_map(|member| &member.assigned).collect_set();
     let mut free: Vec<&Place> = committed.keys().filter(|place| !held.contains(place)).collect();
     free.sort_by_key(|(_, partition)| *partition);
     rows.extend(free.into_iter().map(|place| row(place, None)));

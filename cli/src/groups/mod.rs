@@ -24,6 +24,7 @@ pub use verdict::with_lags;
 
 use crate::client::{Client, Error};
 use plan::Place;
+use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 
 /// What a group has committed, for a consumer that goes on there.
@@ -33,7 +34,7 @@ pub(crate) fn committed_offsets(
     places: &[Place],
 ) -> Result<BTreeMap<Place, i64>, Error> {
     let all = read::committed_once(client, group, Some(places))?;
-    Ok(all.into_iter().map(|(place, committed)| (place, committed.offset)).collect())
+    Ok(all.into_iter().map(|(place, committed)| (place, committed.offset)).collect_map())
 }
 
 /// Milliseconds since 1970 of a moment, or of a duration ago if it begins with a dash. Beside Kafka's spellings there are those that people

@@ -4,6 +4,7 @@ use super::plan::{self, Place};
 use super::read;
 use super::time::{self, TimeError};
 use crate::client::{At, Client, Cluster, Error, Isolation, Topics};
+use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -67,7 +68,7 @@ pub(crate) fn now_ms() -> i64 {
 /// # Errors
 /// Topics and partitions that are not there, and partitions that nobody leads.
 pub(crate) fn existing(client: &mut Client, wanted: &[plan::Asked]) -> Result<Vec<Place>, ResetError> {
-    let names: BTreeSet<&str> = wanted.iter().map(|(topic, _)| topic.as_str()).collect();
+    let names: BTreeSet<&str> = wanted.iter().map(|(topic, _)| topic.as_str()).collect_set();
     let names: Vec<&str> = names.into_iter().collect();
     let cluster = client.metadata(Topics::Named(&names))?;
     let mut found = Vec::new();
@@ -104,7 +105,7 @@ pub(crate) fn prepare(
         Scenario::Latest => at(client, places, At::Latest),
         Scenario::Moment(ms) => at_moment(client, places, *ms),
         Scenario::Offset(offset) => {
-            let asked = places.iter().map(|place| (place.clone(), *offset)).collect();
+            let asked = places.iter().map(|place| (place.clone(), *offset)).collect_map();
             within_log(client, asked)
         }
         Scenario::Plan(asked) => {
@@ -119,7 +120,7 @@ pub(crate) fn prepare(
 
 /// The picture of the cluster with these partitions' topics.
 pub(crate) fn cluster_of(client: &mut Client, places: &[Place]) -> Result<Cluster, Error> {
-    let names: BTreeSet<&str> = places.iter().map(|(topic, _)| topic.as_str()).collect();
+    let names: BTreeSet<&str> = places.iter().map(|(topic, _)| topic.as_str()).collect_set();
     let names: Vec<&str> = names.into_iter().collect();
     client.metadata(Topics::Named(&names))
 }
@@ -142,7 +143,7 @@ fn at_moment(client: &mut Client, places: &[Place], ms: i64) -> Result<Prepared,
     let without: Vec<Place> =
         offsets.iter().filter(|(_, offset)| **offset < 0).map(|(place, _)| place.clone()).collect();
     offsets.extend(points(client, &without, At::Latest)?);
-    Ok(Prepared { offsets, without_record: without.into_iter().collect(), ..Prepared::default() })
+    Ok(Prepared { offsets, without_record: without.into_iter().collect_set(), ..Prepared::default() })
 }
 
 fn within_log(client: &mut Client, asked: BTreeMap<Place, i64>) -> Result<Prepared, ResetError> {

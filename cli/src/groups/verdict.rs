@@ -10,6 +10,7 @@ use crate::client::{At, Client, Cluster, Error, FetchFrom, FetchLimits, Isolatio
 use crate::failure::Failure;
 use crate::status::history::{self, Commits, History};
 use crate::status::{Partition, Window};
+use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -174,7 +175,7 @@ fn past_ends(
     span: Span,
     now_ms: i64,
 ) -> Result<BTreeMap<Place, Vec<i64>>, Error> {
-    let mut past: BTreeMap<Place, Vec<i64>> = ends.iter().map(|(place, end)| (place.clone(), vec![*end])).collect();
+    let mut past: BTreeMap<Place, Vec<i64>> = ends.iter().map(|(place, end)| (place.clone(), vec![*end])).collect_map();
     for back in 1..span.slots {
         let ago = millis(span.interval).saturating_mul(i64::try_from(back).unwrap_or(i64::MAX));
         let moments: Vec<_> = ends.keys().map(|place| (place.clone(), now_ms.saturating_sub(ago))).collect();

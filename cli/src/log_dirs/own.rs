@@ -23,7 +23,7 @@ pub struct LogDirsArgs {
     /// Only these brokers.
     #[arg(long = "broker", value_name = "ID")]
     brokers: Vec<i32>,
-    /// A line for every partition.
+    /// Print the size of each partition.
     #[arg(long)]
     partitions: bool,
     /// Output format.

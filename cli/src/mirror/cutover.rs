@@ -10,6 +10,7 @@ use crate::io::Io;
 use crate::options::signs;
 use crate::progress::{Progress, counted};
 use clap::Args;
+use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -86,7 +87,7 @@ fn await_rest(sides: &mut Sides, args: &CutoverArgs, io: &mut Io<'_>) -> Result<
         let rows = progress::rows(sides, &look)?;
         refuse_hopeless(&look, &rows, &progress::stuck(sides, &look)?)?;
         let now: BTreeMap<Place, i64> =
-            rows.iter().filter_map(|row| Some((row.place.clone(), row.source_end?))).collect();
+            rows.iter().filter_map(|row| Some((row.place.clone(), row.source_end?))).collect_map();
         let moved = now
             .iter()
             .find(|(place, end)| ends.get(*place).is_some_and(|before| before != *end))

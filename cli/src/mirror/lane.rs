@@ -7,7 +7,8 @@ use crate::client::{
     At, Client, Error, FetchFrom, FetchLimits, Isolation, ProduceTo, Produced, Settings, Topics, produce_request,
 };
 use crate::records::{plan::Until, purge::purge};
-use std::collections::{BTreeMap, BTreeSet};
+use protocol::btree::CollectBTree;
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -97,7 +98,7 @@ impl Lane<'_> {
     fn find_places(&mut self, source: &mut Client, target: &mut Client) -> Result<(), Error> {
         let lost = self.places.iter().filter(|place| !self.positions.contains_key(*place));
         let lost: Vec<(&str, i32)> = lost.map(|(topic, index)| (topic.as_str(), *index)).collect();
-        let names = Vec::from_iter(lost.iter().map(|(topic, _)| *topic).collect::<BTreeSet<_>>());
+        let names = Vec::from_iter(lost.iter().map(|(topic, _)| *topic).collect_set());
         let (there, here) = (source.metadata(Topics::Named(&names))?, target.metadata(Topics::Named(&names))?);
         let ends = offsets(target, &here, &lost, At::Latest, Isolation::Appended)?;
         let starts = offsets(source, &there, &lost, At::Earliest, Isolation::ReadUncommitted)?;

@@ -10,6 +10,7 @@ use crate::options::{Output, print_json};
 use crate::progress::counted;
 use crate::table::Table;
 use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -26,7 +27,7 @@ pub(super) fn offsets(
 ) -> Result<BTreeMap<Place, i64>, Error> {
     let wanted: Vec<_> = places.iter().map(|(topic, index)| (*topic, *index, at)).collect();
     let found = client.list_offsets(cluster, &wanted, isolation)?;
-    Ok(found.into_iter().filter_map(|row| Some(((row.topic, row.partition), row.result.ok()?.0))).collect())
+    Ok(found.into_iter().filter_map(|row| Some(((row.topic, row.partition), row.result.ok()?.0))).collect_map())
 }
 
 /// The record before each of these ends, where there is one. A partition that cannot be read now is left out.
@@ -36,7 +37,7 @@ pub(super) fn witnesses(
     ends: &BTreeMap<Place, i64>,
 ) -> Result<BTreeMap<Place, Option<Witness>>, Error> {
     let mut found: BTreeMap<Place, _> =
-        ends.iter().filter(|(_, end)| **end == 0).map(|(place, _)| (place.clone(), None)).collect();
+        ends.iter().filter(|(_, end)| **end == 0).map(|(place, _)| (place.clone(), None)).collect_map();
     let mut by_leader: BTreeMap<i32, Vec<FetchFrom<'_>>> = BTreeMap::new();
     for ((topic, partition), end) in ends.iter().filter(|(_, end)| **end > 0) {
         if let Ok(leader) = cluster.leader(topic, *partition) {
@@ -134,7 +135,7 @@ pub(super) fn status(sides: &mut Sides, all: bool, output: Output, io: &mut Io<'
     let rows = rows(sides, &look)?;
     let stuck = stuck(sides, &look)?;
     let mut others: BTreeMap<&str, &str> =
-        look.pairs.iter().filter_map(|pair| Some((pair.name(), pair.standing().trouble()?))).collect();
+        look.pairs.iter().filter_map(|pair| Some((pair.name(), pair.standing().trouble()?))).collect_map();
     others.extend(stuck.iter().map(|(topic, why)| (topic.as_str(), why.as_str())));
     let lag: i64 = rows.iter().filter_map(Row::lag).sum();
     if output == Output::Json {

@@ -7,6 +7,7 @@ use crate::configs::resource::{Change, Kind, Resource};
 use crate::topics::change::{self, MorePartitions, NewTopic};
 use crate::topics::read::{self, Described, Setting};
 use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 
 /// The setting of a copy: `CLUSTER-ID/TOPIC-ID` of its source.
@@ -110,7 +111,7 @@ impl Look {
             target.topics.iter().map(|it| it.name.as_str()).filter(|name| sides.filter.matches(name)).collect();
         let (copies, mut unseen) = described(&mut sides.target, &here)?;
         let mut copies: BTreeMap<String, Described> =
-            copies.into_iter().map(|it| (it.topic.name.clone(), it)).collect();
+            copies.into_iter().map(|it| (it.topic.name.clone(), it)).collect_map();
         unseen.retain(|(name, _)| source.topic(name).is_some());
         let names: Vec<&str> = names.into_iter().filter(|name| unseen.iter().all(|(other, _)| other != name)).collect();
         let is_orphan = |it: &&Described| {

@@ -17,7 +17,7 @@ pub struct DeleteRecordsArgs {
     /// Partitions with their new log start offset; `end` empties the partition.
     #[arg(value_name = "TOPIC:PARTITION:OFFSET", required_unless_present = "file", value_parser = until)]
     partitions: Vec<Until>,
-    /// The same from a file in the form of kafka-delete-records.
+    /// Read them from a JSON file in the format of kafka-delete-records.
     #[arg(long, value_name = "FILE", conflicts_with = "partitions")]
     file: Option<PathBuf>,
 }

@@ -5,6 +5,7 @@ use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::progress::counted;
 use crate::table::Table;
+use protocol::btree::CollectBTree;
 use protocol::messages::describe_configs::DescribeConfigsResource;
 use protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::{DescribeConfigsRequest, DescribeLogDirsRequest, IncrementalAlterConfigsRequest};
@@ -110,7 +111,7 @@ impl State {
             .iter()
             .flat_map(|it| &it.configs)
             .filter_map(|it| Some((it.name.to_string(), it.value.as_deref()?.to_owned())));
-        let mut state = State { values: values.collect(), copies: Vec::new() };
+        let mut state = State { values: values.collect_map(), copies: Vec::new() };
         if !state.follows() {
             return Ok(state);
         }

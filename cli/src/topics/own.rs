@@ -22,7 +22,7 @@ pub struct TopicsArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Action {
-    /// Names, partitions and replicas of topics.
+    /// List topics with their partition count and replication factor.
     List {
         #[command(flatten)]
         cluster: ClusterArgs,
@@ -36,7 +36,7 @@ enum Action {
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
-    /// Partitions, leaders and changed settings of topics.
+    /// Print the leaders, replicas, ISR and config overrides of topics.
     Describe {
         #[command(flatten)]
         cluster: ClusterArgs,

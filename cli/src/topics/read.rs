@@ -1,6 +1,7 @@
 //! What there is to know about topics: metadata, the settings that differ from the defaults, replicas on the move.
 
 use crate::client::{Client, Cluster, Error, Partition, Topic, Topics};
+use protocol::btree::CollectBTree;
 use protocol::messages::describe_configs::{DescribeConfigsResource, DescribeConfigsResourceResult};
 use protocol::messages::describe_topic_partitions::{Cursor, DescribeTopicPartitionsResponsePartition, TopicRequest};
 use protocol::messages::list_partition_reassignments::{
@@ -304,9 +305,9 @@ fn moves(client: &mut Client, topics: &[Described]) -> Result<BTreeMap<String, B
     };
     let of_topic = |topic: &OngoingTopicReassignment<'_>| {
         let rows = topic.partitions.iter().map(|row| (row.partition_index, moving(row)));
-        (topic.name.to_string(), rows.collect())
+        (topic.name.to_string(), rows.collect_map())
     };
-    Ok(response.topics.iter().map(of_topic).collect())
+    Ok(response.topics.iter().map(of_topic).collect_map())
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use crate::client::{Client, Cluster, Error, Topics};
 use crate::failure::Failure;
 use crate::groups::reset::now_ms;
 use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
 use protocol::messages::ListTransactionsRequest;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -101,7 +102,7 @@ fn look(client: &mut Client, mut open: Vec<Open>, replica: Replica) -> Result<Ve
     }
     let known = known(client, &open)?;
     open.retain(|open| !known.iter().any(|known| owns(known, open)));
-    let places: BTreeSet<Place> = open.iter().map(|open| open.place.clone()).collect();
+    let places: BTreeSet<Place> = open.iter().map(|open| open.place.clone()).collect_set();
     let mut still = BTreeSet::new();
     let identity = |open: &Open| (open.place.clone(), open.producer.producer_id, open.start_offset());
     for row in partitions::producers(client, &Vec::from_iter(places), replica)? {
@@ -118,7 +119,7 @@ fn owns(transaction: &Transaction, open: &Open) -> bool {
 
 /// What all coordinators know of the producers of `open`.
 fn known(client: &mut Client, open: &[Open]) -> Result<Vec<Transaction>, Failure> {
-    let ids: BTreeSet<i64> = open.iter().map(|open| open.producer.producer_id).collect();
+    let ids: BTreeSet<i64> = open.iter().map(|open| open.producer.producer_id).collect_set();
     let filters = ListTransactionsRequest { producer_id_filters: Vec::from_iter(ids), ..Default::default() };
     let undecided = |error: Error| {
         let failure = Failure::from(error);
@@ -129,7 +130,7 @@ fn known(client: &mut Client, open: &[Open]) -> Result<Vec<Transaction>, Failure
         let before = client.metadata(Topics::Named(&[STATE_TOPIC]))?;
         let leaders = leaders(&before)?;
         let running = before.brokers.iter().map(|broker| broker.id);
-        let brokers: BTreeSet<i32> = running.chain(leaders.iter().map(|(leader, _)| *leader)).collect();
+        let brokers: BTreeSet<i32> = running.chain(leaders.iter().map(|(leader, _)| *leader)).collect_set();
         let listed = coordinators::list_on(client, &Vec::from_iter(brokers), &filters)?;
         // Ids that moved from a broker not yet asked to one already asked are in no list.
         if self::leaders(&client.metadata(Topics::Named(&[STATE_TOPIC]))?)? != leaders {

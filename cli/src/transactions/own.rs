@@ -30,9 +30,9 @@ enum Action {
     List(ListArgs),
     /// Producer, state, age and partitions of transactions.
     Describe(DescribeArgs),
-    /// Find transactions that are open in a partition and that no coordinator will end. Exits with 1 if there are any.
+    /// Find hanging transactions: open in a partition, but unknown to the coordinators. Exits with 1 if there are any.
     FindHanging(FindArgs),
-    /// Abort a transaction by its transactional id, or a hanging one by where it begins.
+    /// Abort a transaction by its transactional id, or a hanging one by its start offset.
     Abort(AbortArgs),
 }
 

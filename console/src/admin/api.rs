@@ -11,6 +11,7 @@ use cli::failure::Failure;
 use cli::io::Io;
 use cli::status::rules::Status;
 use protocol::batch::{BatchBuilder, Header};
+use protocol::btree::CollectBTree;
 use security::acl::Operation;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -91,7 +92,7 @@ pub(super) fn read(console: &Console, person: &Person, route: &str, request: &Re
 }
 
 fn visible_topics(person: &Person) -> Result<BTreeSet<String>, Failure> {
-    Ok(person.connect()?.metadata(Topics::All)?.topics.into_iter().map(|it| it.name).collect())
+    Ok(person.connect()?.metadata(Topics::All)?.topics.into_iter().map(|it| it.name).collect_set())
 }
 
 /// Nothing if the group reads a topic that is not among those that the person may know of.

@@ -19,6 +19,7 @@ use crate::io::Io;
 use crate::java;
 use moves::{Factor, Refused, Whereabouts};
 use plan::{Assignment, Folders, Plan, Replica};
+use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -113,7 +114,7 @@ fn execute(args: &ReassignArgs, plan: &Plan, client: &mut Client, io: &mut Io<'_
         writeln!(io.out, "The inter-broker throttle limit was set to {rate} B/s")?;
     }
     if let Some(rate) = folder_rate {
-        let brokers = plan.folders.keys().map(|replica| replica.broker).collect();
+        let brokers = plan.folders.keys().map(|replica| replica.broker).collect_set();
         change_throttles(client, &throttle::between_folders(&brokers, rate), io)?;
         writeln!(io.out, "The replica-alter-dir throttle limit was set to {rate} B/s")?;
     }
@@ -249,7 +250,7 @@ fn tell_refused(head: &str, refused: Refused, io: &mut Io<'_>) -> Outcome {
 
 fn assignment(cluster: &Cluster) -> Assignment {
     let partitions = cluster.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |row| (topic, row)));
-    partitions.map(|(topic, row)| (TopicPartition::new(&topic.name, row.index), row.replicas.clone())).collect()
+    partitions.map(|(topic, row)| (TopicPartition::new(&topic.name, row.index), row.replicas.clone())).collect_map()
 }
 
 /// An assignment with the folders that its replicas are in, as far as their brokers run.

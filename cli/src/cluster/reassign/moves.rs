@@ -6,12 +6,13 @@ use crate::cluster::{TopicPartition, grouped};
 use crate::log_dirs;
 use crate::topics::read::Moving;
 use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
 use protocol::messages::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
 use protocol::messages::alter_replica_log_dirs::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, ListPartitionReassignmentsRequest,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// The partitions that move between brokers.
 pub(super) type Ongoing = BTreeMap<TopicPartition, Moving>;
@@ -80,7 +81,7 @@ pub(super) fn to_brokers<'p>(
 }
 
 pub(super) fn whereabouts(client: &mut Client, brokers: impl Iterator<Item = i32>) -> Result<Whereabouts, Error> {
-    let brokers = Vec::from_iter(brokers.collect::<BTreeSet<_>>());
+    let brokers = Vec::from_iter(brokers.collect_set());
     let mut found = Whereabouts::default();
     for dir in log_dirs::read::read(client, &brokers, &[])? {
         for row in dir.replicas {

@@ -5,6 +5,7 @@
 //! ```
 
 use crate::cluster::{TopicPartition, file, joined};
+use protocol::btree::CollectBTree;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -51,7 +52,7 @@ impl Plan {
     }
 
     pub(super) fn brokers(&self) -> BTreeSet<i32> {
-        self.replicas.values().flatten().copied().collect()
+        self.replicas.values().flatten().copied().collect_set()
     }
 }
 
@@ -59,7 +60,7 @@ impl Plan {
 fn places(row: &Value) -> Result<Vec<(i32, String)>, String> {
     let brokers = file::field(row, "replicas", "ids of brokers, at least one and none twice", |list| {
         let ids: Vec<i32> = list.as_array()?.iter().map(file::number).collect::<Option<_>>()?;
-        (!ids.is_empty() && BTreeSet::from_iter(&ids).len() == ids.len()).then_some(ids)
+        (!ids.is_empty() && ids.iter().collect_set().len() == ids.len()).then_some(ids)
     })?;
     let folders = match row.get("log_dirs") {
         None => vec![ANY; brokers.len()],

@@ -4,6 +4,7 @@ use crate::client::{Address, Partition};
 use crate::cluster::quorum::Quorum;
 use crate::cluster::{joined, plural};
 use crate::topics::read::Described;
+use protocol::sickness::Sickness;
 use std::collections::BTreeMap;
 
 /// A voter that has not fetched for so long counts as gone. One that runs fetches at least twice a second.
@@ -27,6 +28,8 @@ pub(super) struct Node {
     pub is_fenced: bool,
     /// Why it does not answer us, if it was tried and does not.
     pub silence: Option<String>,
+    /// What it says is wrong with it.
+    pub sickness: Vec<Sickness>,
     pub seat: Option<Seat>,
     /// Records of the metadata log that it lacks.
     pub lag: Option<i64>,
@@ -93,8 +96,30 @@ impl Harm {
 }
 
 impl Picture {
+    /// Why a node steps aside, by its own account.
+    pub(super) fn causes(&self, node: &Node) -> Vec<Sickness> {
+        let has_controller =
+            |it: &Node| it.is_broker && it.silence.is_none() && !it.sickness.contains(&Sickness::NoController);
+        let is_its_own = |cause: &Sickness| match cause {
+            Sickness::DiskSlow => false,
+            // If no broker reaches a controller, the fault is the quorum's.
+            Sickness::NoController => self.quorum.is_some() || self.nodes.values().any(has_controller),
+            _ => true,
+        };
+        node.sickness.iter().copied().filter(is_its_own).collect()
+    }
+
     /// A word for a node that is not well, and the reason.
     pub(super) fn ailment(&self, node: &Node) -> Option<(&'static str, String)> {
+        let (symptom, causes) = (self.symptom(node), self.causes(node));
+        if causes.is_empty() {
+            return symptom;
+        }
+        Some((symptom.map_or("sick", |(word, _)| word), joined(causes.into_iter().map(Sickness::description), "; ")))
+    }
+
+    /// The same, as far as it shows from outside.
+    fn symptom(&self, node: &Node) -> Option<(&'static str, String)> {
         match &node.silence {
             Some(cause) if node.is_fenced => Some(("down", cause.clone())),
             Some(cause) => Some(("unreachable", cause.clone())),
@@ -120,9 +145,13 @@ impl Picture {
     fn why_no_controller(&self) -> String {
         let voters = || self.nodes.values().filter(|node| node.votes());
         let (all, up) = (voters().count(), voters().filter(|node| node.silence.is_none()).count());
+        let slow = voters().filter(|node| node.sickness.contains(&Sickness::DiskSlow)).count();
         let why = match all / 2 + 1 {
             _ if all == 0 => "a majority of the voters must run and reach each other".to_owned(),
             majority if up < majority => format!("{up} of {all} voters can be reached, and a majority is {majority}"),
+            _ if slow > 0 => {
+                format!("{up} of {all} voters can be reached, and slow disks on {slow} of them delay the election")
+            }
             _ => format!("{up} of {all} voters can be reached, so they are electing or cannot reach each other"),
         };
         format!("no controller answers: {why}. Topics, leaders and in-sync replicas cannot change")
@@ -163,7 +192,11 @@ impl Picture {
     }
 
     fn why_missing(&self, id: i32, partition: &Partition) -> String {
-        match self.nodes.get(&id).filter(|node| node.is_broker).map(|node| self.ailment(node)) {
+        let node = self.nodes.get(&id).filter(|node| node.is_broker);
+        if let Some(cause) = node.and_then(|node| self.causes(node).first().copied()) {
+            return format!("node {id}: {}", cause.description());
+        }
+        match node.map(|node| self.ailment(node)) {
             None => format!("node {id} is not registered"),
             Some(Some((word, _))) => format!("node {id} is {word}"),
             Some(None) if partition.offline.contains(&id) => format!("its folder on node {id} is out of service"),
@@ -230,6 +263,22 @@ mod tests {
             "offline: node 1 is behind; node 2 is behind; node 3 is down; only node 3 can lead without loss",
         );
         check(picture(&[2, 3], Some(2), &[1, 2, 3]), "offline: node 2 is unreachable; node 3 is unreachable");
+    }
+
+    #[test]
+    fn a_nodes_own_account_replaces_the_symptom() {
+        let with = |mut picture: Picture, cause| {
+            picture.nodes.get_mut(&3).unwrap().sickness = vec![cause];
+            picture
+        };
+        let full = with(picture(&[], Some(1), &[1, 2]), Sickness::DiskFull);
+        assert_eq!(full.problems(), ["node 3 is sick: a log directory is nearly full, and refuses producers"]);
+        assert!(full.findings()[0].why.starts_with("node 3: a log directory is nearly full"));
+
+        assert!(with(picture(&[], Some(1), &[1]), Sickness::DiskSlow).problems().is_empty());
+        let is_blamed =
+            |dead| with(picture(dead, None, &[]), Sickness::NoController).problems().concat().contains("node 3");
+        assert!(is_blamed(&[]) && !is_blamed(&[1, 2]));
     }
 
     #[test]

@@ -61,10 +61,15 @@ pub(super) fn is_overtaken(error: &Error) -> bool {
 }
 
 fn probe<'n>(client: &Client, nodes: impl Iterator<Item = &'n mut Node>) {
-    let (addresses, silences): (Vec<_>, Vec<_>) =
-        nodes.filter_map(|node| Some((node.address.as_ref()?, &mut node.silence))).unzip();
-    for (silence, cause) in silences.into_iter().zip(client.probe(&addresses, client.settings().connect_timeout)) {
-        *silence = cause.map(|cause| cause.to_string());
+    let (addresses, findings): (Vec<_>, Vec<_>) =
+        nodes.filter_map(|node| Some((node.address.as_ref()?, (&mut node.silence, &mut node.sickness)))).unzip();
+    for ((silence, sickness), result) in
+        findings.into_iter().zip(client.examine(&addresses, client.settings().connect_timeout))
+    {
+        match result {
+            Ok(causes) => *sickness = causes,
+            Err(cause) => *silence = Some(cause.to_string()),
+        }
     }
 }
 

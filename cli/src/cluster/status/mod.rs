@@ -122,6 +122,7 @@ fn document(picture: &Picture, findings: &[Finding<'_>]) -> Value {
             "id": id, "address": node.address.as_ref().map(ToString::to_string), "rack": node.rack, "roles": node.roles(),
             "state": picture.ailment(node).map_or("up", |(word, _)| word), "quorum": node.seat.map(Seat::name),
             "lag": node.lag, "fetched_ms_ago": node.fetched_ms_ago, "leads": leads, "replicas": replicas,
+            "causes": Value::from_iter(picture.causes(node).iter().map(|cause| cause.label())),
         })
     });
     let findings = findings.iter().map(|Finding { topic, partition, harm, why }| {

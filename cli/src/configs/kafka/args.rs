@@ -6,6 +6,7 @@ use crate::client::read_file;
 use crate::failure::{Failure, Outcome};
 use crate::options::KafkaArgs;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use protocol::btree::CollectBTree;
 use std::path::PathBuf;
 
 /// The options of `kafka-configs`.
@@ -52,7 +53,7 @@ pub struct ConfigsArgs {
     /// A broker's loggers.
     #[arg(long, value_name = "ID", help_heading = "Entities", allow_hyphen_values = true)]
     pub(super) broker_logger: Option<String>,
-    /// A subscription of client metrics.
+    /// A client metrics subscription.
     #[arg(long, value_name = "NAME", help_heading = "Entities", allow_hyphen_values = true)]
     pub(super) client_metrics: Option<String>,
     /// A group.
@@ -111,7 +112,7 @@ impl FromArgMatches for EntityNames {
         let given =
             |id| matches.indices_of(id).into_iter().flatten().zip(matches.get_many::<String>(id).into_iter().flatten());
         let by_place: std::collections::BTreeMap<usize, &String> =
-            given("entity-name").chain(given("entity-default")).collect();
+            given("entity-name").chain(given("entity-default")).collect_map();
         Ok(EntityNames(by_place.into_values().cloned().collect()))
     }
 

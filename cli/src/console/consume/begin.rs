@@ -4,6 +4,7 @@ use super::{Bound, Consumer, Position, Reset};
 use crate::client::{At, Error, Topics};
 use crate::console::assign::Place;
 use crate::failure::Failure;
+use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 
 impl Consumer<'_> {
@@ -75,10 +76,10 @@ impl Consumer<'_> {
     pub(super) fn offsets(&mut self, places: &[Place], bound: Bound) -> Result<BTreeMap<Place, i64>, Failure> {
         let points = |consumer: &mut Self, at| consumer.points(places, at);
         match bound {
-            Bound::Offset(offset) => Ok(places.iter().map(|place| (place.clone(), offset)).collect()),
+            Bound::Offset(offset) => Ok(places.iter().map(|place| (place.clone(), offset)).collect_map()),
             Bound::AfterBegin(n) => {
                 let begins = points(self, At::Earliest)?;
-                Ok(begins.into_iter().map(|(place, begin)| (place, begin.saturating_add(n))).collect())
+                Ok(begins.into_iter().map(|(place, begin)| (place, begin.saturating_add(n))).collect_map())
             }
             Bound::BeforeEnd(n) => {
                 let begins = points(self, At::Earliest)?;
@@ -87,7 +88,7 @@ impl Consumer<'_> {
                     let begin = begins.get(&place).copied().unwrap_or(0);
                     (place, end.saturating_sub(n).max(begin))
                 };
-                Ok(ends.into_iter().map(back).collect())
+                Ok(ends.into_iter().map(back).collect_map())
             }
             Bound::At(at) => {
                 let mut found = points(self, at)?;

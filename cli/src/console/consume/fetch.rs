@@ -1,17 +1,20 @@
 //! Fetching from leaders, ahead of what is printed, and what to do when one does not give what was asked for.
 
 use super::{Consumer, PAUSE, Reset, STEP};
-use crate::client::{Error, FetchFrom, FetchLimits, Fetched, Pipe, await_any, fetch_request};
+use crate::client::{Error, FetchFrom, FetchLimits, Fetched, Isolation, Pipe, await_any, fetch_request};
 use crate::console::assign::Place;
 use crate::console::decode::Chunk;
 use crate::failure::Failure;
 use protocol::ErrorCode;
 use protocol::messages::FetchRequest;
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Bytes that came and were not printed beyond which nothing more is asked for.
 const AHEAD_MAX: usize = 16 << 20;
+
+/// A fetch without a response after this time counts as failing, long before it times out.
+const OVERDUE: Duration = Duration::from_secs(3);
 
 /// Where partitions are read from.
 type Wanted = Vec<(Place, i64)>;
@@ -20,8 +23,8 @@ type Wanted = Vec<(Place, i64)>;
 #[derive(Default)]
 pub(super) struct Fetcher {
     pipes: BTreeMap<i32, Pipe<FetchRequest<'static>>>,
-    /// What each was asked for.
-    asked: BTreeMap<i32, Wanted>,
+    /// What each was asked for, and when.
+    asked: BTreeMap<i32, (Wanted, Instant)>,
     /// Requests sent to each so far.
     sent: BTreeMap<i32, usize>,
 }
@@ -48,7 +51,14 @@ impl Consumer<'_> {
             }
         }
         self.take_answers()?;
+        self.report_stalls();
         self.ask()
+    }
+
+    pub(super) fn report_stalls(&mut self) {
+        for notice in self.stalls.poll(Instant::now(), |place| Some(self.positions.get(place)?.fetch)) {
+            self.sink.notice(notice);
+        }
     }
 
     /// Sends a request to each leader that has none.
@@ -63,9 +73,12 @@ impl Consumer<'_> {
                 continue;
             }
             match self.cluster.leader(&place.0, place.1) {
-                Ok(leader) if self.fetcher.asked.contains_key(&leader) => {}
+                Ok(leader) if self.fetcher.asked.contains_key(&leader) || self.stalls.is_backing_off(place) => {}
                 Ok(leader) => by_leader.entry(leader).or_default().push((place.clone(), position.fetch)),
-                Err(_) => is_headless = true,
+                Err(error) => {
+                    is_headless = true;
+                    self.stalls.fail(place, explain(&error), Instant::now());
+                }
             }
         }
         if is_headless {
@@ -94,13 +107,8 @@ impl Consumer<'_> {
                 sent
             }),
         };
-        match sent {
-            Ok(()) => {
-                self.fetcher.asked.insert(leader, wanted);
-                Ok(())
-            }
-            Err(error) => self.broke(leader, error),
-        }
+        self.fetcher.asked.insert(leader, (wanted, Instant::now()));
+        sent.or_else(|error| self.broke(leader, error))
     }
 
     /// Takes the answers that are there.
@@ -109,13 +117,24 @@ impl Consumer<'_> {
         for leader in leaders {
             let Some(pipe) = self.fetcher.pipes.get_mut(&leader) else { continue };
             match pipe.progress() {
-                Ok(None) => {}
+                Ok(None) => {
+                    let (wanted, sent_at) = &self.fetcher.asked[&leader];
+                    if sent_at.elapsed() >= OVERDUE {
+                        let why = format!("broker {leader} has not responded for {} s", sent_at.elapsed().as_secs());
+                        wanted.iter().for_each(|(place, _)| self.stalls.fail(place, why.clone(), Instant::now()));
+                    }
+                }
                 Ok(Some((_, answer))) => {
-                    let wanted = self.fetcher.asked.remove(&leader).unwrap_or_default();
+                    let Some((wanted, _)) = self.fetcher.asked.remove(&leader) else { continue };
                     let response = answer.read();
                     Error::check(response.error_code, None, || "fetch".to_owned())?;
                     let rows = Fetched::all(&response);
-                    rows.into_iter().try_for_each(|row| self.take(row, &wanted))?;
+                    // Next to another partition's records, an empty result may only mean that the response was full.
+                    let has_room = rows.iter().all(|row| row.records.is_empty()) && response.throttle_time_ms == 0;
+                    for row in rows {
+                        self.note_outcome(&row, &wanted, has_room);
+                        self.take(row, &wanted)?;
+                    }
                 }
                 Err(error) => self.broke(leader, error)?,
             }
@@ -126,7 +145,9 @@ impl Consumer<'_> {
     /// A leader that cannot be read from: another look at the cluster says what there is to do.
     fn broke(&mut self, leader: i32, error: Error) -> Result<(), Failure> {
         self.fetcher.pipes.remove(&leader);
-        self.fetcher.asked.remove(&leader);
+        for (place, _) in self.fetcher.asked.remove(&leader).iter().flat_map(|(wanted, _)| wanted) {
+            self.stalls.fail(place, explain(&error), Instant::now());
+        }
         let may_help = matches!(error, Error::Late { .. } | Error::Unreachable(_) | Error::UnknownBroker { .. });
         if !may_help && !error.is_retriable() {
             return Err(error.into());
@@ -134,6 +155,27 @@ impl Consumer<'_> {
         self.refreshed = None;
         std::thread::sleep(PAUSE);
         Ok(())
+    }
+
+    /// Begins or ends a partition's stall.
+    fn note_outcome(&mut self, row: &Fetched, wanted: &Wanted, has_room: bool) {
+        let Some((place, offset)) = wanted.iter().find(|(place, _)| place.1 == row.partition && place.0 == row.topic)
+        else {
+            return;
+        };
+        let end = if self.plan.limits.isolation == Isolation::ReadCommitted {
+            row.last_stable_offset
+        } else {
+            row.high_watermark
+        };
+        if let Some(error) = row.error.as_ref().filter(|error| error.code() != Some(ErrorCode::OffsetOutOfRange)) {
+            self.stalls.fail(place, explain(error), Instant::now());
+        } else if !row.records.is_empty() || *offset >= end {
+            self.stalls.end(place).into_iter().for_each(|notice| self.sink.notice(notice));
+        } else if has_room {
+            let why = format!("the leader returns no records, although the log ends at {end}; see its log");
+            self.stalls.fail(place, why, Instant::now());
+        }
     }
 
     fn take(&mut self, row: Fetched, wanted: &Wanted) -> Result<(), Failure> {
@@ -177,6 +219,19 @@ impl Consumer<'_> {
             (position.fetch, position.next) = (offset, offset);
         }
         Ok(())
+    }
+}
+
+/// Why a partition cannot be read, and where to look.
+fn explain(error: &Error) -> String {
+    match error.code() {
+        Some(code @ (ErrorCode::CorruptMessage | ErrorCode::KafkaStorageError)) => {
+            format!("a segment is corrupt, missing or unreadable ({code}); see the leader's log")
+        }
+        Some(code @ ErrorCode::LeaderNotAvailable) => {
+            format!("it has no leader ({code}); see `ringlog cluster status`")
+        }
+        _ => error.to_string(),
     }
 }
 

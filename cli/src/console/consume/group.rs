@@ -4,6 +4,7 @@ use super::{Consumer, PAUSE, Position};
 use crate::console::assign::{Assignor, Place};
 use crate::console::member::{Event, Member};
 use crate::failure::Failure;
+use protocol::btree::CollectBTree;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -82,7 +83,7 @@ impl Consumer<'_> {
     }
 
     pub(super) fn assign(&mut self, places: Vec<Place>) -> Result<(), Failure> {
-        let wanted: BTreeSet<Place> = places.iter().cloned().collect();
+        let wanted: BTreeSet<Place> = places.iter().cloned().collect_set();
         let given_up: Vec<Place> = self.positions.keys().filter(|place| !wanted.contains(*place)).cloned().collect();
         if !given_up.is_empty() {
             self.commit_and_wait()?;

@@ -5,8 +5,10 @@ mod begin;
 mod cluster;
 mod fetch;
 mod group;
+mod stalls;
 
 use self::fetch::Fetcher;
+use self::stalls::Stalls;
 use super::assign::Place;
 use super::decode::{Chunk, EachError, Flow};
 use super::interrupt::Interrupt;
@@ -110,6 +112,7 @@ pub(crate) fn run(client: Client, plan: Plan, interrupt: &Interrupt, sink: &mut 
         positions: BTreeMap::new(),
         queue: VecDeque::new(),
         fetcher: Fetcher::default(),
+        stalls: Stalls::default(),
         committed: BTreeMap::new(),
         commit_due: Instant::now(),
         is_committing: false,
@@ -137,6 +140,7 @@ struct Consumer<'a> {
     /// What came and was not handed out.
     queue: VecDeque<Chunk>,
     fetcher: Fetcher,
+    stalls: Stalls,
     committed: BTreeMap<Place, i64>,
     commit_due: Instant,
     is_committing: bool,
@@ -179,6 +183,8 @@ impl Consumer<'_> {
             self.refresh_if_old()?;
             self.commit_if_due()?;
             if self.plan.timeout.is_some_and(|timeout| last.elapsed() > timeout) {
+                self.stalls.hurry(Instant::now());
+                self.report_stalls();
                 return Ok(());
             }
             let left = self.plan.timeout.map_or(STEP, |timeout| timeout.saturating_sub(last.elapsed()));

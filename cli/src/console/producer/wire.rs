@@ -8,6 +8,7 @@ use super::{ProducerSettings, Tally};
 use crate::client::{Client, Error, Pipe, ProduceTo, Produced, Topic, await_any, produce_request};
 use crate::failure::Failure;
 use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
 use protocol::messages::{ProduceRequest, ProduceResponse};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -221,7 +222,7 @@ fn answered(
     let now = Instant::now();
     let mut is_wrong = false;
     let mut outcomes: BTreeMap<i32, Result<(), Trouble>> =
-        Produced::all(response).into_iter().map(|row| (row.partition, outcome(row.result))).collect();
+        Produced::all(response).into_iter().map(|row| (row.partition, outcome(row.result))).collect_map();
     let flies = |other: Flight| other == flight;
     for (partition, lane) in lanes.iter_mut().filter(|(_, lane)| lane.flies(flies)) {
         let missing = || Err(Trouble::from(no_leader(&settings.topic)));

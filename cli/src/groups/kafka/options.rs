@@ -31,7 +31,7 @@ pub struct GroupsArgs {
     /// Delete a group's committed offsets for topics.
     #[arg(long, help_heading = "Actions (exactly one)")]
     pub(super) delete_offsets: bool,
-    /// Check a pattern for the topics of a subscription.
+    /// Validate a subscription's regular expression.
     #[arg(long, value_name = "REGEX", help_heading = "Actions (exactly one)", allow_hyphen_values = true)]
     pub(super) validate_regex: Option<String>,
     /// A group; may be repeated.
@@ -93,13 +93,13 @@ pub(super) struct ScenarioArgs {
     /// To the first record that is no older than PnDTnHnMnS.
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true)]
     pub(super) by_duration: Option<String>,
-    /// To the beginning.
+    /// To the earliest offset.
     #[arg(long)]
     pub(super) to_earliest: bool,
-    /// To the end.
+    /// To the latest offset.
     #[arg(long)]
     pub(super) to_latest: bool,
-    /// To what is committed now.
+    /// To the committed offset.
     #[arg(long)]
     pub(super) to_current: bool,
     /// Shift by this many offsets; negative moves backward.

@@ -19,7 +19,7 @@ pub struct TopicsArgs {
     /// Print the names of all topics.
     #[arg(long, help_heading = "Actions (exactly one)")]
     pub(super) list: bool,
-    /// Print partitions, leaders, replicas and changed settings.
+    /// Print partitions, leaders, replicas, ISR and config overrides.
     #[arg(long, help_heading = "Actions (exactly one)")]
     pub(super) describe: bool,
     /// Add partitions to topics.

@@ -1,0 +1,93 @@
+//! Telling the user about partitions that cannot be read. The consumer keeps retrying, since a failover or a repair may help.
+
+use crate::console::assign::Place;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// A leader change passes within this time, and is not worth a line.
+const QUIET: Duration = Duration::from_secs(3);
+const REPEAT: Duration = Duration::from_secs(60);
+/// The pause between attempts once a stall lasts. The leader logs each failed read.
+const BACKOFF: Duration = Duration::from_secs(1);
+/// Partitions that are named at a time: a dead broker may have led thousands.
+const NAMED_MAX: usize = 5;
+
+#[derive(Default)]
+pub(super) struct Stalls(BTreeMap<Place, Stall>);
+
+struct Stall {
+    why: String,
+    began: Instant,
+    last_failed: Instant,
+    tell_at: Instant,
+    is_named: bool,
+}
+
+impl Stalls {
+    /// An attempt to read the partition has failed.
+    pub(super) fn fail(&mut self, place: &Place, why: String, now: Instant) {
+        let first = Stall { why: String::new(), began: now, last_failed: now, tell_at: now + QUIET, is_named: false };
+        let stall = self.0.entry(place.clone()).or_insert(first);
+        (stall.why, stall.last_failed) = (why, now);
+    }
+
+    /// Whether the partition is left out of fetches for now, so that it does not hold up the others.
+    pub(super) fn is_backing_off(&self, place: &Place) -> bool {
+        self.0.get(place).is_some_and(|it| it.last_failed >= it.began + QUIET && it.last_failed.elapsed() < BACKOFF)
+    }
+
+    /// The partition was read. Returns a notice if the user was told otherwise.
+    pub(super) fn end(&mut self, place: &Place) -> Option<String> {
+        self.0
+            .remove(place)
+            .filter(|stall| stall.is_named)
+            .map(|_| format!("{}-{} is readable again", place.0, place.1))
+    }
+
+    /// The notices that are due. `offset_of` is `None` for a partition that is no longer read.
+    pub(super) fn poll(&mut self, now: Instant, offset_of: impl Fn(&Place) -> Option<i64>) -> Vec<String> {
+        let (mut notices, mut unnamed) = (Vec::new(), 0);
+        self.0.retain(|place @ (topic, partition), stall| {
+            let Some(offset) = offset_of(place) else { return false };
+            if now < stall.tell_at {
+                return true;
+            }
+
+            stall.tell_at = now + REPEAT;
+            if notices.len() < NAMED_MAX {
+                stall.is_named = true;
+                notices.push(format!("{topic}-{partition} cannot be read at offset {offset}: {}", stall.why));
+            } else {
+                unnamed += 1;
+            }
+            true
+        });
+        notices.extend((unnamed > 0).then(|| format!("further partitions that cannot be read: {unnamed}")));
+        notices
+    }
+
+    /// Makes what the user has not been told due, because the consumer gives up.
+    pub(super) fn hurry(&mut self, now: Instant) {
+        self.0.values_mut().filter(|stall| !stall.is_named).for_each(|stall| stall.tell_at = now);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lasting_failure_is_reported_and_not_at_every_retry() {
+        let (mut stalls, place, start) = (Stalls::default(), ("t".to_owned(), 0), Instant::now());
+        stalls.fail(&place, "moved".to_owned(), start);
+        assert_eq!(stalls.end(&place), None);
+
+        let counts = [0, 2, 3, 4, 63].map(|seconds| {
+            let now = start + Duration::from_secs(seconds);
+            stalls.fail(&place, "corrupt".to_owned(), now);
+            stalls.poll(now, |_| Some(7)).len()
+        });
+        assert_eq!(counts, [0, 0, 1, 0, 1]);
+        assert_eq!(stalls.end(&place).unwrap(), "t-0 is readable again");
+    }
+}

@@ -90,7 +90,7 @@ pub enum Command {
     /// Proxy Kafka clients from TCP to brokers over QUIC.
     #[cfg_attr(not(feature = "gateway"), command(hide = true))]
     Gateway(GatewayArgs),
-    /// Start a local cluster, or show the health of any cluster.
+    /// Start a local cluster, show a cluster's health, or recover a lost controller quorum.
     #[command(subcommand)]
     Cluster(ClusterCommand),
     /// Migrate a running Kafka cluster in place, node by node, or roll back.
@@ -118,7 +118,7 @@ pub struct StartArgs {
     /// Override one property of the file; may be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE")]
     pub overrides: Vec<String>,
-    /// What clients connect over: tcp, quic, or tcp,quic for both at the same port.
+    /// Client transport: tcp, quic, or tcp,quic for both on the same port.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "tcp")]
     pub transport: Vec<Transport>,
     /// Congestion control for QUIC responses.

@@ -24,8 +24,10 @@ use crate::shards::{ShardSettings, Shards, ShardsError};
 use crate::sys::{self, Signals};
 use crate::zookeeper::{ZooKeeper, ZooKeeperError};
 use broker::BrokerSettings;
+use broker::config::{Layers, TopicSettings, Values};
 use broker::metadata::features::BOOTSTRAP_PREFIX;
 use broker::settings::ListenerSettings;
+use broker::store::Durability;
 use engine::log::LogLimits;
 use protocol::ApiKey;
 use protocol::Uuid;
@@ -76,6 +78,19 @@ fn system(what: &'static str) -> impl FnOnce(io::Error) -> StartError {
     move |error| StartError::System { what, error }
 }
 
+/// Our private directories in log directories that were Kafka's until this start. A refused start removes them, while it still holds
+/// the locks, so that Kafka can start there again.
+struct Adoptions(Vec<PathBuf>);
+
+impl Drop for Adoptions {
+    fn drop(&mut self) {
+        for dir in &self.0 {
+            // The reason of the refusal matters more than a failure here.
+            let _ = std::fs::remove_dir_all(dir);
+        }
+    }
+}
+
 /// Starts a broker, serves until a signal, and ends it cleanly.
 pub fn start(args: &StartArgs) -> Result<(), StartError> {
     let mut config = Config::load(args)?;
@@ -83,6 +98,7 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     let renewal = Renewal::start(&config.security, &config.statics).map_err(system("start a thread"))?;
     let observed = crate::metrics::start(&config, renewal.clone()).map_err(system("start a thread"))?;
     let past = join::wait_for_cluster(&mut config, args.properties.as_deref())?;
+    join::check_levels(&config).map_err(|why| ShardsError::Cluster(format!("nothing was changed; {why}")))?;
     // Blocked before any thread starts, so that only the one that waits for them gets them.
     let signals = Signals::block().map_err(system("block signals"))?;
     let machine = Machine::probe();
@@ -103,11 +119,18 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     let early = if config.data_dirs.iter().any(|dir| dir.exists()) { None } else { Some(bind()?) };
     let places = Places::open(&config.data_dirs)?;
     let dirs = places.usable();
+    let mut adoptions = Adoptions(dirs.iter().filter_map(|dir| dir.adoption()).collect());
+    if let Some(cluster) = config.cluster.as_ref().filter(|cluster| cluster.controller.is_some()) {
+        // Shard 0 would refuse too, but only after recovery has changed the log directories.
+        let checked = crate::stopped::inspect_member(&dirs[0].path).and_then(|log| log.check_startable(cluster));
+        checked.map_err(|error| LogDirsError::Io { path: dirs[0].path.join(metadata_log::FOLDER), error })?;
+    }
     let (sockets, zookeeper) = early.map_or_else(bind, Ok)?;
     let controller = config.cluster.as_ref().and_then(|cluster| cluster.controller.as_ref()).map(|own| own.bind);
     let controller_socket =
         controller.map(|address| endpoints::ControllerSockets::bind(address, &config)).transpose()?;
     let paths: Vec<PathBuf> = dirs.iter().map(|dir| dir.path.clone()).collect();
+    let choice = driver::choose(args.io, &paths, shards)?;
     if config.is_set_up && config.cluster.is_none() && dirs.iter().all(|dir| dir.is_new) {
         let shown = paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
         tracing::info!("{shown} is empty: creating a new cluster. If there should be data, is the disk mounted?");
@@ -139,7 +162,6 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
         );
         config.statics.insert("log.retention.ms".to_owned(), "-1".to_owned());
     }
-    let choice = driver::choose(args.io, &paths, shards)?;
     if let Some(warning) = &choice.warning {
         tracing::warn!("{warning}");
     }
@@ -156,6 +178,7 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     // Without drivers or threads no shard has looked at a folder yet.
     if !matches!(shards, Err(ShardsError::Driver(_) | ShardsError::System { .. })) {
         places.keep();
+        adoptions.0.clear();
     }
     let mut shards = shards?;
     let of = |bound: &Bound| bound.addresses().map(|at| (bound.name.clone(), at)).collect::<Vec<_>>();
@@ -265,6 +288,11 @@ fn settings(
     broker.loggers = logging::loggers();
     broker.cluster_id = Some(identity.cluster_id.clone());
     broker.incarnation = u64::from_ne_bytes(security::random());
+    let (live, none) = (live(config)?, Values::new());
+    for bound in sockets {
+        live.admission.add_listener(bound.name.clone(), bound.addresses().collect());
+    }
+    live.limit_listeners(&broker, Layers { broker: &none, cluster: &none, statics: &config.statics });
     Ok(ShardSettings {
         shards,
         // With a quota, as containers have, the first cores would be those of every container on the machine.
@@ -296,7 +324,7 @@ fn settings(
             is_brief,
             ..Limits::default()
         },
-        live: live(config)?,
+        live,
         share_connections: !config.core_endpoints,
         security: config.security.clone(),
         pushes: None,
@@ -337,16 +365,24 @@ fn live(config: &Config) -> Result<Live, StartError> {
     })
 }
 
-/// The broker's default durability, for people.
+/// The durability of topics without overrides, for the banner. The metadata is not loaded yet: [`Live`] warns if it changes this.
 fn durability_line(config: &Config) -> String {
-    match config.statics.get("durability").map(String::as_str) {
-        Some("interval") => {
-            "interval: acknowledged when written, flushed soon after; a power cut may take the last records"
+    let none = Values::new();
+    let durability =
+        TopicSettings::default_durability(Layers { broker: &none, cluster: &none, statics: &config.statics });
+    match durability {
+        Durability::Fsync => "fsync: acknowledged once the disk has it; survives a power cut".to_owned(),
+        Durability::Interval { ms } if !config.statics.contains_key("durability") => format!(
+            "interval: acknowledged when written, flushed within {ms} ms because a flush interval is set; a power cut may \
+             take the last records. durability=fsync overrides the interval"
+        ),
+        Durability::Interval { .. } => {
+            "interval: acknowledged when written, flushed soon after; a power cut may take the last records".to_owned()
         }
-        Some("none") => "none: acknowledged when written; survives kill -9, a power cut may take records",
-        _ => "fsync: acknowledged once the disk has it; survives a power cut",
+        Durability::None => {
+            "none: acknowledged when written; survives kill -9, a power cut may take records".to_owned()
+        }
     }
-    .to_owned()
 }
 
 /// Start lines are for people. They stand behind what was logged before them, and before what is logged after.

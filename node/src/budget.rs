@@ -65,6 +65,9 @@ const FILES_DIVISOR: usize = 4;
 /// Part of the connections that one address leaves for others, where nobody chose a limit.
 const OTHERS_DIVISOR: usize = 10;
 
+/// Part of the descriptors that the inter-broker listener may take from those of files, when clients have all others.
+const BROKERS_DIVISOR: usize = 16;
+
 /// How many connections a process takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionBudget {
@@ -79,6 +82,12 @@ impl ConnectionBudget {
     pub fn share(descriptors: usize, chosen_max: usize, chosen_per_ip: Option<usize>) -> ConnectionBudget {
         let max = chosen_max.min(descriptors - descriptors / FILES_DIVISOR);
         ConnectionBudget { max, per_ip_max: chosen_per_ip.unwrap_or(max - max / OTHERS_DIVISOR) }
+    }
+
+    /// The same on the inter-broker listener, which `max.connections` does not bound: clients must not lock followers out.
+    pub(crate) fn of_brokers(descriptors: usize, chosen_per_ip: Option<usize>) -> ConnectionBudget {
+        let ConnectionBudget { max, per_ip_max } = ConnectionBudget::share(descriptors, usize::MAX, chosen_per_ip);
+        ConnectionBudget { max: max + descriptors / BROKERS_DIVISOR, per_ip_max }
     }
 }
 

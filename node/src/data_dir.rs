@@ -48,6 +48,8 @@ pub struct DataDir {
     pub running: Arc<File>,
     /// Where nothing was before.
     attempt: Option<Attempt>,
+    /// It had data, and [`PRIVATE`] was created by this process.
+    is_adopted: bool,
     /// Holds the lock, until everything above is gone.
     _lock: File,
 }
@@ -192,7 +194,12 @@ impl DataDir {
         if let Err(error) = sys::free_bytes(&private).and_then(|free| settle_reserve(&private, free)) {
             tracing::debug!(folder = %path.display(), %error, "no space is reserved for starting on a full disk");
         }
-        Ok(DataDir { path, is_new, running: Arc::new(running), attempt, _lock: lock })
+        Ok(DataDir { path, is_new, running: Arc::new(running), attempt, is_adopted: !is_new && !is_ours, _lock: lock })
+    }
+
+    /// What was just created in another broker's directory, which Kafka does not start with.
+    pub(crate) fn adoption(&self) -> Option<PathBuf> {
+        self.is_adopted.then(|| self.path.join(PRIVATE))
     }
 
     /// Keeps what was made in a new folder.

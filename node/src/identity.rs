@@ -10,6 +10,7 @@
 
 use engine::log;
 use protocol::Uuid;
+use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -244,7 +245,7 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, IdentityError> {
 fn parse(text: &str, path: &Path) -> Result<Meta, IdentityError> {
     let lines = text.lines().map(str::trim).filter(|line| !line.starts_with('#'));
     let values: BTreeMap<&str, &str> =
-        lines.filter_map(|line| line.split_once('=')).map(|(key, value)| (key.trim(), value.trim())).collect();
+        lines.filter_map(|line| line.split_once('=')).map(|(key, value)| (key.trim(), value.trim())).collect_map();
     let wrong =
         |key, value: &str, expected| IdentityError::Value { path: path.to_owned(), key, value: value.into(), expected };
     match values.get("version").copied() {

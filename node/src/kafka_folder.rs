@@ -11,6 +11,7 @@ use engine::io::{DirEntry, Op};
 use engine::log::{self, DataDir, FoundLog};
 use engine::shard::Io;
 use protocol::Uuid;
+use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
@@ -89,7 +90,7 @@ pub async fn refuse_missing(io: &Io, dirs: &[DataDir], kafka: &MetadataImage, no
         ids.extend(id.and_then(|id| id.parse::<Uuid>().ok()));
     }
     let here: BTreeSet<(&str, i32)> =
-        dirs.iter().flat_map(|dir| &dir.logs).map(|log| (log.topic.as_str(), log.partition)).collect();
+        dirs.iter().flat_map(|dir| &dir.logs).map(|log| (log.topic.as_str(), log.partition)).collect_set();
     let mut missing: BTreeMap<Uuid, Vec<String>> = BTreeMap::new();
     for topic in kafka.topics() {
         for partition in &topic.partitions {

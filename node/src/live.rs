@@ -4,15 +4,17 @@
 use crate::budget::ConnectionBudget;
 use crate::zookeeper::ZooKeeper;
 use crate::{listen, logging};
-use broker::config::Values;
+use broker::BrokerSettings;
 use broker::config::broker::dynamic::{PER_IP_OVERRIDES, per_ip_overrides};
 use broker::config::layers::{Layers, Source};
+use broker::config::{DurabilityClass, TopicSettings, Values};
 use broker::loggers::Loggers;
 use broker::metadata::MetadataImage;
 use engine::shard::Io;
+use security::Keys;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, TryRecvError};
-use transport::Admission;
+use transport::{Admission, ListenerLimits};
 
 /// Something to be done outside the shards.
 #[derive(Debug)]
@@ -61,7 +63,9 @@ impl Live {
     pub fn apply(&self, change: &Outside) {
         match change {
             Outside::Configs(image) => {
+                warn_of_durability(image.layers());
                 self.limit_connections(image.layers());
+                self.limit_listeners(image.settings(), image.layers());
                 self.renewal.iter().for_each(|renewal| renewal.follow(image.layers()));
             }
             Outside::Image(image) => self.zookeeper.iter().for_each(|zookeeper| zookeeper.show(image)),
@@ -73,19 +77,52 @@ impl Live {
         }
     }
 
+    /// Applies `listener.name.NAME.max.connections`, and exempts the inter-broker listener from `max.connections`.
+    pub(crate) fn limit_listeners(&self, settings: &BrokerSettings, layers: Layers<'_>) {
+        // As in Kafka, a broker's only listener is not exempt: the limit would apply to no connection.
+        let exempt = settings.cluster.as_ref().filter(|_| settings.listeners.len() > 1);
+        let brokers = ConnectionBudget::of_brokers(self.descriptors, chosen(layers, "max.connections.per.ip"));
+        self.admission.limit_listeners(|name| {
+            let own = |values: &Values| {
+                values.get(&Keys::of_listener(values, name).own("max.connections"))?.trim().parse().ok()
+            };
+            ListenerLimits {
+                max: [layers.broker, layers.cluster, layers.statics].into_iter().find_map(own).unwrap_or(usize::MAX),
+                exemption: exempt
+                    .filter(|it| it.inter_broker_listener_name == name)
+                    .map(|_| (brokers.max, brokers.per_ip_max)),
+            }
+        });
+    }
+
     fn limit_connections(&self, layers: Layers<'_>) {
-        let chosen = |name| {
-            let (value, source) = layers.broker_value(name)?;
-            value.trim().parse::<usize>().ok().filter(|_| source != Source::Default)
-        };
-        let max = chosen("max.connections").unwrap_or(usize::MAX);
-        let share = ConnectionBudget::share(self.descriptors, max, chosen("max.connections.per.ip"));
+        let max = chosen(layers, "max.connections").unwrap_or(usize::MAX);
+        let share = ConnectionBudget::share(self.descriptors, max, chosen(layers, "max.connections.per.ip"));
         let overrides = layers.broker_value(PER_IP_OVERRIDES).and_then(|(value, _)| per_ip_overrides(&value).ok());
         let (overrides, unknown) = listen::addresses_of_all(overrides.unwrap_or_default());
         if self.admission.limit(share.max, share.per_ip_max, overrides) {
             unknown.iter().for_each(|error| tracing::warn!("{PER_IP_OVERRIDES}: {error}"));
             tracing::info!(connections = share.max, per_address = share.per_ip_max, "connection limits updated");
         }
+    }
+}
+
+/// A number that is not Kafka's default.
+fn chosen(layers: Layers<'_>, name: &'static str) -> Option<usize> {
+    let (value, source) = layers.broker_value(name)?;
+    value.trim().parse().ok().filter(|_| source != Source::Default)
+}
+
+/// Corrects the banner, which is printed before the dynamic configuration is known.
+fn warn_of_durability(layers: Layers<'_>) {
+    let none = Values::new();
+    let [stated, in_force] = [Layers { broker: &none, cluster: &none, ..layers }, layers]
+        .map(|layers| DurabilityClass::word_of(TopicSettings::default_durability(layers)));
+    if in_force != stated {
+        tracing::warn!(
+            "the default durability is {in_force}, not {stated}, because of a dynamic log.flush.interval.* setting; \
+             see `ringlog configs describe broker`"
+        );
     }
 }
 
@@ -120,5 +157,36 @@ mod tests {
         assert_eq!(admission.limits_of(IpAddr::from([127, 0, 0, 1])), (100, 8), "by its name");
         live.apply(&Outside::Configs(Arc::default()));
         assert_eq!(of(1), (750, 675), "what descriptors allow, as at a start");
+    }
+
+    #[test]
+    fn clients_cannot_use_up_the_connections_of_the_inter_broker_listener() {
+        use broker::settings::{ClusterSettings, ListenerSettings};
+        use std::net::SocketAddr;
+        let admission = Arc::new(Admission::new(3, 2, HashMap::new()));
+        let live = Live {
+            admission: Arc::clone(&admission),
+            descriptors: 16,
+            zookeeper: None,
+            renewal: None,
+            data_dirs: Vec::new(),
+        };
+        let listener = |(name, port): (&str, u16)| {
+            let bind = SocketAddr::from(([0, 0, 0, 0], port));
+            admission.add_listener(name.to_owned(), vec![bind]);
+            ListenerSettings { name: name.to_owned(), bind, advertised: None }
+        };
+        let none = Values::new();
+        let mut settings = BrokerSettings::new(1, [("OUT", 1), ("IN", 2)].map(listener).into(), none.clone());
+        settings.cluster =
+            Some(ClusterSettings { inter_broker_listener_name: "IN".to_owned(), ..ClusterSettings::new(&none) });
+        live.limit_listeners(&settings, Layers { broker: &none, cluster: &none, statics: &none });
+
+        let admitted = |port: u16, host: u8| {
+            let (ip, local) = (IpAddr::from([10, 0, 0, host]), SocketAddr::from(([10, 0, 0, 9], port)));
+            (0..99).take_while(|_| admission.enter_at(ip, Some(local)).is_ok()).count()
+        };
+        assert_eq!([admitted(1, 1), admitted(1, 2)], [2, 1]);
+        assert_eq!([admitted(2, 1), admitted(2, 3)], [9, 1], "only descriptors bound it: 11 per address, 13 in all");
     }
 }

@@ -16,6 +16,7 @@ use crate::data_dir::{DataDir, DataDirError};
 use crate::identity::{self, IdentityError};
 use broker::log_dirs::LogDir;
 use engine::log::{open_copy, seal_copy};
+use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
@@ -162,7 +163,7 @@ impl Places {
         // Those that cannot be looked at are remembered as they were.
         let offline = |path: &str| places.iter().any(|p| p.state.is_err() && p.configured == Path::new(path));
         let known = known.dirs.iter().filter(|(_, (path, _))| offline(path));
-        let known = known.map(|(id, (path, _))| (id.clone(), path.clone())).collect();
+        let known = known.map(|(id, (path, _))| (id.clone(), path.clone())).collect_map();
         Ok(Places { places, home, known })
     }
 

@@ -7,8 +7,8 @@ use std::fs;
 /// An exiting process loses its memory first, and with it `exe` and `cmdline` in `/proc`. It closes its files after that, and only
 /// then does each thread become a zombie. The main thread can be a zombie while the others still run.
 pub(crate) fn is_running(pid: i32) -> bool {
-    let is_live = |task: fs::DirEntry| fs::read(task.path().join("stat")).is_ok_and(|stat| !has_exited(&stat));
-    fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().any(is_live)
+    // A listing of `task` can skip threads while others exit, so they are counted instead.
+    fs::read(format!("/proc/{pid}/stat")).is_ok_and(|stat| !has_exited(&stat))
 }
 
 /// Whether a process is running but has already lost its command line, by which it could be identified.
@@ -16,10 +16,11 @@ pub(crate) fn is_exiting(pid: i32) -> bool {
     fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line.is_empty()) && is_running(pid)
 }
 
-/// Reads the state in `PID (NAME) STATE ...`. The name can contain any bytes, parentheses too.
+/// Reads the state and the thread count, fields 3 and 20 of `PID (NAME) STATE ...`. The name can contain any bytes, parentheses too.
 fn has_exited(stat: &[u8]) -> bool {
     let after_name = stat.rsplit(|byte| *byte == b')').next().unwrap_or_default();
-    matches!(after_name.trim_ascii_start().first(), None | Some(b'Z' | b'X'))
+    let mut fields = after_name.trim_ascii_start().split(|byte| *byte == b' ');
+    matches!(fields.next(), Some(b"" | b"Z" | b"X")) && matches!(fields.nth(16), None | Some(b"0" | b"1"))
 }
 
 #[cfg(test)]
@@ -52,5 +53,12 @@ mod tests {
         assert!(!has_exited(b"7 (a) Z (b) R 1 7 7"));
         assert!(!has_exited(b"7 (\xff) D 1 7 7"));
         assert!(has_exited(b"7 (a) R (b) Z 1 7 7"));
+    }
+
+    #[test]
+    fn a_zombie_has_exited_once_its_other_threads_have() {
+        let stat = |threads: u32| format!("7 (a) Z 1 7 7 0 -1 4228108 9 0 0 0 0 0 0 0 20 0 {threads} 0 55");
+        assert!(!has_exited(stat(3).as_bytes()));
+        assert!(has_exited(stat(1).as_bytes()));
     }
 }

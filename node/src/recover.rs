@@ -15,7 +15,8 @@ use engine::io::Op;
 use engine::log::{self, FoundLog, LogSet, Promised, RecoverHints, ShardDir};
 use engine::shard::{Io, side_by_side};
 use protocol::Uuid;
-use std::collections::{BTreeMap, BTreeSet};
+use protocol::btree::CollectBTree;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// Ids of topics that the metadata is about to get, one a line, in the first data folder.
@@ -152,7 +153,7 @@ fn owner(uid: Option<[u8; 16]>, partition: i32, shards: usize) -> usize {
 /// What was promised of logs that lie in none of the folders. Of several promises the highest counts: a log that was moved left one
 /// behind.
 fn not_found(dirs: &[log::DataDir]) -> Vec<Promised> {
-    let found: BTreeSet<_> = dirs.iter().flat_map(|dir| &dir.logs).map(|log| (log.uid, log.partition)).collect();
+    let found = dirs.iter().flat_map(|dir| &dir.logs).map(|log| (log.uid, log.partition)).collect_set();
     let mut missing: BTreeMap<([u8; 16], i32), &Promised> = BTreeMap::new();
     for lost in
         dirs.iter().flat_map(|dir| &dir.unclaimed).filter(|lost| !found.contains(&(Some(lost.uid), lost.partition)))
@@ -338,6 +339,12 @@ pub async fn open(
             Err(error) => adopt_unreadable(&mut broker, &log, &error),
         }
     }
+    if settings.broker.cluster.is_some() {
+        let lost = broker.store_mut().logs.lost_segments().await;
+        for (topic, index) in lost.map_err(|error| RecoverError::Home { path: settings.data_dirs[0].clone(), error })? {
+            broker.note_truncated(broker::PartitionKey { topic: Uuid(topic), index });
+        }
+    }
     Ok(broker)
 }
 
@@ -429,15 +436,23 @@ fn adopt(
     let (topic_id, index) = (recovered.uid, recovered.partition);
     let snapshot = recovered.snapshot.take();
     let dir = recovered.name.data_dir().to_owned();
+    let (missing_start, was_truncated) = (recovered.missing_start(), recovered.was_truncated());
     let store = broker.store_mut();
     store.count(&dir);
     // The metadata image gives it its settings before anything is appended, but perhaps after the first look at retention;
     // and a log that no image names stays as it is.
     let log = store::broker_id(store.logs.adopt(recovered, log::LogConfig::unknown()));
+    if store.cluster.is_some() && missing_start.is_some() {
+        store.logs.set_missing_start(store::engine_id(log), missing_start);
+    }
     if let Some((_, _, to)) = moves.iter().find(|(uid, partition, _)| (*uid, *partition) == (topic_id, index)) {
         // One that must not be changed stays where it is; it was reported above.
         let _ = store.logs.relocate(store::engine_id(log), to);
     }
     let topic_id = Uuid(topic_id);
     broker.adopt(&broker::RecoveredLog { log, topic: name, topic_id, partition: index, snapshot, batches });
+
+    if was_truncated {
+        broker.note_truncated(broker::PartitionKey { topic: topic_id, index });
+    }
 }

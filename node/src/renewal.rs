@@ -1,11 +1,15 @@
 //! What security needs anew while the node runs: certificates whose files or settings have changed, the keys of OAuth providers, the node's own
-//! tokens. All of it blocks, so it has threads beside the shards. Whatever fails, the old thing stays in use.
+//! tokens. All of it blocks, so it has threads beside the shards. Whatever fails at run time, the old thing stays in use.
 
 use crate::config::protection::{Certified, Security};
+use crate::config::providers::{self, PROVIDERS};
 use crate::quic::Renewable;
 use crate::sys;
 use broker::config::broker::dynamic::is_of_stores;
 use broker::config::{Layers, Values};
+use protocol::btree::CollectBTree;
+use security::listener::Certificates;
+use security::sasl::Mechanism;
 use security::sasl::server::Check;
 use security::tls::Stores;
 use security::tls::config::{Acceptor, Connector};
@@ -28,8 +32,10 @@ pub struct Renewal(Mutex<Watched>);
 #[derive(Debug)]
 struct Watched {
     statics: Values,
-    /// The same with what was set at run time.
-    values: Values,
+    /// What was set for this broker at run time, with its placeholders.
+    dynamic: Values,
+    /// Config providers that were set at run time under Kafka. Ringlog refuses them from clients.
+    providers: Values,
     /// Each with what its settings and files were when it was last read.
     listeners: Vec<(Certified, Option<Seen>)>,
     warn_at: Instant,
@@ -47,7 +53,7 @@ impl Renewal {
             .collect();
         let logins: Vec<_> =
             [&security.to_brokers, &security.to_controllers].into_iter().filter_map(|it| it.login.clone()).collect();
-        if !validators.is_empty() {
+        if !validators.is_empty() || logins.iter().any(|it| it.mechanism() == Mechanism::Bearer) {
             let refresh = move || {
                 let results = validators.iter().map(|it| it.refresh()).chain(logins.iter().map(|it| it.refresh()));
                 results.filter_map(Result::err).for_each(|why| tracing::error!("{why}; retrying"));
@@ -59,7 +65,13 @@ impl Renewal {
             return Ok(None);
         }
         let listeners = security.certified.iter().map(|it| (it.clone(), None)).collect();
-        let watched = Watched { statics: statics.clone(), values: statics.clone(), listeners, warn_at: Instant::now() };
+        let watched = Watched {
+            statics: statics.clone(),
+            dynamic: Values::new(),
+            providers: Values::new(),
+            listeners,
+            warn_at: Instant::now(),
+        };
         let renewal = Arc::new(Renewal(Mutex::new(watched)));
         let own = Arc::clone(&renewal);
         sys::spawn_undisturbed("certificates", move || {
@@ -71,8 +83,51 @@ impl Renewal {
     /// The broker's configuration is this now.
     pub fn follow(&self, layers: Layers<'_>) {
         let watched = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        watched.values = watched.with(layers.broker);
+        watched.dynamic.clone_from(layers.broker);
+        watched.providers.clear();
+        for (key, value) in layers.cluster.iter().chain(layers.broker).filter(|(key, _)| key.starts_with(PROVIDERS)) {
+            watched.providers.insert(key.clone(), value.clone());
+        }
         watched.look();
+    }
+
+    /// Fails if a listener would trust more peers than the dynamic configuration allows. For the start, after [`Renewal::follow`]: the
+    /// truststore of `server.properties` may hold a CA that was removed long ago.
+    pub(crate) fn check_trust(&self) -> Result<(), String> {
+        let watched = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (values, unresolved) = watched.with(&watched.dynamic);
+        let (wanted, of_file) = (truststore_keys(&values), truststore_keys(&watched.statics));
+        for (listener, _) in &watched.listeners {
+            let (name, dynamic) = (&listener.name, Keys::of_listener(&watched.dynamic, &listener.name));
+            let auth = dynamic.own("ssl.client.auth");
+            let is_required = dynamic.get(&auth).is_some_and(|word| word.eq_ignore_ascii_case("required"));
+            if is_required && listener.acceptor.is_some() && listener.certificates != Certificates::Required {
+                return Err(format!(
+                    "{auth}=required was set under Kafka, and is read only from the file here; add it there"
+                ));
+            }
+
+            let verifies_peers = listener.certificates != Certificates::None
+                || listener.connector.is_some()
+                || listener.over_quic.iter().any(|side| side.is_of_nodes);
+            let prefix = dynamic.own("ssl.truststore.");
+            let is_replaced = |(key, value): (&String, &String)| {
+                key.to_ascii_lowercase().starts_with(&prefix) && of_file.get(key) != Some(value)
+            };
+            if !verifies_peers || !wanted.iter().any(is_replaced) {
+                continue;
+            }
+            let keys = Keys::of_listener(&wanted, name);
+            let why = match Stores::of(keys) {
+                Ok(stores) if stores.trusted == listener.stores.trusted => continue,
+                Ok(_) => "it was rejected for the reason logged above".to_owned(),
+                Err(why) => unresolved.iter().find(|it| wanted.contains_key(&it.key)).unwrap_or(&why).to_string(),
+            };
+            return Err(format!(
+                "{name} cannot load the truststore that was set at run time, and does not fall back to the one in the file: {why}"
+            ));
+        }
+        Ok(())
     }
 
     /// Each listener with the days until its certificate expires.
@@ -82,7 +137,7 @@ impl Renewal {
             .listeners
             .iter()
             .filter_map(|(it, _)| Some((it.name.clone(), it.stores.identity.as_ref()?.days_left())));
-        std::collections::BTreeMap::from_iter(left).into_iter().collect()
+        left.into_iter().collect_map().into_iter().collect()
     }
 
     /// Keeps these up to date too.
@@ -97,13 +152,16 @@ impl Renewal {
     /// Whether the listeners that the `named` keys are about could change to what `dynamic` values say. Nothing changes.
     pub fn try_stores(&self, dynamic: &Values, named: &[String]) -> Result<(), String> {
         let watched = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let values = watched.with(dynamic);
+        let (values, unresolved) = watched.with(dynamic);
         for (listener, _) in &watched.listeners {
             let prefix = format!("listener.name.{}.", listener.name.to_ascii_lowercase());
             if named.iter().any(|key| key.to_ascii_lowercase().starts_with(&prefix)) {
                 let keys = Keys::of_listener(&values, &listener.name);
                 let tried = Stores::of(keys).and_then(|stores| prepare(listener, keys, &stores));
-                tried.map_err(|why| format!("Validation of dynamic config update of SSLFactory failed: {why}"))?;
+                tried.map_err(|why| {
+                    let why = unresolved.iter().find(|it| named.contains(&it.key)).unwrap_or(&why);
+                    format!("Validation of dynamic config update of SSLFactory failed: {why}")
+                })?;
             }
         }
         Ok(())
@@ -118,12 +176,19 @@ fn every_pause(work: impl Fn()) {
 }
 
 impl Watched {
-    fn with(&self, dynamic: &Values) -> Values {
-        self.statics
-            .clone()
-            .into_iter()
-            .chain(dynamic.clone().into_iter().filter(|(name, _)| is_of_stores(name)))
-            .collect()
+    /// The static values with the stores that `dynamic` names, and the placeholders among those that cannot be resolved. As in Kafka
+    /// such a value stays as it is: it may be a password that only looks like a placeholder.
+    fn with(&self, dynamic: &Values) -> (Values, Vec<SettingError>) {
+        let setting = |key: &str| self.providers.get(key).or_else(|| self.statics.get(key)).cloned();
+        let (mut values, mut unresolved) = (self.statics.clone(), Vec::new());
+        for (key, text) in dynamic.iter().filter(|(key, _)| is_of_stores(key)) {
+            let value = providers::substitute(text, &setting).unwrap_or_else(|why| {
+                unresolved.push(SettingError { key: key.clone(), why });
+                text.clone()
+            });
+            values.insert(key.clone(), value);
+        }
+        (values, unresolved)
     }
 
     fn look(&mut self) {
@@ -131,24 +196,23 @@ impl Watched {
         if is_new_day {
             self.warn_at = Instant::now() + DAY;
         }
+        // Resolved at every look, so that a secret that appears or changes later is picked up like a store.
+        let (values, unresolved) = self.with(&self.dynamic);
         for (listener, seen) in &mut self.listeners {
             let name = listener.name.clone();
-            let keys = Keys::of_listener(&self.values, &name);
+            let keys = Keys::of_listener(&values, &name);
             let file =
                 |key| fs::metadata(keys.get(key)?).ok().map(|it| (it.ino(), it.size(), it.ctime(), it.ctime_nsec()));
-            let now = (
-                self.values.clone().into_iter().filter(|(name, _)| is_of_stores(name)).collect(),
-                Stores::FILES.map(file),
-            );
+            let now =
+                (values.clone().into_iter().filter(|(name, _)| is_of_stores(name)).collect(), Stores::FILES.map(file));
             let has_changed = seen.as_ref() != Some(&now);
             if has_changed {
                 *seen = Some(now);
                 if let Err(why) = Stores::of(keys).and_then(|stores| renew(listener, keys, stores)) {
                     tracing::error!("{name} keeps its old certificate: {why}");
+                    unresolved.iter().for_each(|why| tracing::error!("{why}"));
                     // An authority that is taken out must not wait for that.
-                    let of_trust = Values::from_iter(
-                        self.values.clone().into_iter().filter(|(key, _)| key.contains("ssl.truststore.")),
-                    );
+                    let of_trust = truststore_keys(&values);
                     if let Ok(Stores { trusted, .. }) = Stores::of(Keys::of_listener(&of_trust, &name)) {
                         let stores = Stores { trusted, identity: listener.stores.identity.clone() };
                         renew(listener, keys, stores)
@@ -167,6 +231,12 @@ impl Watched {
             }
         }
     }
+}
+
+fn truststore_keys(values: &Values) -> Values {
+    let mut values = values.clone();
+    values.retain(|key, _| key.contains("ssl.truststore."));
+    values
 }
 
 fn renew(listener: &mut Certified, keys: Keys<'_>, stores: Stores) -> Result<(), SettingError> {
@@ -214,4 +284,96 @@ fn prepare(listener: &Certified, keys: Keys<'_>, stores: &Stores) -> Result<Vec<
         changes.push(Box::new(move || old.renew(&new)));
     }
     Ok(changes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::args::StartArgs;
+    use crate::config::Config;
+    use security::tls::authority::Authority;
+    use security::tls::{Trusted, self_signed};
+    use std::path::Path;
+
+    const TRUSTSTORE: &str = "listener.name.ssl.ssl.truststore.location";
+    const PROVIDER: [(&str, &str); 2] = [
+        (PROVIDERS, "file"),
+        ("config.providers.file.class", "org.apache.kafka.common.config.provider.FileConfigProvider"),
+    ];
+
+    fn values(pairs: &[(&str, &str)]) -> Values {
+        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+    }
+
+    /// A node with one TLS listener, which trusts its own certificate.
+    fn started(dir: &Path, more: &[(&str, &str)]) -> Arc<Renewal> {
+        let pem = dir.join("old.pem");
+        fs::write(&pem, self_signed(&["localhost".to_owned()]).unwrap()).unwrap();
+        let mut text = format!(
+            "listeners=SSL://127.0.0.1:0\nssl.keystore.location={0}\nssl.truststore.location={0}",
+            pem.display()
+        );
+        more.iter().for_each(|(key, value)| text += &format!("\n{key}={value}"));
+        let config = Config::from_parts(&StartArgs::default(), Some((Path::new("f"), text.as_bytes()))).unwrap();
+        Renewal::start(&config.security, &config.statics).unwrap().unwrap()
+    }
+
+    fn follow(renewal: &Renewal, dynamic: &[(&str, &str)]) -> Result<Option<Trusted>, String> {
+        renewal.follow(Layers { broker: &values(dynamic), cluster: &Values::new(), statics: &Values::new() });
+        renewal.check_trust()?;
+        Ok(renewal.0.lock().unwrap().listeners[0].0.stores.trusted.clone())
+    }
+
+    #[test]
+    fn a_dynamic_truststore_is_resolved_and_never_falls_back() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, secrets) = (dir.path().join("new.pem"), dir.path().join("secrets"));
+        let certificate = Authority::new("new").unwrap().certificate;
+        let new = Trusted::from_pem(certificate.as_bytes()).ok();
+        fs::write(&store, certificate).unwrap();
+        fs::write(&secrets, format!("store={}", store.display())).unwrap();
+        let placeholder = format!("${{file:{}:store}}", secrets.display());
+        let (dynamic, mtls) = ((TRUSTSTORE, placeholder.as_str()), ("ssl.client.auth", "required"));
+
+        let renewal = started(dir.path(), &[mtls]);
+        let error = follow(&renewal, &[dynamic]).unwrap_err();
+        assert!(error.contains("does not fall back") && error.contains("`file` is not in config.providers"), "{error}");
+        assert_eq!(follow(&renewal, &[dynamic, PROVIDER[0], PROVIDER[1]]), Ok(new.clone()), "as Kafka stores it");
+
+        let renewal = started(dir.path(), &[mtls, PROVIDER[0], PROVIDER[1]]);
+        assert_eq!(renewal.try_stores(&values(&[dynamic]), &[TRUSTSTORE.to_owned()]), Ok(()));
+        assert!(follow(&renewal, &[(TRUSTSTORE, "/no/such/file")]).is_err());
+        assert_eq!(follow(&renewal, &[dynamic]), Ok(new));
+    }
+
+    #[test]
+    fn mtls_that_was_required_under_kafka_is_not_dropped() {
+        let dir = tempfile::tempdir().unwrap();
+        let required = [("listener.name.ssl.ssl.client.auth", "required")];
+        assert!(follow(&started(dir.path(), &[]), &required).is_err());
+        assert!(follow(&started(dir.path(), &required), &required).is_ok());
+    }
+
+    #[test]
+    fn a_broker_without_an_oauth_listener_fetches_its_own_token() {
+        use security::sasl::client::{Login, Progress};
+        let dir = tempfile::tempdir().unwrap();
+        let token = dir.path().join("token");
+        fs::write(&token, "the-token").unwrap();
+        let text = format!(
+            "node.id=2\nprocess.roles=broker\nlisteners=PLAINTEXT://127.0.0.1:0\ncontroller.listener.names=C\n\
+             controller.quorum.voters=1@127.0.0.1:1\nlistener.security.protocol.map=PLAINTEXT:PLAINTEXT,C:SASL_PLAINTEXT\n\
+             sasl.mechanism.controller.protocol=OAUTHBEARER\n\
+             listener.name.c.oauthbearer.sasl.oauthbearer.token.endpoint.url=file:{}",
+            token.display()
+        );
+        let config = Config::from_parts(&StartArgs::default(), Some((Path::new("f"), text.as_bytes()))).unwrap();
+        Renewal::start(&config.security, &config.statics).unwrap();
+
+        // A SaslHandshake response: the correlation id, no error, no mechanisms.
+        let accepted = [&i32::MAX.to_be_bytes()[..], &[0; 6]].concat();
+        let (mut login, _) = Login::begin(config.security.to_controllers.login.unwrap());
+        let Ok(Progress::Send(frame)) = login.answered(&accepted) else { panic!("the login goes on") };
+        assert!(String::from_utf8_lossy(&frame).contains("auth=Bearer the-token"));
+    }
 }

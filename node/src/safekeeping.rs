@@ -1,8 +1,11 @@
 //! What a start does about security once it knows the metadata: it keeps other users of the machine from the secrets in it, and tells the
-//! operator if nobody can get in.
+//! operator if nobody can get in, or if dynamic settings are not applied.
 
+use crate::config::providers::PROVIDERS;
 use crate::first_users;
 use crate::metadata_log::FOLDER;
+use broker::config::broker::dynamic::{self, Whose};
+use broker::config::{Layers, Values};
 use broker::metadata::MetadataImage;
 use security::Protocol;
 use security::acl::{Operation, Permission, Resource};
@@ -14,6 +17,12 @@ use std::path::PathBuf;
 /// Before the listeners open; blocks.
 pub fn begin(image: &MetadataImage, data_dirs: &[PathBuf]) {
     let (settings, clients) = (&image.settings().security, image.clients());
+    let unapplied = unapplied(image.layers()).join(", ");
+    if !unapplied.is_empty() {
+        tracing::warn!(
+            "these dynamic settings, stored under Kafka, have no effect; only the file's values count: {unapplied}"
+        );
+    }
     let has_users = !clients.credentials.is_empty();
     if has_users {
         first_users::forget(data_dirs);
@@ -46,5 +55,37 @@ pub fn begin(image: &MetadataImage, data_dirs: &[PathBuf]) {
     if settings.authorizer.as_ref().is_some_and(|it| it.super_users.is_empty() && !it.allows_without_rule) && !may_alter
     {
         tracing::warn!("no user is authorized to change ACLs: name a user in super.users, as User:NAME");
+    }
+}
+
+/// The dynamic keys that Ringlog would refuse from a client. In a cluster they stay in the metadata log that it shared with Kafka.
+fn unapplied(layers: Layers<'_>) -> Vec<&str> {
+    let mut keys = Vec::new();
+    for (values, whose) in [(layers.broker, Whose::One), (layers.cluster, Whose::All)] {
+        // Dynamic stores do use these providers.
+        for (key, value) in values.iter().filter(|(key, _)| !key.starts_with(PROVIDERS)) {
+            let is_refused = dynamic::validate(&Values::from([(key.clone(), value.clone())]), whose).is_err();
+            if is_refused && layers.statics.get(key) != Some(value) {
+                keys.push(key.as_str());
+            }
+        }
+    }
+    keys
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn inherited_dynamic_settings_without_effect_are_named() {
+        const JAAS: &str = "listener.name.in.plain.sasl.jaas.config";
+        let values = |pairs: &[(&str, &str)]| {
+            pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+        };
+        let statics: Values = values(&[("listeners", "A://:1")]);
+        let broker = values(&[(JAAS, "x"), ("listeners", "A://:1"), ("log.retention.ms", "5"), (PROVIDERS, "file")]);
+        let cluster = values(&[("log.roll.ms", "${file:/a:b}")]);
+        assert_eq!(unapplied(Layers { broker: &broker, cluster: &cluster, statics: &statics }), [JAAS, "log.roll.ms"]);
     }
 }

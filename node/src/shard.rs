@@ -11,6 +11,7 @@
 //! broker's, bytes are the engine's; here is only the order of things.
 
 mod cluster;
+mod disks;
 mod peers;
 mod probes;
 mod reads;
@@ -345,6 +346,7 @@ impl Shard {
             self.broker.handle(input, now);
         }
         if self.broker.next_deadline().is_some_and(|at| at <= now.mono_ms) {
+            self.note_flushes();
             self.broker.handle(Input::Tick, now);
         }
     }
@@ -420,6 +422,7 @@ impl Shard {
             Effect::Reconfigured => (self.outside)(Outside::Configs(Arc::clone(self.broker.image()))),
             Effect::Published => {
                 let image = self.broker.image();
+                self.dialer.prefetch(image);
                 if image.settings().statics.contains_key("zookeeper.listener") {
                     (self.outside)(Outside::Image(Arc::clone(image)));
                 }
@@ -465,7 +468,10 @@ fn note(event: &LogEvent) {
             tracing::debug!(log = id.0, "{shortage}: records from offset {from} on were not stored");
         }
         LogEvent::Damaged { file, damage, .. } => {
-            tracing::error!("{}: {damage}; these records are not served: restore the file", file.display());
+            tracing::error!(
+                "{}: {damage}; these records are not served: restore the file, unless it is repaired from another replica",
+                file.display()
+            );
         }
         LogEvent::Healed { id } => {
             marks::reached!("node: a full log healed");

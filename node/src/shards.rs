@@ -479,8 +479,15 @@ impl Member {
                 let (task_io, dir) = (io.clone(), settings.data_dirs[0].clone());
                 io.spawn(async move { recover::taken_over(&task_io, &dir, &kafka).await });
                 // The first client is shown the certificate that was set at run time.
-                settings.live.renewal.iter().for_each(|renewal| renewal.follow(shard.broker().image().layers()));
+                if let Some(renewal) = &settings.live.renewal {
+                    renewal.follow(shard.broker().image().layers());
+                    renewal
+                        .check_trust()
+                        .map_err(io::Error::other)
+                        .map_err(system("apply the dynamic TLS settings"))?;
+                }
                 crate::safekeeping::begin(shard.broker().image(), &settings.data_dirs);
+                shard.watch_disks();
                 stages.open();
             }
         }

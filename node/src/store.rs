@@ -1,5 +1,7 @@
 //! The broker's [`Store`] over the engine's logs: two vocabularies side by side, and which data folder a new log gets.
 
+mod repair;
+
 use crate::budget::CleanerShare;
 use crate::cluster::files::ClusterFiles;
 use crate::metadata_log::snapshots;
@@ -8,7 +10,8 @@ use broker::io::ReadFault;
 use broker::log_dirs::DirId;
 use broker::store::{
     Append, AppendRefused, BatchFacts, Chunk, CompactionTerms, Durability, Future, Home, LogId, LogOffsets, LogPlace,
-    LogSettings, LogSpec, MoveRefused, ReadRange, Store, StoreEvent, StoreRead, VerbatimRefused,
+    LogSettings, LogSpec, MoveRefused, ReadRange, RepairEvent, RepairPolicy, Store, StoreEvent, StoreRead,
+    VerbatimRefused,
 };
 use engine::log::{self, AppendError, LeasedAppend, LogConfig, LogEvent, LogLimits, LogName, LogSet, Promised};
 use engine::mem::{Buf, Gauge, Lease, Slice};
@@ -383,6 +386,10 @@ impl Store for EngineStore {
         self.logs.keep_tombstones(engine_id(log), on);
     }
 
+    fn set_peers_first_dirty(&mut self, log: LogId, offset: i64) {
+        self.logs.set_peers_first_dirty(engine_id(log), offset);
+    }
+
     fn is_fenced(&self, log: LogId) -> bool {
         self.logs.is_fenced(engine_id(log))
     }
@@ -458,6 +465,66 @@ impl Store for EngineStore {
         for (at, folder) in (0..).zip(&mut self.dirs) {
             folder.is_cordoned = dirs.contains(&DirId(at));
         }
+    }
+
+    fn take_offline(&mut self, dir: DirId) {
+        self.dirs.get_mut(usize::from(dir.0)).into_iter().for_each(|folder| folder.is_online = false);
+    }
+
+    fn missing_start(&self, log: LogId) -> Option<i64> {
+        self.logs.missing_start(engine_id(log))
+    }
+
+    fn set_missing_start(&mut self, log: LogId, start: Option<i64>) {
+        self.logs.set_missing_start(engine_id(log), start);
+    }
+
+    fn keep_truncated(&mut self, log: LogId) -> Option<String> {
+        self.logs.keep_truncated(engine_id(log)).map(|stray| stray.display().to_string())
+    }
+
+    fn read_back(&mut self, log: LogId) {
+        self.logs.read_back(engine_id(log));
+    }
+
+    fn is_read_back(&self, log: LogId) -> Option<bool> {
+        self.logs.is_read_back(engine_id(log))
+    }
+
+    fn suspect_logs(&self) -> Vec<LogId> {
+        self.logs.suspect_logs().into_iter().map(broker_id).collect()
+    }
+
+    fn needs_repair(&self, log: LogId) -> bool {
+        self.logs.needs_repair(engine_id(log))
+    }
+
+    fn repair(&mut self, log: LogId, policy: RepairPolicy) {
+        self.logs.repair(engine_id(log), repair::policy(policy));
+    }
+
+    fn supply(&mut self, log: LogId, records: &[u8], peer_epoch: i32) -> Result<(), String> {
+        self.logs.supply(engine_id(log), records, peer_epoch)
+    }
+
+    fn unreadable_offsets(&self, log: LogId) -> Option<i64> {
+        self.logs.unreadable_offsets(engine_id(log))
+    }
+
+    fn salvage(&mut self, log: LogId) {
+        self.logs.salvage(engine_id(log));
+    }
+
+    fn supply_nothing(&mut self, log: LogId) {
+        self.logs.supply_nothing(engine_id(log));
+    }
+
+    fn has_repair_event(&self) -> bool {
+        self.logs.has_repair_event()
+    }
+
+    fn poll_repair(&mut self) -> Option<(LogId, RepairEvent)> {
+        self.logs.poll_repair().map(|(log, event)| (broker_id(log), repair::event(event)))
     }
 
     fn set_move_rate(&mut self, bytes_per_s: Option<u64>) {

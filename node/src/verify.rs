@@ -2,10 +2,11 @@
 //! partition of which acknowledged records are missing. What is proven and written is the engine's; here are the lock that keeps a node
 //! from starting meanwhile, the words, and the exit code.
 
+use crate::cluster::join::MEMBER;
 use crate::data_dir;
 use crate::dump::Outcome;
 use crate::metadata_log;
-use crate::stopped::{metadata, missing_folders};
+use crate::stopped::{inspect_member, metadata, missing_folders};
 use crate::sys;
 use cli::progress::{Progress, Signs};
 use engine::io::posix::PosixDriver;
@@ -58,6 +59,26 @@ fn verify_one(dir: &Path) -> Result<Outcome, String> {
         finding.advice = Advice::RestoreFile;
     }
     verified.findings.extend(of_metadata);
+    if dir.join(MEMBER).exists() {
+        // The engine does not write a cluster node's metadata log, and does not know what was acknowledged of it.
+        let log = dir.join(metadata_log::FOLDER);
+        verified.findings.retain(|finding| !finding.file.starts_with(&log));
+        verified.unreadable &= verified.findings.iter().any(|finding| finding.advice == Advice::CheckDevice);
+        match inspect_member(dir) {
+            Ok(inspected) => verified.findings.extend(inspected.findings()),
+            Err(error) => {
+                let what = format!("cannot be read: {error}");
+                verified.findings.push(Finding {
+                    file: log,
+                    position: 0,
+                    offsets: None,
+                    what,
+                    advice: Advice::CheckDevice,
+                });
+                verified.unreadable = true;
+            }
+        }
+    }
     verified.findings.extend(missing_folders(dir, &verified.unclaimed));
     let orphans = data_dir::orphans(dir).map_err(|error| format!("cannot be listed: {error}"))?;
     if let Some(log) = orphans.first() {

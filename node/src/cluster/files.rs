@@ -1,7 +1,7 @@
 //! What a shard of a cluster's node stores beside its partitions, in the first data folder; `broker/METADATA.md` lists the files.
 
 use super::Inbox;
-use super::quorum_log::QuorumLog;
+use super::quorum_log::{Membership, QuorumLog, is_out_of_space};
 use crate::data_dir::KAFKA_WAS_HERE;
 use crate::identity;
 use crate::metadata_log::{self, FILE_BYTES_MAX, FOLDER, MetadataLogError};
@@ -44,6 +44,8 @@ pub struct ClusterFiles {
     /// On shard 0, while no task has it. After a failure it never comes back.
     log: Cell<Option<QuorumLog>>,
     work: RefCell<VecDeque<Work>>,
+    /// At the end of the quorum's log, as of its last operation.
+    pub(crate) membership: Cell<Option<Membership>>,
     high_watermarks: PathBuf,
     unwritten: Cell<Option<Vec<u8>>>,
     is_writing: Cell<bool>,
@@ -54,10 +56,13 @@ impl ClusterFiles {
     pub async fn open(io: &Io, me: ShardId, data: &Path, broker: &mut Broker<EngineStore>) -> Result<(), RecoverError> {
         let private = data.join(PRIVATE);
         let (mut log, mut metadata) = (None, FoundMetadata::default());
-        if me == ShardId(0) {
-            let opened = QuorumLog::open(io, data)
+        if let (ShardId(0), Some(cluster)) = (me, broker.image().settings().cluster.clone()) {
+            let opened = QuorumLog::start(io, data, &cluster)
                 .await
                 .map_err(|error| RecoverError::Home { path: data.join(FOLDER), error })?;
+            if let Some((end, kraft_version)) = opened.0.loss() {
+                broker.adopt_metadata_loss(end, kraft_version);
+            }
             (log, metadata) = (Some(opened.0), opened.1);
             let own = incarnation_id(broker.image().settings());
             metadata.predecessors = note_incarnation(io, data, own)
@@ -70,6 +75,7 @@ impl ClusterFiles {
             io: io.clone(),
             log: Cell::new(log),
             work: RefCell::default(),
+            membership: Cell::default(),
             high_watermarks: private.join(format!("{HIGH_WATERMARKS}{}", me.0)),
             unwritten: Cell::default(),
             is_writing: Cell::default(),
@@ -85,11 +91,18 @@ impl ClusterFiles {
             let (next, tell) =
                 (|| self.work.borrow_mut().pop_front(), |input| inbox.borrow_mut().push_back(Input::Cluster(input)));
             while let Some(work) = next() {
+                if let Some(membership) = self.membership.get() {
+                    log.note_membership(membership);
+                }
                 let done = match work {
                     Work::Op(op) => log.run(op).await.map(ClusterInput::Disk),
                     Work::Snapshot(id, bytes) => {
                         let stored = ClusterInput::SnapshotStored(id, bytes.len() as u64);
-                        log.store_snapshot(id, bytes).await.map(|()| stored)
+                        match log.store_snapshot(id, bytes).await {
+                            // The log has the same records, so the reserve is not spent on a snapshot.
+                            Err(error) if is_out_of_space(&error) => continue,
+                            result => result.map(|()| stored),
+                        }
                     }
                 };
                 match done {

@@ -5,7 +5,7 @@ use crate::config::Config;
 use crate::data_dir::NOT_BY_FIRST;
 use crate::identity::{self, Identity, IdentityError};
 use crate::metadata_log::released;
-use broker::metadata::features::KRAFT_VERSION;
+use broker::metadata::features::{self, KRAFT_VERSION};
 use broker::settings::ClusterSettings;
 use protocol::ErrorCode;
 use protocol::client::{Answer, Api, InFlight, Incoming};
@@ -48,27 +48,47 @@ impl Past {
     }
 
     fn of_folder(data: &Path) -> Past {
-        match fs::read_to_string(data.join(MEMBER)) {
-            Ok(text) if text.lines().next() != Some(VERSION) => Past::Newer,
-            Ok(text) if text.contains(JOINED) => Past::Joined,
+        match fs::read(data.join(MEMBER)) {
+            Ok(bytes) => Past::of_member_file(&bytes),
             _ if data.join(MEMBER).exists() => Past::Member,
             _ if data.join(released::HOME).exists() => Past::Alone,
             _ => Past::Unused,
         }
     }
 
-    /// Writes down that the folder is a member's, unless it is already.
+    /// The file has no checksum. But version 1 has only two texts, of different lengths, so a corrupt one is still recognized.
+    fn of_member_file(bytes: &[u8]) -> Past {
+        let text = String::from_utf8_lossy(bytes);
+        let version = text.lines().next().and_then(|line| line.strip_prefix("version=")?.parse::<u32>().ok());
+        let has_known_length = [Past::Member, Past::Joined].iter().any(|past| past.text().len() == bytes.len());
+        if version > Some(1) || (version != Some(1) && !has_known_length) {
+            Past::Newer
+        } else if text.contains(JOINED) || bytes.len() == Past::Joined.text().len() {
+            Past::Joined
+        } else {
+            Past::Member
+        }
+    }
+
+    fn text(self) -> String {
+        format!("{VERSION}\n{}\n", if self == Past::Joined { JOINED } else { "" })
+    }
+
+    /// Writes down that the folder is a member's, unless it is already. A corrupt file is rewritten.
     pub fn mark(self, data: &Path) -> io::Result<()> {
         let path = data.join(MEMBER);
         if path.exists() {
-            return Ok(());
+            let Ok(stored) = fs::read(&path) else { return Ok(()) };
+            let past = Past::of_member_file(&stored);
+            if past == Past::Newer || stored.trim_ascii_end() == past.text().trim_end().as_bytes() {
+                return Ok(());
+            }
+            tracing::warn!("{} is corrupt, and is rewritten", path.display());
+            return identity::replace(&path, past.text().as_bytes());
         }
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
         fs::File::create(data.join(NOT_BY_FIRST))?;
-        identity::replace(
-            &path,
-            format!("{VERSION}\n{}\n", if self == Past::Joined { JOINED } else { "" }).as_bytes(),
-        )?;
+        identity::replace(&path, self.text().as_bytes())?;
         fs::File::open(data)?.sync_all()
     }
 }
@@ -80,8 +100,9 @@ pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past
     let has_lost_metadata = Past::of(&config.data_dirs) == Past::Unused
         && stored(&config.data_dirs[..1])?.is_none()
         && config.data_dirs[1..].iter().any(|dir| matches!(identity::stored(dir), Ok(Some(_))));
-    cluster.founds_unanimously =
-        file.is_none() && config.is_in_kafkas_place && !cluster.voters.is_empty() && !has_lost_metadata;
+    // Kafka's images format by themselves. Beside a mounted file, `CLUSTER_ID` asks for that.
+    let is_as_in_images = if file.is_some() { config.cluster_id.is_some() } else { config.is_in_kafkas_place };
+    cluster.founds_unanimously = is_as_in_images && !cluster.voters.is_empty() && !has_lost_metadata;
     let mut is_told = false;
     while has_lost_metadata || stored(&config.data_dirs)?.is_none() {
         if let Some((id, past)) = ask_controllers(cluster, &config.security.to_controllers) {
@@ -120,6 +141,29 @@ pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past
     Ok(Past::Member)
 }
 
+/// Refuses a first start in a cluster that has feature levels which this version lacks, before the log directories are changed.
+///
+/// The controllers' levels count, since the local metadata log may predate a downgrade. A node whose file names no other controller
+/// has only that log. If neither says anything, the levels are checked once the node has joined.
+pub(crate) fn check_levels(config: &Config) -> Result<(), String> {
+    let Some(cluster) = config.cluster.as_ref().filter(|_| Past::of(&config.data_dirs) == Past::Unused) else {
+        return Ok(());
+    };
+
+    let responses = addresses(cluster)
+        .filter_map(|(host, address)| api_versions(&mut connect(address, host, &config.security.to_controllers)?));
+    if let Some(newest) = responses.max_by_key(|versions| versions.read().finalized_features_epoch) {
+        let finalized = newest.read().finalized_features;
+        return features::check(
+            finalized.iter().map(|it| (&*it.name, it.max_version_level)).filter(|(_, level)| *level > 0),
+        );
+    }
+
+    let is_only_voter = cluster.controller.is_some() && cluster.voters.len().max(cluster.bootstrap_servers.len()) == 1;
+    let image = is_only_voter.then(|| crate::stopped::metadata_of_member(&config.data_dirs[0])).flatten();
+    image.map_or(Ok(()), |image| features::check(image.levels()))
+}
+
 /// The identity that any of the folders has.
 pub fn stored(dirs: &[PathBuf]) -> Result<Option<Identity>, IdentityError> {
     dirs.iter()
@@ -129,32 +173,46 @@ pub fn stored(dirs: &[PathBuf]) -> Result<Option<Identity>, IdentityError> {
 
 /// The cluster's id, if a controller says it, and what a folder is that joins now.
 pub fn ask_controllers(cluster: &ClusterSettings, protection: &Protection) -> Option<(String, Past)> {
-    let named = cluster.voters.values().chain(&cluster.bootstrap_servers);
-    let addresses = named.flat_map(|at| {
-        (at.host.as_str(), at.port).to_socket_addrs().into_iter().flatten().map(move |address| (at, address))
-    });
-    addresses
-        .filter_map(|(at, address)| ask(address, &at.host, protection))
+    addresses(cluster)
+        .filter_map(|(host, address)| ask(address, host, protection))
         .max_by_key(|(_, past)| *past == Past::Joined)
 }
 
-fn ask(address: SocketAddr, host: &str, protection: &Protection) -> Option<(String, Past)> {
+/// Every address of the controllers that the file names, with its host; blocks.
+fn addresses(cluster: &ClusterSettings) -> impl Iterator<Item = (&str, SocketAddr)> {
+    cluster.voters.values().chain(&cluster.bootstrap_servers).flat_map(|at| {
+        let resolved = (at.host.as_str(), at.port).to_socket_addrs().into_iter().flatten();
+        resolved.map(move |address| (at.host.as_str(), address))
+    })
+}
+
+fn warn_once(address: SocketAddr, why: &dyn fmt::Display) {
     static TOLD: Once = Once::new();
+    TOLD.call_once(|| tracing::warn!("cannot query the controller at {address}: {why}"));
+}
+
+fn connect(address: SocketAddr, host: &str, protection: &Protection) -> Option<Stream> {
     let socket = TcpStream::connect_timeout(&address, PATIENCE).ok()?;
     socket.set_read_timeout(Some(PATIENCE)).ok()?;
-    let tell =
-        |why: &dyn fmt::Display| TOLD.call_once(|| tracing::warn!("cannot query the controller at {address}: {why}"));
-    let mut stream = protection.open(socket, host).inspect_err(|error| tell(error)).ok()?;
+    protection.open(socket, host).inspect_err(|error| warn_once(address, error)).ok()
+}
+
+fn api_versions(stream: &mut Stream) -> Option<Answer<ApiVersionsRequest<'static>>> {
     let hello = ApiVersionsRequest {
         client_software_name: "ringlog".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
     };
-    let versions = call(&mut stream, &hello, 3)?;
+    call(stream, &hello, 3)
+}
+
+fn ask(address: SocketAddr, host: &str, protection: &Protection) -> Option<(String, Past)> {
+    let mut stream = connect(address, host, protection)?;
+    let versions = api_versions(&mut stream)?;
     let names_voters =
         versions.read().finalized_features.iter().any(|it| it.name == KRAFT_VERSION && it.max_version_level > 0);
     let described = call(&mut stream, &DescribeClusterRequest { endpoint_type: 2, ..Default::default() }, 1)?;
     if described.read().error_code == ErrorCode::ClusterAuthorizationFailed.code() {
-        tell(&"this node is not among its super.users");
+        warn_once(address, &"this node is not among its super.users");
     }
     let id = described.read().cluster_id.to_string();
     super::format::check_id(&id).ok().map(|()| (id, if names_voters { Past::Joined } else { Past::Member }))
@@ -164,4 +222,30 @@ fn call<Q: Api>(stream: &mut Stream, request: &Q, version: i16) -> Option<Answer
     let sent = InFlight { key: Q::KEY, version, correlation_id: 0 };
     stream.send(sent.frame("ringlog", |w| request.encode(w, version)).ok()?).ok()?;
     Answer::new(&sent, Incoming::new(1 << 20).read(stream).ok()?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flipped_bit_in_the_member_file_is_repaired_unless_it_spells_a_newer_version() {
+        for past in [Past::Member, Past::Joined] {
+            let text = past.text().into_bytes();
+            for (at, bit) in (0..text.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
+                let mut bytes = text.clone();
+                bytes[at] ^= 1 << bit;
+                let is_newer = at == VERSION.len() - 1 && matches!(bytes[at], b'2'..=b'9');
+                assert_eq!(Past::of_member_file(&bytes), if is_newer { Past::Newer } else { past }, "{bytes:?}");
+            }
+        }
+
+        assert_eq!(Past::of_member_file(b""), Past::Newer, "it may have been either");
+
+        let data = tempfile::tempdir().unwrap();
+        Past::Joined.mark(data.path()).unwrap();
+        fs::write(data.path().join(MEMBER), "wersion=1\njoined=true\n").unwrap();
+        Past::Member.mark(data.path()).unwrap();
+        assert_eq!(fs::read_to_string(data.path().join(MEMBER)).unwrap(), Past::Joined.text());
+    }
 }

@@ -1,11 +1,14 @@
 //! What a node of a cluster needs of files and sockets. [`format`] and [`join`] give empty data folders a cluster, [`files`] and
 //! [`quorum_log`] are what it stores, [`dial`] connects to other nodes, and [`refusals`] says which have ended.
+//! [`lost_quorum`] makes a surviving controller the only voter.
 //! The rules are the `broker` and `raft` crates'.
 
 pub mod dial;
+pub(crate) mod disk_probe;
 pub mod files;
 pub mod format;
 pub mod join;
+pub mod lost_quorum;
 pub mod quorum_log;
 pub mod refusals;
 

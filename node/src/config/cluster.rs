@@ -12,6 +12,7 @@ use crate::cluster::join::{MEMBER, Past};
 use crate::listen;
 use broker::config::value::words_of;
 use broker::settings::{ClusterSettings, ControllerListener};
+use protocol::btree::CollectBTree;
 use raft::Address;
 use std::collections::BTreeMap;
 use std::net::UdpSocket;
@@ -32,9 +33,11 @@ pub(super) fn plan(
 ) -> Result<Option<ClusterSettings>, ConfigError> {
     match (past, key_with_others(from)) {
         (Past::Newer, _) => {
-            return Err(
-                from.unfit("log.dirs", "the first directory was written by a newer version of Ringlog; start that one")
-            );
+            return Err(from.unfit(
+                "log.dirs",
+                "the first directory was written by a newer version of Ringlog; start that one. If none has run here, \
+                 .ringlog/member is corrupt: change its first line to version=1",
+            ));
         }
         (Past::Member | Past::Joined, _) | (Past::Unused, Some(_)) => return settings(from, past).map(Some),
         (Past::Alone, Some(key)) => {
@@ -119,7 +122,7 @@ fn settings(from: &Gathered, past: Past) -> Result<ClusterSettings, ConfigError>
             ));
         }
     };
-    let statics = from.settings.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect();
+    let statics = from.settings.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect_map();
     let base = ClusterSettings::new(&statics);
     let is_meant_to_vote = past == Past::Joined || voters.contains_key(&id);
     Ok(ClusterSettings {

@@ -6,11 +6,12 @@ use crate::listen;
 use broker::config::Values;
 use broker::config::broker as table;
 use cli::client::{Settings, read_file};
+use protocol::btree::CollectBTree;
 use security::listener::Certificates;
 use security::sasl::Mechanism;
 use security::tls::Stores;
 use security::tls::config::Acceptor;
-use security::{Keys, Secret, SettingError};
+use security::{Keys, Protocol, Secret, SettingError};
 use std::net::SocketAddr;
 
 const ADMIN: &str = "admin.listener";
@@ -109,9 +110,16 @@ fn port(from: &Gathered, key: &'static str, name: &str, security: &mut Security)
         ("", port) => listen::everywhere(port),
         (host, port) => listen::resolve(host, port).map_err(|error| from.unfit(key, error.to_string()))?,
     };
-    let values: Values = from.settings.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect();
+    let values: Values = from.settings.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect_map();
+    let keys = Keys::of_listener(&values, name);
+    let own_auth = keys.own("ssl.client.auth");
+    if secure.is_none() && from.value(&own_auth).is_some_and(|word| word.trim().eq_ignore_ascii_case("required")) {
+        return Err(
+            from.refused(&own_auth, format!("{key} has no TLS, so any client could connect; write https:// before it"))
+        );
+    }
     let certify = |_| -> Result<Acceptor, SettingError> {
-        let (keys, certificates) = (Keys::of_listener(&values, name), Certificates::None);
+        let certificates = Certificates::read(keys, Protocol::Ssl)?;
         let stores = Stores::of(keys)?;
         let acceptor = Acceptor::read(keys, &stores, certificates, &mut Vec::new())?;
         let (name, own) = (name.to_owned(), Some(acceptor.clone()));

@@ -2,11 +2,16 @@
 //! `apache/kafka` and `confluentinc/cp-kafka`, and so is `KAFKA_CFG_LOG_DIRS`, as in `bitnami/kafka`. A compose file goes on working
 //! when nothing but its `image` changes.
 //!
-//! Where a file is named it counts alone, and one notice names the variables that were set.
+//! In the container image, variables override a file, as in `apache/kafka`. Elsewhere a file counts alone, as for Kafka's scripts, and
+//! one notice names the variables that were set.
 
+use super::protection::Security;
 use super::{Gathered, Level, Notice, Place, WITHOUT_A_FILE, listeners, shown};
+use broker::config::Values;
 use broker::config::broker::{self as table, Standing};
 use protocol::Uuid;
+use protocol::btree::CollectBTree;
+use security::Protocol;
 use std::path::Path;
 
 const PREFIX: &str = "KAFKA_";
@@ -90,6 +95,13 @@ const OF_TOOLS: &[&str] = &[
 /// Settings that say who is served. With one of them the variables describe a broker as a file does.
 const OF_LISTENERS: [&str; 4] = ["listeners", "advertised.listeners", "host.name", "advertised.host.name"];
 
+/// Besides [`OF_LISTENERS`], settings that an empty variable does not replace, although a file may leave them empty. The node would
+/// listen elsewhere, or start on another log directory.
+const NEVER_EMPTY: [&str; 3] = ["listener.security.protocol.map", "log.dirs", "log.dir"];
+
+/// Set by the container image.
+const CONTAINER: &str = "RINGLOG_CONTAINER";
+
 /// What the environment has for a broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Environment {
@@ -97,8 +109,9 @@ pub struct Environment {
     settings: Vec<Variable>,
     /// The variable and its value.
     cluster_id: Option<(&'static str, String)>,
-    /// What `KAFKA_OPTS` gives the JVM as its file of JAAS.
-    jaas_file: Option<String>,
+    /// What `KAFKA_OPTS` gives the JVM with `-D`.
+    system_properties: Values,
+    is_container: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,35 +130,54 @@ impl Environment {
         Self::new(std::env::vars_os().filter_map(text))
     }
 
-    /// Takes what is meant for a broker out of `variables`. An empty one counts as not set: compose files make them of what is
-    /// missing elsewhere.
+    /// Takes what is meant for a broker out of `variables`. An empty one is an empty value, as in `apache/kafka`.
     pub fn new(variables: impl IntoIterator<Item = (String, String)>) -> Self {
-        let mut set: Vec<(String, String)> = variables.into_iter().filter(|(_, value)| !value.is_empty()).collect();
-        set.sort_by_key(|(name, _)| (strength(name), name.clone()));
-        let named = |id: &'static str| set.iter().find(|(name, _)| name == id).map(|(_, value)| (id, value.clone()));
+        let mut set: Vec<(String, String)> = variables.into_iter().collect();
+        // Compose files make empty variables of what is missing elsewhere, so another spelling with a value wins.
+        set.sort_by_key(|(name, value)| (!value.is_empty(), strength(name), name.clone()));
+        let named = |id: &'static str| {
+            set.iter().find(|(name, value)| name == id && !value.is_empty()).map(|(_, value)| (id, value.clone()))
+        };
         let cluster_id = CLUSTER_ID.into_iter().find_map(named);
+        let is_container = named(CONTAINER).is_some();
         let options = named("KAFKA_OPTS").map(|(_, value)| value).unwrap_or_default();
-        let jaas_file = options
-            .split_whitespace()
-            .filter_map(|word| word.strip_prefix("-Djava.security.auth.login.config="))
-            .next_back();
-        let jaas_file =
-            jaas_file.map(|path| path.trim_matches(['"', '\'', '=']).trim_start_matches("file:").to_owned());
+        let properties = options.split_whitespace().filter_map(|word| word.strip_prefix("-D"));
+        let system_properties = properties
+            .map(|property| property.split_once('=').unwrap_or((property, "")))
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect_map();
         let setting = |(name, value): (String, String)| {
             let is_ours = !OF_TOOLS.contains(&name.as_str()) && !CLUSTER_ID.contains(&name.as_str());
             let key = key(&name).filter(|_| is_ours && !is_of_a_service(&name, &value))?;
-            Some(Variable { name, key, value })
+            (!value.is_empty() || table::base(&key).is_some()).then_some(Variable { name, key, value })
         };
-        Self { settings: set.into_iter().filter_map(setting).collect(), cluster_id, jaas_file }
+        // They come first, so that a variable that names the setting itself overrides them.
+        let mut settings = Vec::new();
+        for (name, value) in set.iter().filter(|(_, value)| !value.is_empty()) {
+            let keys = bitnami_tls_keys(name).into_iter();
+            settings.extend(keys.map(|key| Variable { name: name.clone(), key, value: value.clone() }));
+        }
+        settings.extend(set.into_iter().filter(|(name, _)| bitnami_tls_keys(name).is_empty()).filter_map(setting));
+        Self { settings, cluster_id, system_properties, is_container }
+    }
+
+    /// Whether the variables count although a file is named.
+    pub(super) fn overrides_file(&self) -> bool {
+        self.is_container
     }
 
     pub(super) fn jaas_file(&self) -> Option<&Path> {
-        self.jaas_file.as_deref().map(Path::new)
+        let path = self.system_properties.get("java.security.auth.login.config")?;
+        Some(Path::new(path.trim_matches(['"', '\'', '=']).trim_start_matches("file:")))
+    }
+
+    pub(super) fn system_properties(&self) -> &Values {
+        &self.system_properties
     }
 
     /// Whether the variables describe a broker as a file does: what they leave out has Kafka's meaning.
     pub(super) fn is_a_brokers(&self) -> bool {
-        self.settings.iter().any(|variable| OF_LISTENERS.contains(&variable.key.as_str()))
+        self.settings.iter().any(|variable| OF_LISTENERS.contains(&variable.key.as_str()) && !variable.value.is_empty())
     }
 
     /// What a new cluster is to be called. An id that is none has a notice.
@@ -158,6 +190,18 @@ impl Environment {
             notices.push(Notice { level: Level::Warning, place: Place::Default, key: (*name).to_owned(), text });
         }
         id
+    }
+
+    /// The warning that a compose file for Bitnami's image may rely on that image's default for mTLS.
+    pub(super) fn bitnami_default(&self, from: &Gathered, security: &Security) -> Option<Notice> {
+        let is_bitnami = self.settings.iter().any(|variable| variable.name.starts_with(PREFIX_CFG));
+        let is_unset = |name: &str| !from.is_set(&super::tls::key_of(from, name, "ssl.client.auth"));
+        let (name, _) = security.listeners.iter().find(|(name, it)| it.protocol == Protocol::Ssl && is_unset(name))?;
+        let text = format!(
+            "not set, so {name} accepts clients without a certificate. Bitnami's image defaults to required; set \
+             KAFKA_TLS_CLIENT_AUTH to required or none"
+        );
+        is_bitnami.then(|| from.warning("ssl.client.auth", text))
     }
 
     /// The notice that these variables do not count, because there is a file.
@@ -176,17 +220,45 @@ impl Gathered {
         if !environment.is_a_brokers() {
             self.add_defaults(WITHOUT_A_FILE);
         }
+        self.add_variables(environment, notices);
+    }
+
+    /// Lets the variables override what is set so far.
+    pub(super) fn add_variables(&mut self, environment: &Environment, notices: &mut Vec<Notice>) {
         for Variable { name, key, value } in &environment.settings {
             let place = Place::Variable(name.clone());
+            if value.is_empty() && !may_be_empty(key) {
+                let text = "ignored: the variable is empty, and this setting needs a value".to_owned();
+                notices.push(Notice { level: Level::Warning, place, key: key.clone(), text });
+                continue;
+            }
             let former = self.settings.insert(key.clone(), (value.clone(), place));
-            if let Some((other, Place::Variable(weaker))) = former
-                && other != *value
-            {
-                notices.push(self.warning(key, format!("{weaker} is {}; this value overrides it", shown(key, &other))));
+            let text = match former.filter(|(other, _)| other != value) {
+                Some((other, Place::Variable(weaker))) => format!("{weaker} is {}", shown(key, &other)),
+                Some((other, file @ Place::File { .. })) => format!("{file} has {}", shown(key, &other)),
+                _ => continue,
+            };
+            notices.push(self.warning(key, format!("{text}; this value overrides it")));
+        }
+
+        // As in apache/kafka, a variable replaces only the same key. Hours that replaced the file's `log.retention.ms=-1` would
+        // delete records that Kafka keeps.
+        for keys in table::UNITS.into_iter().chain([&["log.dirs", "log.dir"][..]]) {
+            let mut set = keys.iter().filter(|key| self.is_set(key));
+            let Some(first) = set.next().filter(|key| matches!(self.place(key), Place::File { .. })) else { continue };
+            for key in set.filter(|key| matches!(self.place(key), Place::Variable(_))) {
+                notices
+                    .push(self.warning(key, format!("no effect: {first} in {} takes precedence", self.place(first))));
             }
         }
         listeners::derive(self);
     }
+}
+
+/// Kafka's image fails on the others. Earlier releases started with them, so they are reported and ignored.
+fn may_be_empty(key: &str) -> bool {
+    let is_valid = matches!(table::judge(key, ""), Ok(Standing::Used | Standing::Notice(_)));
+    is_valid && !OF_LISTENERS.contains(&key) && !NEVER_EMPTY.contains(&key)
 }
 
 /// Of two variables with one key the one with more counts.
@@ -210,6 +282,25 @@ fn key(name: &str) -> Option<String> {
         rest = &rest[written..];
     }
     (!key.is_empty()).then_some(key)
+}
+
+/// The settings that Bitnami's image derives from one of its own TLS variables; none for any other variable.
+fn bitnami_tls_keys(name: &str) -> Vec<String> {
+    let keys: &[&str] = match name {
+        "KAFKA_TLS_CLIENT_AUTH" => &["ssl.client.auth"],
+        "KAFKA_TLS_TYPE" => &["ssl.keystore.type", "ssl.truststore.type"],
+        "KAFKA_TLS_TRUSTSTORE_FILE" => &["ssl.truststore.location"],
+        "KAFKA_CERTIFICATE_PASSWORD" => &["ssl.key.password", "ssl.keystore.password", "ssl.truststore.password"],
+        // The image reads the value from a file. There is no such key, so a node with TLS refuses to start.
+        "KAFKA_TLS_CLIENT_AUTH_FILE" => &["ssl.client.auth.file"],
+        _ => {
+            let listener = name.strip_prefix("KAFKA_TLS_").and_then(|rest| rest.strip_suffix("_CLIENT_AUTH"));
+            return Vec::from_iter(
+                listener.map(|it| format!("listener.name.{}.ssl.client.auth", it.to_ascii_lowercase())),
+            );
+        }
+    };
+    keys.iter().map(|key| (*key).to_owned()).collect()
 }
 
 /// How `key` is written beside a variable that is there.

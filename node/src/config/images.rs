@@ -239,3 +239,99 @@ fn beside_a_file_they_are_named_and_not_read() {
     assert!(warning.starts_with(expect), "{warning}");
     assert_eq!(load("KAFKA_HEAP_OPTS=x\nCLUSTER_ID=MkU3OEVBNTcwNTJENDM2Qg").notices, []);
 }
+
+fn in_container(file: &str, variables: &str) -> Result<Config, ConfigError> {
+    let file = Some((Path::new("server.properties"), file.as_bytes()));
+    Config::from_sources(&args(&[]), file, &environment(&format!("RINGLOG_CONTAINER=1\n{variables}")))
+}
+
+#[test]
+fn in_a_container_they_override_a_mounted_file() {
+    const FILE: &str = "listeners=PLAINTEXT://127.0.0.1:7\nlog.retention.hours=1\nnum.partitions=2";
+    let variables = "KAFKA_LOG_RETENTION_HOURS=-1\nKAFKA_NODE_ID=7\nCLUSTER_ID=MkU3OEVBNTcwNTJENDM2Qg";
+    let config = in_container(FILE, variables).expect("a start");
+    assert_eq!([&config.statics["log.retention.hours"], &config.statics["num.partitions"]], ["-1", "2"]);
+    assert_eq!((config.node_id, config.cluster_id.as_deref()), (Some(7), Some("MkU3OEVBNTcwNTJENDM2Qg")));
+    let said = "KAFKA_LOG_RETENTION_HOURS: log.retention.hours: server.properties:2 has 1; this value overrides it";
+    assert_eq!(warnings(&config), [said]);
+    assert!(matches!(in_container(FILE, "KAFKA_AUTHORIZER_CLASS_NAME=a.B"), Err(ConfigError::Refused { .. })));
+
+    let config =
+        in_container(&format!("{FILE}\nlog.retention.ms=-1"), "KAFKA_LOG_RETENTION_MINUTES=1").expect("a start");
+    assert_eq!(config.statics["log.retention.ms"], "-1");
+    let said = "KAFKA_LOG_RETENTION_MINUTES: log.retention.minutes: no effect: log.retention.ms in server.properties:4 takes precedence";
+    assert_eq!(warnings(&config), [said]);
+
+    let config = in_container("advertised.listeners=PLAINTEXT://kafka:7", "").expect("a start");
+    assert_eq!(served(&config), ["PLAINTEXT [::]:9092 as kafka:7"], "only a variable implies listeners");
+}
+
+#[test]
+fn an_empty_variable_is_a_value_where_the_setting_can_be_empty() {
+    const FILE: &str = "listeners=PLAINTEXT://127.0.0.1:7\nlog.dirs=/a\nnum.partitions=2";
+    let config =
+        start("KAFKA_SSL_ENDPOINT_IDENTIFICATION_ALGORITHM=\nKAFKA_METRICS_LISTENER=\nKAFKA_MY_OWN=").expect("a start");
+    assert_eq!(config.statics["ssl.endpoint.identification.algorithm"], "");
+    assert!(config.console.metrics.is_none() && warnings(&config).is_empty(), "{:?}", config.notices);
+
+    let config = in_container(FILE, "KAFKA_LISTENERS=\nKAFKA_LOG_DIRS=\nKAFKA_NUM_PARTITIONS=").expect("a start");
+    assert_eq!(served(&config), ["PLAINTEXT 127.0.0.1:7"]);
+    assert_eq!((&config.data_dirs[..], config.statics["num.partitions"].as_str()), (&[PathBuf::from("/a")][..], "2"));
+    assert_eq!(warnings(&config).iter().filter(|it| it.contains("the variable is empty")).count(), 3);
+
+    let config = start("KAFKA_CFG_BROKER_RACK=\nKAFKA_BROKER_RACK=a").expect("a start");
+    assert_eq!(config.statics["broker.rack"], "a");
+}
+
+#[test]
+fn bitnamis_tls_variables_are_honoured_or_refused() {
+    use security::listener::Certificates;
+    let dir = tempfile::tempdir().expect("a directory");
+    let pem = dir.path().join("node.pem");
+    std::fs::write(&pem, security::tls::self_signed(&["localhost".to_owned()]).expect("a name")).expect("writable");
+    let base = format!(
+        "KAFKA_CFG_LISTENERS=MY_TLS://127.0.0.1:7\nKAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=MY_TLS:SSL\nKAFKA_TLS_TYPE=PEM\n\
+         KAFKA_CFG_SSL_KEYSTORE_LOCATION={0}\nKAFKA_TLS_TRUSTSTORE_FILE={0}\nKAFKA_CERTIFICATE_PASSWORD=secret",
+        pem.display()
+    );
+    for (variables, expect, warning) in [
+        ("KAFKA_TLS_CLIENT_AUTH=required", Certificates::Required, None),
+        ("KAFKA_TLS_CLIENT_AUTH=none\nKAFKA_TLS_MY_TLS_CLIENT_AUTH=required", Certificates::Required, None),
+        (
+            "KAFKA_TLS_CLIENT_AUTH=required\nKAFKA_CFG_SSL_CLIENT_AUTH=requested",
+            Certificates::Requested,
+            Some("overrides it"),
+        ),
+        ("", Certificates::None, Some("Bitnami's image defaults to required")),
+    ] {
+        let config = start(&format!("{base}\n{variables}")).unwrap_or_else(|error| panic!("{variables}: {error}"));
+        assert_eq!(config.security.listeners["MY_TLS"].certificates, expect, "{variables}");
+        assert_eq!(config.statics["ssl.keystore.password"], "secret");
+        let warnings = warnings(&config);
+        assert_eq!(warnings.len(), usize::from(warning.is_some()), "{variables}: {warnings:?}");
+        assert!(warning.is_none_or(|part| warnings[0].contains(part)), "{variables}: {warnings:?}");
+    }
+    for variable in ["KAFKA_TLS_CLIENT_AUTH_FILE=/a", "KAFKA_TLS_OTHER_CLIENT_AUTH=required"] {
+        assert!(matches!(start(&format!("{base}\n{variable}")), Err(ConfigError::Refused { .. })), "{variable}");
+    }
+}
+
+#[test]
+fn a_placeholder_never_becomes_a_password() {
+    const SASL: &str = "KAFKA_LISTENERS=SASL_PLAINTEXT://127.0.0.1:7\nKAFKA_SASL_ENABLED_MECHANISMS=PLAIN";
+    const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+    let dir = tempfile::tempdir().expect("a directory");
+    let jaas = dir.path().join("jaas.conf");
+    std::fs::write(&jaas, format!("KafkaServer {{ {MODULE} user_admin=\"${{admin.password}}\"; }};"))
+        .expect("writable");
+    let with_file = format!("{SASL}\nKAFKA_OPTS=-Djava.security.auth.login.config={}", jaas.display());
+
+    let config = start(&format!("{with_file} -Dadmin.password=a=b")).expect("a start");
+    let check = &config.security.listeners["SASL_PLAINTEXT"].offers[0].check;
+    assert!(matches!(check, security::sasl::server::Check::Plain(users) if users.0["admin"] == "a=b"));
+    assert!(start(&with_file).expect_err("it is not set").to_string().contains("user_admin: its ${…} placeholder"));
+
+    let inline =
+        format!("{SASL}\nKAFKA_LISTENER_NAME_SASL__PLAINTEXT_PLAIN_SASL_JAAS_CONFIG={MODULE} user_a=\"${{env:A}}\";");
+    assert!(start(&inline).expect_err("no provider").to_string().contains("`env` is not in config.providers"));
+}

@@ -4,6 +4,7 @@
 use super::protection::Security;
 use super::{ConfigError, Gathered, Notice, Place};
 use crate::listen;
+use protocol::btree::CollectBTree;
 use security::Protocol;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -64,7 +65,7 @@ pub(super) fn forget(from: &mut Gathered) {
 /// images; in a file a listener that is told and not served is an error.
 pub(super) fn derive(from: &mut Gathered) {
     let place = from.place(ADVERTISED);
-    if from.is_set(LISTENERS) || !from.is_set(ADVERTISED) {
+    if from.is_set(LISTENERS) || !from.is_set(ADVERTISED) || !matches!(place, Place::Variable(_)) {
         return;
     }
     let everywhere = |word: &str| match (word.split_once("://"), word.rsplit_once(':')) {
@@ -261,7 +262,7 @@ fn warn_out_of_reach(from: &Gathered, listeners: &[Listener], notices: &mut Vec<
 
 fn protocol_map(from: &Gathered) -> Result<BTreeMap<String, String>, ConfigError> {
     const KEY: &str = "listener.security.protocol.map";
-    let default = || PROTOCOLS.iter().map(|name| ((*name).to_owned(), (*name).to_owned())).collect();
+    let default = || PROTOCOLS.iter().map(|name| ((*name).to_owned(), (*name).to_owned())).collect_map();
     let Some(text) = from.value(KEY) else { return Ok(default()) };
     let mut map = BTreeMap::new();
     for word in text.split(',').map(str::trim).filter(|word| !word.is_empty()) {

@@ -1,5 +1,6 @@
-//! What a start comes to: flags, then `--override`, then the properties file or, where none is named, variables of the environment,
-//! then defaults. Which keys there are and what becomes of each is a table of the `broker` crate; here they get their file and line.
+//! What a start comes to: flags, then `--override`, then variables of the environment (in a container, or without a file), then the
+//! properties file, then defaults. Which keys there are and what becomes of each is a table of the `broker` crate; here they get
+//! their file and line.
 //!
 //! Nothing is printed and nothing is read but the file, the certificates that it names and whose the data folder is:
 //! notices are returned, an error stops the start.
@@ -12,7 +13,7 @@ mod folders;
 pub mod listeners;
 pub mod notice;
 pub mod protection;
-mod providers;
+pub(crate) mod providers;
 pub mod tls;
 mod zookeeper;
 pub use cli::properties;
@@ -34,6 +35,7 @@ use broker::config::broker::{self as table, Standing};
 use broker::config::value::decimal;
 use broker::settings::ClusterSettings;
 use listeners::Listener;
+use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::net::IpAddr;
@@ -245,21 +247,26 @@ impl Config {
         let quic = args.transport.contains(&Transport::Quic);
         let transports = Transports { tcp: !quic || args.transport.contains(&Transport::Tcp), quic };
         let mut from = Gathered { transports, ..Gathered::default() };
-        let mut cluster_id = None;
-        if let Some((path, bytes)) = file {
-            from.add_file(path, bytes, &mut notices)?;
-            notices.extend(environment.passed_over(path));
-        } else {
-            from.add_environment(environment, &mut notices);
-            cluster_id = environment.cluster_id(&mut notices);
+        let has_variables = file.is_none() || environment.overrides_file();
+        match file {
+            Some((path, bytes)) if has_variables => {
+                from.add_file(path, bytes, &mut notices)?;
+                from.add_variables(environment, &mut notices);
+            }
+            Some((path, bytes)) => {
+                from.add_file(path, bytes, &mut notices)?;
+                notices.extend(environment.passed_over(path));
+            }
+            None => from.add_environment(environment, &mut notices),
         }
+        let cluster_id = if has_variables { environment.cluster_id(&mut notices) } else { None };
         let is_set_up = file.is_some() || environment.is_a_brokers();
         let is_retention_unknown = !is_set_up
             && !from.settings.keys().any(|key| key.starts_with("log.retention."))
             && !args.overrides.iter().any(|word| word.starts_with("log.retention."));
         from.add_overrides(&args.overrides)?;
         providers::resolve(&mut from)?;
-        if file.is_none() && !listeners::are_plaintext(&from) {
+        if has_variables && !listeners::are_plaintext(&from) {
             providers::of_images(&mut from)?;
         }
         from.judge(&mut notices)?;
@@ -283,9 +290,9 @@ impl Config {
             None => listeners::plan(&from)?,
         };
         let tls = if quic { tls::plan(&from, &listeners, &mut notices)? } else { Vec::new() };
-        let mut security =
-            protection::plan(&from, cluster.as_ref(), &listeners, environment.jaas_file(), &mut notices)?;
+        let mut security = protection::plan(&from, cluster.as_ref(), &listeners, environment, &mut notices)?;
         listeners::warn(&from, &listeners, &security, &mut notices);
+        notices.extend(environment.bitnami_default(&from, &security).filter(|_| has_variables));
         Ok(Self {
             console: console::plan(&from, &mut security)?,
             link_tls: tls::of_links(&from, cluster.as_ref(), &listeners, &mut notices)?,
@@ -318,7 +325,7 @@ impl Config {
                 .value(CLEAN_BYTES)
                 .and_then(decimal)
                 .unwrap_or_else(|| table::default::<f64>(CLEAN_BYTES)) as u64,
-            statics: from.settings.into_iter().map(|(key, (value, _))| (key, value)).collect(),
+            statics: from.settings.into_iter().map(|(key, (value, _))| (key, value)).collect_map(),
             notices,
         })
     }

@@ -2,14 +2,17 @@
 //! [`tls`](super::tls)'.
 
 use super::listeners::{self, Listener};
-use super::{ConfigError, Gathered, Notice};
+use super::{ConfigError, Environment, Gathered, Notice};
 use broker::config::Values;
+use broker::config::broker::{self as table, Standing};
+use broker::metadata::region;
 use broker::settings::{ClusterSettings, SecuritySettings};
+use protocol::btree::CollectBTree;
 use security::acl::ANONYMOUS;
 use security::client::Protection;
 use security::listener::Certificates;
-use security::sasl::Mechanism;
 use security::sasl::client::Credentials;
+use security::sasl::{Mechanism, jaas};
 use security::tls::Stores;
 use security::tls::config::{Acceptor, Connector};
 use security::{Keys, ListenerSecurity, SettingError};
@@ -65,22 +68,23 @@ impl Security {
     }
 }
 
-/// Reads all of it. `jaas` is the file that the JVM would have been given.
+/// Reads all of it. The `environment` has what the JVM would have been given.
 pub(super) fn plan(
     from: &Gathered,
     cluster: Option<&ClusterSettings>,
     served: &[Listener],
-    jaas: Option<&Path>,
+    environment: &Environment,
     notices: &mut Vec<Notice>,
 ) -> Result<Security, ConfigError> {
     if from.transports.quic || !listeners::are_plaintext(from) {
         check_names(from, served)?;
     }
-    let values: Values = from.settings.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect();
+    let values: Values = from.settings.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect_map();
     let (mut security, mut warnings) = (Security::default(), Vec::new());
     let controllers = cluster.map(|it| (it.controller_listener_name.as_str(), it.controller.is_some()));
     for (name, listens) in served.iter().map(|it| (it.name.as_str(), true)).chain(controllers) {
-        let (keys, protocol) = (Keys::of_listener(&values, name), listeners::protocol(from, name)?);
+        let keys = Keys::of_listener(&values, name).with_system_properties(environment.system_properties());
+        let protocol = listeners::protocol(from, name)?;
         let is_of_controllers = controllers.is_some_and(|(own, _)| own == name);
         let mechanism = match cluster {
             _ if is_of_controllers => Some("sasl.mechanism.controller.protocol"),
@@ -92,7 +96,7 @@ pub(super) fn plan(
                 |error| ConfigError::Read { path: path.to_owned(), error, hint: "KAFKA_OPTS names it".to_owned() };
             std::fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).map_err(unreadable)
         };
-        let jaas = jaas.filter(|_| protocol.has_sasl()).map(read_jaas).transpose()?;
+        let jaas = environment.jaas_file().filter(|_| protocol.has_sasl()).map(read_jaas).transpose()?;
         let mut read = || -> Result<(), SettingError> {
             let has_tls = protocol.has_tls() || (from.transports.quic && !is_of_controllers);
             let listener = match listens {
@@ -141,6 +145,7 @@ pub(super) fn plan(
     }
     warnings.dedup();
     notices.extend(warnings.into_iter().map(|SettingError { key, why }| from.warning(&key, why)));
+    report_idle(from, served, &security, notices);
     warn_of_access(from, &SecuritySettings::new(&values), &security, notices);
     Ok(security)
 }
@@ -165,6 +170,47 @@ fn check_names(from: &Gathered, served: &[Listener]) -> Result<(), ConfigError> 
         }
     }
     Ok(())
+}
+
+/// Warns of settings that have an effect in general, and none in the form in which they are set or on the listener that they name.
+fn report_idle(from: &Gathered, served: &[Listener], security: &Security, notices: &mut Vec<Notice>) {
+    for (key, value) in from.settings.iter().map(|(key, (value, _))| (key, value)) {
+        let is_used = !value.is_empty() && table::judge(key, value) == Ok(Standing::Used);
+        let is_reported = notices.iter().any(|notice| notice.key == *key);
+        if let Some(why) = why_idle(from, key, served, security).filter(|_| is_used && !is_reported) {
+            notices.push(from.warning(key, format!("no effect: {why}")));
+        }
+    }
+}
+
+fn why_idle(from: &Gathered, key: &str, served: &[Listener], security: &Security) -> Option<String> {
+    const JAAS: &str = "as in Kafka, a broker reads it only as listener.name.NAME.MECHANISM.sasl.jaas.config";
+    let Some((name, rest)) = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) else {
+        return match key {
+            jaas::KEY => Some(JAAS.to_owned()),
+            _ if key.starts_with(region::PREFIX) => Some("`ringlog region` sets it for the whole cluster".to_owned()),
+            _ => None,
+        };
+    };
+
+    let (name, base) = (name.to_ascii_uppercase(), table::base(key)?.name);
+    if base == "max.connections" {
+        return served.iter().all(|it| it.name != name).then(|| format!("this node has no broker listener {name}"));
+    }
+    // The same file may be given to nodes with other listeners.
+    let protocol = security.listeners.get(&name)?.protocol;
+    let mechanism = rest.strip_suffix(base)?.strip_suffix('.');
+    match base {
+        _ if base.starts_with("ssl.") => (!protocol.has_tls() && !from.transports.quic && !from.has_quic_links())
+            .then(|| format!("{name} has no TLS")),
+        "principal.builder.class" => None,
+        _ if !protocol.has_sasl() => Some(format!("{name} has no SASL")),
+        "sasl.server.max.receive.size" => Some("it is read only without a listener's prefix".to_owned()),
+        jaas::KEY if mechanism.is_none() => Some(JAAS.to_owned()),
+        _ => mechanism
+            .filter(|it| Mechanism::named(it).is_none())
+            .map(|it| format!("{it} is not a supported SASL mechanism")),
+    }
 }
 
 /// Of rules that do not do what their operator thinks.

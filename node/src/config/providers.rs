@@ -1,45 +1,58 @@
 //! Values that stand elsewhere: `${file:PATH:KEY}`, `${dir:PATH:FILE}` and `${env:NAME}` by `config.providers` (KIP-297), and the files of
-//! secrets that Kafka's images know. They are read once, at the start, and never for a value that a client sets.
+//! secrets that Kafka's images know. Those of the file are read once, at the start. Of the values that a client sets, only keystore and
+//! truststore settings are resolved, by [`Renewal`](crate::renewal::Renewal).
 
 use super::{ConfigError, Gathered, listeners, properties};
+use broker::config::broker::is_secret;
 use std::fs;
 use std::path::Path;
 
-const PROVIDERS: &str = "config.providers";
+/// Lists the providers, and begins the keys that describe them.
+pub(crate) const PROVIDERS: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 /// Where the images look for the files that their variables name.
 const SECRETS: &str = "/etc/kafka/secrets";
 
 /// Puts the values in. What cannot be found stops the start: in Kafka the text would stay, and become the password.
 pub(super) fn resolve(from: &mut Gathered) -> Result<(), ConfigError> {
-    let is_meant = |value: &str| ["${file:", "${dir:", "${env:"].iter().any(|start| value.starts_with(start));
+    // In a JAAS configuration the placeholder stands in the middle of the value.
+    let is_meant = |key: &str, value: &str| {
+        ["${file:", "${dir:", "${env:"]
+            .iter()
+            .any(|start| value.starts_with(start) || is_secret(key) && value.contains(start))
+    };
     let is_needed = |key: &str| {
-        (!listeners::are_plaintext(from) || super::console::has_tls(from)) && from.value(key).is_some_and(is_meant)
+        (!listeners::are_plaintext(from) || super::console::has_tls(from))
+            && from.value(key).is_some_and(|it| is_meant(key, it))
     };
     let keys = Vec::from_iter(from.settings.keys().filter(|key| from.is_set(PROVIDERS) || is_needed(key)).cloned());
     for key in keys {
-        let (mut rest, mut value) = (from.value(&key).unwrap_or_default(), String::new());
-        while let Some((before, behind)) = rest.split_once("${")
-            && let Some((inner, behind)) = behind.split_once('}')
-        {
-            value += before;
-            match inner.split_once(':') {
-                Some((provider, what)) => {
-                    value += &look_up(from, provider, what).map_err(|why| from.unfit(&key, why))?
-                }
-                None => value += &format!("${{{inner}}}"),
-            }
-            rest = behind;
-        }
-        value += rest;
+        let value = substitute(from.value(&key).unwrap_or_default(), &|key| from.value(key).map(str::to_owned));
+        let value = value.map_err(|why| from.unfit(&key, why))?;
         from.settings.entry(key).and_modify(|(old, _)| *old = value);
     }
     Ok(())
 }
 
-fn look_up(from: &Gathered, provider: &str, what: &str) -> Result<String, String> {
-    let own = |key: &str| from.value(&format!("{PROVIDERS}.{provider}.{key}"));
-    let is_listed = from.value(PROVIDERS).unwrap_or_default().split(',').any(|name| name.trim() == provider);
+/// `text` with its placeholders filled by the providers that `setting` describes; blocks.
+pub(crate) fn substitute(text: &str, setting: &dyn Fn(&str) -> Option<String>) -> Result<String, String> {
+    let (mut rest, mut value) = (text, String::new());
+    while let Some((before, behind)) = rest.split_once("${")
+        && let Some((inner, behind)) = behind.split_once('}')
+    {
+        value += before;
+        match inner.split_once(':') {
+            Some((provider, what)) => value += &look_up(setting, provider, what)?,
+            None => value += &format!("${{{inner}}}"),
+        }
+        rest = behind;
+    }
+    Ok(value + rest)
+}
+
+fn look_up(setting: &dyn Fn(&str) -> Option<String>, provider: &str, what: &str) -> Result<String, String> {
+    let own = |key: &str| setting(&format!("{PROVIDERS}.{provider}.{key}"));
+    let is_listed = setting(PROVIDERS).unwrap_or_default().split(',').any(|name| name.trim() == provider);
     let class = own("class")
         .filter(|_| is_listed)
         .ok_or_else(|| format!("`{provider}` is not in {PROVIDERS}, or has no {PROVIDERS}.{provider}.class"))?;
@@ -70,7 +83,8 @@ fn look_up(from: &Gathered, provider: &str, what: &str) -> Result<String, String
             Ok(String::from_utf8_lossy(&read(&Path::new(path).join(key))?).trim_end().to_owned())
         }
         Some("EnvVarConfigProvider") => {
-            let allowed = regex::Regex::new(&format!("^(?:{})$", own("param.allowlist.pattern").unwrap_or(".*")));
+            let allowed =
+                regex::Regex::new(&format!("^(?:{})$", own("param.allowlist.pattern").as_deref().unwrap_or(".*")));
             match allowed
                 .map_err(|_| "the provider's allowlist.pattern is not a valid regular expression")?
                 .is_match(key)

@@ -406,3 +406,118 @@ fn a_folder_that_was_served_alone_stays_alone() {
     assert_eq!(file(&text).expect("as released").cluster, None);
     assert!(warned(&text).iter().any(|(_, said)| said.contains("single-node cluster, and this node remains one")));
 }
+
+/// A file with a key and a certificate, and the settings that name it as keystore and truststore.
+fn stores() -> (tempfile::TempDir, String) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let pem = dir.path().join("node.pem");
+    std::fs::write(&pem, security::tls::self_signed(&["localhost".to_owned()]).expect("a name")).expect("writable");
+    (dir, format!("ssl.keystore.location={0}\nssl.truststore.location={0}\n", pem.display()))
+}
+
+#[test]
+fn metrics_and_console_enforce_client_authentication() {
+    use security::listener::Certificates::{None as NotAsked, Required};
+    const PORTS: &str = "metrics.listener=https://127.0.0.1:0\nadmin.listener=https://127.0.0.1:0\n";
+    let (_dir, stores) = stores();
+    for (text, expect) in [
+        ("", [NotAsked, NotAsked]),
+        ("listener.name.metrics.ssl.client.auth=required", [Required, NotAsked]),
+        ("listener.name.admin.ssl.client.auth=required", [NotAsked, Required]),
+        ("ssl.client.auth=required\nlistener.name.metrics.ssl.client.auth=none", [NotAsked, Required]),
+    ] {
+        let config = file(&format!("{PORTS}{stores}{text}")).expect(text);
+        assert_eq!(Vec::from_iter(config.security.certified.iter().map(|it| it.certificates)), expect, "{text}");
+    }
+    assert!(error("listener.name.metrics.ssl.client.auth=required").contains("metrics.listener has no TLS"));
+}
+
+#[test]
+fn oauth_keys_take_the_mechanisms_prefix() {
+    const OWN: &str = "listener.name.s.oauthbearer.sasl.oauthbearer";
+    let text = format!(
+        "listeners=S://127.0.0.1:1\nlistener.security.protocol.map=S:SASL_PLAINTEXT\nsasl.enabled.mechanisms=OAUTHBEARER\n\
+         sasl.oauthbearer.jwks.endpoint.url=nonsense\n{OWN}.jwks.endpoint.url=file:/keys\n{OWN}.expected.audience=kafka\n\
+         {OWN}.expected.issuer=idp\nlistener.name.s.oauthbearer.sasl.login.read.timeout.ms=5"
+    );
+    let warned = warned(&text);
+    assert!(warned.iter().all(|(_, said)| !said.contains("issued for other services")), "{warned:?}");
+    let said = error(&format!("{text}\n{OWN}.jwks.endpoint.url=nonsense"));
+    assert!(said.contains(&format!("{OWN}.jwks.endpoint.url=nonsense")), "{said}");
+    assert!(matches!(file(&format!("{text}\n{OWN}.expected.isuer=idp")), Err(ConfigError::Refused { .. })));
+}
+
+#[test]
+fn a_setting_in_a_form_without_effect_is_reported() {
+    let (_dir, stores) = stores();
+    let base = format!(
+        "listeners=PLAINTEXT://127.0.0.1:1,SASL_SSL://127.0.0.1:2\nsasl.enabled.mechanisms=SCRAM-SHA-512\n{stores}"
+    );
+    for (setting, why) in [
+        ("listener.name.plaintext.ssl.client.auth=required", Some("PLAINTEXT has no TLS")),
+        ("listener.name.plaintext.sasl.enabled.mechanisms=PLAIN", Some("PLAINTEXT has no SASL")),
+        ("listener.name.sasl_ssl.scram.connections.max.reauth.ms=5", Some("scram is not a supported SASL mechanism")),
+        ("listener.name.sasl_ssl.sasl.server.max.receive.size=5", Some("without a listener's prefix")),
+        ("listener.name.sasl_ssl.sasl.jaas.config=x", Some("NAME.MECHANISM.sasl.jaas.config")),
+        ("sasl.jaas.config=x", Some("NAME.MECHANISM.sasl.jaas.config")),
+        ("listener.name.other.max.connections=5", Some("no broker listener OTHER")),
+        ("region.role=follower", Some("`ringlog region`")),
+        ("listener.name.sasl_ssl.ssl.client.auth=required", None),
+        ("listener.name.sasl_ssl.scram-sha-512.connections.max.reauth.ms=5", None),
+        ("listener.name.plaintext.max.connections=5", None),
+    ] {
+        let warned = warned(&format!("{base}{setting}"));
+        assert_eq!(warned.len(), usize::from(why.is_some()), "{setting}: {warned:?}");
+        assert!(why.is_none_or(|why| warned[0].1.contains(why)), "{setting}: {warned:?}");
+    }
+}
+
+/// The table's claim that a key has an effect needs code that reads it; any other key is reported or refused at the start.
+#[test]
+fn every_key_is_read_or_reported() {
+    use table::Fate;
+    /// Read under a name that is put together, with the part that stands in the code.
+    const COMPOSED: [(&str, &str); 3] = [
+        ("sasl.oauthbearer.jwks.endpoint.", "\"sasl.oauthbearer.jwks.endpoint.{key}\""),
+        ("quota.window.", "window_ms(\"quota\")"),
+        ("controller.quota.window.", "window_ms(\"controller.quota\")"),
+    ];
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let mut pending = Vec::from(["broker/src", "node/src", "security/src"].map(|dir| root.join(dir)));
+    let mut code = String::new();
+    while let Some(path) = pending.pop() {
+        if path.is_dir() && !path.ends_with("config/broker") && !path.ends_with("testing") {
+            pending.extend(std::fs::read_dir(path).expect("a directory").map(|entry| entry.expect("readable").path()));
+        } else if path.is_file() && !path.to_string_lossy().ends_with("tests.rs") && !path.ends_with("images.rs") {
+            let text = std::fs::read_to_string(path).unwrap_or_default();
+            code += text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        }
+    }
+
+    for key in table::keys() {
+        let set = |value: &str| file(&format!("listeners=PLAINTEXT://127.0.0.1:1\n{}={value}", key.name));
+        match key.fate {
+            Fate::Used => {
+                let is_composed =
+                    COMPOSED.iter().any(|(prefix, part)| key.name.starts_with(prefix) && code.contains(part));
+                let is_read =
+                    code.contains(&format!("\"{}\"", key.name)) || is_composed || key.name == PER_IP_OVERRIDES;
+                assert!(is_read, "no code reads {}: implement it, or list it as unused with the reason", key.name);
+            }
+            Fate::Notice(_) => {
+                let config = key
+                    .default
+                    .into_iter()
+                    .filter(|it| !it.is_empty())
+                    .chain(["1", "true"])
+                    .find_map(|it| set(it).ok());
+                assert_eq!(told(&config.expect(key.name), key.name).len(), 1, "{}", key.name);
+            }
+            Fate::BuiltIn(_) | Fate::Refused(_) => {
+                let is_reported = |config: Config| !told(&config, key.name).is_empty();
+                let others = ["a.B", "7", "true", "false"].into_iter().filter(|it| Some(*it) != key.default);
+                assert!(others.filter_map(|it| set(it).ok()).all(is_reported), "{}", key.name);
+            }
+        }
+    }
+}

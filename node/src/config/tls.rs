@@ -71,7 +71,7 @@ pub(super) fn of_links(
 }
 
 /// The listener's own form of `key`, if that is set. Kafka passes over a name that is not in lower case, and leaves the listener open.
-fn key_of(from: &Gathered, listener: &str, key: &str) -> String {
+pub(super) fn key_of(from: &Gathered, listener: &str, key: &str) -> String {
     let own = format!("listener.name.{listener}.{key}");
     from.settings.keys().rfind(|set| set.eq_ignore_ascii_case(&own)).map_or_else(|| key.to_owned(), String::clone)
 }

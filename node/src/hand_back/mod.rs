@@ -18,6 +18,7 @@ use broker::metadata::quorum::QuorumState;
 use engine::io::posix::PosixDriver;
 use engine::shard::Io;
 use protocol::Uuid;
+use protocol::btree::CollectBTree;
 use std::fmt::Display;
 use std::io::Write;
 use std::os::unix::fs::MetadataExt;
@@ -212,7 +213,7 @@ fn job(target: &Target, dirs: &[PathBuf], dry_run: bool) -> Result<Job, Trouble>
         Voters::InFile | Voters::Others(_) => QuorumState::default(),
         Voters::InLog(name, host, port) => QuorumState::alone(identity.node_id, metadata.id, name, host, *port),
     });
-    let statics: Values = target.statics.clone().into_iter().collect();
+    let statics: Values = target.statics.clone().into_iter().collect_map();
     let settings = Arc::new(BrokerSettings::new(identity.node_id, Vec::new(), statics));
     Ok(Job { folders, metadata, voters, settings })
 }

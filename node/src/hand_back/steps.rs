@@ -29,6 +29,7 @@ use engine::io::Op;
 use engine::log::{self, DataDir, FoundLog, RecoverHints, RecoveredLog};
 use engine::shard::{Class, Io};
 use protocol::Uuid;
+use protocol::btree::CollectBTree;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -479,7 +480,7 @@ async fn write_metadata(
     io.call(Op::MakeDir { path: folder.clone() }).await.result?;
     io.call(Op::SyncDir { path: job.metadata.path.clone() }).await.result?;
     let homes = job.folders.iter().chain([&job.metadata]).map(|folder| folder.path.join("bootstrap.checkpoint"));
-    for path in homes.collect::<BTreeSet<_>>() {
+    for path in homes.collect_set() {
         if log::read_whole(io, &path, u64::MAX).await.is_err() {
             log::replace(io, &path, bootstrap(io.wall().0)).await?;
         }

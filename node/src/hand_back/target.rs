@@ -3,6 +3,7 @@
 
 use crate::config::read_by_kafka;
 use cli::properties;
+use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -71,7 +72,7 @@ impl Target {
     fn of_file(path: &Path, bytes: &[u8]) -> Result<Target, String> {
         let entries =
             properties::parse(bytes).map_err(|error| format!("{}:{}: {error}", path.display(), error.line))?;
-        let values: BTreeMap<String, String> = entries.into_iter().map(|entry| (entry.key, entry.value)).collect();
+        let values: BTreeMap<String, String> = entries.into_iter().map(|entry| (entry.key, entry.value)).collect_map();
         let file = File(&values);
         let of_controller =
             || file.list("metadata.log.dir").filter(|_| file.get("process.roles") == Some("controller"));
@@ -97,7 +98,8 @@ impl Target {
         let node_id = file.node_id();
         let voters = file.voters(node_id.unwrap_or(1)).map_err(|why| format!("{}: {why}", path.display()))?;
         let metadata_dir = file.get("metadata.log.dir").map(PathBuf::from);
-        let statics = STATICS.iter().filter_map(|key| Some(((*key).to_owned(), file.get(key)?.to_owned()))).collect();
+        let statics =
+            STATICS.iter().filter_map(|key| Some(((*key).to_owned(), file.get(key)?.to_owned()))).collect_map();
         Ok(Target { dirs, metadata_dir, node_id, statics, voters: Some(voters) })
     }
 }

@@ -79,7 +79,7 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
         }
     }
     type OfShard = fn(&ShardReading) -> f64;
-    let each: [Family<OfShard>; 18] = [
+    let each: [Family<OfShard>; 20] = [
         ("shard_cpu_seconds_total", Counter, "CPU time of the shard's thread.", |it| it.cpu_seconds),
         ("connections", Gauge, "Open connections of clients and of other brokers.", |it| it.connections as f64),
         ("received_bytes_total", Counter, "Bytes received from clients and brokers.", |it| {
@@ -106,6 +106,15 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
         ("denials_total", Counter, "Operations denied by ACLs.", |it| it.counters.denials as f64),
         ("throttled_seconds_total", Counter, "Time that clients were throttled by quotas.", |it| {
             it.counters.throttled_ms as f64 / 1e3
+        }),
+        (
+            "set_aside_records_total",
+            Counter,
+            "Possibly acknowledged records set aside because the leader lacked them.",
+            |it| it.records_set_aside as f64,
+        ),
+        ("replica_repairs_total", Counter, "Replicas repaired, or verified after a failed read.", |it| {
+            it.repairs_completed as f64
         }),
         ("memory_wanted_bytes", Gauge, "Memory that disk reads are waiting for.", |it| it.memory_bytes[2] as f64),
     ];
@@ -144,6 +153,8 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
     ] {
         out.family(&format!("ringlog_{name}"), Gauge, help).series(&[], value);
     }
+    out.family("ringlog_node_sick", Gauge, "1 while this node is not ready for this cause.");
+    readings.sickness().iter().for_each(|(cause, holds, _)| _ = out.series(&[("cause", cause)], u64::from(*holds)));
     type OfFolder = fn(&console::Folder) -> u64;
     let each: [Family<OfFolder>; 3] = [
         ("ringlog_disk_size_bytes", Gauge, "Size of the log directory's file system.", |it| it.total_bytes),

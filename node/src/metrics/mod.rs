@@ -32,6 +32,7 @@ const PUSHES_MAX: usize = 16;
 /// See the module.
 pub struct Observed {
     started: SystemTime,
+    is_standalone: bool,
     renewal: Option<Arc<Renewal>>,
     /// Once all shards serve.
     running: OnceLock<Running>,
@@ -57,7 +58,8 @@ pub struct Started {
 
 /// Listens at once, so that probes are answered while logs are recovered. A port that cannot be had is no reason not to start.
 pub fn start(config: &Config, renewal: Option<Arc<Renewal>>) -> io::Result<Started> {
-    let observed = Arc::new(Observed { started: SystemTime::now(), renewal, running: OnceLock::new() });
+    let is_standalone = config.cluster.is_none();
+    let observed = Arc::new(Observed { started: SystemTime::now(), is_standalone, renewal, running: OnceLock::new() });
     let is_broker = config.cluster.as_ref().is_none_or(|cluster| cluster.is_broker);
     let (metrics, admin) = (
         config.console.metrics.as_ref().map(|port| bind(port, config)),
@@ -152,13 +154,18 @@ impl Node for Observed {
         if running.stages.is_stop_requested() {
             return Health::Unready("stopping");
         }
-        match running.probes.read(false) {
-            None => Health::Stuck,
-            Some(readings) if readings.is_fenced() => {
-                Health::Unready("fenced: the controller does not hear from this broker")
-            }
-            Some(_) => Health::Ready,
+        let Some(readings) = running.probes.read(false) else { return Health::Stuck };
+        match readings.worst_sickness() {
+            // No other broker can take its clients, and the operator needs it in order to delete topics.
+            Some(_) if self.is_standalone && readings.serves_reads() => Health::Ready,
+            Some(cause) => Health::Unready(cause),
+            None if readings.is_fenced() => Health::Unready("fenced: the controller does not hear from this broker"),
+            None => Health::Ready,
         }
+    }
+
+    fn warning(&self) -> Option<&'static str> {
+        self.read(false)?.1.worst_sickness()
     }
 
     fn summary(&self) -> Option<Summary> {

@@ -2,10 +2,12 @@
 
 use crate::store::Folder;
 use broker::PartitionKey;
+use broker::cluster::health::DirHealth;
 use broker::counters::{Counters, Latency, QuorumReading, ReplicaReading, TopicCounts};
 use broker::metadata::MetadataImage;
 use engine::io::Waker;
 use engine::log::DiskWork;
+use protocol::sickness::Sickness;
 use protocol::{ApiKey, Uuid};
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -46,6 +48,9 @@ pub struct ShardReading {
     /// What connections and tails hold, and what reads from disk wait for.
     pub memory_bytes: [usize; 3],
     pub cpu_seconds: f64,
+    pub is_stranded: bool,
+    pub records_set_aside: u64,
+    pub repairs_completed: u64,
 }
 
 pub(super) struct Probes(pub(super) Vec<Way>);
@@ -109,6 +114,30 @@ impl Readings {
     pub(super) fn is_fenced(&self) -> bool {
         let settings = self.image().settings();
         settings.cluster.as_ref().is_some_and(|it| it.is_broker) && !self.image().is_alive(settings.node_id)
+    }
+
+    /// Each way in which a node can be sick: its label, whether it holds, and its description.
+    pub(super) fn sickness(&self) -> [(&'static str, bool, &'static str); 4] {
+        let health = self.image().health();
+        let is_isolated = health.has_lost_controller && self.shards.iter().any(|shard| shard.is_stranded);
+        let disk = |cause: Sickness| (cause.label(), health.suffers(cause), cause.description());
+        [
+            disk(Sickness::DiskHanging),
+            ("isolated", is_isolated, "isolated: neither the controller nor the other replicas respond"),
+            disk(Sickness::DiskFailed),
+            disk(Sickness::DiskFull),
+        ]
+    }
+
+    /// The description of the first cause that holds.
+    pub(super) fn worst_sickness(&self) -> Option<&'static str> {
+        self.sickness().into_iter().find(|(_, holds, _)| *holds).map(|(_, _, description)| description)
+    }
+
+    /// Whether some log directory can be read, and none hangs.
+    pub(super) fn serves_reads(&self) -> bool {
+        let health = self.image().health();
+        (health.has(DirHealth::Healthy) || health.has(DirHealth::Full)) && !health.has(DirHealth::Hanging)
     }
 
     /// Whether this node knows of an active controller, and whether it is that itself.

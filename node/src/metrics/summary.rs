@@ -16,6 +16,9 @@ pub(super) fn of(readings: &Readings, running: &Running, certificates: &[(String
         true,
         "no controller is active, so leaders cannot change: a majority of the voters must run".to_owned(),
     );
+    for (_, holds, cause) in readings.sickness() {
+        note(holds, true, format!("this node: {cause}; see Log"));
+    }
     note(offline > 0, true, format!("partitions without a leader: {offline}; start the brokers that have them"));
     note(under_min_isr > 0, true, format!("partitions under min ISR, which reject acks=all: {under_min_isr}"));
     note(ailing > 0, true, format!("replicas on this node that are corrupt or not writable: {ailing}; see Log"));

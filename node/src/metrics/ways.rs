@@ -13,7 +13,6 @@ use security::client::Protection;
 use security::listener::Certificates;
 use security::sasl::Mechanism;
 use security::tls::config::Connector;
-use security::tls::{Stores, Trusted};
 use security::{Keys, ListenerSecurity};
 use socket2::{Domain, Socket, Type};
 use std::io;
@@ -65,9 +64,7 @@ pub(super) fn of(config: &Config, broker: &BrokerSettings, probes: &Arc<Probes>,
 
 /// Believes what the listener believes, and its own certificate; shows none.
 fn connector(config: &Config, listener: &Certified) -> Result<Connector, String> {
-    let Stores { identity, trusted } = &listener.stores;
-    let trusted = identity.as_ref().map(|own| Trusted::with_own(trusted.as_ref(), own));
-    Connector::with(Keys::of_listener(&config.statics, &listener.name), &Stores { identity: None, trusted })
+    Connector::to_own_listener(Keys::of_listener(&config.statics, &listener.name), &listener.stores)
         .map_err(|it| it.to_string())
 }
 

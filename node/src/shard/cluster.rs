@@ -3,8 +3,9 @@
 
 use super::Shard;
 use super::transports::Transports;
-use crate::cluster::dial::QuicLinks;
+use crate::cluster::dial::{QuicLinks, Resolver};
 use crate::cluster::files::Work;
+use crate::cluster::quorum_log::Membership;
 use crate::cluster::refusals::Refusals;
 use broker::cluster::ClusterEffect;
 use broker::{Client, Input, Now};
@@ -77,6 +78,11 @@ impl Shard {
         self.dialer.speak(tls);
     }
 
+    /// Looks other nodes up with `resolver` instead of the system's. After [`Shard::link_over`], and before the first turn.
+    pub fn resolve_with(&mut self, resolver: Resolver) {
+        self.dialer.resolve_with(resolver);
+    }
+
     /// True once the other nodes send clients here; on a node that is alone, once it [is loaded](Shard::is_loaded).
     pub fn has_joined(&self) -> bool {
         self.broker.has_joined()
@@ -88,17 +94,25 @@ impl Shard {
     }
 
     pub(super) fn act_in_cluster(&mut self, effect: ClusterEffect) {
-        let Some(files) = self.broker.store().cluster.clone() else {
-            unreachable!("a node that is alone wants {effect:?}")
-        };
+        let files = self.broker.store().cluster.clone();
+        let files = || files.unwrap_or_else(|| unreachable!("a standalone broker only probes its disks"));
         let inbox = Rc::clone(&self.found);
         match effect {
             ClusterEffect::Connect(link, to) => self.dialer.connect(link, to),
             ClusterEffect::Send(link, frame) => self.dialer.send(link, frame),
             ClusterEffect::Close(link) => self.dialer.close(link),
-            ClusterEffect::Disk(op) => files.begin(Work::Op(op), inbox),
-            ClusterEffect::StoreSnapshot(id, bytes) => files.begin(Work::Snapshot(id, bytes), inbox),
-            ClusterEffect::StoreHighWatermarks(bytes) => files.store_high_watermarks(bytes),
+            ClusterEffect::Disk(op) => {
+                let membership = |quorum: &raft::Quorum| Membership {
+                    kraft_version: quorum.kraft_version(),
+                    is_only_voter: quorum.is_only_voter(),
+                };
+                let files = files();
+                files.membership.set(self.broker.quorum().map(membership));
+                files.begin(Work::Op(op), inbox);
+            }
+            ClusterEffect::StoreSnapshot(id, bytes) => files().begin(Work::Snapshot(id, bytes), inbox),
+            ClusterEffect::StoreHighWatermarks(bytes) => files().store_high_watermarks(bytes),
+            ClusterEffect::ProbeDir(dir) => self.probe_dir(dir),
         }
     }
 

@@ -50,6 +50,9 @@ impl Shard {
             connections: counts.connections,
             connections_by_listener: self.broker.connections_by_listener(),
             memory_bytes: [wires, store.logs.held_bytes(), self.wanted_bytes],
+            is_stranded: self.broker.is_stranded(),
+            records_set_aside: self.broker.records_set_aside(),
+            repairs_completed: self.broker.repairs_completed(),
             cpu_seconds: cpu.map_or(0.0, |it| Duration::from(it).as_secs_f64()),
         }
     }

@@ -4,6 +4,7 @@ use broker::config::resource::ResourceType;
 use broker::config::{Values, broker as keys};
 use broker::metadata::{MetadataImage, PartitionImage, TopicImage};
 use broker::settings::ListenerSettings;
+use protocol::btree::CollectBTree;
 use protocol::messages::RegisterBrokerRecord;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -25,7 +26,7 @@ impl View {
 
     pub(super) fn cluster(&mut self, image: Arc<MetadataImage>) -> Cluster {
         if !image.has_same_topics(&self.image) {
-            self.topics = Arc::new(image.topics().map(|one| (one.name.to_string(), topic(one))).collect());
+            self.topics = Arc::new(image.topics().map(|one| (one.name.to_string(), topic(one))).collect_map());
         }
         self.image = image;
         let (image, settings) = (&self.image, self.image.settings());
@@ -33,7 +34,7 @@ impl View {
         let (mode, brokers) = if settings.cluster.is_some() {
             let alive = image.members().brokers.values().filter(|record| !record.fenced);
             let mode = if controller == Some(settings.node_id) { Mode::Leader } else { Mode::Follower };
-            (mode, alive.map(|record| (record.broker_id, registered(record))).collect())
+            (mode, alive.map(|record| (record.broker_id, registered(record))).collect_map())
         } else {
             let endpoints = settings
                 .listeners
@@ -51,7 +52,7 @@ impl View {
             // Kafka's first controller had epoch 1.
             controller_epoch: image.quorum().epoch.max(1),
             brokers,
-            broker_configs: image.configured(ResourceType::Broker).filter_map(configs).collect(),
+            broker_configs: image.configured(ResourceType::Broker).filter_map(configs).collect_map(),
             topics: Arc::clone(&self.topics),
         }
     }

@@ -26,6 +26,8 @@ const QUICK_ONE_IN: usize = 8;
 const SPARE: &str = ".ringlog/spare";
 /// Room for a start on a full disk.
 const RESERVE: &str = ".ringlog/reserve";
+/// Written by the disk watchdog, and never read.
+const PROBE: &str = ".ringlog/disk-probe";
 
 /// What a byte is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +55,7 @@ fn use_of(truth: &Look, file: &File, at: usize) -> Use {
     let path = Path::new(DATA).join(&file.path);
     let name = path.file_name().unwrap().to_string_lossy().into_owned();
     let dir = path.parent().unwrap();
-    if dir.ends_with(SPARE) || path.ends_with(RESERVE) || name.ends_with(".deleted") {
+    if dir.ends_with(SPARE) || path.ends_with(RESERVE) || path.ends_with(PROBE) || name.ends_with(".deleted") {
         return Use::Nothing;
     }
     let Some(base) = name.strip_suffix(".log") else { return Use::Private };

@@ -4,7 +4,7 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, binary, files, folder};
+use crate::common::{Broker, binary, files, folder, refused};
 use broker::BrokerSettings;
 use broker::metadata::quorum::QuorumState;
 use broker::metadata::replay::Replay;
@@ -233,4 +233,43 @@ fn check(world: &SimWorld, disk: &Disk, nth: u64) {
     let logs =
         run(world, |io| async move { log::scan_data_dir(&io, Path::new(DATA)).await.expect("it opens here").logs });
     assert_eq!(logs.expect("nothing fails").len(), 5, "with Kafka's metadata log");
+}
+
+#[test]
+fn a_refused_join_changes_nothing() {
+    let (temp, file) = served();
+    let data = temp.path().join("data");
+    assert_eq!(hand_back(&[&file]).0, 0);
+    let before = contents(&data);
+
+    // Bound and not listening: no controller responds there, and no other test gets the port.
+    let reserved = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).expect("a socket");
+    reserved.set_reuse_address(true).expect("an option");
+    reserved.bind(&std::net::SocketAddr::from(([127, 0, 0, 1], 0)).into()).expect("a free port");
+    let controller = reserved.local_addr().expect("bound").as_socket().expect("IPv4");
+    let mut join = Command::new(binary());
+    join.arg(&file).arg("--join");
+    join.arg(format!("--override=listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://{controller}"));
+    join.arg(format!("--override=controller.quorum.voters=1@{controller}"));
+    let said = refused(join);
+    assert!(said.contains("share.version=1"), "{said}");
+    assert!(contents(&data) == before && !data.join(".ringlog").exists());
+
+    let broker = Broker::start(&data, &[]);
+    assert_eq!(broker.client().fetch_all("a", 0), ["one", "two", "three"]);
+    broker.stop();
+}
+
+#[test]
+fn a_refused_start_leaves_the_directory_to_kafka() {
+    let (temp, file) = served();
+    let data = temp.path().join("data");
+    assert_eq!(hand_back(&[&file]).0, 0);
+    let before = contents(&data);
+    let said = refused(crate::common::ringlog(&data, &["--override", "node.id=2"]));
+    assert!(said.contains("node.id"), "{said}");
+    assert!(!data.join(".ringlog").exists());
+    let mut after = contents(&data);
+    after.retain(|path, _| before.contains_key(path) || path != Path::new(".lock"));
+    assert!(after == before, "{:?}", after.keys());
 }

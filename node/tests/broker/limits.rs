@@ -3,7 +3,7 @@
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
-use crate::common::{Broker, PATIENCE, folder, ringlog, unprivileged};
+use crate::common::{Broker, PATIENCE, folder, ringlog, unprivileged, until};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
@@ -82,5 +82,22 @@ fn a_topic_may_have_more_partitions_than_there_are_descriptors() {
         log.iter().filter(|line| line.contains("WARN")).count() <= 2,
         "said once, not {PARTITIONS} times: {log:#?}"
     );
+    broker.stop();
+}
+
+#[test]
+fn a_listener_has_its_own_connection_limit() {
+    const KEY: &str = "listener.name.plaintext.max.connections";
+    let data = folder();
+    let broker = Broker::start(data.path(), &["--override", &format!("{KEY}=1")]);
+    let mut first = broker.client();
+    assert_eq!(first.create_topic("t", 1), 0);
+    assert_eq!(broker.client().produce_or_closed("t", 0, &["x"]), None);
+
+    assert_eq!(first.set_broker_configs("1", &[(KEY, "2")]), 0);
+    // Each attempt closes its connection, so more than one succeeds only if places are given back.
+    for _ in 0..3 {
+        until(|| broker.client().produce_or_closed("t", 0, &["x"]).is_some(), "a second connection is admitted");
+    }
     broker.stop();
 }

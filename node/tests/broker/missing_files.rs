@@ -100,11 +100,18 @@ fn a_folder_that_goes_while_it_is_served_is_missed() {
     assert_eq!(client.create_topic("t", 1), 0);
     assert_eq!(client.produce("t", 0, &["a", "b"]), (0, 0));
     fs::remove_dir_all(data.path().join("t-0")).expect("it is there");
-    assert_eq!(client.produce("t", 0, &["c"]), (0, 2), "its file is still open");
+    // Its file is still open, and takes records until the broker notices.
+    let mut last_offset = 1;
+    let is_refused = || {
+        let (code, offset) = client.produce("t", 0, &["c"]);
+        last_offset = if code == 0 { offset } else { last_offset };
+        code == STORAGE
+    };
+    crate::common::until(is_refused, "the missing file is noticed");
     broker.signal("TERM");
     assert_eq!(broker.wait().code(), Some(1));
     let (code, said) = run("verify", data.path());
-    assert!(code == 1 && said.contains("offsets 0 to 2"), "{said}");
+    assert!(code == 1 && said.contains(&format!("offsets 0 to {last_offset}")), "{said}");
     let broker = Broker::start(data.path(), &[]);
     assert_eq!(broker.client().produce("t", 0, &["other"]).0, STORAGE);
     broker.stop();

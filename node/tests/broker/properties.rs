@@ -112,3 +112,57 @@ fn kafkas_stock_file_starts() {
     assert!(warnings.is_empty(), "{warnings:?}");
     broker.stop();
 }
+
+#[test]
+fn the_banner_states_the_durability_in_force() {
+    let data = folder();
+    let banner = |args: &[&str]| {
+        let broker = Broker::start(data.path(), args);
+        let line = broker.started.iter().find(|line| line.trim_start().starts_with("durability")).cloned();
+        broker.stop();
+        line.expect("the banner has this line")
+    };
+    let line = banner(&["--override", "log.flush.interval.ms=60000"]);
+    assert!(line.contains("interval: ") && line.contains("60000 ms"), "{line}");
+    let line = banner(&["--override", "log.flush.interval.ms=60000", "--override", "durability=fsync"]);
+    assert!(line.contains("fsync: "), "{line}");
+}
+
+#[test]
+fn a_dynamic_flush_interval_corrects_the_banner() {
+    let data = folder();
+    let broker = Broker::start(data.path(), &[]);
+    assert_eq!(broker.client().set_broker_configs("", &[("log.flush.interval.ms", "50")]), 0);
+    broker.logged("the default durability is interval, not fsync");
+    broker.stop();
+
+    let broker = Broker::start(data.path(), &[]);
+    broker.logged("the default durability is interval, not fsync");
+    broker.stop();
+}
+
+#[test]
+fn a_dynamic_truststore_that_is_gone_stops_the_start() {
+    let temp = folder();
+    let [old, new, file] = ["old.pem", "new.pem", "server.properties"].map(|name| temp.path().join(name));
+    for pem in [&old, &new] {
+        fs::write(pem, security::tls::self_signed(&["localhost".to_owned()]).expect("a name")).expect("writable");
+    }
+    let text = format!(
+        "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0\nlog.dirs={}\nssl.client.auth=required\n\
+         ssl.keystore.location={1}\nssl.truststore.location={1}",
+        temp.path().join("data").display(),
+        old.display()
+    );
+    fs::write(&file, text).expect("writable");
+    let broker = Broker::spawn(with_file(&file, &[]));
+    let store = ("listener.name.ssl.ssl.truststore.location", new.to_str().expect("a plain path"));
+    assert_eq!(broker.client().set_broker_configs("1", &[store]), 0);
+    broker.stop();
+
+    fs::remove_file(&new).expect("it is there");
+    let said = refused(with_file(&file, &[]));
+    assert!(said.contains("SSL cannot load the truststore that was set at run time"), "{said}");
+    fs::copy(&old, &new).expect("writable");
+    Broker::spawn(with_file(&file, &[])).stop();
+}

@@ -15,12 +15,14 @@ import itertools
 import os
 import pathlib
 import signal
+import subprocess
 import tempfile
 import time
 
 import pytest
 
 import clusters
+import needs
 import servers
 import tiers
 
@@ -137,6 +139,14 @@ def topic(broker, topic_name):
     """A topic of three partitions."""
     make_topic(broker, topic_name, 3)
     return topic_name
+
+
+@pytest.fixture(scope="session")
+def sick_host(tmp_path_factory):
+    """The library that a broker preloads to get the faults of `sick_host.c`."""
+    built = tmp_path_factory.mktemp("library") / "sick_host.so"
+    subprocess.run([needs.program("cc"), "-shared", "-fPIC", servers.HERE / "sick_host.c", "-o", built, "-ldl"], check=True)
+    return built
 
 
 def make_topic(broker, name, partitions, configs=None):

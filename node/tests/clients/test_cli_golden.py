@@ -302,7 +302,7 @@ def test_a_broker_that_falls_silent(target, topics, tmp_path):
     file = tmp_path / "client.properties"
     file.write_text("request.timeout.ms=500\n")
     ended = ours("kafka-topics", "--list", "--bootstrap-server", silent.address, "--command-config", file)
-    assert ended.code == 6 and ended.out == "" and "has not answered Metadata within 500 ms" in ended.err, ended
+    assert ended.code == 6 and ended.out == "" and "did not respond to Metadata within 500 ms" in ended.err, ended
     silent.released.set()
     silent.listener.close()
 

@@ -84,7 +84,7 @@ def test_a_node_with_an_empty_disk_gets_its_records_and_its_vote_again(cluster):
     cluster[2].votes()
     assert re.findall(r"\S+(?= restarts empty)", cluster[2].said()) == ["only-0"]
     cluster[1].kill()
-    cluster[3].says("broker 1 no longer serves")
+    cluster[3].says("broker 1 is fenced")
     assert cluster.read("t") == {0: VALUES[123:]}
 
 
@@ -109,7 +109,7 @@ def test_one_disk_of_three_is_enough_by_the_steps_of_the_manual(cluster):
 
 
 @ALSO_OVER_QUIC
-def test_a_damaged_replica_is_copied_from_another(cluster):
+def test_a_damaged_replica_is_repaired_from_another(cluster):
     cluster.create("t", 1)
     assert cluster.write("t", VALUES) == []
     node = cluster[cluster.partitions("t")[0].leader]
@@ -118,7 +118,8 @@ def test_a_damaged_replica_is_copied_from_another(cluster):
     segment.write_bytes(segment.read_bytes().replace(VALUES[7], VALUES[8]))
     node.start().ready()
     cluster.settled("t")
-    node.says("t-0 is re-replicated")
+    node.says("segment repaired from other replicas")
+    assert not list(node.data.glob("*-stray"))
     assert cluster.read("t") == {0: VALUES}
 
 

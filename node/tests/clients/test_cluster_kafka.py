@@ -1,4 +1,7 @@
 """Kafka 4.3.1 as the judge: its broker under our controllers, and our brokers under its controller."""
+import socket
+import struct
+
 import pytest
 import servers
 import transactors
@@ -72,6 +75,30 @@ def test_our_brokers_under_kafkas_controller(tmp_path):
         assert servers.hosted("org.apache.kafka.tools.FeatureCommand", "--bootstrap-server", kafka.address, *advice).code == 0
         kill_in_turn(cluster.start(), [cluster[2], kafka])
         assert kafka.complaints() == []
+
+
+def test_internal_topics_under_kafkas_controller_with_an_authorizer(tmp_path):
+    kafka, node = KafkaNode(tmp_path, 1), Node(tmp_path, 2, "broker")
+    settings = {**QUICK, "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS",
+                "transaction.state.log.replication.factor": 1, "transaction.state.log.min.isr": 1, "offsets.topic.replication.factor": 1}
+    with Cluster([kafka, node], settings):
+        kafka.format()
+        kafka.start().ready()
+        assert node.start().process.wait(60) == 1
+        advice = node.said().split("HOST:PORT ")[1].split()
+        assert servers.hosted("org.apache.kafka.tools.FeatureCommand", "--bootstrap-server", kafka.address, *advice).code == 0
+        node.start().ready()
+        # A client library might ask Kafka's broker, which would create the topics itself.
+        for key_type in (0, 1):
+            wait_for(lambda key_type=key_type: find_coordinator(node.address, key_type) == 0, seconds=60)
+
+
+def find_coordinator(address, key_type):
+    """The error code of FindCoordinator v2."""
+    request = struct.pack(">hhihhcb", 10, 2, 0, -1, 1, b"x", key_type)
+    with socket.create_connection(tuple(address.split(":")), timeout=60) as connection:
+        connection.sendall(struct.pack(">i", len(request)) + request)
+        return struct.unpack(">12xh", connection.makefile("rb").read(14))[0]
 
 
 def test_kafkas_broker_under_our_controllers(tmp_path):

@@ -81,10 +81,10 @@ def test_three_machines_make_one_cluster_of_what_their_old_files_are_told(machin
         client.run(*command("produce", "t", "-b", "kafka3:9092"), stdin="before\n")
         assert "Leader: 1" in client.run(*command("kafka-topics", "--bootstrap-server", "kafka3:9092", "--describe"))
         client.ip("link set to1 down")
-        cluster[3].says("broker 1 no longer serves")
+        cluster[3].says("broker 1 is fenced")
         client.run(*command("produce", "t", "-b", "kafka3:9092"), stdin="after\n")
         client.ip("link set to1 up")
-        wait_for(lambda: cluster[1].said().count("broker 1 serves") > 1 or cluster[3].said().count("broker 1 serves") > 1)
+        wait_for(lambda: cluster[1].said().count("broker 1 is unfenced") > 1 or cluster[3].said().count("broker 1 is unfenced") > 1)
         assert client.run(*command("consume", "t", "--exit", "-b", "kafka1:9092")) == "before\nafter\n"
 
 

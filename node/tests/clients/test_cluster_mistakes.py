@@ -64,7 +64,9 @@ def test_a_folder_that_is_newer_damaged_or_without_its_file(cluster, tmp_path):
     assert "has no controller.quorum.voters" in ours("start", "--data-dir", node.data, "--listen", node.address, *servers.HTTP_OVERRIDES, code=1).err
     segment = node.data / "__cluster_metadata-0" / f"{0:020}.log"
     segment.write_bytes(segment.read_bytes().replace(b"group.version", b"group-version", 1))
-    refused(node, "the metadata log is damaged or missing from offset 1 to")
+    node.start().ready()
+    assert "the metadata log is damaged or missing from offset 1 to" in node.said()
+    node.stop()
     (node.data / ".ringlog" / "member").write_text("version=2\n")
     refused(node, "written by a newer version")
 
@@ -123,4 +125,4 @@ def test_nodes_that_start_together_wait_for_the_line_that_they_print(tmp_path):
         for node in cluster.nodes:
             node.votes()
         cluster[2].kill()
-        cluster[1].says("broker 2 no longer serves")
+        cluster[1].says("broker 2 is fenced")

@@ -62,7 +62,7 @@ def test_the_end_of_a_process_is_seen_without_a_session_timeout(tmp_path):
             node.votes()
         active = int(re.findall(r"node (\d)(?: is the active|, which was elected) controller", cluster[4].said())[-1])
         witness = cluster[1 + active % 3]
-        for node, words in ((cluster[4], "broker 4 no longer serves"), (cluster[active], "is the active controller")):
+        for node, words in ((cluster[4], "broker 4 is fenced"), (cluster[active], "is the active controller")):
             seen = len(witness.said())
             node.kill()
             wait_for(lambda words=words, seen=seen: words in witness.said()[seen:], every=0.02)
@@ -94,7 +94,7 @@ def test_who_is_believed(tmp_path):
         wait_for(lambda: any(file.read_bytes().strip(b"\0") for file in lenient.data.glob("t-0/*.log")))
         for node_id, (_, words) in strangers.items():
             cluster[node_id].says(words)
-            assert f"broker {node_id} serves" not in cluster[1].said()
+            assert f"broker {node_id} is unfenced" not in cluster[1].said()
         wait_for(lambda: calls_over_tcp(cluster) == 0)
 
 

@@ -27,6 +27,8 @@ GETTING_STARTED, CLUSTER = "getting-started.md", "cluster.md"
 #: (page, section, command): the reason.
 NOT_RUN = {
     (CLUSTER, "Limitations", "ringlog verify"): "names the tool; not an instruction",
+    (CLUSTER, "If every metadata log is damaged", "ringlog cluster recover server.properties --merge from-node2,from-node3"):
+        "test_cluster_faults.py damages the logs and runs it",
 }
 #: The (page, section) pairs that have a test.
 FOLLOWED = set()
@@ -413,26 +415,22 @@ def test_an_unclean_election_and_a_replaced_disk(network, page):
 
 @pytest.mark.full
 @follows(CLUSTER, "If two of three disks are lost")
-def test_salvage_from_the_last_disk(network, page):
+def test_recovery_from_the_last_disk(network, page):
     *lost, survivor = hosts = set_up_cluster(network)
     create_orders(hosts, [1, 2, 3])
     assert survivor.run("ringlog consume orders --group billing --offset start --exit") == "book\n"
     survivor.await_healthy()
     for host in lost:
         host.started[-1].stop()
+        shutil.rmtree(host.log_dir())
     survivor.terminate()
-    new, *_ = set_up_cluster(network, prefix="new")
 
-    survivor.run(page.take("cp"))
-    survivor.run(page.take("hand-back"))
-    survivor.serve(page.take("--data-dir"))
-    survivor.start(page.take("mirror start"))
-    wait_for(lambda: len(new.topic("orders").get("replicas", [])) == 3)
-    new.await_records("orders", ["book"])
-
-    survivor.run("ringlog mirror cutover --from 127.0.0.1:9092 -b new1:9092")
-    new.run("echo lamp | ringlog produce orders")
-    assert new.run("ringlog consume orders --group billing --offset start --exit") == "lamp\n"
+    assert "is now the only voter" in survivor.run("echo yes | " + page.take("cluster recover"))
+    for host in [survivor, *lost]:
+        host.serve("ringlog server.properties")
+    survivor.await_healthy()
+    lost[0].run("echo lamp | ringlog produce orders")
+    assert lost[0].run("ringlog consume orders --group billing --offset start --exit") == "lamp\n"
 
 
 @pytest.mark.full

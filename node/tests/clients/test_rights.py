@@ -223,6 +223,13 @@ def test_a_controller_does_nothing_for_a_user_without_rights_and_forgets_its_fir
         of_nodes = [it for it in ask(port, "bob", "API_VERSIONS", 0, {})["apiKeys"] if it["apiKey"] in {1, 52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 80, 81, 82}]
         answers = {it["apiKey"]: ask(port, "bob", it["apiKey"], it["maxVersion"], {}) for it in of_nodes}
         assert len(answers) >= 12 and all(31 in codes(it) for it in answers.values()), answers
+
+        level = {"resources": [{"resourceType": 8, "resourceName": "1", "configs": [{"name": "broker", "configOperation": 0, "value": "WARN"}]}]}
+        assert codes(ask(port, "bob", "INCREMENTAL_ALTER_CONFIGS", 1, level)) == [31]
+        acl = {"resourceType": CLUSTER, "resourceName": "kafka-cluster", "resourcePatternType": 3, "principal": "User:bob", "host": "*",
+               "operation": CLUSTER_ACTION, "permissionType": 3}
+        assert codes(ask(port, "node", "CREATE_ACLS", 3, {"creations": [acl]})) == [0]
+        wait_for(lambda: codes(ask(port, "bob", "INCREMENTAL_ALTER_CONFIGS", 1, level)) == [0])
     finally:
         controller.stop()
 

@@ -96,7 +96,10 @@ def test_the_log_names_a_transaction_that_nobody_ends():
 
 
 @pytest.mark.ours
-def test_a_full_disk_in_the_middle_holds_readers_until_there_is_room(tmp_path):
+def test_a_full_disk_in_the_middle_holds_readers_until_there_is_room(sick_host, tmp_path, monkeypatch):
+    # A broker that sees the disk fill up refuses producers in time, and has room left for the marker.
+    (tmp_path / "thin").write_text("on")
+    monkeypatch.setattr(servers.Ringlog, "environment", {"LD_PRELOAD": str(sick_host), "SICK_HOST": str(tmp_path)})
     image, disk = tmp_path / "image", tmp_path / "disk"
     disk.mkdir()
     needs.root("mount a loop device")

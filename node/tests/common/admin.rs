@@ -39,6 +39,22 @@ impl Client {
         self.ask(version, &request).read().topics[0].error_code
     }
 
+    /// Sets dynamic configs of one broker, or of all if `broker` is empty. Returns the error code.
+    pub fn set_broker_configs(&mut self, broker: &str, settings: &[(&str, &str)]) -> i16 {
+        use protocol::messages::incremental_alter_configs::{
+            AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+        };
+        let configs = settings.iter().map(|(key, value)| AlterableConfig {
+            name: (*key).into(),
+            config_operation: 0,
+            value: Some((*value).into()),
+        });
+        let resource =
+            AlterConfigsResource { resource_type: 4, resource_name: broker.into(), configs: configs.collect() };
+        let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+        self.ask(1, &request).read().responses[0].error_code
+    }
+
     /// Deletes a topic; the error code is the answer.
     pub fn delete_topic(&mut self, name: &str) -> i16 {
         let version = 5;

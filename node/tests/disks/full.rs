@@ -1,5 +1,5 @@
-//! A disk that fills up: producers are told, what was acknowledged stays readable, small logs go on in the space they
-//! have, and everything resumes once there is room, without a restart.
+//! A disk that fills up: producers are told, what was acknowledged stays readable, offsets are committed in the space
+//! that is left, and everything resumes once there is room, without a restart.
 //!
 //! Needs root, for a file system of its own on a loop device; counts as a skip without.
 
@@ -7,6 +7,7 @@
 
 use crate::common::{Broker, Client, DRIVERS, PATIENCE, folder};
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
@@ -122,20 +123,25 @@ fn a_full_disk_refuses_and_heals() {
         let mut acknowledged = Vec::new();
         assert_eq!(fill(&mut client, "grows", &mut acknowledged), KAFKA_STORAGE_ERROR, "{driver}");
         assert!(acknowledged.len() > 2, "{driver}: {} batches went into {LEFT_BYTES} bytes", acknowledged.len());
-        assert!(broker.logged("disk full").contains("WARN"));
+
+        // A failed write may have come before the watchdog's probe, and left more than the reserve free.
+        let mut rest = fs::OpenOptions::new().append(true).open(&ballast).expect("ours");
+        while rest.write_all(&[0; 4096]).is_ok() {}
+        drop(rest);
+        assert!(broker.logged("is nearly full").contains("WARN"));
         assert!(client.fetch_all("grows", 0) == acknowledged, "{driver}: while the disk is full");
-        assert_eq!(client.produce("small", 0, &["while full"]), (0, 1), "{driver}: it has space of its own");
-        assert_eq!(client.fetch_all("small", 0), ["before", "while full"], "{driver}");
+        assert_eq!(client.produce("small", 0, &["while full"]), (KAFKA_STORAGE_ERROR, -1), "{driver}");
+        assert_eq!(client.fetch_all("small", 0), ["before"], "{driver}");
 
         fs::remove_file(ballast).expect("ours");
         let next = acknowledged.len() as i64;
         assert_eq!(produce_in_time(&mut client, "grows", "healed"), next, "{driver}: no offset is skipped");
         acknowledged.push("healed".to_owned());
         assert!(client.fetch_all("grows", 0) == acknowledged, "{driver}: once there is room");
-        assert_eq!(client.produce("small", 0, &["after"]), (0, 2), "{driver}");
+        assert_eq!(client.produce("small", 0, &["after"]), (0, 1), "{driver}");
         // Killed, not stopped: what was acknowledged must not need the end of a stop, which a busy disk may make late.
         broker.kill();
-        read_back(&data, driver, &acknowledged, &["before", "while full", "after"]);
+        read_back(&data, driver, &acknowledged, &["before", "after"]);
     }
 }
 

@@ -1,21 +1,20 @@
 //! A shard's links to other nodes: frames out, frames in, over [`tcp`] or [`quic`]. Timeouts and what the frames mean are the broker's.
 
 mod quic;
+mod resolver;
 mod tcp;
 
 pub use quic::QuicLinks;
+pub use resolver::{Lookup, Resolver};
 
 use super::Inbox;
 use crate::store::Mem;
-use crate::{listen, sys};
 use broker::Input;
 use broker::cluster::{ClusterInput, Destination, LinkId};
+use broker::metadata::MetadataImage;
 use engine::shard::Io;
 use engine::time::Mono;
 use security::tls::config::Connector;
-use std::io;
-use std::net::IpAddr;
-use std::sync::mpsc;
 use tcp::TcpLinks;
 
 /// Milliseconds for one address to answer: a first packet that was lost is sent again within them.
@@ -42,6 +41,24 @@ impl Dialer {
     pub fn speak(&mut self, tls: [Option<Connector>; 2]) {
         self.quic.iter_mut().for_each(|quic| quic.questions.tls.clone_from(&tls));
         self.tcp.tls = tls;
+    }
+
+    /// Replaces the system's name service.
+    pub(crate) fn resolve_with(&mut self, resolver: Resolver) {
+        self.quic.iter_mut().for_each(|quic| quic.questions.resolver = resolver.clone());
+        self.tcp.resolver = resolver;
+    }
+
+    /// Looks up every node that a failover may make this one connect to.
+    pub(crate) fn prefetch(&self, image: &MetadataImage) {
+        let Some(cluster) = &image.settings().cluster else { return };
+        let prefetch = |host: &str| self.tcp.resolver.prefetch(&self.io, host);
+        cluster.voters.values().chain(&cluster.bootstrap_servers).for_each(|at| prefetch(&at.host));
+        image.members().controllers.values().flat_map(|it| &it.end_points).for_each(|at| prefetch(&at.host));
+        let brokers = image.brokers().into_iter().filter(|_| cluster.is_broker);
+        brokers
+            .filter_map(|id| image.endpoint(id, &cluster.inter_broker_listener_name))
+            .for_each(|at| prefetch(&at.host));
     }
 
     /// Opens a link.
@@ -90,18 +107,4 @@ impl Dialer {
             inbox.borrow_mut().push_back(Input::Cluster(input));
         });
     }
-}
-
-/// The addresses of a host, IPv4 first. A name is looked up for each connection, since a node may come back at another address. The
-/// resolver blocks, so it has a thread.
-async fn resolve(io: &Io, host: &str) -> io::Result<Vec<IpAddr>> {
-    if let Ok(ip) = host.parse() {
-        return Ok(vec![ip]);
-    }
-    let ((sender, receiver), host) = (mpsc::channel(), host.to_owned());
-    sys::spawn_undisturbed("resolver", move || drop(sender.send(listen::addresses_of(&host))))?;
-    let found = crate::live::received(io, receiver).await.and_then(Result::ok);
-    let mut addresses = found.ok_or_else(|| io::Error::other("its name is not known here"))?;
-    addresses.sort_by_key(IpAddr::is_ipv6);
-    Ok(addresses)
 }

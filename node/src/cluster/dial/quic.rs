@@ -3,8 +3,8 @@
 //! A line that fails or is slow to come has the peer asked over TCP whether it serves QUIC at all. One that does not, a Kafka or a node
 //! that has yet to be restarted, is linked by TCP. One that does never is: a blocked port or a wrong certificate is an error.
 
+use super::CONNECT_MS;
 use super::tcp::TcpLinks;
-use super::{CONNECT_MS, resolve};
 use crate::cluster::refusals::Refusals;
 use crate::store::Mem;
 use broker::cluster::{ClusterInput, Destination, LinkId};
@@ -26,6 +26,8 @@ use transport_quic::{CONTROLLER_PING_MS, Callee, Dialed, Greeting, QuicDialer};
 
 /// Milliseconds that a handshake has before the peer is asked over TCP.
 const HEAD_START_MS: u64 = 150;
+/// Milliseconds that the peer has to respond over TCP. A machine that loses power meanwhile closes no connection.
+const RESPONSE_MS: u64 = 5_000;
 /// A quiet line to a broker carries a packet so often, in milliseconds. That a broker has ended, the metadata says.
 const BROKER_PING_MS: u64 = 1_000;
 /// A line whose ping has had no answer for so many milliseconds takes no new link: by now it tries ever more seldom.
@@ -44,12 +46,15 @@ pub(super) enum News {
 enum Finding {
     Addresses(io::Result<Vec<IpAddr>>),
     Answer(io::Result<Slice>),
+    /// The addresses were stale, and these are current.
+    Confirmed(Vec<IpAddr>),
 }
 
 /// The peer's word on whether it serves QUIC.
 enum Word {
     AskAt(Mono),
-    Asked,
+    /// Until this deadline.
+    Asked(Mono),
     Serves,
     Unreachable(io::Error),
 }
@@ -70,6 +75,10 @@ struct Line {
     /// With the frames that wait for the line.
     links: BTreeMap<LinkId, Vec<Vec<u8>>>,
     attempt: Option<Attempt>,
+    /// The address that was dialed last.
+    ip: Option<IpAddr>,
+    /// Shows the task that confirms its addresses that the line still exists.
+    _alive: Rc<()>,
 }
 
 /// See the module.
@@ -163,7 +172,8 @@ impl QuicLinks {
     /// When there is something to do.
     pub fn next_deadline(&self) -> Option<Mono> {
         let attempts = self.lines.values().filter_map(|line| line.attempt.as_ref());
-        let due = attempts.flat_map(|it| [it.until, if let Word::AskAt(at) = it.word { Some(at) } else { None }]);
+        let due = attempts
+            .flat_map(|it| [it.until, if let Word::AskAt(at) | Word::Asked(at) = it.word { Some(at) } else { None }]);
         let has_news = !self.news.is_empty() || !self.findings.borrow().is_empty();
         due.chain([self.dialer.next_deadline(), has_news.then_some(Mono(0))]).flatten().min()
     }
@@ -189,13 +199,20 @@ impl QuicLinks {
             }
         }
         for (number, finding) in self.findings.take() {
-            let Some(attempt) = self.lines.get_mut(&number).and_then(|line| line.attempt.as_mut()) else { continue };
-            match finding {
-                Finding::Addresses(Ok(all)) => attempt.addresses = Some(all.into_iter().rev().collect()),
-                Finding::Addresses(Err(error)) => self.fail(number, &error),
-                Finding::Answer(Ok(frame)) if serves_quic(&frame) => attempt.word = Word::Serves,
-                Finding::Answer(Ok(_)) => self.fall_back(number),
-                Finding::Answer(Err(error)) => attempt.word = Word::Unreachable(error),
+            match (finding, self.lines.get_mut(&number).and_then(|line| line.attempt.as_mut())) {
+                (Finding::Confirmed(current), _) => {
+                    if self.lines.get(&number).is_some_and(|line| line.is_outdated(&current)) {
+                        self.fail(number, &io::Error::new(io::ErrorKind::ConnectionAborted, "its address has changed"));
+                    }
+                }
+                (_, None) => {}
+                (Finding::Addresses(Ok(all)), Some(attempt)) => {
+                    attempt.addresses = Some(all.into_iter().rev().collect())
+                }
+                (Finding::Addresses(Err(error)), _) => self.fail(number, &error),
+                (Finding::Answer(Ok(frame)), Some(attempt)) if serves_quic(&frame) => attempt.word = Word::Serves,
+                (Finding::Answer(Ok(_)), _) => self.fall_back(number),
+                (Finding::Answer(Err(error)), Some(attempt)) => attempt.word = Word::Unreachable(error),
             }
         }
         let attempts: Vec<u64> =
@@ -207,27 +224,43 @@ impl QuicLinks {
         self.line_count += 1;
         let (number, io, host, findings) =
             (self.line_count, self.io.clone(), to.address.host.clone(), Rc::clone(&self.findings));
+        let (resolver, alive) = (self.questions.resolver.clone(), Rc::new(()));
+        let line = Rc::downgrade(&alive);
         self.io.spawn(async move {
-            let addresses = resolve(&io, &host).await;
-            findings.borrow_mut().push_back((number, Finding::Addresses(addresses)));
+            let tell = |finding| findings.borrow_mut().push_back((number, finding));
+            let resolved = match resolver.resolve(&io, &host).await {
+                Ok(resolved) => resolved,
+                Err(error) => return tell(Finding::Addresses(Err(error))),
+            };
+            tell(Finding::Addresses(Ok(resolved.addresses)));
+            if resolved.is_stale
+                && let Some(current) = resolver.confirm(&io, &host, &|| line.strong_count() > 0).await
+            {
+                tell(Finding::Confirmed(current));
+            }
         });
+
         let word = Word::AskAt(self.io.now().plus_millis(HEAD_START_MS));
         let attempt = Some(Attempt { addresses: None, until: None, failure: None, word });
-        self.lines.insert(number, Line { to, links: BTreeMap::new(), attempt });
+        self.lines.insert(number, Line { to, links: BTreeMap::new(), attempt, ip: None, _alive: alive });
         number
     }
 
     /// Takes the next steps towards a line.
     fn advance(&mut self, number: u64, now: Mono) {
-        let Some(Line { to, attempt: Some(attempt), .. }) = self.lines.get_mut(&number) else { return };
+        let Some(Line { to, attempt: Some(attempt), ip: dialed, .. }) = self.lines.get_mut(&number) else { return };
         if attempt.until.is_some_and(|until| until <= now) {
             self.dialer.hang_up(number);
             attempt.failed(io::ErrorKind::TimedOut.into());
+        }
+        if matches!(attempt.word, Word::Asked(until) if until <= now) {
+            attempt.word = Word::Unreachable(io::ErrorKind::TimedOut.into());
         }
         let greeting = self.greetings.0.as_ref().filter(|_| !to.is_controller).unwrap_or(&self.greetings.1);
         while attempt.until.is_none()
             && let Some(ip) = attempt.addresses.as_mut().and_then(Vec::pop)
         {
+            *dialed = Some(ip);
             let (address, host) = (SocketAddr::new(ip, to.address.port), to.address.host.clone());
             match self
                 .dialer
@@ -240,14 +273,14 @@ impl QuicLinks {
         let has_failed = attempt.until.is_none() && attempt.addresses.is_some();
         let error = match (&attempt.word, &attempt.failure) {
             (Word::AskAt(at), _) if has_failed || *at <= now => {
-                attempt.word = Word::Asked;
+                attempt.word = Word::Asked(now.plus_millis(RESPONSE_MS));
                 let (findings, id) = (Rc::clone(&self.findings), LinkId(number));
                 let tell = move |heard| findings.borrow_mut().push_back((number, Finding::Answer(heard)));
                 self.questions.connect(&self.io, id, to.clone(), tell);
                 return question().into_iter().for_each(|frame| self.questions.send(id, frame));
             }
             _ if !has_failed => return,
-            (Word::AskAt(_) | Word::Asked, _) => return,
+            (Word::AskAt(_) | Word::Asked(_), _) => return,
             (Word::Serves, Some(error)) if error.kind() == io::ErrorKind::Other => copy(error),
             (Word::Serves, _) => {
                 io::Error::other("it answers over TCP, but not over QUIC; let UDP pass to the same port")
@@ -297,6 +330,14 @@ impl QuicLinks {
     }
 }
 
+impl Line {
+    /// Whether it uses, or may still try, an address that is not among the `current` ones.
+    fn is_outdated(&self, current: &[IpAddr]) -> bool {
+        let untried = self.attempt.iter().flat_map(|attempt| attempt.addresses.iter().flatten());
+        self.ip.iter().chain(untried).any(|ip| !current.contains(ip))
+    }
+}
+
 impl Attempt {
     /// The handshake with one address has.
     fn failed(&mut self, error: io::Error) {
@@ -324,4 +365,23 @@ fn question() -> Option<Vec<u8>> {
 fn serves_quic(frame: &[u8]) -> bool {
     let answer = Answer::<ApiVersionsRequest<'_>>::new(&QUESTION, frame.to_vec());
     answer.is_ok_and(|answer| answer.read().supported_features.iter().any(|feature| feature.name == RINGLOG_QUIC))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_connection_outlives_the_addresses_that_it_does_not_use() {
+        let [used, other] = [1, 2].map(|last| IpAddr::from([10, 0, 0, last]));
+        let to = Destination { address: Address { host: "node".to_owned(), port: 9092 }, is_controller: false };
+        let attempt = Some(Attempt { addresses: Some(vec![other]), until: None, failure: None, word: Word::Serves });
+        let mut line = Line { to, links: BTreeMap::new(), attempt, ip: Some(used), _alive: Rc::new(()) };
+        assert!(!line.is_outdated(&[other, used]));
+        assert!(line.is_outdated(&[used]), "the handshake may still fail over to the other address");
+
+        line.attempt = None;
+        assert!(!line.is_outdated(&[used]));
+        assert!(line.is_outdated(&[other]));
+    }
 }

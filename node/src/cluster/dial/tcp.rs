@@ -1,6 +1,6 @@
 //! Links over TCP, with or without TLS. Each has a task that receives and, while there is something to send, one that sends.
 
-use super::{CONNECT_MS, FRAME_BYTES_MAX, resolve};
+use super::{CONNECT_MS, FRAME_BYTES_MAX, Resolver};
 use broker::cluster::{Destination, LinkId};
 use engine::io::{ConnId, Op, RecvInto};
 use engine::mem::{Buf, Slice};
@@ -12,7 +12,7 @@ use security::tls::session::ClientSession;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::{Rc, Weak};
 
 /// Connections of one shard.
@@ -21,11 +21,13 @@ pub(super) struct TcpLinks {
     links: BTreeMap<LinkId, Weak<Link>>,
     /// Towards brokers, and towards controllers.
     pub(super) tls: [Option<Connector>; 2],
+    pub(super) resolver: Resolver,
 }
 
 /// Held by its tasks; the socket is closed when the last one has ended.
 struct Link {
     io: Io,
+    resolver: Resolver,
     conn: Cell<Option<ConnId>>,
     /// There before `conn` is, where the link has it.
     tls: RefCell<Option<ClientSession>>,
@@ -45,6 +47,7 @@ impl TcpLinks {
     pub(super) fn connect(&mut self, io: &Io, id: LinkId, to: Destination, tell: impl Fn(io::Result<Slice>) + 'static) {
         let link = Rc::new(Link {
             io: io.clone(),
+            resolver: self.resolver.clone(),
             conn: Cell::default(),
             tls: RefCell::default(),
             unsent: RefCell::default(),
@@ -80,12 +83,28 @@ impl TcpLinks {
 
 impl Link {
     async fn run(self: &Rc<Self>, to: &Address, tls: Option<Connector>, take: impl Fn(Slice)) -> io::Result<()> {
-        let conn = connect(&self.io, to).await?;
+        let resolved = self.resolver.resolve(&self.io, &to.host).await?;
+        let (conn, ip) = connect(&self.io, &resolved.addresses, to.port).await?;
         let session = tls.as_ref().map(|tls| tls.begin(&to.host)).transpose();
         self.tls.replace(session.inspect_err(|_| self.io.detach(Op::CloseConn { conn })).map_err(io::Error::other)?);
         self.conn.set(Some(conn));
+        if resolved.is_stale {
+            self.end_if_moved(conn, to.host.clone(), ip);
+        }
         self.flush();
         if tls.is_some() { self.decrypt(conn, take).await } else { self.cut(conn, take).await }
+    }
+
+    /// Ends the connection if DNS turns out to have another address for `host`.
+    fn end_if_moved(self: &Rc<Self>, conn: ConnId, host: String, ip: IpAddr) {
+        let (io, resolver, link) = (self.io.clone(), self.resolver.clone(), Rc::downgrade(self));
+        self.io.spawn(async move {
+            if resolver.confirm(&io, &host, &|| link.strong_count() > 0).await.is_some_and(|all| !all.contains(&ip))
+                && let Some(link) = link.upgrade()
+            {
+                link.io.call(Op::Shutdown { conn }).await;
+            }
+        });
     }
 
     /// Takes frames out of the records of TLS.
@@ -175,12 +194,12 @@ impl Link {
 }
 
 /// Tries the addresses of the host in turn. The error is that of the first.
-async fn connect(io: &Io, to: &Address) -> io::Result<ConnId> {
+async fn connect(io: &Io, addresses: &[IpAddr], port: u16) -> io::Result<(ConnId, IpAddr)> {
     let mut failure = None;
-    for ip in resolve(io, &to.host).await? {
-        let op = Op::Connect { to: SocketAddr::new(ip, to.port), until: io.now().plus_millis(CONNECT_MS), local: None };
+    for &ip in addresses {
+        let op = Op::Connect { to: SocketAddr::new(ip, port), until: io.now().plus_millis(CONNECT_MS), local: None };
         match io.call(op).await.result {
-            Ok(conn) => return Ok(ConnId(conn)),
+            Ok(conn) => return Ok((ConnId(conn), ip)),
             Err(error) => failure = failure.or(Some(error)),
         }
     }

@@ -1,8 +1,9 @@
 //! `ringlog cluster`: a cluster on this machine, one process a node. [`layout`] has its files and [`process`] its processes;
-//! here is the story of a run. `status` is `cli`'s.
+//! here is the story of a run. `status` is `cli`'s, and [`recover`] restores a lost quorum.
 
 mod layout;
 mod process;
+mod recover;
 mod secure;
 
 use crate::sys::{Signal, Signals};
@@ -13,6 +14,7 @@ use cli::io::Io;
 use cli::progress::counted;
 use layout::{Layout, NODES_MAX, VOTERS_MAX};
 use process::Process;
+pub use recover::RecoverArgs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::mpsc::{self, Receiver};
@@ -37,6 +39,11 @@ pub enum ClusterCommand {
     Start(ClusterStartArgs),
     /// Print the nodes, the quorum, the partitions that are offline or under-replicated, and why.
     Status(StatusArgs),
+    /// Restore the controller quorum after most controllers have lost their disks.
+    ///
+    /// Run it on one surviving controller while all nodes are stopped. It reports which partitions survive, asks for confirmation,
+    /// and makes this node the only voter. It is safe to interrupt and to repeat.
+    Recover(RecoverArgs),
 }
 
 /// The options of `ringlog cluster start`.
@@ -66,6 +73,7 @@ impl ClusterCommand {
         cli::io::on_process(|io| match self {
             ClusterCommand::Start(args) => start(&args, io),
             ClusterCommand::Status(args) => status::run(&args, io),
+            ClusterCommand::Recover(args) => args.run(io),
         })
     }
 }

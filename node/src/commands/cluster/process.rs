@@ -80,7 +80,8 @@ impl Process {
     pub(super) fn runs(&mut self) -> bool {
         match &mut self.state {
             State::Child(child) => matches!(child.try_wait(), Ok(None)),
-            State::Alone { pid } => serving(&self.files) == Some(*pid) || process::is_exiting(*pid),
+            // A stopping node releases its lock before it exits, so the lock does not show this.
+            State::Alone { pid } => as_broker(*pid).is_some() || process::is_exiting(*pid),
             State::Ended => false,
         }
     }
@@ -171,7 +172,11 @@ impl Process {
 
 /// The broker that has the node's data folder. Commands such as `verify` lock it too, and are left alone.
 fn serving(files: &NodeFiles) -> Option<i32> {
-    let pid = sys::lock_holder(&File::open(files.data.join(".lock")).ok()?)?;
+    as_broker(sys::lock_holder(&File::open(files.data.join(".lock")).ok()?)?)
+}
+
+/// The process, if its command line starts a broker.
+fn as_broker(pid: i32) -> Option<i32> {
     let line = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
     let words = line.strip_suffix(b"\0")?.split(|byte| *byte == 0).map(|word| OsStr::from_bytes(word).to_owned());
     Cli::served_by(words.collect()).map(|_| pid)

@@ -8,6 +8,7 @@ use cli::client::{Partition, Program};
 use cli::cluster::survey::{Inventory, Node, Survey, Topic};
 use cli::failure::Failure;
 use cli::progress::{bytes, counted};
+use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 
 /// The highest `metadata.version` of Kafka 4.0.
@@ -61,7 +62,7 @@ fn of_versions(survey: &Survey) -> Vec<Failure> {
             .hint("upgrade them to Kafka 4.0 to 4.3, or copy the cluster with `ringlog mirror`")
     }));
     let in_force: BTreeMap<&str, i16> =
-        hellos().flat_map(|(_, hello)| &hello.finalized).map(|(name, level)| (name.as_str(), *level)).collect();
+        hellos().flat_map(|(_, hello)| &hello.finalized).map(|(name, level)| (name.as_str(), *level)).collect_map();
     let highest = |name: &str| SUPPORTED.iter().find(|(known, ..)| *known == name).map_or(0, |(.., max)| *max);
     let lacking = in_force.into_iter().filter(|(name, level)| !features::has(SUPPORTED, name, *level));
     let (newer, lowered): (Vec<_>, Vec<_>) = lacking.partition(|(name, _)| *name == METADATA_VERSION);

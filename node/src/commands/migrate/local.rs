@@ -6,7 +6,7 @@ use crate::{identity, sys};
 use cli::client::{Address, Program, Way};
 use cli::cluster::survey::Survey;
 use cli::failure::{Failure, Outcome};
-use std::collections::BTreeMap;
+use protocol::btree::CollectBTree;
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::MetadataExt;
@@ -195,7 +195,7 @@ impl Local {
                 .ok()?
                 .into_iter()
                 .filter(|it| VITAL.iter().any(|part| it.key.contains(part)));
-            Some(BTreeMap::from_iter(entries.map(|it| (it.key, it.value.trim().to_owned()))))
+            Some(entries.map(|it| (it.key, it.value.trim().to_owned())).collect_map())
         };
         let Some((theirs, ours)) = vital(&theirs).zip(vital(&self.file)) else { return Ok(()) };
         match theirs.keys().chain(ours.keys()).find(|key| theirs.get(*key) != ours.get(*key)) {

@@ -35,7 +35,7 @@ pub enum MigrateCommand {
     Plan(Whose),
     /// Check whether the node of this file can be replaced now. Changes nothing.
     Check(StepArgs),
-    /// Replace the Kafka of this file by Ringlog, and wait until it is in sync. Run it on that node's machine.
+    /// Replace this node's Kafka with Ringlog, and wait until it is in sync. Run it on that node's machine.
     Step(StepArgs),
     /// Print what each node runs, and what comes next.
     Status {
@@ -46,7 +46,7 @@ pub enum MigrateCommand {
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
-    /// Replace the Ringlog of this file by Kafka, which --start starts.
+    /// Replace this node's Ringlog with Kafka, which --start starts.
     Undo(StepArgs),
 }
 

@@ -41,7 +41,9 @@ fn write(dir: &Path, name: &str, bytes: impl AsRef<[u8]>) -> String {
 fn reach(address: &str, properties: &str) -> Result<(), String> {
     let files = folder();
     let config = write(files.path(), "client.properties", properties);
-    let output = program(&["log-dirs", "-b", address, "--command-config", &config]).output().unwrap();
+    let output = program(&["log-dirs", "-b", address, "--command-config", &config, "--connect-timeout", "60000"])
+        .output()
+        .unwrap();
     if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
 }
 
@@ -92,7 +94,10 @@ fn each_listener_has_its_certificate_and_lets_in_its_clients() {
         assert!(said.contains("ssl.client.auth"), "{said}");
     }
     let config = write(dir, "client.properties", showing(ours.sign("client", 2200)));
-    let gateway = gateway(closed.split('#').next().unwrap(), &["--ca", &ca, "--command-config", &config]);
+    let gateway = gateway(
+        closed.split('#').next().unwrap(),
+        &["--ca", &ca, "--command-config", &config, "--connect-timeout", "60000"],
+    );
     assert_eq!(gateway.client().create_topic("t", 1), 0);
 }
 

@@ -1,0 +1,175 @@
+//! The addresses of other nodes' host names, cached so that slow or failing DNS does not keep nodes apart.
+//!
+//! A lookup runs on its own thread and outlives the connection that started it. Each name has at most one in flight, and a pause after
+//! it, for the whole process. While DNS is slow, connections use the last known addresses, and are closed if those prove outdated.
+
+use crate::sys;
+use engine::shard::Io;
+use engine::time::Mono;
+use std::collections::HashMap;
+use std::io;
+use std::net::{IpAddr, ToSocketAddrs};
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, mpsc};
+
+/// The result of a lookup, good or bad, is reused for so many milliseconds.
+const FRESH_MS: u64 = 1_000;
+/// A lookup gets so many milliseconds before the last known addresses are used.
+const HEAD_START_MS: u64 = 50;
+/// A lookup of so many milliseconds is slow. It is below the quorum's request timeout, so that the error names DNS and not the peer.
+const SLOW_MS: u64 = 1_500;
+const POLL_MS: u64 = 5;
+/// The interval at which a connection to an unconfirmed address checks for a result.
+const CONFIRM_MS: u64 = 250;
+const WARN_AGAIN_MS: u64 = 60_000;
+/// With so many names cached, those that are not being looked up are forgotten.
+const NAMES_MAX: usize = 4_096;
+
+const _: () = assert!(CONFIRM_MS < FRESH_MS, "no result goes unseen");
+
+/// One lookup under way.
+pub type Lookup = Pin<Box<dyn Future<Output = io::Result<Vec<IpAddr>>>>>;
+type LookUp = dyn Fn(Io, String) -> Lookup;
+type Cache = Arc<Mutex<HashMap<String, Entry>>>;
+
+/// A handle to the cache. The default is the process's, which asks the system.
+#[derive(Clone)]
+pub struct Resolver {
+    cache: Cache,
+    look_up: Rc<LookUp>,
+}
+
+/// Where to connect.
+#[derive(Clone, Debug)]
+pub(super) struct Resolved {
+    /// IPv4 first; never empty.
+    pub(super) addresses: Vec<IpAddr>,
+    /// DNS has not confirmed them lately.
+    pub(super) is_stale: bool,
+}
+
+#[derive(Default)]
+struct Entry {
+    /// Of the last lookup that succeeded.
+    addresses: Vec<IpAddr>,
+    /// Of the last lookup.
+    error: Option<String>,
+    in_flight_since: Option<Mono>,
+    fresh_until: Mono,
+    warn_at: Mono,
+}
+
+impl Default for Resolver {
+    fn default() -> Resolver {
+        static CACHE: LazyLock<Cache> = LazyLock::new(Cache::default);
+        Resolver { cache: Arc::clone(&CACHE), look_up: Rc::new(|io, host| Box::pin(ask_system(io, host))) }
+    }
+}
+
+impl Resolver {
+    /// An empty cache in front of another name service, such as the simulator's.
+    pub fn new(look_up: impl Fn(Io, String) -> Lookup + 'static) -> Resolver {
+        Resolver { cache: Cache::default(), look_up: Rc::new(look_up) }
+    }
+
+    /// Starts the first lookup of `host`, so that a failover does not have to wait for it.
+    pub(super) fn prefetch(&self, io: &Io, host: &str) {
+        if host.parse::<IpAddr>().is_err() && !self.entries().contains_key(host) {
+            let _ = self.poll(io, host);
+        }
+    }
+
+    pub(super) async fn resolve(&self, io: &Io, host: &str) -> io::Result<Resolved> {
+        if let Ok(ip) = host.parse() {
+            return Ok(Resolved { addresses: vec![ip], is_stale: false });
+        }
+
+        let until = io.now().plus_millis(SLOW_MS);
+        loop {
+            if let Some(result) = self.poll(io, host) {
+                return result;
+            } else if io.now() >= until {
+                return Err(io::Error::new(io::ErrorKind::TimedOut, "the DNS lookup of its name has not completed"));
+            }
+            io.sleep_until(io.now().plus_millis(POLL_MS)).await;
+        }
+    }
+
+    /// Waits, while the connection `is_open`, for addresses that are not stale. Another node may have a stale one now.
+    pub(super) async fn confirm(&self, io: &Io, host: &str, is_open: &dyn Fn() -> bool) -> Option<Vec<IpAddr>> {
+        while is_open() {
+            if let Some(Ok(Resolved { addresses, is_stale: false })) = self.poll(io, host) {
+                return Some(addresses);
+            }
+            io.sleep_until(io.now().plus_millis(CONFIRM_MS)).await;
+        }
+        None
+    }
+
+    /// Starts a lookup if one is due. `None` while that is worth waiting for.
+    fn poll(&self, io: &Io, host: &str) -> Option<io::Result<Resolved>> {
+        let (now, mut entries) = (io.now(), self.entries());
+        if entries.len() >= NAMES_MAX && !entries.contains_key(host) {
+            entries.retain(|_, entry| entry.in_flight_since.is_some());
+        }
+
+        let entry = entries.entry(host.to_owned()).or_default();
+        if entry.in_flight_since.is_none() && now >= entry.fresh_until {
+            entry.in_flight_since = Some(now);
+            io.spawn(self.clone().refresh(io.clone(), host.to_owned()));
+        }
+
+        match (entry.in_flight_since, &entry.error) {
+            (Some(since), _) if entry.addresses.is_empty() || now < since.plus_millis(HEAD_START_MS) => None,
+            (None, Some(error)) if entry.addresses.is_empty() => {
+                Some(Err(io::Error::other(format!("its name is not known here (DNS: {error})"))))
+            }
+            (in_flight, error) => {
+                let is_stale = in_flight.is_some() || error.is_some();
+                Some(Ok(Resolved { addresses: entry.addresses.clone(), is_stale }))
+            }
+        }
+    }
+
+    async fn refresh(self, io: Io, host: String) {
+        let began = io.now();
+        let result = (self.look_up)(io.clone(), host.clone()).await;
+
+        let (now, mut entries) = (io.now(), self.entries());
+        let Some(entry) = entries.get_mut(&host) else { unreachable!("an entry stays while it is looked up") };
+        (entry.in_flight_since, entry.fresh_until) = (None, now.plus_millis(FRESH_MS));
+        match result {
+            Ok(addresses) if addresses.is_empty() => entry.error = Some("it has no address".to_owned()),
+            Ok(addresses) => (entry.addresses, entry.error) = (addresses, None),
+            Err(error) => entry.error = Some(error.to_string()),
+        }
+        entry.addresses.sort_by_key(IpAddr::is_ipv6);
+
+        // A name that was never known is reported by the connection that needs it.
+        let trouble = match &entry.error {
+            _ if now < entry.warn_at => return,
+            Some(error) if !entry.addresses.is_empty() => format!("failed: {error}"),
+            _ if now >= began.plus_millis(SLOW_MS) => format!("took {} ms", now.since(began).as_millis()),
+            _ => return,
+        };
+        entry.warn_at = now.plus_millis(WARN_AGAIN_MS);
+        drop(entries);
+        tracing::warn!(
+            "the DNS lookup of {host} {trouble}. Connections use its last known address meanwhile; check the name servers in \
+             /etc/resolv.conf"
+        );
+    }
+
+    fn entries(&self) -> MutexGuard<'_, HashMap<String, Entry>> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// `getaddrinfo` blocks, so it runs neither on the shard nor on the driver's disk threads.
+async fn ask_system(io: Io, host: String) -> io::Result<Vec<IpAddr>> {
+    let (sender, receiver) = mpsc::channel();
+    sys::spawn_undisturbed("resolver", move || drop(sender.send((host, 0).to_socket_addrs())))?;
+    let found = crate::live::received(&io, receiver).await.ok_or(io::ErrorKind::Interrupted)??;
+    Ok(found.map(|address| address.ip()).collect())
+}

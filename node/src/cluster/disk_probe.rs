@@ -1,0 +1,46 @@
+//! One probe of a log directory for the broker's [watchdog](broker::cluster::health).
+
+use broker::cluster::health::Probed;
+use broker::log_dirs::Volume;
+use engine::io::{FileId, Op, OpenMode};
+use engine::mem::Slice;
+use engine::shard::Io;
+use std::io;
+use std::path::Path;
+
+/// It is overwritten in place, so a probe needs no free space and no journal commit of the file system.
+const FILE: &str = ".ringlog/disk-probe";
+
+/// Writes and flushes a few bytes in `dir`, and measures its volume.
+pub(crate) async fn probe(io: &Io, dir: &Path) -> Probed {
+    match write_and_measure(io, dir).await {
+        Ok(volume) => Probed::Written(volume),
+        Err(error) => classify(&error),
+    }
+}
+
+async fn write_and_measure(io: &Io, dir: &Path) -> io::Result<Volume> {
+    let file = FileId(io.call(Op::Open { path: dir.join(FILE), mode: OpenMode::Write, len: 0 }).await.result?);
+    let bufs = vec![Slice::copy_of(&io.wall().0.to_be_bytes())];
+    let mut written = io.call(Op::WriteV { file, at: 0, bufs }).await.result;
+    if written.is_ok() {
+        written = io.call(Op::SyncData { file }).await.result;
+    }
+    io.detach(Op::Close { file });
+    written?;
+
+    let done = io.call(Op::FreeSpace { path: dir.to_owned(), free: 0, total: 0 }).await;
+    done.result?;
+    let Op::FreeSpace { free, total, .. } = done.op else { unreachable!("a completion returns its op") };
+    Ok(Volume { total_bytes: total, usable_bytes: free })
+}
+
+fn classify(error: &io::Error) -> Probed {
+    // The file's contents do not matter, so a flush that failed for lack of space is only that.
+    let cause = error.get_ref().and_then(|wrapper| wrapper.source()?.downcast_ref::<io::Error>()).unwrap_or(error);
+    match (cause.kind(), cause.raw_os_error()) {
+        (io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded, _) => Probed::NoSpace,
+        (_, Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM | libc::EAGAIN | libc::EINTR)) => Probed::Inconclusive,
+        _ => Probed::Failed(error.to_string()),
+    }
+}

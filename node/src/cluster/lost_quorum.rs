@@ -1,0 +1,76 @@
+//! The core of `ringlog cluster recover`, which the simulator runs too. The report and the confirmation belong to the command.
+
+use super::quorum_log::{Inspected, Membership, QuorumLog};
+use broker::metadata::MetadataImage;
+use broker::metadata::replay::Replay;
+use engine::shard::Io;
+use raft::{DiskOp, OffsetAndEpoch, ReplicaKey, Voter, VoterSet};
+use std::io;
+use std::path::Path;
+
+/// The metadata log of a stopped controller that has outlived its quorum.
+pub struct Survivor {
+    inspected: Inspected,
+    image: MetadataImage,
+}
+
+impl Survivor {
+    /// Reads the log in the log directory `data`, and changes nothing. Fails if it lacks records that the node had acknowledged.
+    pub async fn read(io: &Io, data: &Path) -> io::Result<Survivor> {
+        let inspected = Inspected::read(io, data).await?;
+        if let Some(reason) = inspected.incompleteness() {
+            return Err(io::Error::other(reason));
+        }
+
+        let mut replay = Replay::default();
+        if let Some((id, bytes)) = inspected.found.snapshot.as_ref().filter(|(id, _)| id.offset > 0) {
+            replay.restore(id.offset, bytes).map_err(io::Error::other)?;
+        }
+        if inspected.meets_snapshot() {
+            replay.batches(&inspected.found.log).map_err(io::Error::other)?;
+        }
+        if replay.image().version() == 0 {
+            return Err(io::Error::other("the metadata log is empty"));
+        }
+        Ok(Survivor { inspected, image: replay.image().clone() })
+    }
+
+    /// The metadata at the end of the log, committed or not.
+    pub fn image(&self) -> &MetadataImage {
+        &self.image
+    }
+
+    /// Of several survivors, the one with the greatest end has the most complete log.
+    pub fn end(&self) -> OffsetAndEpoch {
+        self.inspected.end()
+    }
+
+    /// Whether the log already names only this voter.
+    pub fn is_only_voter(&self, key: ReplicaKey) -> bool {
+        self.image.quorum().voters() == [(key.id, key.directory_id)]
+    }
+
+    /// Makes `voter` the only voter, durably. An interruption leaves the old voters or the new one, and the call can be repeated.
+    pub async fn force(self, io: &Io, voter: Voter) -> io::Result<()> {
+        let (end, is_void, is_done) = (self.end(), !self.inspected.meets_snapshot(), self.is_only_voter(voter.key));
+        let voters = VoterSet::new(vec![voter]).map_err(io::Error::other)?;
+
+        // Opening flushes what an interrupted run has left in the page cache.
+        let (mut log, found) = QuorumLog::resume(io, self.inspected, None).await?;
+        if is_done {
+            return Ok(());
+        }
+        if is_void {
+            log.run(DiskOp::Reset(end.offset)).await?;
+        }
+
+        let [save_state, append, flush] = raft::force_voters(&found.state, end, &voters, io.wall().0);
+        log.run(save_state).await?;
+        log.run(append).await?;
+        log.note_membership(Membership { kraft_version: 1, is_only_voter: true });
+        if !marks::planted!("recover: report success before the flush") {
+            log.run(flush).await?;
+        }
+        Ok(())
+    }
+}

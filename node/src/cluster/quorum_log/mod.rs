@@ -1,0 +1,471 @@
+//! The folder `__cluster_metadata-0` on a node of a cluster: Kafka's segments, snapshots and `quorum-state`, changed by one
+//! [`DiskOp`] at a time. It is apart from the engine's logs, so that no vote waits for memory or a journal that producers have filled.
+//!
+//! Segments are made and removed one by one, each durably, so a crash leaves no hole. `acknowledged` records how far the log was
+//! flushed, `inspect` checks the files against that, `refetch` replaces a damaged log, `merge` rebuilds it when all voters' are
+//! damaged, and `reserve` keeps it writable on a full disk.
+
+mod acknowledged;
+mod inspect;
+mod merge;
+mod refetch;
+mod reserve;
+mod segment;
+
+pub(crate) use acknowledged::Membership;
+pub(crate) use inspect::Inspected;
+pub use merge::Merged;
+pub(crate) use reserve::is_out_of_space;
+
+use crate::metadata_log::{self, FILE_BYTES_MAX, FOLDER};
+use acknowledged::{ACKNOWLEDGED, Acknowledged};
+use broker::cluster::FoundMetadata;
+use broker::metadata::snapshot::SnapshotId;
+use broker::settings::ClusterSettings;
+use engine::io::{FileId, Op, OpenMode};
+use engine::log;
+use engine::mem::Buf;
+use engine::shard::{Io, side_by_side};
+use inspect::StateFile;
+use protocol::batch::BatchView;
+use raft::{DiskOp, OffsetAndEpoch, VoterSet};
+use reserve::Reserve;
+use segment::{Segment, batch_ends};
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// In the data folder: an offset below which the log is durable, in the envelope of a copy. It is itself flushed only before it falls.
+/// Release 19c43844 knows only this mark. It stands still during a refetch, so that release refuses the incomplete log.
+const FLUSHED: &str = ".ringlog/metadata-flushed";
+/// Tools know a log by this file.
+const TOPIC_ID: &str = "partition.metadata";
+const STATE: &str = "quorum-state";
+/// The leader's snapshot while it arrives.
+const INCOMING: &str = "incoming.checkpoint.part";
+
+/// The open folder.
+pub struct QuorumLog {
+    io: Io,
+    /// Where it is.
+    pub dir: PathBuf,
+    segments: Vec<Segment>,
+    /// The last segment, for writing and for reading.
+    active: Option<(FileId, FileId)>,
+    /// The next append begins a segment, so that the next snapshot but one lets this one go.
+    rolls: bool,
+    /// Where the next batch begins.
+    end: i64,
+    snapshots: BTreeSet<SnapshotId>,
+    flushed: FileId,
+    acknowledged: Acknowledged,
+    acknowledged_file: FileId,
+    /// Commands do without one.
+    reserve: Option<Reserve>,
+}
+
+impl QuorumLog {
+    /// Opens or makes the folder in the data folder `data`. Fails if the log lacks records that the node has acknowledged.
+    pub async fn open(io: &Io, data: &Path) -> io::Result<(QuorumLog, FoundMetadata)> {
+        let inspected = Inspected::read(io, data).await?;
+        if let Some(reason) = inspected.incompleteness() {
+            return Err(io::Error::other(format!("{reason}. Start the node first, and wait until it is ready")));
+        }
+        QuorumLog::resume(io, inspected, None).await
+    }
+
+    /// Opens the log of a node that starts. A damaged log is set aside, so the quorum must be told of [`QuorumLog::loss`].
+    pub(crate) async fn start(
+        io: &Io,
+        data: &Path,
+        cluster: &ClusterSettings,
+    ) -> io::Result<(QuorumLog, FoundMetadata)> {
+        let inspected = Inspected::read(io, data).await?;
+        inspected.check_startable(cluster)?;
+        let inspected = inspected.without_damage(io).await?;
+
+        let reserve = Reserve::open(io, data, cluster.bytes_between_snapshots).await?;
+        reserve.refill().await;
+        QuorumLog::resume(io, inspected, Some(reserve)).await
+    }
+
+    /// Truncates a torn tail, and makes the rest of an undamaged log durable.
+    pub(crate) async fn resume(
+        io: &Io,
+        inspected: Inspected,
+        reserve: Option<Reserve>,
+    ) -> io::Result<(QuorumLog, FoundMetadata)> {
+        assert!(inspected.damage.is_none(), "a damaged log is never written to");
+        let (end, end_of_segments) = (inspected.end(), inspected.end_of_segments());
+        let Inspected { data, found, segments, snapshots, flushed, acknowledged, state_file, .. } = inspected;
+        let mut log = QuorumLog {
+            io: io.clone(),
+            dir: data.join(FOLDER),
+            segments,
+            active: None,
+            rolls: false,
+            end: end_of_segments,
+            snapshots,
+            flushed: open(io, data.join(FLUSHED), OpenMode::Write).await?,
+            acknowledged: Acknowledged { state: found.state, ..acknowledged.unwrap_or_default() },
+            acknowledged_file: open(io, data.join(ACKNOWLEDGED), OpenMode::Write).await?,
+            reserve,
+        };
+
+        // A process that was killed may have left names that are not durable.
+        log.call(Op::MakeDir { path: log.dir.clone() }).await?;
+        for path in [data.join(".ringlog"), data, log.dir.clone()] {
+            log.call(Op::SyncDir { path }).await?;
+        }
+        log.restore_text_files(state_file).await?;
+
+        log.open_last().await?;
+        if let (Some(last), Some((file, _))) = (log.segments.last(), log.active)
+            && last.base.max(flushed) < log.end
+        {
+            // After a flush that failed, the page cache shows records which no later flush would write.
+            let (_, at) = last.below(flushed);
+            let tail = found.log[found.log.len() - (last.size_bytes - at) as usize..].to_vec();
+            log.call(Op::WriteV { file, at, bufs: vec![tail.into()] }).await?;
+            log.flush().await?;
+        }
+
+        log.call(Op::SetLen { file: log.acknowledged_file, len: log.acknowledged.encode().len() as u64 }).await?;
+        log.acknowledge(end).await?;
+        if log.acknowledged.is_refetching {
+            log.store_acknowledged().await?;
+        }
+        Ok((log, found))
+    }
+
+    /// While the log is being fetched again: the end that it had, and the `kraft.version` there.
+    pub(crate) fn loss(&self) -> Option<(OffsetAndEpoch, i16)> {
+        let Acknowledged { end, membership, is_refetching, .. } = self.acknowledged;
+        is_refetching.then_some((end, membership.kraft_version))
+    }
+
+    /// It is stored with the next flush or change of state.
+    pub(crate) fn note_membership(&mut self, membership: Membership) {
+        if !self.acknowledged.is_refetching {
+            self.acknowledged.membership = membership;
+        }
+    }
+
+    /// Carries `op` out; the answer is what it has read.
+    pub async fn run(&mut self, op: DiskOp) -> io::Result<Vec<u8>> {
+        match op {
+            DiskOp::SaveState(text) => self.save_state(&text).await?,
+            DiskOp::Append(batches) => self.append(batches).await?,
+            DiskOp::Flush if marks::planted!("quorum: skip the flush") => {}
+            DiskOp::Flush => {
+                self.flush().await?;
+                self.acknowledge(self.end_at(self.end)).await?;
+                if let Some(reserve) = &self.reserve {
+                    reserve.refill().await;
+                }
+            }
+            DiskOp::Truncate(offset) => self.cut(offset, self.end_at(offset)).await?,
+            DiskOp::Reset(offset) => {
+                let snapshot = self.end_at(offset);
+                self.cut(0, snapshot).await?;
+                self.end = offset;
+                self.acknowledge(snapshot).await?;
+                self.delete_before(offset).await?;
+            }
+            DiskOp::DeleteBefore(offset) => self.delete_before(offset).await?,
+            DiskOp::Read { offset, bytes_max } => return self.read_batches(offset, bytes_max).await,
+            DiskOp::ReadSnapshot { id, position, size_bytes } => {
+                if position == 0 {
+                    self.check_snapshot(id).await?;
+                }
+                return self.read_file(&name_of(id).file_name(), position, size_bytes).await;
+            }
+            DiskOp::WriteSnapshot { position, bytes } => {
+                let file = self.create(self.dir.join(INCOMING)).await?;
+                self.call(Op::SetLen { file, len: position }).await?;
+                self.call(Op::WriteV { file, at: position, bufs: vec![bytes.into()] }).await?;
+                self.call(Op::SyncData { file }).await?;
+                self.io.detach(Op::Close { file });
+            }
+            DiskOp::FinishSnapshot(id) => {
+                self.call(Op::Rename { from: self.dir.join(INCOMING), to: self.dir.join(name_of(id).file_name()) })
+                    .await?;
+                self.sync_dir().await?;
+                self.snapshots.insert(name_of(id));
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// Stores a snapshot of this node's own, durably.
+    pub async fn store_snapshot(&mut self, id: OffsetAndEpoch, bytes: Vec<u8>) -> io::Result<()> {
+        log::replace(&self.io, &self.dir.join(name_of(id).file_name()), bytes).await?;
+        self.snapshots.insert(name_of(id));
+        self.rolls = true;
+        Ok(())
+    }
+
+    /// Rewrites `partition.metadata` and `quorum-state` where they are missing or wrong.
+    async fn restore_text_files(&self, state_file: StateFile) -> io::Result<()> {
+        let stored = log::read_whole(&self.io, &self.dir.join(TOPIC_ID), FILE_BYTES_MAX).await.unwrap_or_default();
+        if log::topic_id_of_text(&String::from_utf8_lossy(&stored)) != Some(raft::TOPIC_ID.0) {
+            self.replace(TOPIC_ID, &format!("version: 0\ntopic_id: {}", raft::TOPIC_ID)).await?;
+        }
+        if state_file == StateFile::Current {
+            return Ok(());
+        }
+
+        let (path, Acknowledged { state, membership, is_refetching, .. }) = (self.dir.join(STATE), self.acknowledged);
+        if state_file == StateFile::Corrupt {
+            refetch::set_aside(&self.io, &path).await?;
+        }
+        if state_file != StateFile::Behind && !is_refetching {
+            tracing::warn!("{} is corrupt or missing, and is restored from {ACKNOWLEDGED}", path.display());
+        }
+        self.replace(STATE, &state.text(membership.kraft_version, &VoterSet::default())).await
+    }
+
+    /// Writes `quorum-state` and its copy in parallel, so that the copy does not slow elections down.
+    async fn save_state(&mut self, text: &str) -> io::Result<()> {
+        self.acknowledged.state = text.parse().map_err(io::Error::other)?;
+        let log = &*self;
+        let write = |name| async move {
+            if name == STATE { log.replace(STATE, text).await } else { log.store_acknowledged().await }
+        };
+        side_by_side(2, [STATE, ACKNOWLEDGED].map(write)).await.into_iter().collect()
+    }
+
+    /// Records that the replica is durable up to `end`.
+    ///
+    /// This costs a second flush. Without it, corruption in the last batches before a power cut would pass for a torn write, and the
+    /// node would vote as if it had never acknowledged them.
+    async fn acknowledge(&mut self, end: OffsetAndEpoch) -> io::Result<()> {
+        let flushed = end.offset.min(self.end);
+        if self.acknowledged.is_refetching {
+            if end < self.acknowledged.end {
+                return Ok(());
+            }
+            // The lost log may have been longer, by records that were never committed.
+            self.lower_promise(flushed).await?;
+            tracing::info!("the metadata log is complete again, up to offset {}", end.offset);
+        }
+
+        (self.acknowledged.end, self.acknowledged.is_refetching) = (end, false);
+        self.store_acknowledged().await?;
+        self.promise(flushed).await
+    }
+
+    async fn store_acknowledged(&self) -> io::Result<()> {
+        let file = self.acknowledged_file;
+        self.call(Op::WriteV { file, at: 0, bufs: vec![self.acknowledged.encode().into()] }).await?;
+        self.call(Op::SyncData { file }).await
+    }
+
+    /// `offset` with the epoch of the snapshot or batch that ends there.
+    fn end_at(&self, offset: i64) -> OffsetAndEpoch {
+        let mut ends = self.snapshots.iter().rev().map(id_of).chain(batch_ends(&self.segments).rev());
+        let end = ends.find(|end| end.offset == offset).unwrap_or_default();
+        assert_eq!(end.offset, offset, "the quorum's log ends with a batch or a snapshot");
+        end
+    }
+
+    async fn append(&mut self, batches: Vec<u8>) -> io::Result<()> {
+        let rolls = std::mem::take(&mut self.rolls);
+        if self.segments.last().is_none_or(|last| rolls && last.size_bytes > 0) {
+            self.flush().await?;
+            self.segments.push(Segment::new(self.end));
+            self.open_last().await?;
+            self.sync_dir().await?;
+        }
+        let (Some(last), Some((file, _))) = (self.segments.last_mut(), self.active) else {
+            unreachable!("it was opened")
+        };
+        let at = last.size_bytes;
+        assert_eq!(last.note(&batches), batches.len(), "the quorum appends whole batches at the end");
+        self.end = last.end();
+        self.call(Op::WriteV { file, at, bufs: vec![batches.into()] }).await
+    }
+
+    /// Removes everything from `offset` on, after which the replica ends at `end`.
+    async fn cut(&mut self, offset: i64, end: OffsetAndEpoch) -> io::Result<()> {
+        // The marks fall first, or a crash would look like damage.
+        if !self.acknowledged.is_refetching {
+            self.lower_promise(offset).await?;
+            self.acknowledged.end = end;
+            self.store_acknowledged().await?;
+        }
+
+        while let Some(segment) = self.segments.pop_if(|last| last.base >= offset) {
+            self.remove(&metadata_log::segment_name(segment.base)).await?;
+        }
+        if let Some(last) = self.segments.last_mut() {
+            let (count, position) = last.below(offset);
+            last.batches.truncate(count);
+            last.size_bytes = position;
+        }
+        self.end = offset;
+        self.open_last().await
+    }
+
+    async fn delete_before(&mut self, offset: i64) -> io::Result<()> {
+        while self.segments.len() > 1 && self.segments[0].end() <= offset {
+            let base = self.segments.remove(0).base;
+            self.remove(&metadata_log::segment_name(base)).await?;
+        }
+        for id in self.snapshots.extract_if(.., |id| id.end_offset < offset).collect::<Vec<_>>() {
+            self.remove(&id.file_name()).await?;
+        }
+        Ok(())
+    }
+
+    /// Opens the last segment, and makes it end with its last batch, durably.
+    async fn open_last(&mut self) -> io::Result<()> {
+        self.active
+            .take()
+            .into_iter()
+            .flat_map(<[FileId; 2]>::from)
+            .for_each(|file| self.io.detach(Op::Close { file }));
+        let Some(last) = self.segments.last() else { return Ok(()) };
+        let path = self.dir.join(metadata_log::segment_name(last.base));
+        let file = self.create(path.clone()).await?;
+        self.active = Some((file, open(&self.io, path, OpenMode::Read).await?));
+        self.call(Op::SetLen { file, len: last.size_bytes }).await?;
+        self.flush().await
+    }
+
+    async fn read_batches(&self, offset: i64, bytes_max: usize) -> io::Result<Vec<u8>> {
+        let Some(segment) = self.segments.iter().find(|segment| (segment.base..segment.end()).contains(&offset)) else {
+            return Ok(Vec::new());
+        };
+        let (first, from) = segment.below(offset);
+        let fitting = segment.batches.partition_point(|(_, position)| *position <= from + bytes_max as u64);
+        let size_bytes = (segment.batches[fitting.max(first + 1) - 1].1 - from) as usize;
+        let name = metadata_log::segment_name(segment.base);
+        let mut bytes = match self.active.filter(|_| self.segments.last().is_some_and(|last| last.base == segment.base))
+        {
+            Some((_, file)) => self.read(file, from, size_bytes).await?,
+            None => self.read_file(&name, from, size_bytes).await?,
+        };
+
+        let mut read = Segment::new(offset);
+        read.note(&bytes);
+        let valid =
+            read.batches.iter().zip(&segment.batches[first..]).take_while(|(read, written)| read.0 == written.0);
+        if let Some(((_, size_bytes), _)) = valid.last() {
+            bytes.truncate(*size_bytes as usize);
+            return Ok(bytes);
+        }
+
+        // The only voter could not start again, so it keeps running for as long as its followers can reject the batch themselves.
+        let is_rejected = BatchView::parse(&bytes)
+            .is_ok_and(|(batch, _)| batch.base_offset() == offset && batch.check_crc().is_err());
+        if is_rejected && self.acknowledged.membership.is_only_voter {
+            Ok(bytes)
+        } else {
+            Err(corrupt(&format!("{name} at byte {from}")))
+        }
+    }
+
+    /// A leader with a corrupt snapshot must make way for another, or no follower that needs the snapshot ever catches up.
+    async fn check_snapshot(&self, id: OffsetAndEpoch) -> io::Result<()> {
+        if self.acknowledged.membership.is_only_voter {
+            return Ok(());
+        }
+        let name = name_of(id).file_name();
+        let bytes = log::read_whole(&self.io, &self.dir.join(&name), FILE_BYTES_MAX).await?;
+        inspect::check_snapshot(id, &bytes).map_err(|_| corrupt(&name))
+    }
+
+    async fn read_file(&self, name: &str, at: u64, size_bytes: usize) -> io::Result<Vec<u8>> {
+        let file = open(&self.io, self.dir.join(name), OpenMode::Read).await?;
+        let bytes = self.read(file, at, size_bytes).await;
+        self.io.detach(Op::Close { file });
+        bytes
+    }
+
+    async fn read(&self, file: FileId, at: u64, size_bytes: usize) -> io::Result<Vec<u8>> {
+        let done = self.io.call(Op::Read { file, at, buf: Buf::with_capacity(size_bytes) }).await;
+        let Op::Read { buf, .. } = done.op else { unreachable!("a completion returns its op") };
+        done.result?;
+        Ok(buf.as_slice().get(..size_bytes).ok_or(io::ErrorKind::UnexpectedEof)?.to_vec())
+    }
+
+    async fn flush(&self) -> io::Result<()> {
+        let Some((file, _)) = self.active else { return Ok(()) };
+        self.call(Op::SyncData { file }).await
+    }
+
+    async fn promise(&self, offset: i64) -> io::Result<()> {
+        self.call(Op::WriteV { file: self.flushed, at: 0, bufs: vec![log::seal_copy(&offset.to_be_bytes()).into()] })
+            .await
+    }
+
+    async fn lower_promise(&self, offset: i64) -> io::Result<()> {
+        self.promise(offset).await?;
+        self.call(Op::SyncData { file: self.flushed }).await
+    }
+
+    async fn remove(&self, name: &str) -> io::Result<()> {
+        log::unlink(&self.io, &self.dir.join(name)).await?;
+        self.sync_dir().await
+    }
+
+    async fn sync_dir(&self) -> io::Result<()> {
+        self.call(Op::SyncDir { path: self.dir.clone() }).await
+    }
+
+    async fn call(&self, op: Op) -> io::Result<()> {
+        self.call_with_reserve(op).await.map(drop)
+    }
+
+    async fn create(&self, path: PathBuf) -> io::Result<FileId> {
+        self.call_with_reserve(Op::Open { path, mode: OpenMode::Write, len: 0 }).await.map(FileId)
+    }
+
+    /// Writes are positional, so one that failed halfway can be repeated. A failed flush is never retried.
+    async fn call_with_reserve(&self, mut op: Op) -> io::Result<u32> {
+        let is_flush = matches!(op, Op::SyncData { .. } | Op::SyncDir { .. });
+        loop {
+            let done = self.io.call(op).await;
+            match done.result {
+                Err(error) if !is_flush && self.make_room(&error).await => op = done.op,
+                result => return result,
+            }
+        }
+    }
+
+    async fn replace(&self, name: &str, text: &str) -> io::Result<()> {
+        loop {
+            match log::replace(&self.io, &self.dir.join(name), text.into()).await {
+                Err(error) if self.make_room(&error).await => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// Whether `error` is a lack of space, and some of the reserve was released for another attempt.
+    async fn make_room(&self, error: &io::Error) -> bool {
+        match &self.reserve {
+            Some(reserve) if is_out_of_space(error) => reserve.release().await,
+            _ => false,
+        }
+    }
+}
+
+async fn open(io: &Io, path: PathBuf, mode: OpenMode) -> io::Result<FileId> {
+    io.call(Op::Open { path, mode, len: 0 }).await.result.map(FileId)
+}
+
+fn name_of(id: OffsetAndEpoch) -> SnapshotId {
+    SnapshotId { end_offset: id.offset, epoch: id.epoch }
+}
+
+fn id_of(name: &SnapshotId) -> OffsetAndEpoch {
+    OffsetAndEpoch { offset: name.end_offset, epoch: name.epoch }
+}
+
+fn corrupt(place: &str) -> io::Error {
+    io::Error::other(format!(
+        "{place} is corrupt. Start this node again: it fetches the metadata log from the other voters, if any"
+    ))
+}

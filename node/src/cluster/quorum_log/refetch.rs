@@ -1,0 +1,89 @@
+//! What startup does with a damaged metadata log: it sets the directory aside, and the node fetches the log from the quorum again.
+//!
+//! The node keeps its directory id and its partitions. It also keeps its promises: the election state comes from its copy, and the
+//! quorum votes as if the log still reached the acknowledged end ([`raft::Recovery::lost_until`]).
+//!
+//! | A crash after | The next start finds |
+//! |---|---|
+//! | the rename | a missing log, which is damage again, with nothing to set aside |
+//! | `is_refetching` is stored | a valid prefix of the log, and continues |
+
+use super::acknowledged::Acknowledged;
+use super::inspect::{Inspected, StateFile};
+use crate::metadata_log::FOLDER;
+use broker::cluster::FoundMetadata;
+use broker::settings::ClusterSettings;
+use engine::io::Op;
+use engine::log;
+use engine::shard::Io;
+use raft::OffsetAndEpoch;
+use std::io;
+use std::path::{Path, PathBuf};
+
+impl Inspected {
+    /// Fails if the log is damaged and this node cannot fetch it again.
+    pub(crate) fn check_startable(&self, cluster: &ClusterSettings) -> io::Result<()> {
+        match (&self.damage, self.obstacle()) {
+            (Some(damage), Some(obstacle)) if cluster.controller.is_some() => {
+                Err(io::Error::other(format!("{damage}, and {obstacle}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Why a controller could not fetch this log again, and what the operator can do.
+    pub(super) fn obstacle(&self) -> Option<&'static str> {
+        match self.acknowledged {
+            None => Some(
+                "this controller has no record of what it acknowledged, so it must not vote. Nothing was changed. If the other \
+                 replicas are in sync, start it with an empty log directory",
+            ),
+            Some(acknowledged) if acknowledged.membership.is_only_voter => Some(
+                "this node is the only voter, so there is no quorum to fetch it from. Nothing was changed. Restore the files of this \
+                 directory; a broker that was up to date has a copy of them",
+            ),
+            Some(_) => None,
+        }
+    }
+
+    /// Replaces a damaged log by an empty one that is to be fetched again. An undamaged log is returned as it is.
+    pub(super) async fn without_damage(self, io: &Io) -> io::Result<Inspected> {
+        let Some(damage) = self.damage.clone() else { return Ok(self) };
+        marks::reached!("quorum: a damaged metadata log was fetched again");
+        let dir = self.data.join(FOLDER);
+        let (emptied, aside) = self.emptied(io).await?;
+        let kept = aside.map(|aside| format!(". The old files are in {}", aside.display()));
+        tracing::warn!(
+            "{}: {damage}. This node fetches it from the quorum again, and keeps its partitions{}",
+            dir.display(),
+            kept.unwrap_or_default()
+        );
+        Ok(emptied)
+    }
+
+    /// Sets the log aside. Returns the empty log that takes its place, and the old one's new name.
+    pub(super) async fn emptied(self, io: &Io) -> io::Result<(Inspected, Option<PathBuf>)> {
+        let aside = set_aside(io, &self.data.join(FOLDER)).await?;
+
+        // Only a node that does not vote gets here without the record.
+        let unrecorded =
+            Acknowledged { end: OffsetAndEpoch { epoch: 0, offset: self.flushed }, ..Acknowledged::default() };
+        let emptied = Inspected {
+            data: self.data,
+            found: FoundMetadata { state: self.found.state, ..FoundMetadata::default() },
+            acknowledged: Some(Acknowledged { is_refetching: true, ..self.acknowledged.unwrap_or(unrecorded) }),
+            state_file: StateFile::Missing,
+            ..Inspected::default()
+        };
+        Ok((emptied, aside))
+    }
+}
+
+/// Gives `path` a name that ends in `-stray`, and returns that; `None` if it does not exist. The caller flushes the parent directory.
+pub(super) async fn set_aside(io: &Io, path: &Path) -> io::Result<Option<PathBuf>> {
+    let aside = log::stray_folder(path, &crate::kafka_folder::random_id(io).to_be_bytes());
+    match io.call(Op::Rename { from: path.to_owned(), to: aside.clone() }).await.result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        renamed => renamed.map(|_| Some(aside)),
+    }
+}

@@ -1,0 +1,259 @@
+//! `ringlog cluster recover`: makes a stopped controller the only voter, after a majority of the controllers has lost its disks.
+//! With `--merge` it rebuilds the controller's damaged metadata log instead.
+
+use crate::args::StartArgs;
+use crate::cluster::join::{self, Past};
+use crate::cluster::lost_quorum::Survivor;
+use crate::cluster::quorum_log::Merged;
+use crate::config::Config;
+use crate::log_dirs::Places;
+use crate::{identity, stopped};
+use broker::metadata::{MetadataImage, PartitionImage};
+use clap::Args;
+use cli::failure::{Failure, Outcome};
+use cli::io::Io;
+use cli::progress::counted;
+use raft::{Endpoints, KRAFT_VERSIONS, OffsetAndEpoch, ReplicaKey, Voter};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// The options of `ringlog cluster recover`.
+#[derive(Clone, Debug, Args)]
+pub struct RecoverArgs {
+    /// The server.properties of the surviving controller.
+    #[arg(value_name = "server.properties")]
+    file: PathBuf,
+    /// The nodes whose disks are lost, for the report [default: all other voters].
+    #[arg(long, value_name = "ID,…", value_delimiter = ',')]
+    lost: Vec<i32>,
+    /// Instead, rebuild this node's damaged metadata log, and keep the voters. Each DIR holds copies of another node's meta.properties
+    /// and __cluster_metadata-0* directories, which may be damaged too.
+    #[arg(long, value_name = "DIR,…", value_delimiter = ',', conflicts_with = "lost")]
+    merge: Vec<PathBuf>,
+    /// Print the report and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation.
+    #[arg(long, conflicts_with = "dry_run")]
+    yes: bool,
+}
+
+/// What the loss means for one partition, by the survivor's metadata.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fate {
+    Complete,
+    /// Only replicas that were out of sync are left.
+    Incomplete,
+    Lost,
+}
+
+impl RecoverArgs {
+    pub(super) fn run(&self, io: &mut Io<'_>) -> Outcome {
+        let args = StartArgs { properties: Some(self.file.clone()), is_member: true, ..StartArgs::default() };
+        let config = Config::load(&args).map_err(failed)?;
+        let cluster = config.cluster.as_ref();
+        let (Some(cluster), Some(listener), Some(id)) =
+            (cluster, cluster.and_then(|it| it.controller.as_ref()), config.node_id)
+        else {
+            return Err(failed(format!("{} does not configure a controller", self.file.display()))
+                .hint("run this on a surviving node that has `controller` in process.roles"));
+        };
+        if !matches!(Past::of(&config.data_dirs), Past::Member | Past::Joined) {
+            return Err(failed(format!("{} holds no metadata log of a cluster", config.data_dirs[0].display()))
+                .hint("run this on the controller whose disk survived"));
+        }
+
+        // The locks keep the node from starting meanwhile.
+        config.data_dirs.iter().try_for_each(|dir| check_owner(dir))?;
+        let places = Places::open(&config.data_dirs).map_err(failed)?;
+        let home = places.usable()[0].path.clone();
+        let key = own_key(&home, id)?;
+        if !self.merge.is_empty() {
+            return self.merge_logs(&home, id, io);
+        }
+        let at = &listener.advertised;
+        let endpoints = Endpoints::new([(cluster.controller_listener_name.as_str(), at.host.as_str(), at.port)]);
+        let voter = Voter { key, endpoints: endpoints.map_err(failed)?, kraft_versions: KRAFT_VERSIONS };
+
+        let data = home.clone();
+        let survivor = stopped::run(async move |io| Survivor::read(io, &data).await).map_err(|error| {
+            failed(error)
+                .within(&home)
+                .hint("run this on a controller whose metadata log is intact, or rebuild this one with --merge; nothing was changed")
+        })?;
+        if survivor.is_only_voter(key) {
+            // The run that made it so may have been interrupted before its flush.
+            if !self.dry_run {
+                force(survivor, voter, &home)?;
+            }
+            return Ok(writeln!(io.out, "Node {id} is already the only voter. Start it.")?);
+        }
+
+        let mut voters: Vec<i32> = survivor.image().quorum().voters().into_iter().map(|(id, _)| id).collect();
+        if voters.is_empty() {
+            voters.extend(cluster.voters.keys());
+        }
+        report(&survivor, id, &voters, &self.lost_nodes(survivor.image(), id, &voters)?, io)?;
+        if self.dry_run {
+            return Ok(writeln!(io.out, "Nothing was changed.")?);
+        }
+        if join::ask_controllers(cluster, &config.security.to_controllers).is_some() {
+            return Err(failed(
+                "another controller is running, so this could split the cluster in two; nothing was changed",
+            )
+            .hint("if a majority of the voters still has its disks, just start them; otherwise stop all nodes first"));
+        }
+        if !self.yes {
+            confirm(io)?;
+        }
+
+        force(survivor, voter, &home)?;
+        Ok(writeln!(
+            io.out,
+            "Node {id} is now the only voter. Start it, then the other nodes: those with empty log directories replicate their \
+             partitions and become voters again. Add a controller that kept its disk with kafka-metadata-quorum add-controller."
+        )?)
+    }
+
+    /// It loses nothing and changes no voter, so it needs no confirmation.
+    fn merge_logs(&self, home: &Path, id: i32, io: &mut Io<'_>) -> Outcome {
+        let cluster_id = |dir: &Path| identity::stored(dir).map(|it| it.map(|it| it.cluster_id)).map_err(failed);
+        for dir in &self.merge {
+            if cluster_id(dir)? != cluster_id(home)? {
+                return Err(failed(format!("{} has no meta.properties of this cluster", dir.display())).hint(
+                    "copy that file and the __cluster_metadata-0* directories from another node's log directory",
+                ));
+            }
+        }
+
+        let (data, others) = (home.to_owned(), self.merge.clone());
+        let merged = stopped::run(async move |io| Merged::read(io, &data, &others).await).map_err(|error| {
+            failed(error).within(home).hint("add the copies of more nodes, brokers too; nothing was changed")
+        })?;
+        let Some(merged) = merged else {
+            return Ok(writeln!(io.out, "The metadata log of node {id} is complete. Nothing was changed.")?);
+        };
+        let OffsetAndEpoch { epoch, offset } = merged.end();
+        writeln!(io.out, "Together the copies have the whole metadata log, up to offset {offset} in epoch {epoch}.")?;
+        if self.dry_run {
+            return Ok(writeln!(io.out, "Nothing was changed.")?);
+        }
+
+        stopped::run(async move |io| merged.write(io).await)
+            .map_err(|error| failed(error).within(home).hint("fix the cause, and run this command again"))?;
+        Ok(writeln!(io.out, "The metadata log of node {id} is rebuilt. Start the node.")?)
+    }
+
+    /// A mistyped id would make lost partitions look complete, so it is refused.
+    fn lost_nodes(&self, image: &MetadataImage, id: i32, voters: &[i32]) -> Result<Vec<i32>, Failure> {
+        if self.lost.contains(&id) {
+            return Err(Failure::usage(format!("--lost names node {id}, which is the survivor")));
+        }
+        let has_replicas =
+            |node| image.topics().flat_map(|topic| &topic.partitions).any(|it| it.replicas.contains(node));
+        let is_known = |node| voters.contains(node) || image.broker(*node).is_some() || has_replicas(node);
+        if let Some(unknown) = self.lost.iter().find(|node| !is_known(*node)) {
+            return Err(Failure::usage(format!(
+                "--lost names node {unknown}, which is neither a voter nor a broker of this cluster"
+            )));
+        }
+        Ok(if self.lost.is_empty() {
+            voters.iter().copied().filter(|voter| *voter != id).collect()
+        } else {
+            self.lost.clone()
+        })
+    }
+}
+
+/// The identity that the node will start with. A quorum of any other voter could never elect a leader.
+fn own_key(home: &Path, id: i32) -> Result<ReplicaKey, Failure> {
+    let (Some(stored), Some(directory_id)) =
+        (identity::stored(home).map_err(failed)?, identity::directory_id(home).map_err(failed)?)
+    else {
+        return Err(failed(format!("{} has no meta.properties with a directory.id", home.display())));
+    };
+    if stored.node_id != id {
+        return Err(failed(format!("{} belongs to node {}, but node.id is {id}", home.display(), stored.node_id))
+            .hint("use the server.properties of the surviving node"));
+    }
+    Ok(ReplicaKey { id, directory_id: directory_id.parse().map_err(failed)? })
+}
+
+fn report(survivor: &Survivor, id: i32, voters: &[i32], lost: &[i32], io: &mut Io<'_>) -> Outcome {
+    let (image, OffsetAndEpoch { epoch, offset }) = (survivor.image(), survivor.end());
+    writeln!(
+        io.out,
+        "The metadata log of node {id} ends at offset {offset} in epoch {epoch}, with the voters {voters:?}."
+    )?;
+    if voters.iter().any(|voter| *voter != id && !lost.contains(voter)) {
+        writeln!(
+            io.out,
+            "Of the surviving voters, recover only the one with the highest epoch, then the highest offset."
+        )?;
+    }
+    writeln!(io.out, "Later changes to topics, settings and ACLs, if the other voters had any, are lost.")?;
+    writeln!(io.out, "This report comes from the metadata. Run `ringlog verify` to check the surviving logs.")?;
+    writeln!(io.out, "Without the disks of nodes {lost:?}:")?;
+    for (wanted, text) in [
+        (Fate::Complete, "with every committed record"),
+        (Fate::Incomplete, "that may lack their newest records"),
+        (Fate::Lost, "without any replica left, which restart empty"),
+    ] {
+        let partitions = image.topics().flat_map(|topic| topic.partitions.iter().map(move |it| (&topic.name, it)));
+        let partitions = partitions.filter(|(_, partition)| fate(partition, lost) == wanted);
+        let names: Vec<String> =
+            partitions.map(|(name, partition)| format!("{name}-{}", partition.partition_id)).collect();
+        write!(io.out, "  {} {text}", counted(names.len() as u64, "partition"))?;
+        if wanted != Fate::Complete && !names.is_empty() {
+            write!(io.out, ": {}", names.join(", "))?;
+        }
+        writeln!(io.out)?;
+    }
+    Ok(())
+}
+
+fn fate(partition: &PartitionImage, lost: &[i32]) -> Fate {
+    let survives = |id: &i32| !lost.contains(id);
+    if partition.isr.iter().chain(partition.eligible_leader_replicas.iter().flatten()).any(survives) {
+        Fate::Complete
+    } else if partition.replicas.iter().any(survives) {
+        Fate::Incomplete
+    } else {
+        Fate::Lost
+    }
+}
+
+fn confirm(io: &mut Io<'_>) -> Outcome {
+    writeln!(
+        io.out,
+        "Stop all nodes first. If the other voters still have a majority, this splits the cluster in two."
+    )?;
+    write!(io.out, "Make this node the only voter? Type yes: ")?;
+    io.out.flush()?;
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer).map_err(failed)?;
+    if answer.trim() != "yes" {
+        return Err(failed("not confirmed, so nothing was changed").hint("type yes, or pass --yes"));
+    }
+    Ok(())
+}
+
+fn force(survivor: Survivor, voter: Voter, home: &Path) -> Outcome {
+    stopped::run(async move |io| survivor.force(io, voter).await)
+        .map_err(|error| failed(error).within(home).hint("fix the cause, and run this command again"))
+}
+
+/// The node could not write to files that another user creates here.
+fn check_owner(dir: &Path) -> Outcome {
+    let owner = |path: &Path| std::fs::metadata(path).map(|metadata| metadata.uid()).map_err(super::at(path));
+    let user = owner(dir)?;
+    if user != owner(Path::new("/proc/self"))? {
+        return Err(failed(format!("{} belongs to user {user}", dir.display()))
+            .hint(format!("run this as that user: sudo -u '#{user}' ringlog cluster recover …")));
+    }
+    Ok(())
+}
+
+fn failed(error: impl std::fmt::Display) -> Failure {
+    Failure::failed(error.to_string())
+}

@@ -1,0 +1,31 @@
+//! What a shard measures for the broker's [disk watchdog](broker::cluster::health).
+
+use super::Shard;
+use crate::cluster::disk_probe;
+use broker::Input;
+use broker::cluster::ClusterInput;
+use broker::log_dirs::DirId;
+use std::rc::Rc;
+
+impl Shard {
+    /// Starts the watchdog of a standalone broker. A node of a cluster has one from its start.
+    pub(crate) fn watch_disks(&mut self) {
+        self.broker.watch_disks();
+    }
+
+    pub(super) fn probe_dir(&self, dir: DirId) {
+        let (io, inbox) = (self.io.clone(), Rc::clone(&self.found));
+        let path = self.broker.store().dirs()[usize::from(dir.0)].path.clone();
+        self.io.spawn(async move {
+            let result = disk_probe::probe(&io, &path).await;
+            inbox.borrow_mut().push_back(Input::Cluster(ClusterInput::DirProbed(dir, result)));
+        });
+    }
+
+    /// Reports the last flush if probes share its queue: there is one log directory, or the driver has one thread for all.
+    pub(super) fn note_flushes(&mut self) {
+        if self.broker.store().dirs().len() == 1 || self.io.caps().name == "posix" {
+            self.broker.note_flush(self.io.last_flush().0 / 1_000_000);
+        }
+    }
+}

@@ -1,0 +1,207 @@
+"""Full, hanging and slow disks and slow DNS: the cluster goes on, and logs, probes and tools name the cause. `sick_host.c` has the faults."""
+import json
+import socket
+import struct
+
+import pytest
+import servers
+from clusters import Cluster, Node, over_quic
+from confluent_kafka import Producer
+from conftest import make_topic
+from ours import Running, command, ours, wait_for
+from watched import Watched, commit, create, http, produce
+
+pytestmark = pytest.mark.ours
+FULL = "a log directory is nearly full, and refuses producers"
+HANGS = "a log directory hangs: a flush does not complete"
+FOREVER_MS = "3600000"
+
+
+class SickNode(Node):
+    def __init__(self, library, folder, node_id):
+        super().__init__(folder, node_id)
+        self.library, self.faults = library, folder / f"faults-{node_id}"
+        self.faults.mkdir()
+
+    def line(self):
+        return ["env", f"LD_PRELOAD={self.library}", f"SICK_HOST={self.faults}", *super().line(), "--io", "posix"]
+
+
+@pytest.fixture
+def cluster(sick_host, tmp_path):
+    with Cluster([SickNode(sick_host, tmp_path, n) for n in (1, 2, 3)]) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def standalone(sick_host, tmp_path, monkeypatch):
+    monkeypatch.setenv("RINGLOG_IO", "posix")
+    monkeypatch.setattr(Watched, "environment", {"LD_PRELOAD": str(sick_host), "SICK_HOST": str(tmp_path)})
+    with Watched() as broker:
+        create(broker.address, ["t", "doomed"])
+        produce(broker.address, "t", [b"before"])
+        yield broker
+
+
+def everywhere(cluster, fault, value):
+    for node in cluster.nodes:
+        (node.faults / fault).write_text(value)
+
+
+def status(node):
+    return json.loads(ours("cluster", "status", "-b", node.address, "-o", "json", code=None).out or "{}")
+
+
+def kill_controller(cluster):
+    """Returns the others, once they have replaced and fenced it."""
+    victim = cluster[wait_for(lambda: status(cluster[1]).get("quorum"))["leader"]]
+    victim.kill()
+    others = [node for node in cluster.nodes if node.runs]
+    for node in others:
+        node.says(f"broker {victim.id} is fenced")
+    return others
+
+
+def test_a_broker_with_a_full_disk_gets_no_new_partitions_and_status_says_why(cluster):
+    cluster.start().create("old", 1)
+    (cluster[3].faults / "full").write_text("on")
+    wait_for(lambda: [it["why"] for it in status(cluster[1]).get("unhealthy_partitions", [])] == [f"node 3: {FULL}"])
+    wait_for(lambda: status(cluster[1]).get("problems") == [f"node 3 is sick: {FULL}"])
+    cluster.create("new", 6, 2)
+    assert {replica for it in cluster.partitions("new") for replica in it.replicas} == {1, 2}
+
+
+@pytest.mark.full
+def test_status_names_a_hanging_disk_and_clients_get_no_outdated_metadata(cluster):
+    (cluster.start()[3].faults / "flush-ms").write_text(FOREVER_MS)
+    wait_for(lambda: status(cluster[1]).get("problems") == [f"node 3 is fenced: {HANGS}"])
+
+    def closes_on_metadata():
+        with socket.create_connection(("127.0.0.1", cluster[3].port), 60) as client:
+            client.sendall(struct.pack(">ihhihi", 14, 3, 1, 0, -1, 0))
+            return client.recv(1) == b""
+
+    wait_for(closes_on_metadata)
+    wait_for(lambda: HANGS in str(status(cluster[3]).get("problems")))
+
+
+@pytest.mark.full
+def test_a_controller_is_elected_on_slow_disks_and_no_survivor_is_fenced(cluster):
+    cluster.start().create("t", 3)
+    for node in cluster.nodes:
+        node.votes()
+    everywhere(cluster, "flush-ms", "700")
+    others = kill_controller(cluster)
+    assert cluster.write("t", [b"x"]) == []
+    for node in others:
+        node.says(f"the disk of log directory {node.data} is slow")
+        assert f"broker {node.id} is fenced" not in node.said()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("links", ["tcp", "quic"])
+def test_slow_dns_neither_hides_a_new_address_nor_stops_a_failover(cluster, tmp_path, links):
+    ports = {node: servers.free_port() for node in cluster.nodes}
+
+    def configure(node, ip):
+        everywhere(cluster, f"broker{node.id}.test", ip)
+        node.configure({
+            **cluster.settings, **(over_quic(tmp_path) if links == "quic" else {}),
+            "listeners": f"PLAINTEXT://{node.address},CONTROLLER://127.0.0.1:{node.controller_port},IN://{ip}:{ports[node]}",
+            "advertised.listeners": f"PLAINTEXT://{node.address},CONTROLLER://voters.test:{node.controller_port},IN://broker{node.id}.test:{ports[node]}",
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,IN:PLAINTEXT", "inter.broker.listener.name": "IN",
+            "controller.quorum.voters": cluster.settings["controller.quorum.voters"].replace("127.0.0.1", "voters.test"),
+            "replica.socket.timeout.ms": FOREVER_MS,
+        })
+
+    cluster[1].format()
+    everywhere(cluster, "voters.test", "127.0.0.1")
+    for node in cluster.nodes:
+        configure(node, "127.0.0.1")
+    for node in cluster.start().nodes:
+        node.votes()
+    cluster[1].stop()
+    configure(cluster[1], "127.0.0.2")
+    cluster[1].start().ready()
+    everywhere(cluster, "lookup-ms", "5000")
+
+    # The old address accepts connections and never responds. Only broker 1 has the record, so the others must find it.
+    with socket.create_server(("127.0.0.1", ports[cluster[1]])):
+        cluster.create("t", 1, -1, replica_assignment=[[1]])
+        assert cluster.write("t", [b"x"]) == []
+        plan = tmp_path / "plan.json"
+        plan.write_text(json.dumps({"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [1, 2, 3]}]}))
+        ours("kafka-reassign-partitions", "--bootstrap-server", cluster[1].address, "--reassignment-json-file", plan, "--execute")
+        wait_for(lambda: len(cluster.partitions("t")[0].isrs) == 3)
+    cluster[2].says("the DNS lookup of broker1.test took")
+
+    kill_controller(cluster)
+    assert cluster.write("t", [b"y"]) == []
+
+
+def test_a_standalone_broker_refuses_producers_before_its_disk_is_full(standalone, tmp_path):
+    at = ("-b", standalone.address)
+    transactor = Producer({"bootstrap.servers": standalone.address, "transactional.id": "open"})
+    transactor.init_transactions(60)
+    transactor.begin_transaction()
+    transactor.produce("t", b"committed")
+    assert transactor.flush(60) == 0
+
+    (tmp_path / "full").write_text("on")
+    wait_for(lambda: http(f"{standalone.metrics}/readyz")[:2] == (200, f"ok\nwarning: {FULL}\n"))
+    create(standalone.address, ["new"])
+    for topic in ("t", "new"):
+        errors = []
+        producer = Producer({"bootstrap.servers": standalone.address, "retries": 0})
+        producer.produce(topic, b"refused", on_delivery=lambda error, _, errors=errors: errors.append(error and error.name()))
+        producer.flush(60)
+        assert errors == ["KAFKA_STORAGE_ERROR"]
+
+    # The reserve is for transaction markers, and for what consumers and the operator need.
+    transactor.commit_transaction(60)
+    wait_for(lambda: b"CompleteCommit" in ours("transactions", "describe", "open", *at).out)
+    commit(standalone.address, "g", "t", {0: 1})
+    ours("kafka-topics", "--bootstrap-server", standalone.address, "--delete", "--topic", "doomed")
+    assert ours("consume", "t", "-e", *at).out == b"before\ncommitted\n"
+
+    (tmp_path / "full").unlink()
+    wait_for(lambda: http(f"{standalone.metrics}/readyz")[:2] == (200, "ok\n"))
+    produce(standalone.address, "t", [b"after"])
+
+
+@pytest.mark.full
+def test_a_standalone_broker_is_not_ready_while_its_disk_hangs(standalone, tmp_path):
+    (tmp_path / "flush-ms").write_text(FOREVER_MS)
+    wait_for(lambda: http(f"{standalone.metrics}/readyz")[:2] == (503, f"{HANGS}\n"))
+    assert http(f"{standalone.metrics}/livez").status == 200
+    (tmp_path / "flush-ms").unlink()
+    wait_for(lambda: http(f"{standalone.metrics}/readyz").status == 200)
+
+
+def test_consumers_name_the_partitions_that_they_cannot_read():
+    damage = {
+        "emptied": lambda file: file.write_bytes(b""),
+        "zeroed": lambda file: file.write_bytes(bytes(file.stat().st_size)),
+        "corrupt": lambda file: file.write_bytes(file.read_bytes().replace(b"x", b"y")),
+    }
+    with Watched() as broker:
+        for topic in damage:
+            make_topic(broker, topic, 1, {"internal.segment.bytes": "20000"})
+            for _ in range(2):
+                produce(broker.address, topic, [b"x" * 15_000])
+        broker.process.terminate()
+        broker.process.wait(60)
+        broker.start()
+        for topic, apply in damage.items():
+            apply(broker.folder / f"{topic}-0" / f"{0:020}.log")
+
+        every = "|".join(damage)
+        consumers = [Running(command("consume", "--match", every, "-e", "-b", broker.address)),
+                     Running(command("kafka-console-consumer", "--include", every, "--from-beginning", "--bootstrap-server", broker.address))]
+        try:
+            for consumer in consumers:
+                for topic in damage:
+                    consumer.await_error(f"{topic}-0 cannot be read at offset 0: ")
+        finally:
+            for consumer in consumers:
+                consumer.stop()

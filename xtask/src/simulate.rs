@@ -12,6 +12,19 @@ const QUICK: &[&[&str]] = &[
     &["--nodes", "--garbled", "--seeds", "4", "--seconds", "8"],
     &["--nodes", "--regions", "--seeds", "2", "--seconds", "8"],
     &["--nodes", "--seed", "1", "--seconds", "8", "--only", "rules,kill,partitions"],
+    &["--nodes", "--seed", "1", "--seconds", "3", "--links", "tcp", "--only", "corrupt-tails"],
+    &["--nodes", "--seed", "1", "--seconds", "4", "--links", "tcp", "--only", "lost-segments"],
+    &["--nodes", "--seed", "1", "--seconds", "2", "--links", "tcp", "--only", "bad-blocks"],
+    &["--nodes", "--seed", "3", "--seconds", "3", "--links", "tcp", "--only", "lost-disks"],
+    &["--nodes", "--seed", "1", "--seconds", "2", "--links", "tcp", "--only", "damaged-target"],
+    &["--nodes", "--seed", "1", "--seconds", "2", "--links", "tcp", "--only", "lost-tail"],
+    &["--nodes", "--seed", "1", "--seconds", "2", "--links", "tcp", "--only", "damaged-last-copy"],
+    &["--nodes", "--seed", "1", "--seconds", "2", "--links", "tcp", "--only", "damaged-voters"],
+    // A full disk, and a hanging one.
+    &["--nodes", "--seed", "4", "--seconds", "3", "--links", "tcp", "--only", "sick-node"],
+    &["--nodes", "--seed", "6", "--seconds", "3", "--links", "tcp", "--only", "sick-node"],
+    &["--nodes", "--seed", "4", "--seconds", "2", "--links", "tcp", "--only", "slow-flushes"],
+    &["--nodes", "--seed", "2", "--seconds", "2", "--links", "tcp", "--only", "slow-dns"],
 ];
 
 const FULL: &[&[&str]] = &[
@@ -19,6 +32,8 @@ const FULL: &[&[&str]] = &[
     &["--nodes", "--seeds", "500"],
     &["--nodes", "--garbled", "--seeds", "100"],
     &["--nodes", "--regions", "--seeds", "50"],
+    // A pre-vote is rejected, and segments roll during the first commits, at 2 s per flush.
+    &["--nodes", "--seed", "37", "--seconds", "2", "--only", "slow-flushes,kill"],
 ];
 
 /// Too long for the quick tier: a fetch that needs several disk reads, and a group member with a large lag.

@@ -120,6 +120,8 @@ pub struct Process {
     failure: Option<String>,
     /// The controller's port for links over QUIC, until shard 0 has it.
     controller_quic: Option<ControllerQuic>,
+    /// The name service of its shards, where nodes have host names.
+    pub(crate) resolver: Option<node::cluster::dial::Resolver>,
     /// Keeps every other turn of a random shard back for a while.
     rng: Rng,
 }
@@ -183,6 +185,7 @@ impl Process {
             controller_quic,
             quic,
             failure: None,
+            resolver: None,
             rng,
         }
     }
@@ -297,6 +300,7 @@ impl Process {
                     (None, Arc::new(Plain)),
                 ));
             }
+            self.resolver.iter().for_each(|resolver| shard.resolve_with(resolver.clone()));
             member.shard = Some(shard);
         }
         self.wake_all();

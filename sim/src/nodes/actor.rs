@@ -36,6 +36,8 @@ pub(super) struct Actor {
     pub(super) rng: Rng,
     /// It comes to the listener that asks for a login.
     pub(super) is_guest: bool,
+    /// How long it waits for a response.
+    pub(super) request_ms: u64,
     wait: Wait,
     /// With the node that it leads to.
     link: Option<(i32, Link)>,
@@ -52,6 +54,7 @@ impl Actor {
             scene: Rc::clone(scene),
             rng: scene.plan.rng(name),
             is_guest: false,
+            request_ms: REQUEST_MS,
             wait: Rc::clone(&wait),
             link: None,
         };
@@ -124,7 +127,7 @@ impl Actor {
 
     /// The next answer; `None` if the connection is lost or given up.
     pub(super) async fn receive(&mut self) -> Checked<Option<Answer>> {
-        let end = self.now().plus_millis(REQUEST_MS);
+        let end = self.now().plus_millis(self.request_ms);
         while let Some((_, link)) = &mut self.link {
             if let Some(answer) = link.poll("a client")? {
                 self.scene.answers.update(|count| count + 1);

@@ -1,5 +1,6 @@
 //! One machine of the cluster, and the supervisor that starts its process again whenever it has ended.
 
+use super::dns::Dns;
 use super::plan::{Feature, Links, Plan, pick};
 use super::truth::{Checked, ensure};
 use crate::cluster::process::{DATA, NEVER, Phase, Process, Setup};
@@ -11,6 +12,7 @@ use engine::time::Mono;
 use protocol::Uuid;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::sync::Arc;
 use transport_quic::congestion::Congestion;
 
@@ -20,6 +22,7 @@ pub(super) type Backup = Vec<(PathBuf, Vec<u8>)>;
 pub(super) struct Node {
     pub(super) id: i32,
     pub(super) machine: SimWorld,
+    pub(super) dns: Rc<Dns>,
     pub(super) process: Option<Process>,
     /// The ids of its data folders.
     pub(super) directories: Vec<Uuid>,
@@ -32,11 +35,13 @@ pub(super) struct Node {
     pub(super) is_troubled: bool,
     /// Its disk has had one, or rot, so that a replica may be out of service.
     pub(super) may_be_damaged: bool,
+    /// It has lost committed records and has not caught up yet. It may still be listed as eligible, but must not be in an ISR.
+    pub(super) has_lost_data: bool,
     /// Since they were last counted.
     pub(super) turns: u64,
     pub(super) crashes: u64,
     pub(super) starts: u64,
-    setup: Setup,
+    pub(super) setup: Setup,
     reshards: bool,
     links: Links,
     rng: Rng,
@@ -50,6 +55,7 @@ impl Node {
         let mut node = Node {
             id,
             machine,
+            dns: Rc::default(),
             process: None,
             directories: Vec::new(),
             down_until: Mono(0).plus_millis(rng.below(2) * rng.below(1_000)),
@@ -57,6 +63,7 @@ impl Node {
             disk_faults: 0,
             is_troubled: false,
             may_be_damaged: false,
+            has_lost_data: false,
             turns: 0,
             crashes: 0,
             starts: 0,
@@ -106,7 +113,8 @@ impl Node {
         self.setup.broker.cluster.iter_mut().for_each(|cluster| cluster.has_quic_links = has_quic);
         tracing::info!(has_quic, "starts with {} shards", self.setup.shards);
         self.is_troubled = self.disk_faults > 0;
-        self.process = Some(Process::start(&self.machine, &self.setup, Rng::new(self.rng.next_u64())));
+        let process = Process::start(&self.machine, &self.setup, Rng::new(self.rng.next_u64()));
+        self.process.insert(process).resolver = Some(Rc::clone(&self.dns).resolver());
     }
 
     /// When it acts although nothing happens in the world.
@@ -126,17 +134,35 @@ impl Node {
         self.process.iter().flat_map(Process::brokers).map(|broker| broker.image().version()).min().unwrap_or(-1)
     }
 
+    pub(super) fn lacks_start(&self, key: PartitionKey) -> bool {
+        self.process.iter().flat_map(Process::brokers).any(|broker| broker.missing_start(&key).is_some())
+    }
+
     pub(super) fn replica(&self, key: PartitionKey) -> Option<ReplicaState> {
         self.process.as_ref()?.brokers().find_map(|broker| broker.replica_state(&key))
     }
 
-    /// Gives it an empty disk.
-    pub(super) fn wipe(&mut self) {
+    pub(super) fn note_data_loss(&mut self) {
+        (self.has_lost_data, self.may_be_damaged) = (true, true);
+    }
+
+    /// Deletes all files. The directory ids stay.
+    pub(super) fn erase(&self) {
         let folders = &DATA[..self.setup.folders];
         self.restore(&folders.iter().map(|folder| (Path::new(folder).join(".keep"), Vec::new())).collect());
+    }
+
+    /// Gives it an empty disk.
+    pub(super) fn wipe(&mut self) {
+        self.erase();
+        let folders = &DATA[..self.setup.folders];
         self.directories =
             folders.iter().map(|_| Uuid(((1 << 64) | u128::from(self.rng.next_u64())).to_be_bytes())).collect();
         self.setup.broker.cluster.iter_mut().for_each(|cluster| cluster.directory_ids.clone_from(&self.directories));
+    }
+
+    pub(super) fn cluster_settings(&mut self) -> Checked<&mut broker::settings::ClusterSettings> {
+        Ok(self.setup.broker.cluster.as_mut().ok_or("a node has no cluster")?)
     }
 
     pub(super) fn back_up(&self) -> Backup {

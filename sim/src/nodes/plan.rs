@@ -85,6 +85,36 @@ pub enum Feature {
     Wipe,
     /// A disk is replaced by an earlier copy of itself.
     Yesterday,
+    /// All machines lose power, and one has corrupt batches at the end of its logs.
+    CorruptTails,
+    /// The oldest segment files of a stopped node are deleted.
+    LostSegments,
+    /// Every replica has corrupt blocks or lost segment files, each at other offsets.
+    BadBlocks,
+    /// All machines lose power, and one stays down until every partition that can have a leader has one.
+    NoReturn,
+    /// All machines lose power, and up to two disks come back empty.
+    LostDisks,
+    /// A partition is reassigned to a single replica, which has damage that no read has found.
+    DamagedTarget,
+    /// All machines lose power, and the first to return has lost a segment that is newer than its checkpoint.
+    LostTail,
+    /// A batch is corrupt on every replica, or on the only one that has any records. An unclean election must give up no more than it.
+    DamagedLastCopy,
+    /// The active segment files of a running node are deleted.
+    UnlinkedSegments,
+    /// One node's disk is dead, full or hanging, or the other nodes cannot reach it. Writes must resume in time.
+    SickNode,
+    /// All machines lose power, and one has a damaged metadata log while other voters are behind.
+    DamagedMetadata,
+    /// Every voter has another corrupt batch in its metadata log, and `ringlog cluster recover --merge` runs.
+    DamagedVoters,
+    /// A majority of the voters lose their disks, and `ringlog cluster recover` runs on a survivor.
+    LostQuorum,
+    /// Every flush on every node is slow. No node may be fenced, and a killed controller must be replaced.
+    SlowFlushes,
+    /// Nodes have host names, and lookups are slow or fail. The same must hold.
+    SlowDns,
 }
 
 /// What nodes reach each other over.
@@ -130,6 +160,7 @@ impl Plan {
         };
         let is_drawn = |it: &Feature| match it {
             Feature::Rules => stream(seed, "rules").below(3) == 0,
+            _ if *it > Feature::Yesterday => stream(seed, &format!("{it:?}")).below(100) < odds(it),
             _ => rng.below(100) < odds(it),
         };
         let features = Feature::value_variants().iter().copied().filter(is_drawn).collect();
@@ -202,8 +233,8 @@ impl Plan {
                 .map(|(key, value)| (key.to_owned(), value.to_owned())),
             );
         }
-        let (ip, at) =
-            (addresses[id as usize - 1], |ip: &IpAddr| Address { host: ip.to_string(), port: CONTROLLER_PORT });
+        let host = |ip: &IpAddr| format!("{ip}{}", if self.has(Feature::SlowDns) { super::dns::SUFFIX } else { "" });
+        let (ip, at) = (addresses[id as usize - 1], |ip: &IpAddr| Address { host: host(ip), port: CONTROLLER_PORT });
         let controller = ControllerListener { bind: SocketAddr::new(ip, CONTROLLER_PORT), advertised: at(&ip) };
         let is_voter = voters.contains(&(id as usize - 1));
         let cluster = ClusterSettings {
@@ -214,8 +245,8 @@ impl Plan {
             selects_by_rack: rng.below(4) == 0,
             ..ClusterSettings::new(&statics)
         };
-        let listener =
-            ListenerSettings { name: "PLAINTEXT".to_owned(), bind: SocketAddr::new(ip, PORT), advertised: None };
+        let advertised = self.has(Feature::SlowDns).then(|| (host(&ip), PORT));
+        let listener = ListenerSettings { name: "PLAINTEXT".to_owned(), bind: SocketAddr::new(ip, PORT), advertised };
         let mut broker = BrokerSettings::new(id, vec![listener], statics);
         (broker.cluster_id, broker.cluster) =
             (Some(format!("a-simulated-cluster-0{}", self.region_of(id))), Some(cluster));

@@ -125,6 +125,22 @@ pub(super) async fn hasty(mut me: Actor) -> Checked {
     Ok(())
 }
 
+/// Sends one batch with acks=all to node `to`. True if it is acknowledged within `timeout_ms`.
+pub(super) async fn write_once(me: &mut Actor, to: i32, key: PartitionKey, timeout_ms: i32) -> Checked<bool> {
+    // The time is unique among these batches, and far from the ids of the producers with acks=1.
+    let producer = -(me.now().0 as i64);
+    let bytes = batch(me, producer, 0..1);
+    let partition_data =
+        vec![PartitionProduceData { index: key.index, records: Records::Bytes(&bytes), mirror_at: -1 }];
+    let topic_data = vec![TopicProduceData { name: "".into(), topic_id: key.topic, partition_data }];
+    me.send(to, 13, &ProduceRequest { transactional_id: None, acks: -1, timeout_ms, topic_data });
+    let (code, offset) = receive(me).await?;
+    if code == ErrorCode::None {
+        me.scene.truth.borrow_mut().log(key).has(offset, RecordId { producer, serial: 0 }, None)?;
+    }
+    Ok(code == ErrorCode::None)
+}
+
 fn leader_of(me: &mut Actor, key: PartitionKey) -> Option<i32> {
     me.look_up(key).map(|state| state.leader).filter(|id| *id >= 0)
 }

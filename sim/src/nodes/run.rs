@@ -58,7 +58,7 @@ pub fn run(plan: &Plan) -> Result<Done, Found> {
     })
 }
 
-fn play(scene: &Scene) -> Checked {
+pub(super) fn play(scene: &Scene) -> Checked {
     let (mut tasks, mut inspect_at, mut second) = (scene.spawned.take(), Mono(0), (Mono(0), vec![0; scene.plan.nodes]));
     // With coarse steps a turn has several completions, as on a busy machine, and a run takes fewer turns.
     let step_ns = pick(&mut scene.plan.rng("steps"), &[1, 1_000_000, 2_000_000, 3_000_000, 4_000_000, 5_000_000]);

@@ -9,8 +9,12 @@ use super::operator::{LASTING_TOPIC, PASSING_TOPIC};
 use super::plan::{Feature, Links};
 use super::scene::Scene;
 use super::truth::{Checked, ensure, key_of};
-use super::{committer, consumer, guest, ledger, nemesis, operator, producer, transactor};
+use super::{
+    committer, consumer, disasters, guest, last_copy, ledger, metadata_loss, nemesis, operator, producer, sickness,
+    slowness, transactor,
+};
 use crate::cluster::process::NEVER;
+use broker::cluster::health::DirHealth;
 use engine::log::is_log_folder;
 use protocol::batch::iter_batches;
 use std::path::Path;
@@ -61,7 +65,11 @@ pub(super) async fn tell(mut me: Actor) -> Checked {
     let losses: Vec<_> = plan.features.range(Feature::Rot..).copied().collect();
     let act_ms = plan.seconds * 1_000 / (losses.len() as u64 + 1);
     for loss in losses {
-        lose_copy(&mut me, loss, act_ms).await?;
+        if loss <= Feature::Yesterday {
+            lose_copy(&mut me, loss, act_ms).await?;
+        } else {
+            strike_healthy_cluster(&mut me, loss, act_ms).await?;
+        }
     }
     me.sleep(act_ms).await;
     scene.is_ending.set(true);
@@ -106,7 +114,10 @@ async fn attend(me: &Actor, check: impl Fn(&Scene) -> Checked) -> Checked {
 /// Restarts those among the nodes that keep a replica out of service.
 fn restart_unwell(scene: &Scene, among: fn(&Node) -> bool) {
     let keys: Vec<_> = scene.image().topics().flat_map(|topic| &topic.partitions).map(key_of).collect();
-    let is_unwell = |node: &Node| keys.iter().any(|key| node.replica(*key).is_some_and(|it| !it.is_well));
+    let is_unwell = |node: &Node| {
+        node.image().is_some_and(|image| image.health().has(DirHealth::Failed))
+            || keys.iter().any(|key| node.replica(*key).is_some_and(|it| !it.is_well))
+    };
     for node in scene.nodes.borrow_mut().iter_mut().filter(|node| among(node) && is_unwell(node)) {
         tracing::info!("the operator restarts node {}", node.id);
         *scene.faults.borrow_mut().entry("RestartByOperator".to_owned()).or_default() += 1;
@@ -162,6 +173,55 @@ async fn lose_copy(me: &mut Actor, loss: Feature, after_ms: u64) -> Checked {
         consumer::audit(me).await?;
     }
     scene.is_held.set(false);
+    Ok(())
+}
+
+/// After so many milliseconds of other faults, strikes with `fault` alone and waits until the cluster has recovered.
+async fn strike_healthy_cluster(me: &mut Actor, fault: Feature, after_ms: u64) -> Checked {
+    me.sleep(after_ms).await;
+    heal(me).await?;
+    // The deadlines hold once timeouts that pauses and slow disks have stretched are back to normal.
+    let is_stretched = fault >= Feature::SickNode
+        && [Feature::Pause, Feature::SlowDisk, Feature::SlowFlushes]
+            .iter()
+            .any(|it| *it < fault && me.scene.plan.has(*it));
+    me.sleep(if is_stretched { 12_000 } else { 2_000 }).await;
+    heal(me).await?;
+
+    tracing::info!("{fault:?}");
+    *me.scene.faults.borrow_mut().entry(format!("{fault:?}")).or_default() += 1;
+    let before = me.scene.image();
+    match fault {
+        Feature::CorruptTails => disasters::corrupt_tails(me).await?,
+        Feature::BadBlocks => disasters::damage_all_replicas(me).await?,
+        Feature::NoReturn => disasters::leave_one_down(me).await?,
+        Feature::LostSegments => disasters::delete_oldest_segments(me).await?,
+        Feature::LostDisks => disasters::lose_disks(me).await?,
+        Feature::DamagedTarget => last_copy::move_to_damaged_replica(me).await?,
+        Feature::LostTail => last_copy::lose_newest_segment(me).await?,
+        Feature::DamagedLastCopy => last_copy::damage_last_copy(me).await?,
+        Feature::UnlinkedSegments => super::unlinking::delete_active_segments(me).await?,
+        Feature::DamagedMetadata => metadata_loss::damage_log(me).await?,
+        Feature::DamagedVoters => metadata_loss::damage_all_logs(me).await?,
+        Feature::LostQuorum => metadata_loss::lose_quorum(me).await?,
+        Feature::SlowFlushes | Feature::SlowDns => slowness::check_progress(me, fault).await?,
+        _ => sickness::check_progress(me).await?,
+    }
+
+    // The metadata shows a whole cluster until the stopped nodes have registered again.
+    let has_stopped = |id: &i32| fault == Feature::LostDisks || me.scene.node(*id).process.is_none();
+    let stopped: Vec<i32> = me.scene.ids().into_iter().filter(has_stopped).collect();
+    me.until(PATIENCE_MS, |scene| {
+        let is_new = |id: &i32| scene.image().broker_epoch(*id) != before.broker_epoch(*id);
+        ensure!(stopped.iter().all(is_new), "not all of {stopped:?} register");
+        Ok(())
+    })
+    .await?;
+    heal(me).await?;
+    consumer::audit(me).await?;
+    heal(me).await?;
+    me.scene.nodes.borrow_mut().iter_mut().for_each(|node| node.has_lost_data = false);
+    me.scene.is_held.set(false);
     Ok(())
 }
 

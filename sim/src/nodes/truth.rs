@@ -65,6 +65,8 @@ pub(super) struct Log {
     pub(super) start: i64,
     /// Everything below was acknowledged, read, or below a high watermark.
     pub(super) committed: i64,
+    /// Offsets that were corrupt on every replica.
+    pub(super) given_up: Vec<i64>,
     /// By offset, with the leader epoch once it was read.
     records: BTreeMap<i64, (RecordId, Option<i32>)>,
     offsets: BTreeMap<RecordId, i64>,
@@ -145,7 +147,7 @@ impl Truth {
         // The cluster would copy it anew, and so hide the fault.
         for node in nodes.iter().filter(|node| !node.may_be_damaged) {
             ensure!(
-                node.replica(key).is_none_or(|it| it.is_well),
+                node.replica(key).is_none_or(|it| it.is_well) && !node.lacks_start(key),
                 "damaged: {} on node {}, whose disk works",
                 log.name,
                 node.id
@@ -156,6 +158,9 @@ impl Truth {
         log.committed = replicas.iter().map(|(_, it)| it.high_watermark).fold(log.committed, i64::max);
         for (node, replica) in replicas {
             let (id, Log { name, committed, .. }) = (node.id, &*log);
+            if node.has_lost_data && !state.isr.contains(&id) {
+                continue;
+            }
             let is_eligible =
                 state.isr.iter().chain(state.eligible_leader_replicas.iter().flatten()).any(|it| *it == id)
                     && node.directories.contains(&directory_of(state, id));
@@ -214,7 +219,10 @@ impl Log {
 
     /// A replica has no records at these offsets.
     pub(super) fn lacks(&mut self, offsets: Range<i64>, node: i32) -> Checked {
-        ensure!(offsets.is_empty() || self.compacts, "lost: {} lacks {offsets:?} on node {node}", self.name);
+        if offsets.clone().all(|offset| self.given_up.contains(&offset)) {
+            return Ok(());
+        }
+        ensure!(self.compacts, "lost: {} lacks {offsets:?} on node {node}", self.name);
         self.compacted.extend(offsets);
         Ok(())
     }

@@ -2,4 +2,5 @@
 
 mod cluster;
 mod cold_fetches;
+mod links;
 mod logs;

@@ -10,9 +10,11 @@ pub mod coverage;
 pub mod meter;
 pub mod mutate;
 
+pub mod chains;
 pub mod cluster;
 pub mod disk;
 pub mod frames;
+pub mod gateway_streams;
 pub mod message_sets;
 pub mod messages;
 pub mod quic;
@@ -23,6 +25,8 @@ pub mod seeds;
 pub mod settings;
 pub mod stateful;
 pub mod targets;
+pub mod telemetry;
+pub mod zookeeper_port;
 
 #[path = "../../protocol/tests/messages/sample.rs"]
 pub(crate) mod sample;
@@ -91,6 +95,8 @@ const NODE: Memory = Memory::Fixed(stateful::MEMORY_BYTES_MAX);
 const QUIC: Memory = Memory::Fixed(quic::MEMORY_BYTES_MAX);
 const SECURED: Memory = Memory::Fixed(secured::MEMORY_BYTES_MAX);
 const RULES: Memory = Memory::Fixed(secured::RULES_BYTES_MAX);
+const ZOOKEEPER: Memory = Memory::PerByte(zookeeper_port::BYTES_PER_BYTE);
+const TELEMETRY: Memory = Memory::Fixed(telemetry::MEMORY_BYTES_MAX);
 const INPUT: Memory = Memory::Input;
 
 /// Every target. To add one, add its line.
@@ -121,6 +127,10 @@ pub const TARGETS: &[Target] = &[
     Target::new("tls_records", secured::records, secured::handshakes, SECURED).within(100),
     Target::new("subject", secured::subject, secured::certificates, SECURED),
     Target::new("login", secured::login, secured::logins, SECURED),
+    Target::new("chain", chains::chain, chains::chains, SECURED).within(50),
+    Target::new("zookeeper", zookeeper_port::session, zookeeper_port::sessions, ZOOKEEPER).within(50),
+    Target::new("gateway", gateway_streams::connection, gateway_streams::connections, INPUT),
+    Target::new("telemetry", telemetry::push, telemetry::pushes, TELEMETRY),
     // From logs and snapshots.
     Target::new("metadata_log", cluster::metadata_log, cluster::metadata_logs, IMAGE),
     Target::new("released_metadata", cluster::released_metadata, cluster::released_snapshots, IMAGE),
@@ -151,4 +161,5 @@ pub const TARGETS: &[Target] = &[
     Target::new("quic", quic::script, quic::scripts, QUIC).within(1_000),
     // A whole node.
     Target::new("node", stateful::script, stateful::scripts, NODE).within(1_000),
+    Target::new("mirror_at", stateful::mirror::appends, stateful::mirror::batches, NODE).within(1_000),
 ];

@@ -1,6 +1,7 @@
 //! What a peer sends before it is known, and the stores and lines that say whom to believe.
 //!
 //! The files of `stores/` protect nothing. `keytool -genkeypair -keyalg EC` and `openssl pkcs12 -export -iter 1`, also with `-legacy`, made them.
+//! The others hold the key of `legacy.p12`: `PBE-SHA1-RC2-128`, `PBE-SHA1-3DES`, and Java's `KeyStore.setKeyEntry` with the password `other`.
 
 use crate::meter::unmeasured;
 use security::listener::Certificates;
@@ -20,10 +21,12 @@ pub const MEMORY_BYTES_MAX: usize = 4 << 20;
 pub const RULES_BYTES_MAX: usize = 256 << 20;
 
 const PASSWORD: Option<&str> = Some("secret");
-const STORES: [&[u8]; 3] = [
+const STORES: [&[u8]; 5] = [
     include_bytes!("../stores/store.jks"),
     include_bytes!("../stores/store.p12"),
     include_bytes!("../stores/legacy.p12"),
+    include_bytes!("../stores/rc2-128.p12"),
+    include_bytes!("../stores/3des.pem"),
 ];
 
 fn values(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {

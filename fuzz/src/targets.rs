@@ -224,7 +224,7 @@ fn read_records(batch: &BatchView<'_>) -> bool {
     records.iter().all(|record| record.is_ok_and(|record| record.headers().len() == record.headers().count()))
 }
 
-fn resealed(data: &[u8]) -> Vec<u8> {
+pub(crate) fn resealed(data: &[u8]) -> Vec<u8> {
     let mut batch = data.to_vec();
     let length = (batch.len() - layout::LENGTH_PREFIX_LEN) as u32;
     batch[layout::BATCH_LENGTH..layout::LEADER_EPOCH].copy_from_slice(&length.to_be_bytes());

@@ -15,6 +15,7 @@ mod fetch_walk;
 mod limits;
 mod link;
 mod nodes;
+mod replay;
 mod requests;
 mod rewrite;
 mod socket;
@@ -24,6 +25,8 @@ mod upstream;
 mod wire;
 
 pub use link::LinkError;
+#[doc(hidden)]
+pub use replay::replay;
 pub use socket::endpoint_to;
 pub use start::{Gateway, Listen, ListenError, Settings, StartError};
 pub use trust::TrustError;

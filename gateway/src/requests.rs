@@ -111,14 +111,24 @@ impl Front {
             _ if !is_readable => return Err(Refused::Version(key, asked.version)),
             ApiKey::Produce => {
                 let front = &bytes[4..bytes.len().min(frame_bytes)];
-                return match acks(front) {
-                    Ok(0) => whole(None),
-                    Ok(_) => whole(Some(asked)),
-                    Err(DecodeError::Truncated { at, needed, .. }) if 4 + at + needed <= frame_bytes => {
-                        let wanted = 4 + at + needed;
-                        if wanted > PRODUCE_FRONT_MAX { Err(Refused::Length(len)) } else { Ok(Front::Short { wanted }) }
-                    }
-                    Err(error) => Err(error.into()),
+                let error = match acks(front) {
+                    Ok(acks) => return whole((acks != 0).then_some(asked)),
+                    Err(error) => error,
+                };
+
+                // The rest of a field, or of the header's tagged fields, may be yet to arrive.
+                let wanted = match error {
+                    DecodeError::Truncated { at, needed, .. } => 4 + at + needed,
+                    DecodeError::Count { count, item_bytes, left, .. } => 4 + front.len() - left + count * item_bytes,
+                    _ => return Err(error.into()),
+                };
+                if wanted > frame_bytes {
+                    return Err(error.into());
+                }
+                return if wanted > PRODUCE_FRONT_MAX {
+                    Err(Refused::Length(len))
+                } else {
+                    Ok(Front::Short { wanted })
                 };
             }
             _ => {}

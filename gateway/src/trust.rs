@@ -3,13 +3,11 @@
 
 use crate::upstream::{Address, Fingerprint, Upstream};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
+use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 use std::sync::Arc;
-use transport_quic::tls::{self, Anchors, Identity, Stores, Trusted};
+use transport_quic::tls::{self, Identity, Rejected, Stores};
 
 /// Why nobody can be trusted as it was asked for.
 #[derive(Debug, thiserror::Error)]
@@ -34,7 +32,7 @@ pub enum TrustError {
 pub(crate) struct Trust {
     provider: Arc<CryptoProvider>,
     given: Vec<Upstream>,
-    authorities: Option<Arc<Authorities>>,
+    authorities: Option<Arc<tls::Verifier>>,
     /// What brokers are shown that ask for a certificate.
     identity: Option<Identity>,
 }
@@ -52,7 +50,8 @@ impl Trust {
     /// Checks that every given broker can be known.
     pub(crate) fn new(given: &[Upstream], stores: Stores) -> Result<Trust, TrustError> {
         let provider = tls::provider();
-        let authorities = stores.trusted.map(|trusted| Arc::new(Authorities::new(trusted, &provider)));
+        let authorities = stores.trusted.as_ref().map(tls::Verifier::new).transpose();
+        let authorities = authorities.map_err(|error| TrustError::Tls(error.to_string()))?.map(Arc::new);
         let trust = Trust { provider, given: given.to_vec(), authorities, identity: stores.identity };
         given.iter().try_for_each(|upstream| trust.verifier(&upstream.address).map(drop))?;
         Ok(trust)
@@ -93,52 +92,18 @@ impl Trust {
     }
 }
 
-/// Those that sign the certificates of brokers.
-#[derive(Debug)]
-struct Authorities {
-    trusted: Trusted,
-    anchors: Anchors,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl Authorities {
-    fn new(trusted: Trusted, provider: &CryptoProvider) -> Authorities {
-        Authorities { anchors: Anchors::new(&trusted), algorithms: provider.signature_verification_algorithms, trusted }
-    }
-
-    fn verify(
-        &self,
-        certificate: &CertificateDer<'_>,
-        chain: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        now: UnixTime,
-    ) -> Result<(), Error> {
-        let (parsed, roots) = (ParsedCertificate::try_from(certificate)?, self.anchors.for_peer(certificate));
-        match verify_server_cert_signed_by_trust_anchor(&parsed, &roots, chain, now, self.algorithms.all) {
-            // As in Java, a certificate that is trusted itself needs no signer, and may call itself an authority, as those of
-            // `openssl req -x509` do. Its times have been checked by then.
-            Err(Error::InvalidCertificate(CertificateError::Other(_) | CertificateError::UnknownIssuer))
-                if self.trusted.contains(certificate) => {}
-            verdict => verdict?,
-        }
-        verify_server_name(&parsed, name)
-    }
-}
-
 /// What is wrong with a certificate whose fingerprint is `got`, and what to do.
-fn explain(error: Error, got: Fingerprint) -> Error {
-    let Error::InvalidCertificate(error) = error else { return error };
-    Error::General(match (tls::untimely(&error), &error) {
-        (Some(when), _) => format!("its certificate {when}; renew it, or look at this machine's clock"),
-        (_, CertificateError::NotValidForNameContext { .. }) => format!(
-            "{error}; the address, and the broker's advertised.listeners, must have a host that is among the certificate's subject \
-             alternative names"
+fn explain(why: Rejected, got: Fingerprint) -> Error {
+    Error::General(match why {
+        Rejected::Hostname { host, names } => format!(
+            "its certificate is not valid for name {host}, but for [{names}]; the address, and the broker's advertised.listeners, \
+             must have a host that is among the certificate's subject alternative names"
         ),
-        (_, CertificateError::InvalidPurposeContext { .. }) => error.to_string(),
-        _ => format!(
+        Rejected::Untrusted => format!(
             "its certificate does not come from a trusted authority; name the one that signed it, or add #{got} to the \
              address if that is what the broker's start prints"
         ),
+        why => why.to_string(),
     })
 }
 
@@ -147,7 +112,7 @@ fn explain(error: Error, got: Fingerprint) -> Error {
 struct Verifier {
     provider: Arc<CryptoProvider>,
     fingerprints: Vec<Fingerprint>,
-    authorities: Option<Arc<Authorities>>,
+    authorities: Option<Arc<tls::Verifier>>,
 }
 
 impl Verifier {
@@ -171,7 +136,7 @@ impl ServerCertVerifier for Verifier {
         }
         match &self.authorities {
             Some(authorities) => authorities
-                .verify(certificate, chain, name, now)
+                .check_server(certificate, chain, name, now)
                 .map(|()| ServerCertVerified::assertion())
                 .map_err(|error| explain(error, got)),
             None => {
@@ -196,7 +161,15 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.provider.signature_verification_algorithms)
+        match &self.authorities {
+            Some(authorities) => authorities.verify_tls13_signature(message, certificate, signature),
+            None => verify_tls13_signature(
+                message,
+                certificate,
+                signature,
+                &self.provider.signature_verification_algorithms,
+            ),
+        }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -240,9 +213,9 @@ mod tests {
         let [one, other] = ["one", "other"].map(|host| rcgen::CertificateParams::new([host.to_owned()]).unwrap());
         let pinned = one.self_signed(&key).unwrap();
         let issued = other.signed_by(&key, &rcgen::Issuer::from_params(&one, &key)).unwrap();
-        let trust = Authorities::new(Trusted::from_pem(pinned.pem().as_bytes()).unwrap(), &tls::provider());
-        assert!(trust.verify(pinned.der(), &[], &"one".try_into().unwrap(), UnixTime::now()).is_ok());
-        assert!(trust.verify(issued.der(), &[], &"other".try_into().unwrap(), UnixTime::now()).is_err());
+        let trust = tls::Verifier::new(&tls::Trusted::from_pem(pinned.pem().as_bytes()).unwrap()).unwrap();
+        assert!(trust.check_server(pinned.der(), &[], &"one".try_into().unwrap(), UnixTime::now()).is_ok());
+        assert!(trust.check_server(issued.der(), &[], &"other".try_into().unwrap(), UnixTime::now()).is_err());
     }
 
     #[test]

@@ -105,7 +105,7 @@ impl Honest {
         values
     }
 
-    fn ask<Q: Api>(&mut self, host: &mut Host, version: i16, request: &Q) -> Answer<Q> {
+    pub(super) fn ask<Q: Api>(&mut self, host: &mut Host, version: i16, request: &Q) -> Answer<Q> {
         self.correlation += 1;
         let asked = InFlight { key: Q::KEY, version, correlation_id: self.correlation };
         let frame = asked.frame("honest", |w| request.encode(w, version)).expect("a request of ours can be encoded");

@@ -7,6 +7,8 @@
 //!
 //! Reading order: `host` is the node in its world, `asks` the requests, `rogue` and `honest` the two kinds of clients.
 
+pub mod mirror;
+
 mod asks;
 mod honest;
 mod host;

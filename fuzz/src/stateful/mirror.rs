@@ -1,0 +1,115 @@
+//! Produce with the `MirrorAt` field, whose batches enter the log with their own offsets, producer ids and markers. Whatever the
+//! node acknowledges must survive a power cut, and must not keep it from serving or stopping.
+
+use super::honest::Honest;
+use super::host::{Ending, Host};
+use crate::targets::resealed;
+use protocol::Records;
+use protocol::batch::{BatchBuilder, BatchView, HEADER_LEN};
+use protocol::compress::Codec;
+use protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
+use protocol::messages::fetch::{FetchPartition, FetchTopic};
+use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::produce::{PartitionProduceData, TopicProduceData};
+use protocol::messages::{CreateTopicsRequest, FetchRequest, ListOffsetsRequest, ProduceRequest};
+
+const TOPIC: &str = "copy";
+const BATCHES_MAX: usize = 8;
+/// The timestamps with which ListOffsets asks for the end, and for the record with the highest timestamp.
+const LATEST: i64 = -1;
+const MAX_TIMESTAMP: i64 = -3;
+
+/// Batches, each after a byte that is added to the right `MirrorAt` and a byte for its length. Checksums are corrected.
+pub fn appends(mut data: &[u8]) {
+    let host = &mut Host::boot();
+    let client = &mut Honest::arrive(host);
+    let configs = [("mirror.source", "other"), ("retention.ms", "-1")]
+        .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) });
+    let topic = CreatableTopic {
+        name: TOPIC.into(),
+        num_partitions: 1,
+        replication_factor: 1,
+        configs: configs.into(),
+        ..Default::default()
+    };
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, validate_only: false };
+    assert_eq!(client.ask(host, 5, &request).read().topics[0].error_code, 0);
+
+    // One sound batch shows that the topic accepts mirrored appends.
+    let mut acknowledged = vec![batch(BatchBuilder::new(), 0)];
+    assert!(append(client, host, 0, &acknowledged[0]));
+    let mut end = 1;
+    for _ in 0..BATCHES_MAX {
+        let Some(&[skew, size]) = data.split_off(..2) else { break };
+        let Some(bytes) = data.split_off(..HEADER_LEN.max(size.into())).map(resealed) else { break };
+        if append(client, host, end + i64::from(skew.cast_signed()), &bytes) {
+            let (view, _) = BatchView::parse(&bytes).expect("an acknowledged batch");
+            assert!(skew == 0 && view.base_offset() >= end && view.next_offset() > view.base_offset());
+            end = view.next_offset();
+            acknowledged.push(bytes);
+        }
+    }
+
+    for ending in [Ending::PowerCut, Ending::Clean] {
+        host.run_for(1_000);
+        host.end(ending);
+        host.start();
+        client.come_back(host);
+        let [latest, ..] = [LATEST, MAX_TIMESTAMP, 1].map(|timestamp| list_offset(client, host, timestamp));
+        assert!(latest >= end, "the log ends at {latest}, not {end}");
+        for bytes in &acknowledged {
+            let offset = BatchView::parse(bytes).expect("an acknowledged batch").0.base_offset();
+            let [uncommitted, _committed] = [0, 1].map(|isolation| fetch(client, host, offset, isolation));
+            assert!(uncommitted.starts_with(bytes), "the batch at {offset} is not served");
+        }
+    }
+    client.produce(host);
+}
+
+/// A compressed batch, a transaction and its abort marker, with gaps of several sizes between them.
+#[must_use]
+pub fn batches() -> Vec<Vec<u8>> {
+    let seed = |step: i64| {
+        let transactional = |sequence| BatchBuilder::new().producer(7, 0, sequence).transactional();
+        let builders =
+            [BatchBuilder::new().compression(Codec::Snappy, None), transactional(0), transactional(-1).control()];
+        let batches = (1..).zip(builders).map(|(index, builder)| batch(builder, index * step));
+        batches.flat_map(|bytes| [vec![0, bytes.len() as u8], bytes].concat()).collect()
+    };
+    [1, 100, 1 << 31, 1 << 60].map(seed).into()
+}
+
+/// Its one record is an abort marker in a control batch.
+fn batch(builder: BatchBuilder, offset: i64) -> Vec<u8> {
+    let mut builder = builder.position(offset, 0);
+    builder.append(1_000, Some(&[0; 4]), Some(&[0; 6]), &[]);
+    builder.build()
+}
+
+fn append(client: &mut Honest, host: &mut Host, mirror_at: i64, records: &[u8]) -> bool {
+    let partition = PartitionProduceData { index: 0, records: Records::Bytes(records), mirror_at };
+    let topic = TopicProduceData { name: TOPIC.into(), partition_data: vec![partition], ..Default::default() };
+    let request = ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data: vec![topic], ..Default::default() };
+    client.ask(host, 9, &request).read().responses[0].partition_responses[0].error_code == 0
+}
+
+fn list_offset(client: &mut Honest, host: &mut Host, timestamp: i64) -> i64 {
+    let partitions = vec![ListOffsetsPartition { timestamp, ..Default::default() }];
+    let topics = vec![ListOffsetsTopic { name: TOPIC.into(), partitions }];
+    let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
+    client.ask(host, 7, &request).read().topics[0].partitions[0].offset
+}
+
+fn fetch(client: &mut Honest, host: &mut Host, fetch_offset: i64, isolation_level: i8) -> Vec<u8> {
+    let partitions = vec![FetchPartition { fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() }];
+    let topics = vec![FetchTopic { topic: TOPIC.into(), partitions, ..Default::default() }];
+    let request = FetchRequest {
+        isolation_level,
+        min_bytes: 1,
+        max_wait_ms: 100,
+        session_epoch: -1,
+        topics,
+        ..Default::default()
+    };
+    client.ask(host, 11, &request).read().responses[0].partitions[0].records.bytes().unwrap_or_default().to_vec()
+}

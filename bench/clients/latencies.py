@@ -117,7 +117,7 @@ def failover(home: pathlib.Path) -> Rows:
             node.votes()
         active = int(re.findall(r"node (\d)(?: is the active|, which was elected) controller", cluster[4].said())[-1])
         witness = cluster[1 + active % 3]
-        for role, node, text in [("broker", cluster[4], "broker 4 no longer serves"), ("controller", cluster[active], "is the active controller")]:
+        for role, node, text in [("broker", cluster[4], "broker 4 is fenced"), ("controller", cluster[active], "is the active controller")]:
             seen = len(witness.said())
             node.kill()
             took_ms = elapsed_ms(wait_for, lambda text=text, seen=seen: text in witness.said()[seen:], every=0.01)

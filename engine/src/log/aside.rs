@@ -2,9 +2,9 @@
 
 use super::files::{OpenFile, read_mode};
 use super::limits::{BLOCK_BYTES, READ_BYTES};
-use super::scan::read_at;
 use super::tasks;
 use crate::io::{Op, OpenMode};
+use crate::mem::Buf;
 use crate::shard::Io;
 use std::io;
 use std::ops::Range;
@@ -29,22 +29,30 @@ pub(super) async fn keep_bytes(io: &Io, segment: &Path, bytes: Range<u64>, kept:
     };
     let stray = kept.parent().unwrap_or(Path::new("."));
     create_dir(io, stray).await?;
+    copy(io, &source, bytes.start..bytes.end.min(source.len), kept).await?;
+    tasks::sync_dir(io, stray).await
+}
 
-    let (copy, end) = (OpenFile::open(io, kept, OpenMode::Write).await?, bytes.end.min(source.len));
-    for block in (bytes.start - bytes.start % BLOCK_BYTES..end).step_by(READ_BYTES) {
-        let read = read_at(io, &source, block, READ_BYTES).await?.freeze();
-        let part = bytes.start.saturating_sub(block) as usize..read.len().min((end - block) as usize);
+/// Writes these bytes of `source`, as far as they exist, to the file `to`, and flushes it.
+pub(super) async fn copy(io: &Io, source: &OpenFile, bytes: Range<u64>, to: &Path) -> io::Result<()> {
+    let copy = OpenFile::open(io, to, OpenMode::Write).await?;
+    for block in (bytes.start - bytes.start % BLOCK_BYTES..bytes.end).step_by(READ_BYTES) {
+        // Not `read_at`, which stops at the length that the file had when it was opened.
+        let done = io.call(Op::Read { file: source.id, at: block, buf: Buf::with_capacity(READ_BYTES) }).await;
+        done.result?;
+        let Op::Read { buf, .. } = done.op else { unreachable!("a completion returns its op") };
+        let read = buf.freeze();
+        let part = bytes.start.saturating_sub(block) as usize..read.len().min((bytes.end - block) as usize);
         if !part.is_empty() {
             let at = block.saturating_sub(bytes.start);
             if let Err(error) = io.call(Op::WriteV { file: copy.id, at, bufs: vec![read.slice(part)] }).await.result {
                 // A partial copy would keep a full disk full.
-                tasks::unlink(io, kept).await?;
+                tasks::unlink(io, to).await?;
                 return Err(error);
             }
         }
     }
-    tasks::sync_data(io, &copy).await?;
-    tasks::sync_dir(io, stray).await
+    tasks::sync_data(io, &copy).await
 }
 
 async fn create_dir(io: &Io, stray: &Path) -> io::Result<()> {

@@ -143,11 +143,15 @@ pub(super) const REPAIR_BAD_BLOCKS_MAX: u32 = 1024;
 /// A repair takes a larger batch length for corrupt, instead of allocating that much.
 pub(super) const REPAIR_BATCH_BYTES_MAX: usize = 128 << 20;
 
-/// Milliseconds between two checks for deleted active segments.
-pub(super) const UNLINK_CHECK_MS: u64 = 1000;
+/// Milliseconds between two checks of active segments' files.
+pub(super) const FILE_CHECK_MS: u64 = 1000;
 
-/// Logs that a shard checks each time. Each costs an open and a close, also on an idle broker.
-pub(super) const UNLINK_CHECK_LOGS: usize = 64;
+/// Checks that a shard makes each time. Each costs an open and a close, also on an idle broker.
+pub(super) const FILE_CHECK_LOGS: usize = 64;
+
+/// So many of them also read two batch headers from the disk.
+pub(super) const FILE_CHECK_READ_LOGS: usize = 4;
+const _: () = assert!(FILE_CHECK_READ_LOGS < FILE_CHECK_LOGS);
 
 /// Snapshots kept a log: the newest may lie above what a crash leaves.
 pub(super) const SNAPSHOTS_KEPT: usize = 2;

@@ -45,6 +45,7 @@ mod reader;
 mod tasks;
 
 mod aside;
+mod lost_file;
 mod relocate;
 mod repair;
 mod retention;

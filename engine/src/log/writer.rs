@@ -8,6 +8,7 @@
 
 use super::files::OpenFile;
 use super::limits::{BLOCK_BYTES, JOURNAL_FILL, STOPPER_BYTES};
+use super::lost_file::Landmarks;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::rc::Rc;
@@ -44,6 +45,12 @@ pub(super) struct Writer {
     marks: VecDeque<Mark>,
     /// The last batch end that is both.
     settled: Mark,
+    /// Where that batch begins, if this writer wrote it.
+    settled_from: Option<Mark>,
+    /// It has written batches since its file was last checked for them.
+    pub(super) is_unchecked: bool,
+    /// A check has found its [file lost](super::lost_file).
+    pub(super) has_lost_file: bool,
     /// The last batch end that is durable.
     durable: Mark,
     /// Everything below has to be written and flushed here; what lies above becomes durable in the journal first.
@@ -137,6 +144,9 @@ impl Writer {
             flights: VecDeque::new(),
             marks: VecDeque::new(),
             settled: end,
+            settled_from: None,
+            is_unchecked: false,
+            has_lost_file: false,
             durable: end,
             direct_upto: at,
             cover: Cover { from: at, durable: at, submitted: at },
@@ -159,6 +169,15 @@ impl Writer {
 
     pub(super) fn written(&self) -> u64 {
         self.written
+    }
+
+    /// What its file must show by now.
+    pub(super) fn landmarks(&self) -> Landmarks {
+        let first = Mark { position: 0, offset: self.base, header_crc: 0 };
+        let batches = self.settled_from.map_or_else(Vec::new, |last| vec![first, last]);
+        // A move to another log directory closes the file, and does not copy its reserved space.
+        let reserved = if matches!(self.file, WriterFile::Open(_)) { self.reserved } else { 0 };
+        Landmarks { len_min: self.written.max(reserved), batches }
     }
 
     pub(super) fn is_quiet(&self) -> bool {
@@ -340,7 +359,7 @@ impl Writer {
             self.durable = below.checked_sub(1).and_then(|last| self.marks.get(last)).copied().unwrap_or(self.durable);
             let settled = self.durable.position.min(self.written);
             while let Some(mark) = self.marks.pop_front_if(|mark| mark.position <= settled) {
-                self.settled = mark;
+                (self.settled_from, self.settled, self.is_unchecked) = (Some(self.settled), mark, true);
             }
         }
         self.durable.offset

@@ -200,38 +200,87 @@ fn a_damaged_log_learns_the_epochs_after_its_holes() {
     assert_eq!(rig.set().end_offset_for_epoch(id, 8), Some((8, END + 1)));
 }
 
-#[test]
-fn a_deleted_active_segment_fences_its_log() {
-    // With an open descriptor, and with one that was closed while the log was idle.
-    for is_reopened in [false, true] {
-        let (world, mut rig, id) = written(&small());
-        if !is_reopened {
-            rig.append(id, 1, 1000).unwrap();
-            rig.until_durable(id);
-        }
-        world.remove_file(segment(195)).unwrap();
-        if is_reopened {
-            rig.append(id, 1, 1000).unwrap();
-        }
-        rig.pass(1_500);
-        assert!(rig.set().is_fenced(id), "{is_reopened}");
-        assert_eq!(rig.set().offsets(id).durable, END + i64::from(!is_reopened));
+/// Deletion, logrotate's `create`, and a copy that takes the file's place.
+const REPLACEMENTS: [fn(&SimWorld); 3] = [
+    |world| world.remove_file(segment(195)).unwrap(),
+    |world| world.remove_file(segment(195)).and_then(|()| world.write_file(segment(195), b"")).unwrap(),
+    |world| {
+        let copy = world.read_file(segment(195)).unwrap();
+        world.remove_file(segment(195)).and_then(|()| world.write_file(segment(195), &copy)).unwrap();
+    },
+];
+
+/// Keeps the active segment's descriptor open for longer than a check takes to come.
+fn trickle(rig: &mut Rig, id: LogId) {
+    for _ in 0..60 {
+        rig.append(id, 1, 200).unwrap();
+        rig.pass(20);
     }
 }
 
 #[test]
-fn a_segment_that_is_deleted_just_before_it_rolls_is_repaired() {
+fn a_lost_active_segment_is_restored_from_its_descriptor() {
+    // It is noticed by the periodic check, or when it rolls.
+    let loads: [fn(&mut Rig, LogId); 2] =
+        [trickle, |rig, id| (0..40).for_each(|_| _ = rig.append(id, 1, 1000).unwrap())];
+    for (replace, load) in REPLACEMENTS.into_iter().flat_map(|replace| loads.map(|load| (replace, load))) {
+        let (world, mut rig, id) = written(&small());
+        rig.append(id, 1, 1000).unwrap();
+        rig.until_durable(id);
+        replace(&world);
+        load(&mut rig, id);
+        rig.pass(300);
+        let end = rig.set().offsets(id).durable;
+        drop(rig);
+        world.crash();
+
+        let mut rig = boot(&world, &small());
+        assert!(end > END + 25 && !rig.set().is_fenced(id));
+        assert_eq!(rig.read_all(id).len() as i64, end);
+    }
+}
+
+#[test]
+fn a_truncated_active_segment_is_rolled_and_repaired() {
     let (world, mut rig, id) = written(&small());
     rig.tolerates_damage = true;
     rig.append(id, 1, 1000).unwrap();
     rig.until_durable(id);
-    world.remove_file(segment(195)).unwrap();
-    (0..40).for_each(|_| _ = rig.append(id, 1, 1000).unwrap());
-    rig.pass(300);
+    // This is what a truncation looks like once the file has grown again.
+    zero(&world, 195, 0..32_768);
+    trickle(&mut rig, id);
 
     assert_eq!(rig.set().suspect_logs(), [id]);
-    pass(&mut rig, id, RepairPolicy::Identical, |from| stored(from..260, 1000)).unwrap();
-    assert_eq!(world.read_file(segment(195)).unwrap(), stored(195..260, 1000));
+    pass(&mut rig, id, RepairPolicy::Identical, healthy).unwrap();
+    rig.check_whole(id);
+}
+
+#[test]
+fn an_idle_log_that_loses_its_active_segment_is_repaired_or_fenced() {
+    for (replace, is_replicated) in REPLACEMENTS[..2].iter().flat_map(|replace| [(replace, true), (replace, false)]) {
+        let (world, mut rig, id) = written(&small());
+        rig.tolerates_damage = true;
+        if is_replicated {
+            rig.set().retain_from(id, END);
+        }
+        replace(&world);
+        rig.pass(1_500);
+
+        assert_eq!((rig.set().needs_repair(id), rig.set().is_fenced(id)), (is_replicated, !is_replicated));
+        if is_replicated {
+            heal(&mut rig, id);
+        }
+    }
+}
+
+#[test]
+fn nothing_is_acknowledged_into_a_file_that_reopening_has_created() {
+    let (world, mut rig, id) = written(&small());
+    world.remove_file(segment(195)).unwrap();
+    rig.append(id, 1, 1000).unwrap();
+    rig.pass(1_500);
+    assert!(rig.set().is_fenced(id));
+    assert_eq!(rig.set().offsets(id).durable, END);
 }
 
 #[test]

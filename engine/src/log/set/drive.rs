@@ -2,7 +2,6 @@
 
 use super::outcome::{Opened, Result};
 use super::retain::Checkpoints;
-use super::unlinked::unlinked_error;
 use super::{LogOp, LogSet, health::Trouble, markers};
 use crate::io::{Op, OpenMode};
 use crate::log::config::{Durability, LogConfig, LogId};
@@ -14,7 +13,7 @@ use crate::log::shortage::Shortage;
 use crate::log::space::{grow_to, is_short};
 use crate::log::state::{Cut, Health, Log, Prepared};
 use crate::log::writer::{WritePlan, WriteShape, Writer, WriterFile};
-use crate::log::{gaps, names, tasks};
+use crate::log::{gaps, lost_file, names, tasks};
 use crate::mem::{Buf, Slice};
 use crate::shard::Io;
 use std::io;
@@ -143,7 +142,7 @@ impl LogSet {
                 let opened = reopen(&io, path.clone()).await?;
                 // Opening a deleted file for writing creates an empty one in its place.
                 if opened.file.len < written {
-                    return Err(unlinked_error());
+                    return Err(lost_file::error());
                 }
                 if is_rough { reopen_at(&io, path, opened, written).await } else { Ok(opened) }
             };

@@ -9,6 +9,7 @@ mod checkpoint;
 mod compact;
 mod drive;
 mod empty;
+mod file_check;
 mod health;
 mod journal;
 mod markers;
@@ -25,7 +26,6 @@ mod seal;
 mod shutdown;
 mod snapshot;
 mod truncate;
-mod unlinked;
 mod verbatim;
 
 pub use compact::{CompactionPace, CompactionTerms};
@@ -130,7 +130,7 @@ pub struct LogSet {
     closing: Rc<Cell<bool>>,
     scrub: scrub::Scrub,
     readbacks: readback::Readbacks,
-    unlink_check: unlinked::UnlinkCheck,
+    file_check: file_check::FileCheck,
     relocations: relocate::Pace,
     compacting: compact::Compacting,
     suspects: Suspects,
@@ -150,8 +150,8 @@ struct DirState {
     /// One writer of the checkpoint file at a time, in the order of what they wrote down.
     lock: Class,
     markers: Vec<markers::Marker>,
-    /// Checks for unlinked segments take one descriptor at a time, and do not wait for another disk.
-    unlink_check: Class,
+    /// Checks for lost segment files take one descriptor at a time, and do not wait for another disk.
+    file_check: Class,
     /// Zero-written spares, ready to take.
     spares: Vec<(PathBuf, u64)>,
     sparing: bool,
@@ -215,7 +215,7 @@ impl LogSet {
         let dirs = dirs.into_iter().map(|dir| (dir.path, DirState::new(&io, dir.incarnation))).collect_map();
         LogSet {
             retention_at: now.plus_millis(limits.retention_check_ms),
-            unlink_check: unlinked::UnlinkCheck::new(&io),
+            file_check: file_check::FileCheck::new(&io),
             io,
             limits,
             shard,
@@ -380,12 +380,12 @@ impl LogSet {
         let logs = self.logs.iter().any(Option::is_some);
         let scrub = self.scrub.deadline(self.now).filter(|_| logs && !self.closing.get());
         let compacting = self.compacting.deadline().filter(|_| logs && !self.closing.get());
-        let unlinked = self.unlink_check.deadline().filter(|_| logs && !self.closing.get());
+        let files = self.file_check.deadline().filter(|_| logs && !self.closing.get());
         let logs = logs.then_some(self.retention_at);
         let timer = self.timers.first().map(|&(at, _)| at);
         let checkpoint =
             self.dirs.values().filter(|dir| !dir.checkpointing.get()).filter_map(|dir| dir.checkpoint_at).min();
-        [logs, scrub, compacting, unlinked, timer, checkpoint, self.idle_at].into_iter().flatten().min()
+        [logs, scrub, compacting, files, timer, checkpoint, self.idle_at].into_iter().flatten().min()
     }
 
     fn log(&self, id: LogId) -> Option<&Log> {
@@ -493,7 +493,7 @@ impl LogSet {
         self.pump_journals();
         self.give_back_idle();
         self.scrub();
-        self.check_unlinked();
+        self.check_files();
         self.look_for_compaction();
         self.write_checkpoints();
     }
@@ -508,7 +508,7 @@ impl DirState {
             checkpoint_failed: Rc::default(),
             lock: Class::new(io, 1),
             markers: Vec::new(),
-            unlink_check: Class::new(io, 1),
+            file_check: Class::new(io, 1),
             spares: Vec::new(),
             sparing: false,
             spare_at: Mono::default(),

@@ -26,10 +26,10 @@ pub(super) enum Result {
     Prepared(io::Result<Prepared>),
     /// A prepared file has its real name, durably.
     Named { base: i64, result: io::Result<()> },
-    /// A segment is flushed, cut and indexed. With whether its file turned out to be deleted.
-    Sealed { base: i64, result: io::Result<bool> },
+    /// A segment is flushed, cut and indexed.
+    Sealed { base: i64, result: io::Result<super::seal::SealedFile> },
     /// It is known whether an active segment still has its file.
-    UnlinkChecked { base: i64, is_unlinked: bool },
+    FileChecked { base: i64, is_lost: bool },
     /// It is known where the log ends once its suffix is gone.
     Measured { cut: Suffix, result: io::Result<CutEnd> },
     /// A suffix is gone.
@@ -124,7 +124,7 @@ impl LogSet {
                 Err(error) => self.trouble(id, Trouble::at_segment("name", base, error)),
             },
             Result::Sealed { base, result } => self.sealed(id, base, result),
-            Result::UnlinkChecked { base, is_unlinked } => self.unlink_checked(id, base, is_unlinked),
+            Result::FileChecked { base, is_lost } => self.file_checked(id, base, is_lost),
             Result::Measured { cut, result } => self.measured(id, cut, result),
             Result::Cut { job, result } => self.cut_done(id, job, result),
             Result::Emptying { step, result } => self.emptying(id, step, result),

@@ -5,21 +5,30 @@ use super::LogSet;
 use super::drive::is_complete;
 use super::health::Trouble;
 use super::outcome::Result;
-use super::unlinked::is_unlinked;
 use crate::io::OpenMode;
 use crate::log::config::LogId;
 use crate::log::event::LogEvent;
 use crate::log::files::OpenFile;
 use crate::log::index::SegmentIndex;
 use crate::log::limits::SHORT_RETRY_MS;
+use crate::log::lost_file::{self, Landmarks};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Health, SegmentIndexState};
-use crate::log::writer::WriterFile;
+use crate::log::writer::{Writer, WriterFile};
 use crate::log::{names, tasks};
 use crate::shard::{Class, Io};
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
+
+/// What sealing found at the segment's path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SealedFile {
+    Intact,
+    /// It was [lost](lost_file), and is restored from the writer's descriptor.
+    Restored,
+    Lost,
+}
 
 impl LogSet {
     /// Starts sealing every segment whose write side is complete.
@@ -30,13 +39,11 @@ impl LogSet {
                 return self.seal_again(id);
             }
             let Some(writer) = log.writers.pop_front() else { return };
-            // A descriptor may have been given back while the segment was idle.
-            let file = if let WriterFile::Open(file) = writer.file { Some(file) } else { None };
-            self.start_seal(id, writer.base, file);
+            self.start_seal(id, writer.base, Some(writer));
         }
     }
 
-    fn start_seal(&mut self, id: LogId, base: i64, file: Option<Rc<OpenFile>>) {
+    fn start_seal(&mut self, id: LogId, base: i64, writer: Option<Writer>) {
         let Some(log) = self.log_mut(id) else { return };
         let Some(segment) = log.segments.iter().find(|segment| segment.base == base) else { return };
         let SegmentIndexState::Memory(index) = &segment.index else { return };
@@ -44,7 +51,7 @@ impl LogSet {
         let (index, bytes, path) = (Rc::clone(index), segment.bytes, names::index(&log.name.dir, base));
         let (io, class) = (self.io.clone(), self.background.clone());
         self.start(id, async move {
-            Result::Sealed { base, result: seal(io, class, file, segment_path, bytes, index, path).await }
+            Result::Sealed { base, result: seal(io, class, writer, segment_path, bytes, index, path).await }
         });
     }
 
@@ -59,9 +66,12 @@ impl LogSet {
         std::mem::take(bases).into_iter().for_each(|base| self.start_seal(id, base, None));
     }
 
-    pub(super) fn sealed(&mut self, id: LogId, base: i64, result: io::Result<bool>) {
-        if matches!(result, Ok(true)) {
-            self.report_unlinked(id, base);
+    pub(super) fn sealed(&mut self, id: LogId, base: i64, result: io::Result<SealedFile>) {
+        match result {
+            // A reader may have opened the file that took its place.
+            Ok(SealedFile::Restored) => self.files.borrow_mut().forget(id, base),
+            Ok(SealedFile::Lost) => self.report_lost_file(id, base),
+            Ok(SealedFile::Intact) | Err(_) => {}
         }
         if let Err(error) = result {
             if Shortage::of(&error).is_none() {
@@ -92,27 +102,38 @@ impl LogSet {
     }
 }
 
-/// Returns whether the file has been deleted.
 async fn seal(
     io: Io,
     class: Class,
-    file: Option<Rc<OpenFile>>,
+    writer: Option<Writer>,
     segment: PathBuf,
     bytes: u64,
     index: Rc<SegmentIndex>,
     path: PathBuf,
-) -> io::Result<bool> {
+) -> io::Result<SealedFile> {
     let _turn = class.acquire().await;
-    let is_reopened = file.is_none();
-    let file = match file {
-        Some(file) => file,
-        None => OpenFile::open(&io, &segment, OpenMode::Write).await?,
+    let is_lost = match &writer {
+        Some(writer) => writer.has_lost_file || writer.landmarks().are_missing(&io, &segment).await,
+        None => Landmarks { len_min: bytes, batches: Vec::new() }.are_missing(&io, &segment).await,
+    };
+
+    // A descriptor may have been given back while the segment was idle.
+    let file = match writer.map(|writer| writer.file) {
+        Some(WriterFile::Open(file)) => file,
+        _ => OpenFile::open(&io, &segment, OpenMode::Write).await?,
     };
     tasks::set_len(&io, &file, bytes).await?;
     tasks::sync_data(&io, &file).await?;
-    // Opening a deleted file for writing creates an empty one in its place.
-    let is_deleted = (is_reopened && file.len < bytes) || is_unlinked(&io, &segment).await;
+
+    let found = if !is_lost {
+        SealedFile::Intact
+    } else if Box::pin(lost_file::restore(&io, &file, &segment, &index)).await.unwrap_or(false) {
+        tracing::warn!("{} is restored from its open descriptor: {}", segment.display(), lost_file::error());
+        SealedFile::Restored
+    } else {
+        SealedFile::Lost
+    };
 
     let archived = index.to_file().map_err(|error| io::Error::other(error.to_string()))?;
-    tasks::replace(&io, &path, archived).await.map(|()| is_deleted)
+    tasks::replace(&io, &path, archived).await.map(|()| found)
 }

@@ -319,6 +319,19 @@ pub enum RepairPolicy {
     AnyCompaction,
 }
 
+/// What a partition knows of its transactions, for the markers that [`Store::salvage`] may lose.
+#[derive(Clone, Debug)]
+pub struct KnownTransactions {
+    /// The partition has had transactional producers.
+    pub has_any: bool,
+    /// The lists are complete below this offset.
+    pub upto: i64,
+    /// Those that were aborted.
+    pub aborted: Vec<AbortedTransaction>,
+    /// The producer id and first offset of those that have not ended.
+    pub open: Vec<(i64, i64)>,
+}
+
 /// What a repair needs or reports.
 #[derive(Clone, Debug)]
 pub enum RepairEvent {
@@ -336,6 +349,8 @@ pub enum RepairEvent {
         /// The producers' batches after the snapshot.
         batches: Vec<ProducerBatch>,
     },
+    /// A salvage has given up so many offsets.
+    GaveUp(u64),
     /// The pass is over.
     Ended(Result<(), RepairError>),
 }
@@ -470,8 +485,8 @@ pub trait Store {
     fn unreadable_offsets(&self, _log: LogId) -> Option<i64> {
         None
     }
-    /// Reopens a log that was fenced since startup, without its unreadable batches. It runs in place of a repair pass, and ends like one.
-    fn salvage(&mut self, _log: LogId) {}
+    /// As [`Store::repair`], but a log that was fenced since startup gives up the batches that are not supplied.
+    fn salvage(&mut self, _log: LogId, _known: KnownTransactions) {}
     /// Whether [`Store::poll_repair`] has an event.
     fn has_repair_event(&self) -> bool {
         false

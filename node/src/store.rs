@@ -9,9 +9,9 @@ use broker::config::CleanerSettings;
 use broker::io::ReadFault;
 use broker::log_dirs::DirId;
 use broker::store::{
-    Append, AppendRefused, BatchFacts, Chunk, CompactionTerms, Durability, Future, Home, LogId, LogOffsets, LogPlace,
-    LogSettings, LogSpec, MoveRefused, ReadRange, RepairEvent, RepairPolicy, Store, StoreEvent, StoreRead,
-    VerbatimRefused,
+    Append, AppendRefused, BatchFacts, Chunk, CompactionTerms, Durability, Future, Home, KnownTransactions, LogId,
+    LogOffsets, LogPlace, LogSettings, LogSpec, MoveRefused, ReadRange, RepairEvent, RepairPolicy, Store, StoreEvent,
+    StoreRead, VerbatimRefused,
 };
 use engine::log::{self, AppendError, LeasedAppend, LogConfig, LogEvent, LogLimits, LogName, LogSet, Promised};
 use engine::mem::{Buf, Gauge, Lease, Slice};
@@ -511,8 +511,8 @@ impl Store for EngineStore {
         self.logs.unreadable_offsets(engine_id(log))
     }
 
-    fn salvage(&mut self, log: LogId) {
-        self.logs.salvage(engine_id(log));
+    fn salvage(&mut self, log: LogId, known: KnownTransactions) {
+        self.logs.salvage(engine_id(log), repair::transactions(known));
     }
 
     fn supply_nothing(&mut self, log: LogId) {

@@ -278,9 +278,9 @@ fn take<S: Store>(
     records_set_aside: &mut u64,
 ) -> Result<(), Setback> {
     assert!(partition.is_serving(), "{}: a replica that is out of service fetches nothing", partition.name);
-    let last_epoch = |store: &S| store.end_of_epoch(partition.log, i32::MAX).map_or(-1, |(epoch, _)| epoch);
+    let last_epoch = store.end_of_epoch(partition.log, i32::MAX).map_or(-1, |(epoch, _)| epoch);
     // What a later generation than the other region's has written, that one knows nothing of.
-    let outrun = partition.observer.and_then(|it| it.peer_epoch).filter(|epoch| *epoch < last_epoch(store));
+    let outrun = partition.observer.and_then(|it| it.peer_epoch).filter(|epoch| *epoch < last_epoch);
     if outrun.is_none() && answer.error_code != ErrorCode::None.code() {
         if let Some(copy) = partition.copy_mut().filter(|_| answer.error_code == ErrorCode::OffsetOutOfRange.code()) {
             copy.leader_lacks_from = Some(answer.log_start_offset).filter(|start| *start >= 0);
@@ -330,6 +330,19 @@ fn take<S: Store>(
         partition.snapshots.taken = None;
         return Ok(());
     }
+    let salvage_epoch = Some(answer.preferred_read_replica).filter(|epoch| *epoch >= 0);
+    // Kafka and older releases send none.
+    let is_comparable = partition.observer.is_none() && (salvage_epoch.is_some() || partition.has_reports);
+    if is_comparable && !partition.adopt_salvage_epoch(salvage_epoch, last_epoch) {
+        tracing::error!(
+            "{}-{} differs from its leader's log, because an unclean election gave up unreadable batches. It is set aside with \
+             whatever it has of them, in a directory that ends in -stray",
+            partition.name,
+            answer.partition_index
+        );
+        return Err(Setback::Outdated);
+    }
+
     let records = upgrade_fetched(answer.records.bytes().unwrap_or_default(), partition.offsets.end)
         .map_err(|error| VerbatimRefused::Batch(error.to_string()))?;
     for batch in iter_batches(&records) {

@@ -124,6 +124,7 @@ impl<S: Store> Partitions<S> {
         partition.snapshots.kept = adopted.snapshot;
         partition.is_offline = adopted.is_offline;
         if self.settings.cluster.is_some() {
+            partition.salvage_epoch = self.checkpointed.take_salvage_epoch(key);
             let (checkpointed, was_suspect) = self.checkpointed.take(key);
             let checkpointed = if marks::planted!("follower: take its whole log for committed at a start") {
                 i64::MAX

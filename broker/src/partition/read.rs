@@ -198,7 +198,8 @@ fn find<S: Store>(
         diverging: diverging(store, partition, ask),
         aborted: Vec::new(),
         is_inherited: ask.offset < partition.inherited_end && !is_replica,
-        preferred_replica: None,
+        // Followers have no other use for this field.
+        preferred_replica: partition.salvage_epoch.filter(|_| is_replica),
         is_urgent: matches!(ask.fetcher, Fetcher::Replica(fetch) if fetch.high_watermark < partition.high_watermark),
         pieces: Vec::new(),
     };

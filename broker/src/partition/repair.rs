@@ -69,6 +69,7 @@ impl<S: Store> Partitions<S> {
                         .for_each(|it| it.want(Wanted { offsets: offsets.clone(), next_epoch }));
                 }
                 RepairEvent::Reopened { snapshot, batches } => self.reopened(now, key, snapshot, batches),
+                RepairEvent::GaveUp(count) => self.records_set_aside += count,
                 RepairEvent::Ended(result) => self.repair_ended(key, state_of(key).map(|state| state.leader), &result),
             }
         }
@@ -78,6 +79,9 @@ impl<S: Store> Partitions<S> {
         let me = self.settings.node_id;
         for &key in &self.repairing {
             let Some(state) = state_of(key) else { continue };
+            let is_next =
+                |it: &&Partition<_>| it.gives_up_batches() && it.repair.as_ref().is_some_and(|it| it.due_ms.is_some());
+            let salvage = self.by_key.get(&key).filter(is_next).map(Partition::known_transactions);
             let Some(Partition { repair: Some(repair), log, .. }) = self.by_key.get_mut(&key) else { continue };
 
             let alive = state.replicas.iter().filter(|id| image.is_alive(**id));
@@ -91,8 +95,11 @@ impl<S: Store> Partitions<S> {
                 // Logs that Kafka or an older release has compacted may not be safe to mix, so a new copy comes first.
                 let may_copy = isr_can_spare(state, me) && !self.replaced.contains(&key);
                 let is_last_resort = repair.status == Status::Failed && !may_copy;
-                self.store
-                    .repair(*log, if is_last_resort { RepairPolicy::AnyCompaction } else { RepairPolicy::Identical });
+                match salvage {
+                    Some(known) => self.store.salvage(*log, known),
+                    None if is_last_resort => self.store.repair(*log, RepairPolicy::AnyCompaction),
+                    None => self.store.repair(*log, RepairPolicy::Identical),
+                }
                 repair.begin();
                 running += 1;
             }
@@ -162,6 +169,7 @@ impl<S: Store> Partitions<S> {
 
     fn repair_ended(&mut self, key: PartitionKey, leader: Option<i32>, result: &Result<(), RepairError>) {
         let Some(partition) = self.by_key.get_mut(&key) else { return };
+        partition.failed_salvages += u8::from(result.is_err() && partition.gives_up_batches());
         let Some(repair) = &mut partition.repair else { return };
         self.wants_review = true;
         self.progressed.insert(key);

@@ -201,6 +201,7 @@ impl<S: Store> Partitions<S> {
             if partition.condition == Condition::Suspect {
                 stored.mark_suspect(*key);
             }
+            partition.salvage_epoch.into_iter().for_each(|epoch| stored.mark_salvaged(*key, epoch));
         }
         stored
     }

@@ -2,24 +2,29 @@
 //!
 //! Its [repair](super::repair) asks the running replicas once more. It then gives up the batches that are still unreadable, and leads
 //! with the rest. If that keeps failing it resigns, and the next unclean election picks another replica.
+//!
+//! A salvage changes a log below its end, where truncation by leader epoch finds no difference. So each replica has a *salvage epoch*:
+//! the leader epoch in which the log that it copies was last salvaged. A follower that has another one than its leader sets its log
+//! aside, and with it the records that were given up.
 
 use super::Partitions;
-use super::state::{Health, Partition};
+use super::state::{Health, Partition, Role};
 use crate::metadata::image::RECOVERING;
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::replication::repair::Status;
-use crate::store::Store;
+use crate::store::{KnownTransactions, Store};
 
-/// Attempts per replica and broker run. Each may bring more damage to light.
-const SALVAGES_MAX: u8 = 3;
+/// Per replica and broker run.
+const FAILED_SALVAGES_MAX: u8 = 3;
 
 impl<S: Store> Partitions<S> {
-    /// Salvages the damaged replicas that were elected, each in place of its next repair pass.
-    pub(crate) fn salvage_elected(&mut self, image: &MetadataImage) {
+    /// Turns the further repair passes of elected, damaged replicas into salvages. Returns whether a salvage epoch has changed.
+    pub(crate) fn salvage_elected(&mut self, image: &MetadataImage) -> bool {
+        let mut has_begun = false;
         for key in &self.repairing {
             let state = image.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index));
             let (Some(state), Some(partition)) = (state, self.by_key.get_mut(key)) else { continue };
-            let lost = unreadable_offsets(&self.store, partition);
+            let lost = unreadable_offsets(&self.store, partition).filter(|_| !partition.gives_up_batches());
             let Some(lost) = lost.filter(|_| is_elected_uncleanly(image, state, self.settings.node_id)) else {
                 continue;
             };
@@ -27,17 +32,14 @@ impl<S: Store> Partitions<S> {
             // The election has made a pass due at once, which comes first.
             let Some(repair) = partition.repair.as_mut().filter(|it| it.due_ms > Some(self.now_ms)) else { continue };
             tracing::warn!(
-                "{}-{} won an unclean election with a damaged log, and gives up {lost} offset(s) that no running replica could supply",
+                "{}-{} won an unclean election with a damaged log, and gives up what no running replica can supply of {lost} offset(s)",
                 partition.name,
                 key.index
             );
-            if partition.salvages == 0 {
-                self.records_set_aside += lost.unsigned_abs();
-            }
-            partition.salvages += 1;
-            repair.begin();
-            self.store.salvage(partition.log);
+            repair.retry_now();
+            (partition.salvage_epoch, has_begun) = (Some(partition.leader_epoch), true);
         }
+        has_begun
     }
 
     /// Whether this damaged replica keeps the leadership that an unclean election gave it.
@@ -50,14 +52,49 @@ impl<S: Store> Partitions<S> {
         let is_busy = || partition.is_repairing() || partition.repair.as_ref().is_some_and(|it| it.due_ms.is_none());
         partition.health == Health::Fenced
             && is_elected_uncleanly(image, state, self.settings.node_id)
-            && (is_busy() || unreadable_offsets(&self.store, partition).is_some())
+            && (is_busy() || partition.gives_up_batches() || unreadable_offsets(&self.store, partition).is_some())
+    }
+}
+
+impl<C> Partition<C> {
+    /// Whether its repair passes are salvages.
+    pub(super) fn gives_up_batches(&self) -> bool {
+        self.salvage_epoch == Some(self.leader_epoch)
+            && matches!(self.role, Role::Leader(_))
+            && self.health == Health::Fenced
+            && self.failed_salvages < FAILED_SALVAGES_MAX
+    }
+
+    /// What recovery read after the snapshot may have lacked markers.
+    pub(super) fn known_transactions(&self) -> KnownTransactions {
+        let transactions = &self.producers.transactions;
+        KnownTransactions {
+            has_any: !transactions.is_empty() || self.producers.iter().any(|(_, producer)| producer.marker.is_some()),
+            upto: self.snapshots.kept.unwrap_or(0),
+            aborted: transactions.aborted().collect(),
+            open: transactions.open().map(|(producer_id, open)| (producer_id, open.first)).collect(),
+        }
+    }
+
+    /// Takes over the leader's salvage epoch, unless the logs may differ. They agree in their epochs, up to `last_epoch`.
+    pub(super) fn adopt_salvage_epoch(&mut self, leaders: Option<i32>, last_epoch: i32) -> bool {
+        let newest = leaders.max(self.salvage_epoch);
+        if self.offsets.start == self.offsets.end {
+            self.salvage_epoch = leaders;
+        } else if Some(last_epoch) >= newest {
+            // Such a batch is appended only to a salvaged log, so any difference comes from a lost checkpoint.
+            self.salvage_epoch = newest;
+        } else if leaders != self.salvage_epoch {
+            return marks::planted!("follower: keep batches that its leader has given up");
+        }
+        true
     }
 }
 
 /// How many offsets the replica would give up in order to lead, if it can lead only so.
 pub(super) fn unreadable_offsets<S: Store>(store: &S, partition: &Partition<S::Chunk>) -> Option<i64> {
     let is_stuck = matches!(partition.repair.as_ref()?.status, Status::Stalled | Status::Failed | Status::Lost);
-    let may_salvage = is_stuck && partition.health == Health::Fenced && partition.salvages < SALVAGES_MAX;
+    let may_salvage = is_stuck && partition.health == Health::Fenced && partition.failed_salvages < FAILED_SALVAGES_MAX;
     may_salvage.then(|| store.unreadable_offsets(partition.log)).flatten()
 }
 

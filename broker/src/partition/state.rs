@@ -109,8 +109,9 @@ pub(crate) struct Partition<C> {
     pub(crate) repair: Option<Box<Repair>>,
     pub(crate) source_check: Option<Box<super::source_check::SourceCheck>>,
     pub(crate) condition: Condition,
-    /// How often it has tried to [salvage](super::salvage) its log.
-    pub(crate) salvages: u8,
+    /// See [`salvage`](super::salvage).
+    pub(crate) salvage_epoch: Option<i32>,
+    pub(crate) failed_salvages: u8,
     /// See [`missing_start`](super::missing_start).
     pub(crate) missing_start: Option<i64>,
     /// A reassignment waits for this replica to be [intact](super::intact).
@@ -183,7 +184,8 @@ impl<C> Partition<C> {
             repair: None,
             source_check: None,
             condition: Condition::Recovered,
-            salvages: 0,
+            salvage_epoch: None,
+            failed_salvages: 0,
             missing_start: None,
             is_awaited: false,
             is_disk_full: false,

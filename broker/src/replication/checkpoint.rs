@@ -6,7 +6,8 @@
 //! ```
 //!
 //! A second entry, with the index complemented, marks a log that may have lost its end. Recovery sees that only once, and a second
-//! restart must not make the log look complete.
+//! restart must not make the log look complete. An entry with bit 30 of the index set has the log's salvage epoch in place of
+//! the high watermark (`partition/salvage.rs`).
 
 use crate::PartitionKey;
 use protocol::{DecodeError, Reader};
@@ -42,9 +43,21 @@ impl HighWatermarks {
         self.0.insert(suspect_key(key), entry);
     }
 
+    pub(crate) fn mark_salvaged(&mut self, key: PartitionKey, salvage_epoch: i32) {
+        let (leader_epoch, _) = *self.0.entry(key).or_insert((-1, 0));
+        self.0.insert(salvage_key(key), (leader_epoch, salvage_epoch.into()));
+    }
+
+    /// Call it before [`HighWatermarks::take`]. A newer entry from another shard voids it.
+    pub(crate) fn take_salvage_epoch(&mut self, key: PartitionKey) -> Option<i32> {
+        let (leader_epoch, salvage_epoch) = self.0.remove(&salvage_key(key))?;
+        let is_current = self.0.get(&key).is_some_and(|(newest, _)| *newest <= leader_epoch);
+        salvage_epoch.try_into().ok().filter(|_| is_current)
+    }
+
     /// Copies what `other` has for a partition.
     pub(crate) fn carry_over(&mut self, other: &HighWatermarks, key: PartitionKey) {
-        for key in [key, suspect_key(key)] {
+        for key in [key, suspect_key(key), salvage_key(key)] {
             self.0.extend(other.0.get(&key).map(|entry| (key, *entry)));
         }
     }
@@ -65,6 +78,10 @@ impl HighWatermarks {
         }
         bytes
     }
+}
+
+fn salvage_key(key: PartitionKey) -> PartitionKey {
+    PartitionKey { index: key.index | 1 << 30, ..key }
 }
 
 fn suspect_key(key: PartitionKey) -> PartitionKey {

@@ -49,7 +49,6 @@ mod lost_file;
 mod relocate;
 mod repair;
 mod retention;
-mod salvage;
 mod scrub;
 mod state;
 
@@ -85,6 +84,7 @@ pub use recovery::{
     Action, DataDir, DataDirError, FoundLog, Promised, RecoverError, RecoverHints, RecoveredLog, Repair, recover,
     scan_data_dir, settle_moves,
 };
+pub use repair::lost_markers::KnownTransactions;
 pub use repair::{RepairError, RepairEvent, RepairPolicy};
 pub use scan::{Damage, Stop};
 pub use set::{

@@ -159,12 +159,30 @@ fn a_salvaged_log_remembers_that_an_epoch_may_begin_in_its_hole() {
 
     assert!(pass(&mut rig, id, RepairPolicy::Identical, |_| Vec::new()).is_err());
     assert_eq!(rig.set().unreadable_offsets(id), Some(2));
-    rig.set().salvage(id);
-    assert_eq!(serve(&mut rig, id, 100_000, |_| Vec::new()), Some(Ok(Vec::new())));
+    rig.set().salvage(id, Default::default());
+    assert_eq!(serve(&mut rig, id, 100_000, |_| Vec::new()), Some(Ok(vec![30, 31])));
 
     let salvaged = world.read_file(segment(0)).unwrap();
     assert_eq!((&salvaged[30_000..30_008], salvaged[30_015]), (&30_i64.to_be_bytes()[..], 7));
     assert_eq!(salvaged[30_061..], stored(32..65, 1000));
+    assert!(!rig.set().is_fenced(id));
+}
+
+#[test]
+fn a_salvage_gives_up_only_what_no_replica_has() {
+    let (world, rig, _) = written(&small());
+    rig.shutdown();
+    world.remove_file(segment(65)).unwrap();
+    let mut rig = boot(&world, &small());
+    let id = rig.logs["t-0"];
+
+    let is_intact = |offset: &i64| !(65..76).contains(offset) && *offset != 100;
+    rig.set().salvage(id, Default::default());
+    serve(&mut rig, id, 100_000, |from| stored((from..END).take_while(is_intact), 1000)).unwrap().unwrap();
+
+    let salvaged = world.read_file(segment(65)).unwrap();
+    assert_eq!(salvaged[61..][..24_000], stored(76..100, 1000));
+    assert_eq!(salvaged[61 + 24_000 + 61..], stored(101..130, 1000));
     assert!(!rig.set().is_fenced(id));
 }
 

@@ -75,6 +75,7 @@ pub(super) async fn lose_newest_segment(me: &mut Actor) -> Checked {
 }
 
 /// Startup finds the same batch corrupt on every replica that still has its segments. The operator runs an unclean election.
+/// Sometimes an intact replica is down until after that.
 pub(super) async fn damage_last_copy(me: &mut Actor) -> Checked {
     let Some((key, replicas)) = plain_partition(&me.scene) else { return Ok(()) };
     let mut router = Router::new(me.any_node());
@@ -96,9 +97,11 @@ pub(super) async fn damage_last_copy(me: &mut Actor) -> Checked {
     let ends = ends.collect::<Checked<Vec<_>>>()?;
     // The stop may have left replicas with different ends, and then not every one can be the last copy.
     let survivor = survivor.filter(|_| ends.iter().all(|end| *end == ends[0]));
-    tracing::info!(?survivor, "offset {offset} is corrupt");
+    let absent = (survivor.is_none() && replicas.len() > 2 && me.rng.coin()).then(|| me.pick(&replicas));
+    let absent = absent.filter(|_| ends.iter().all(|end| *end == ends[0]));
+    tracing::info!(?survivor, ?absent, "offset {offset} is corrupt");
 
-    for &id in &replicas {
+    for &id in replicas.iter().filter(|id| Some(**id) != absent) {
         let machine = me.scene.node(id).machine.clone();
         me.scene.node(id).note_data_loss();
         if survivor.is_some_and(|survivor| survivor != id) {
@@ -114,7 +117,8 @@ pub(super) async fn damage_last_copy(me: &mut Actor) -> Checked {
         }
     }
     me.scene.truth.borrow_mut().log(key).given_up.push(offset);
-    restart(me, &me.scene.ids()).await?;
+    let running: Vec<i32> = me.scene.ids().into_iter().filter(|id| Some(*id) != absent).collect();
+    restart(me, &running).await?;
 
     let topic = topic_name(&me.scene, key)?;
     let topic_partitions = Some(vec![TopicPartitions { topic: topic.into(), partitions: vec![key.index] }]);
@@ -126,7 +130,21 @@ pub(super) async fn damage_last_copy(me: &mut Actor) -> Checked {
         me.ask(to, 2, &request).await?;
         me.sleep(500).await;
     }
-    Ok(())
+    let Some(id) = absent else { return Ok(()) };
+
+    // All replicas must serve the same records, and the one that was given up must stay on some disk.
+    restart(me, &[id]).await?;
+    let is_given_up = |batch: &BatchView<'_>| batch.base_offset() == offset && batch.record_count() > 0;
+    me.until(PATIENCE_MS, |scene| {
+        ensure!(find_batches(scene, id, key, is_given_up)?.is_empty(), "node {id} still serves offset {offset}");
+        let machine = scene.node(id).machine.clone();
+        let strays = machine.fs_list().into_iter().filter(|(path, _)| path.to_string_lossy().contains("-stray/"));
+        let mut files = strays.filter_map(|(path, _)| machine.read_file(path).ok());
+        let is_kept = files.any(|bytes| iter_batches(&bytes).map_while(Result::ok).any(|batch| is_given_up(&batch)));
+        ensure!(is_kept, "node {id} has not set offset {offset} aside");
+        Ok(())
+    })
+    .await
 }
 
 /// A partition that keeps all its records until they are deleted by request, and its replicas.

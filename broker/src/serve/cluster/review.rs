@@ -72,7 +72,10 @@ impl<S: Store> Broker<S> {
         if self.cluster.review.proposing == 0 {
             self.propose(&me, cluster);
         }
-        self.partitions.salvage_elected(&self.image);
+        if self.partitions.salvage_elected(&self.image) {
+            self.store_high_watermarks();
+            timer.after(0);
+        }
         self.report(&me, cluster, timer);
         let mut care = self.partitions.care(&self.image, &cluster.directory_ids);
         if timer.now_ms < self.cluster.review.assign_ms || self.image.metadata_version() < DIRECTORIES_SINCE {

@@ -10,7 +10,9 @@
 //! service, is in `set/repair.rs`. Fetching from the replicas is up to the log's owner.
 
 pub(super) mod exchange;
+pub(super) mod lost_markers;
 pub(super) mod rebuild;
+pub(super) mod salvage;
 pub(super) mod survey;
 pub(super) mod want;
 mod window;
@@ -53,6 +55,8 @@ pub enum RepairEvent {
         /// The producers' batches after it.
         batches: Vec<ProducerBatch>,
     },
+    /// A [salvage](super::LogSet::salvage) has given up so many offsets.
+    GaveUp(u64),
     /// The pass is over. [`LogSet::needs_repair`](super::LogSet::needs_repair) says whether another is needed.
     Ended(Result<(), RepairError>),
 }

@@ -1,6 +1,8 @@
 //! Writes the replacement of a damaged segment under a temporary name, verifies it, and puts it in place.
 
 use super::exchange::Exchange;
+use super::lost_markers::OpenTransactions;
+use super::salvage::{self, Salvage};
 use super::survey::{Expected, Hole, Survey};
 use super::want::{Accepted, Want};
 use super::window::Window;
@@ -17,6 +19,7 @@ use crate::log::{names, tasks};
 use crate::shard::Io;
 use protocol::batch::{BatchView, iter_batches};
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
 
@@ -42,6 +45,8 @@ pub(in crate::log) struct Job {
     pub(in crate::log) is_compacted: bool,
     pub(in crate::log) config: LogConfig,
     pub(in crate::log) policy: RepairPolicy,
+    /// What no replica supplies is given up.
+    pub(in crate::log) salvage: Option<Salvage>,
     /// Makes the temporary names unique.
     pub(in crate::log) serial: u64,
     pub(in crate::log) exchange: Rc<Exchange>,
@@ -59,6 +64,7 @@ pub(in crate::log) struct Rebuilt {
     /// Its batches differ from the original's, or are at other positions.
     pub(in crate::log) is_changed: bool,
     pub(in crate::log) fetched_bytes: u64,
+    pub(in crate::log) given_up: Vec<Range<i64>>,
 }
 
 impl Job {
@@ -78,8 +84,13 @@ impl Job {
             return Ok(None);
         }
 
-        let (temporary, indexes, dir) = (Vec::new(), Vec::new(), self.dir.clone());
-        let rebuilt = Rebuilt { io, dir, temporary, indexes, file: None, is_changed: false, fetched_bytes: 0 };
+        let open = match &self.salvage {
+            Some(salvage) => Box::pin(salvage.open_before(&mut window)).await?,
+            None => OpenTransactions::default(),
+        };
+        let (temporary, indexes, given_up, dir) = (Vec::new(), Vec::new(), Vec::new(), self.dir.clone());
+        let rebuilt =
+            Rebuilt { io, dir, temporary, indexes, file: None, is_changed: false, fetched_bytes: 0, given_up };
         let files = Files {
             job: &self,
             rebuilt,
@@ -90,7 +101,7 @@ impl Job {
             is_proven: false,
         };
         let rebuild =
-            Rebuild { window, files, position: 0, has_skipped: false, is_provisional: false, is_doubtful: false };
+            Rebuild { window, files, open, position: 0, has_skipped: false, is_provisional: false, is_doubtful: false };
         Box::pin(rebuild.run(&survey)).await.map(Some)
     }
 
@@ -108,7 +119,8 @@ impl Job {
     }
 
     fn check_may_differ(&self) -> Result<(), RepairError> {
-        let may_differ = self.policy == RepairPolicy::AnyCompaction && self.config.compact_policy;
+        let may_differ =
+            (self.policy == RepairPolicy::AnyCompaction && self.config.compact_policy) || self.salvage.is_some();
         if may_differ { Ok(()) } else { Err(self.failed("the other replica's batches differ from the lost ones")) }
     }
 
@@ -121,6 +133,8 @@ impl Job {
 struct Rebuild<'a> {
     window: Window,
     files: Files<'a>,
+    /// As of the last batch written.
+    open: OpenTransactions,
     /// The damaged file has been copied up to here.
     position: u64,
     /// Deleted records were left out, so the proof cannot match.
@@ -142,7 +156,7 @@ impl Rebuild<'_> {
         // As after compaction, an empty batch makes the segment end where the next begins.
         let end = job.expected.offsets.end;
         if self.files.end < end {
-            let epoch = job.expected.epoch_at(end - 1).unwrap_or(self.files.last_epoch);
+            let epoch = job.expected.epoch_at(end - 1).unwrap_or(-1).max(self.files.last_epoch);
             self.put_all(&without_records(&(end - 1..end), epoch)).await?;
         }
 
@@ -156,7 +170,11 @@ impl Rebuild<'_> {
             }
         }
         self.files.rebuilt.is_changed |= self.has_skipped;
-        self.files.finish(&mut self.window.throttle).await
+        let rebuilt = self.files.finish(&mut self.window.throttle).await?;
+        if let Some(salvage) = job.salvage.as_ref().filter(|_| !rebuilt.given_up.is_empty()) {
+            salvage.finish(&rebuilt.io, &rebuilt.given_up).await?;
+        }
+        Ok(rebuilt)
     }
 
     async fn fill(&mut self, hole: &Hole, survey: &Survey) -> Result<(), RepairError> {
@@ -173,7 +191,10 @@ impl Rebuild<'_> {
         let mut size = 0;
         while want.from < hole.offsets.end {
             // Fetching comes first, so that nothing is written while no replica has the records.
-            let Accepted { batches, end, has_gaps, is_provisional } = job.exchange.fetch(&want).await?;
+            let Accepted { batches, end, has_gaps, is_provisional } = match &job.salvage {
+                Some(salvage) => Box::pin(self.fetch_or_give_up(salvage, &want)).await?,
+                None => job.exchange.fetch(&want).await?,
+            };
             if has_gaps || job.is_compacted {
                 self.doubt(end)?;
             }
@@ -196,6 +217,19 @@ impl Rebuild<'_> {
         self.position = hole.positions.end;
         self.files.rebuilt.fetched_bytes += size;
         Ok(())
+    }
+
+    /// The next batches that any replica has. Those before them are given up.
+    async fn fetch_or_give_up(&mut self, salvage: &Salvage, want: &Want) -> Result<Accepted, RepairError> {
+        let (lost, accepted) = salvage::fetch_next(&self.files.job.exchange, want).await?;
+        if !lost.is_empty() {
+            self.copy_until(want.hole.positions.start).await?;
+            let filler = salvage.filler(&mut self.window, &self.open, (want, &lost), &accepted.batches).await?;
+            self.put_all(&filler).await?;
+            self.files.rebuilt.is_changed = true;
+            self.files.rebuilt.given_up.push(lost);
+        }
+        Ok(accepted)
     }
 
     /// The fetched batches below `end` may differ from the lost ones.
@@ -223,6 +257,7 @@ impl Rebuild<'_> {
 
     async fn put_all(&mut self, batches: &[u8]) -> Result<(), RepairError> {
         for batch in iter_batches(batches).map_while(Result::ok) {
+            self.open.note(&batch);
             self.files.put(&batch, &mut self.window.throttle).await?;
         }
         Ok(())

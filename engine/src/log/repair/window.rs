@@ -28,12 +28,29 @@ pub(in crate::log) struct Window {
 
 impl Window {
     pub(super) async fn open(io: Io, throttle: Throttle, path: PathBuf) -> Result<Window, RepairError> {
-        let file = match OpenFile::open(&io, &path, read_mode(&io)).await {
+        let (file, position, buffer, bad_blocks) = Default::default();
+        let mut window = Window { io, throttle, path: PathBuf::new(), file, position, buffer, bad_blocks };
+        window.switch(path).await.map(|()| window)
+    }
+
+    /// Continues with another file.
+    pub(super) async fn switch(&mut self, path: PathBuf) -> Result<(), RepairError> {
+        self.file = match OpenFile::open(&self.io, &path, read_mode(&self.io)).await {
             Ok(file) => Some(file),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(RepairError::of_io(&path, &error)),
         };
-        Ok(Window { io, throttle, path, file, position: 0, buffer: Vec::new(), bad_blocks: 0 })
+        (self.path, self.position, self.buffer) = (path, 0, Vec::new());
+        Ok(())
+    }
+
+    /// The size that the header at `position` gives, if it is plausible and its base offset is among `bases`.
+    pub(super) async fn claimed_size(
+        &mut self,
+        position: u64,
+        bases: &Range<i64>,
+    ) -> Result<Option<usize>, RepairError> {
+        Ok(claimed_size(self.bytes(position, HEADER_LEN).await?, bases))
     }
 
     pub(super) fn file_len(&self) -> u64 {
@@ -46,7 +63,7 @@ impl Window {
         position: u64,
         bases: &Range<i64>,
     ) -> Result<Option<BatchView<'_>>, RepairError> {
-        let Some(size) = claimed_size(self.bytes(position, HEADER_LEN).await?, bases) else { return Ok(None) };
+        let Some(size) = self.claimed_size(position, bases).await? else { return Ok(None) };
         if position + size as u64 > self.file_len() {
             return Ok(None);
         }
@@ -58,7 +75,7 @@ impl Window {
     /// The next position after the corrupt batch at `position` where a batch may begin, or the end of the file.
     pub(super) async fn skip(&mut self, mut position: u64, bases: &Range<i64>) -> Result<u64, RepairError> {
         // Record values can look like batches, so the batch's own length is tried before a search.
-        if let Some(size) = claimed_size(self.bytes(position, HEADER_LEN).await?, bases)
+        if let Some(size) = self.claimed_size(position, bases).await?
             && self.batch(position + size as u64, bases).await?.is_some()
         {
             return Ok(position + size as u64);

@@ -20,7 +20,6 @@ mod relocate;
 mod remove;
 mod repair;
 mod retain;
-mod salvage;
 mod scrub;
 mod seal;
 mod shutdown;

@@ -52,8 +52,6 @@ pub(super) enum Result {
     ReadBack(Box<crate::log::scrub::Outcome>),
     /// The folder has its deleted name.
     FolderRenamed(io::Result<()>),
-    /// The unreadable batches are given up, and the log is recovered again.
-    Salvaged(Box<super::salvage::Salvaged>),
     /// The folder is gone.
     Deleted,
     /// A move of the log has come further. Not one of the log's tasks.
@@ -136,7 +134,6 @@ impl LogSet {
             Result::Snapshot(again) => self.snapshot_written(id, again),
             Result::ReadBack(outcome) => self.segment_read_back(*outcome),
             Result::FolderRenamed(result) => self.folder_renamed(id, result),
-            Result::Salvaged(salvaged) => self.salvaged(id, *salvaged),
             Result::Deleted => self.deleted(id),
             Result::Relocating(step) => self.relocating(id, step),
             Result::Repairing(progress) => self.repairing(id, progress),

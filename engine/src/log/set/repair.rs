@@ -15,13 +15,15 @@ use crate::log::compact::throttle::Throttle;
 use crate::log::config::LogId;
 use crate::log::epochs::Epochs;
 use crate::log::index::epoch_at;
-use crate::log::names;
 use crate::log::recovery::{RecoverError, RecoverHints, RecoveredLog, recover};
 use crate::log::repair::exchange::Exchange;
+use crate::log::repair::lost_markers::KnownTransactions;
 use crate::log::repair::rebuild::{Job, Rebuilt, Target};
+use crate::log::repair::salvage::Salvage;
 use crate::log::repair::survey::{Expected, Survey};
 use crate::log::repair::{RepairError, RepairEvent, RepairPolicy};
 use crate::log::state::{Health, Log, Segment, SegmentIndexState};
+use crate::log::{names, place};
 use std::cell::Cell;
 use std::io;
 use std::rc::Rc;
@@ -29,6 +31,8 @@ use std::rc::Rc;
 /// One pass over a log's damaged segments.
 pub(in crate::log) struct RepairPass {
     policy: RepairPolicy,
+    /// The pass is a salvage.
+    salvage: Option<Rc<KnownTransactions>>,
     exchange: Rc<Exchange>,
     /// Segments below this offset have had their turn.
     cursor: i64,
@@ -87,9 +91,30 @@ impl LogSet {
     pub fn repair(&mut self, id: LogId, policy: RepairPolicy) {
         let exchange = Rc::new(Exchange::new(&self.io, id, Rc::clone(&self.repair_events)));
         let Some(log) = self.log_mut(id).filter(|log| log.repair.is_none()) else { return };
-        log.repair = Some(Box::new(RepairPass { policy, exchange, cursor: 0, current: None, error: None }));
+        log.repair =
+            Some(Box::new(RepairPass { policy, salvage: None, exchange, cursor: 0, current: None, error: None }));
         log.stop_compaction();
         self.mark_dirty(id);
+    }
+
+    /// The most offsets that [`LogSet::salvage`] would give up. `None` unless recovery made the log read-only, and a repair pass
+    /// has found the bounds of all its damage.
+    pub fn unreadable_offsets(&self, id: LogId) -> Option<i64> {
+        let log = self.log(id).filter(|log| log.recovered_with.is_some())?;
+        let lost = |segment: &Segment| -> Option<i64> {
+            let holes = segment.damage.borrow();
+            (segment.is_surveyed || holes.is_empty())
+                .then(|| holes.iter().map(|it| it.end_offset - it.base_offset).sum())
+        };
+        log.segments.iter().map(lost).sum()
+    }
+
+    /// As [`LogSet::repair`], but a log that recovery made read-only gives up the batches that are not supplied.
+    pub fn salvage(&mut self, id: LogId, known: KnownTransactions) {
+        self.repair(id, RepairPolicy::AnyCompaction);
+        if let Some(pass) = self.pass(id) {
+            pass.salvage = Some(Rc::new(known));
+        }
     }
 
     /// Offers another replica's batches for [`RepairEvent::Wanted`]. `peer_epoch` is its highest epoch up to `next_epoch`.
@@ -156,13 +181,20 @@ impl LogSet {
     }
 
     fn start_job(&mut self, id: LogId, target: Target, at: usize) {
-        let serial = self.next_serial();
+        let (serial, io) = (self.next_serial(), self.io.clone());
         let Some(log) = self.log_mut(id) else { return };
         let expected = log.expected(target, at);
         let Some(pass) = &mut log.repair else { return };
         let base = expected.offsets.start;
         pass.cursor = expected.offsets.end;
         pass.current = Some(Current { target, base, alive: Rc::clone(&log.segments[at].alive) });
+        let salvage = pass.salvage.clone().filter(|_| target == Target::Recovered).map(|known| Salvage {
+            dir: log.name.dir.clone(),
+            stray: names::stray_folder(&log.name.dir, &place::random_id(&io)),
+            bases: log.segments.iter().map(|segment| segment.base).collect(),
+            at,
+            known,
+        });
         let job = Job {
             target,
             dir: log.name.dir.clone(),
@@ -171,11 +203,12 @@ impl LogSet {
             is_compacted: log.config.compact_policy && (log.is_adopted || base < log.compaction.mark.gaps_below),
             config: log.config.clone(),
             policy: pass.policy,
+            salvage,
             serial,
             exchange: Rc::clone(&pass.exchange),
         };
 
-        let (io, outcomes, stop) = (self.io.clone(), Rc::clone(&self.outcomes), Rc::clone(&job.exchange.is_cancelled));
+        let (outcomes, stop) = (Rc::clone(&self.outcomes), Rc::clone(&job.exchange.is_cancelled));
         let unlimited = Rc::new(Cell::new(u64::MAX));
         let throttle = Throttle::new(&io, self.background.clone(), unlimited, Rc::clone(&self.closing), stop);
         self.io.spawn(async move {
@@ -253,13 +286,16 @@ impl LogSet {
         marks::reached!("engine: a segment was repaired from a replica");
         self.files.borrow_mut().forget_log(id);
         self.indexes.borrow_mut().forget_log(id);
+        let given_up =
+            rebuilt.given_up.iter().map(|offsets| (id, RepairEvent::GaveUp(offsets.end.abs_diff(offsets.start))));
+        self.repair_events.borrow_mut().extend(given_up);
         let io = self.io.clone();
         let Some(log) = self.log_mut(id) else { return };
         tracing::warn!(
             file = %names::segment(&log.name.dir, current.base).display(),
             fetched_bytes = rebuilt.fetched_bytes,
             identical = !rebuilt.is_changed,
-            "segment repaired from other replicas"
+            "segment {}", if rebuilt.given_up.is_empty() { "repaired from other replicas" } else { "salvaged" }
         );
 
         if let Some(hints) = log.recovered_with.as_deref() {
@@ -326,11 +362,7 @@ impl LogSet {
     }
 
     /// Replaces a read-only log by what recovery has found in its directory now. `None` if the log is gone.
-    pub(super) fn reopen(
-        &mut self,
-        id: LogId,
-        recovered: Result<RecoveredLog, RecoverError>,
-    ) -> Option<Result<(), RepairError>> {
+    fn reopen(&mut self, id: LogId, recovered: Result<RecoveredLog, RecoverError>) -> Option<Result<(), RepairError>> {
         self.suspects.0.borrow_mut().retain(|(suspect, _)| *suspect != id);
         let log = self.log_mut(id)?;
         let mut recovered = match recovered {

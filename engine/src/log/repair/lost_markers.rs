@@ -1,0 +1,197 @@
+//! Decides which transaction markers take the place of batches that are [given up](super::salvage).
+//!
+//! Without its marker, a transaction shares the outcome of its producer's next one, or blocks `read_committed` consumers forever.
+//!
+//! | a transaction that is open at the hole | gets a marker there |
+//! |---|---|
+//! | known to be aborted within the hole | ABORT, at the original offset |
+//! | known to be aborted later, or still open | no |
+//! | known to be committed | COMMIT, unless the producer's next marker is one |
+//! | unknown | ABORT, unless the next marker is one, or its epoch shows that it ends this transaction (KIP-890) |
+
+use protocol::batch::{AbortedTransaction, BatchView, Marker, ProducerBatch};
+use std::collections::BTreeMap;
+use std::ops::{ControlFlow, Range};
+use std::path::Path;
+
+/// What a log's owner knows of its transactions from a snapshot.
+#[derive(Clone, Debug, Default)]
+pub struct KnownTransactions {
+    /// The log has had transactional producers. Otherwise no transaction is looked for before the damaged segment.
+    pub has_any: bool,
+    /// The lists are complete below this offset: any other transaction that began there was committed.
+    pub upto: i64,
+    /// Those that were aborted.
+    pub aborted: Vec<AbortedTransaction>,
+    /// The producer id and first offset of those that have not ended.
+    pub open: Vec<(i64, i64)>,
+}
+
+/// Follows a log's batches in order.
+#[derive(Debug, Default)]
+pub(super) struct OpenTransactions {
+    /// The producer epoch and the latest offset, by producer id.
+    by_producer: BTreeMap<i64, (i16, i64)>,
+    timestamp: i64,
+}
+
+impl OpenTransactions {
+    pub(super) fn note(&mut self, batch: &BatchView<'_>) {
+        self.timestamp = self.timestamp.max(batch.header().max_timestamp);
+        let Some(batch @ ProducerBatch { header, marker }) = ProducerBatch::of(batch) else { return };
+        if marker.is_some() && header.producer_id == Marker::GAP_PRODUCER_ID {
+            self.by_producer.clear();
+        } else if marker.is_some() {
+            self.by_producer.remove(&header.producer_id);
+        } else if batch.has_transactional_records() {
+            self.by_producer.insert(header.producer_id, (header.producer_epoch, header.base_offset));
+        }
+    }
+}
+
+/// A transaction whose marker may have been in the hole.
+#[derive(Clone, Copy, Debug)]
+struct Doubt {
+    producer_id: i64,
+    epoch: i16,
+    is_committed: bool,
+}
+
+/// The markers for one hole. Show it the batches after the hole until it [is decided](LostMarkers::is_decided) or the log ends.
+#[derive(Debug)]
+pub(super) struct LostMarkers {
+    offsets: Range<i64>,
+    timestamp: i64,
+    /// By offset.
+    batches: BTreeMap<i64, Vec<u8>>,
+    undecided: Vec<Doubt>,
+    /// Those that need a marker. The ones that have certainly lost theirs come first, since the hole may have few offsets.
+    needy: Vec<Doubt>,
+}
+
+impl LostMarkers {
+    pub(super) fn new(offsets: Range<i64>, open: &OpenTransactions, known: &KnownTransactions) -> LostMarkers {
+        let (batches, undecided, needy) = Default::default();
+        let mut markers =
+            LostMarkers { offsets: offsets.clone(), timestamp: open.timestamp, batches, undecided, needy };
+        for &AbortedTransaction { producer_id, last, .. } in
+            known.aborted.iter().filter(|it| offsets.contains(&it.last))
+        {
+            let epoch = open.by_producer.get(&producer_id).map_or(0, |(epoch, _)| *epoch);
+            markers.put(last, Doubt { producer_id, epoch, is_committed: false });
+        }
+
+        for (&producer_id, &(epoch, latest)) in &open.by_producer {
+            let is_aborted =
+                known.aborted.iter().any(|it| it.producer_id == producer_id && (it.first..it.last).contains(&latest));
+            let is_known = offsets.end <= known.upto;
+            let is_open = is_known && known.open.iter().any(|&(id, first)| id == producer_id && first <= latest);
+            if !is_aborted && !is_open {
+                markers.undecided.push(Doubt { producer_id, epoch, is_committed: is_known });
+            }
+        }
+        markers
+    }
+
+    pub(super) fn is_decided(&self) -> bool {
+        self.undecided.is_empty()
+    }
+
+    /// Breaks once it is decided.
+    pub(super) fn note_later(&mut self, batch: &BatchView<'_>) -> ControlFlow<()> {
+        if let Some(at) = self.undecided.iter().position(|it| it.producer_id == batch.header().producer_id) {
+            let doubt = self.undecided[at];
+            let bumps = i32::from(batch.header().producer_epoch) - i32::from(doubt.epoch);
+            match Marker::of(batch) {
+                // A producer gets a new epoch only after its transaction has ended.
+                None if bumps != 0 => self.needy.insert(0, doubt),
+                None => return ControlFlow::Continue(()),
+                Some(next) if next.is_commit == doubt.is_committed || (next.is_commit && bumps == 1) => {}
+                Some(_) => self.needy.push(doubt),
+            }
+            self.undecided.remove(at);
+        }
+        if self.is_decided() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    /// The markers by offset, which is not in their headers yet. Guesses are logged under the log's directory `dir`.
+    pub(super) fn into_batches(mut self, dir: &Path) -> BTreeMap<i64, Vec<u8>> {
+        let (dir, start) = (dir.display(), self.offsets.start);
+        for doubt @ Doubt { producer_id, .. } in [&self.needy[..], &self.undecided].concat() {
+            let Some(offset) = self.offsets.clone().find(|offset| !self.batches.contains_key(offset)) else {
+                tracing::error!(
+                    "{dir}: the transaction of producer {producer_id} that is open at offset {start} may have lost its marker, and \
+                     ends with that producer's next one. If there is none, run `ringlog transactions find-hanging`"
+                );
+                continue;
+            };
+            if !doubt.is_committed {
+                tracing::error!(
+                    "{dir}: the transaction of producer {producer_id} that is open at offset {start} may have lost its marker, and is aborted"
+                );
+            }
+            self.put(offset, doubt);
+        }
+        self.batches
+    }
+
+    fn put(&mut self, offset: i64, doubt: Doubt) {
+        let marker = Marker { is_commit: doubt.is_committed, coordinator_epoch: 0 };
+        self.batches.insert(offset, marker.to_batch(doubt.producer_id, doubt.epoch, self.timestamp));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::batch::BatchBuilder;
+
+    const COMMIT: bool = true;
+    const ABORT: bool = false;
+
+    fn data(epoch: i16) -> Vec<u8> {
+        let mut builder = BatchBuilder::new().producer(7, epoch, 0).transactional();
+        builder.append(1, None, Some(b"v"), &[]);
+        builder.build()
+    }
+
+    fn marker(is_commit: bool, epoch: i16) -> Vec<u8> {
+        Marker { is_commit, coordinator_epoch: 0 }.to_batch(7, epoch, 1)
+    }
+
+    /// The markers for a hole at 10..20, where producer 7 has a transaction of epoch 3 open.
+    fn markers(known: &KnownTransactions, later: &[Vec<u8>]) -> Vec<(i64, bool)> {
+        let mut open = OpenTransactions::default();
+        open.note(&BatchView::parse(&data(3)).unwrap().0);
+        let mut markers = LostMarkers::new(10..20, &open, known);
+        _ = later.iter().try_for_each(|batch| markers.note_later(&BatchView::parse(batch).unwrap().0));
+        let is_commit = |batch: &[u8]| Marker::of(&BatchView::parse(batch).unwrap().0).unwrap().is_commit;
+        markers.into_batches(Path::new("t-0")).into_iter().map(|(offset, batch)| (offset, is_commit(&batch))).collect()
+    }
+
+    #[test]
+    fn a_known_outcome_is_restored() {
+        let committed = KnownTransactions { upto: 30, ..Default::default() };
+        assert_eq!(markers(&committed, &[]), [(10, COMMIT)]);
+        assert_eq!(markers(&committed, &[data(3), marker(ABORT, 3)]), [(10, COMMIT)]);
+        assert_eq!(markers(&committed, &[data(3), marker(COMMIT, 3)]), []);
+
+        let aborted = |last| KnownTransactions {
+            aborted: vec![AbortedTransaction { producer_id: 7, first: 0, last }],
+            ..committed.clone()
+        };
+        assert_eq!(markers(&aborted(15), &[data(3), marker(COMMIT, 3)]), [(15, ABORT)]);
+        assert_eq!(markers(&aborted(25), &[marker(ABORT, 3)]), []);
+        assert_eq!(markers(&KnownTransactions { open: vec![(7, 0)], ..committed }, &[]), []);
+    }
+
+    #[test]
+    fn an_unknown_outcome_never_exposes_aborted_records() {
+        let unknown = KnownTransactions::default();
+        assert_eq!(markers(&unknown, &[]), [(10, ABORT)]);
+        assert_eq!(markers(&unknown, &[data(3), marker(COMMIT, 3)]), [(10, ABORT)]);
+        assert_eq!(markers(&unknown, &[data(4), marker(COMMIT, 4)]), [(10, ABORT)]);
+        assert_eq!(markers(&unknown, &[data(3), marker(ABORT, 3)]), []);
+        assert_eq!(markers(&unknown, &[data(3), marker(COMMIT, 4)]), []);
+    }
+}

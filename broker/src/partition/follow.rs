@@ -342,6 +342,7 @@ fn take<S: Store>(
         );
         return Err(Setback::Outdated);
     }
+    partition.agreed_epoch = partition.leader_epoch;
 
     let records = upgrade_fetched(answer.records.bytes().unwrap_or_default(), partition.offsets.end)
         .map_err(|error| VerbatimRefused::Batch(error.to_string()))?;

@@ -193,6 +193,24 @@ impl<S: Store> Partitions<S> {
         self.close(*key).inspect(|log| self.store.delete(*log))
     }
 
+    /// As [`Partitions::remove`], for a replica that a reassignment has removed by `leader_epoch`. Its files stay if it may have
+    /// records that an unclean election has lost.
+    pub(crate) fn remove_reassigned(&mut self, key: PartitionKey, leader_epoch: i32) -> Option<LogId> {
+        let partition = self.by_key.get(&key)?;
+        // Losing the leader, electing another and removing this replica take a leader epoch each.
+        let may_have_missed_election =
+            leader_epoch.saturating_sub(partition.agreed_epoch) >= 3 || partition.health == Health::Outdated;
+        if !may_have_missed_election || partition.offsets.start == partition.offsets.end {
+            return self.remove(&key);
+        }
+        tracing::warn!(
+            "{}-{} was reassigned before its log was compared with the leader's; the directory is kept, and ends in -stray",
+            partition.name,
+            key.index
+        );
+        self.close(key).inspect(|log| self.store.put_aside(*log))
+    }
+
     /// As [`Partitions::remove`], but the files stay, under another name. The partition is to be opened with a new log.
     pub(crate) fn put_aside(&mut self, key: PartitionKey) -> Option<LogId> {
         let is_outdated = self.by_key.get(&key)?.health == Health::Outdated;

@@ -64,6 +64,7 @@ impl<S: Store> Partitions<S> {
             partition.stays_out = false;
             if state.leader >= 0 {
                 partition.condition = Condition::Verified;
+                partition.agreed_epoch = state.leader_epoch;
             }
         } else {
             partition.is_short = false;

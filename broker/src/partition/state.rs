@@ -80,6 +80,8 @@ pub(crate) struct Partition<C> {
     pub(crate) log: LogId,
     pub(crate) rules: AppendRules,
     pub(crate) leader_epoch: i32,
+    /// The last leader epoch in which it was in sync, or found no difference between its log and its leader's.
+    pub(crate) agreed_epoch: i32,
     /// In a cluster.
     pub(crate) partition_epoch: i32,
     /// Its log could not be read when the broker started: what is in it is unknown, not absent.
@@ -176,6 +178,7 @@ impl<C> Partition<C> {
             observer: None,
             is_replicated: false,
             is_last_reserve: false,
+            agreed_epoch: -1,
             partition_epoch: -1,
             can_set_aside: false,
             allows_unclean: false,

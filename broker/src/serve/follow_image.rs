@@ -177,7 +177,12 @@ impl<S: Store> Broker<S> {
     }
 
     fn remove_partition(&mut self, key: PartitionKey) {
-        if let Some(log) = self.partitions.remove(&key) {
+        let state = self.image.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index));
+        let log = match state {
+            Some(state) => self.partitions.remove_reassigned(key, state.leader_epoch),
+            None => self.partitions.remove(&key),
+        };
+        if let Some(log) = log {
             self.note_leaving(log);
         }
     }

@@ -78,20 +78,22 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// In a cluster, a replica that was moved to other brokers goes. A log that the metadata knows nothing of may be the only copy.
+    /// In a cluster it is kept, as in Kafka. An unclean election may have lost records that it has, or it may be the only copy.
     fn settle_stray_replica(&mut self, key: PartitionKey, name: &str) {
         let Some(log) = self.partitions.disown(&key) else { return };
         if self.image.topic_by_id(key.topic).is_some_and(|topic| topic.partition(key.index).is_some()) {
-            tracing::info!("{name}-{} was moved to other brokers, so it is removed here", key.index);
-            self.partitions.store_mut().delete(log);
+            tracing::warn!(
+                "{name}-{} was reassigned while this broker was down; the directory is kept, and ends in -stray",
+                key.index
+            );
         } else {
             tracing::warn!(
                 "{name}-{}: the cluster has no topic of the id {}; the directory is kept, and ends in -stray",
                 key.index,
                 key.topic
             );
-            self.partitions.store_mut().put_aside(log);
         }
+        self.partitions.store_mut().put_aside(log);
         self.note_leaving(log);
     }
 

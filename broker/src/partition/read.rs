@@ -10,6 +10,9 @@ use crate::store::{Chunk, LogId, ReadRange, Store, StoreRead};
 use protocol::ErrorCode;
 use protocol::batch::iter_batches;
 
+/// Consumers retry a failed fetch many times per second, so a partition logs at most one in this time.
+const READ_ERROR_QUIET_MS: u64 = 60_000;
+
 /// What the parts of one message may still take of the answer.
 #[derive(Clone, Copy, Debug)]
 struct Budget {
@@ -136,8 +139,12 @@ impl<S: Store> Partitions<S> {
                 fetched = Fetched::failed(ErrorCode::KafkaStorageError);
             }
             Err(fault) => {
-                let name = self.by_key.get(&key).map_or("deleted", |partition| &partition.name);
-                tracing::error!(topic = name, partition = key.index, ?fault, "fetch failed on disk");
+                if let Some(partition) =
+                    self.by_key.get_mut(&key).filter(|it| it.read_error_quiet_until_ms <= self.now_ms)
+                {
+                    partition.read_error_quiet_until_ms = self.now_ms + READ_ERROR_QUIET_MS;
+                    tracing::error!(topic = &*partition.name, partition = key.index, ?fault, "fetch failed on disk");
+                }
                 fetched = Fetched::failed(fault_code(&fault));
             }
         }

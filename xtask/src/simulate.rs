@@ -32,12 +32,16 @@ const FULL: &[&[&str]] = &[
     &["--nodes", "--seeds", "500"],
     &["--nodes", "--garbled", "--seeds", "100"],
     &["--nodes", "--regions", "--seeds", "50"],
+];
+
+/// Too long for the quick tier.
+const REGRESSIONS: &[&[&str]] = &[
+    // A fetch that needs several disk reads, and a group member with a large lag.
+    &["--seed", "266", "--seeds", "1"],
+    &["--seed", "697781497", "--seeds", "1"],
     // A pre-vote is rejected, and segments roll during the first commits, at 2 s per flush.
     &["--nodes", "--seed", "37", "--seconds", "2", "--only", "slow-flushes,kill"],
 ];
-
-/// Too long for the quick tier: a fetch that needs several disk reads, and a group member with a large lag.
-const REGRESSIONS: [&str; 2] = ["266", "697781497"];
 
 const RUN_RELEASE: &[&str] = &["run", "--quiet", "--release", "-p", "sim", "--"];
 
@@ -54,9 +58,7 @@ pub(crate) fn brief(root: &Path) -> Result<(), String> {
 
 /// New seeds. They share the optimized build of the planted bugs, none of which is enabled.
 pub(crate) fn fresh_seeds(root: &Path) -> Result<(), String> {
-    for seed in REGRESSIONS {
-        run_planted_build(root, &["--seed", seed, "--seeds", "1"])?;
-    }
+    REGRESSIONS.iter().try_for_each(|options| run_planted_build(root, options))?;
 
     let first = fresh_seed();
     FULL.iter().try_for_each(|options| run_planted_build(root, &[*options, &["--seed", &first]].concat()))

@@ -28,7 +28,8 @@ pub(super) async fn roam(mut me: Actor) -> Checked {
 
 /// Reads all that is committed from every replica.
 pub(super) async fn audit(me: &mut Actor) -> Checked {
-    let deadline = me.now().plus_millis(PATIENCE_MS);
+    // A long run leaves more than one client reads in this time, so it counts from the last progress.
+    let mut deadline = me.now().plus_millis(PATIENCE_MS);
     for key in me.scene.partitions() {
         me.scene.inspect(key)?;
         let end = me.scene.truth.borrow_mut().log(key).committed;
@@ -45,7 +46,7 @@ pub(super) async fn audit(me: &mut Actor) -> Checked {
                     "stuck: node {id} does not serve {name} from {offset} to {end}, with {replica:?}"
                 );
                 match fetch(me, id, key, offset).await? {
-                    Some(next) if next > offset => offset = next,
+                    Some(next) if next > offset => (offset, deadline) = (next, me.now().plus_millis(PATIENCE_MS)),
                     _ => me.sleep(100).await,
                 }
             }

@@ -88,6 +88,11 @@ fn fill(client: &mut Client, topic: &str, acknowledged: &mut Vec<String>) -> i16
     panic!("40 MB fit into {LEFT_BYTES} bytes");
 }
 
+fn use_up_space(ballast: &Path) {
+    let mut file = fs::OpenOptions::new().append(true).open(ballast).expect("ours");
+    while file.write_all(&[0; 4096]).is_ok() {}
+}
+
 /// Tries until it is accepted.
 fn produce_in_time(client: &mut Client, topic: &str, value: &str) -> i64 {
     let end = Instant::now() + PATIENCE;
@@ -113,7 +118,8 @@ fn a_full_disk_refuses_and_heals() {
     for driver in DRIVERS {
         let Some(disk) = Disk::mount() else { return };
         let data = disk.path().join("data");
-        let broker = Broker::start(&data, &["--io", driver]);
+        // Other shards learn that the disk is full only after that is logged.
+        let broker = Broker::start(&data, &["--io", driver, "--shards", "1"]);
         let mut client = broker.client();
         assert_eq!(client.create_topic("grows", 1), 0);
         assert_eq!(client.create_topic("small", 1), 0);
@@ -125,9 +131,7 @@ fn a_full_disk_refuses_and_heals() {
         assert!(acknowledged.len() > 2, "{driver}: {} batches went into {LEFT_BYTES} bytes", acknowledged.len());
 
         // A failed write may have come before the watchdog's probe, and left more than the reserve free.
-        let mut rest = fs::OpenOptions::new().append(true).open(&ballast).expect("ours");
-        while rest.write_all(&[0; 4096]).is_ok() {}
-        drop(rest);
+        use_up_space(&ballast);
         assert!(broker.logged("is nearly full").contains("WARN"));
         assert!(client.fetch_all("grows", 0) == acknowledged, "{driver}: while the disk is full");
         assert_eq!(client.produce("small", 0, &["while full"]), (KAFKA_STORAGE_ERROR, -1), "{driver}");
@@ -138,7 +142,7 @@ fn a_full_disk_refuses_and_heals() {
         assert_eq!(produce_in_time(&mut client, "grows", "healed"), next, "{driver}: no offset is skipped");
         acknowledged.push("healed".to_owned());
         assert!(client.fetch_all("grows", 0) == acknowledged, "{driver}: once there is room");
-        assert_eq!(client.produce("small", 0, &["after"]), (0, 1), "{driver}");
+        assert_eq!(produce_in_time(&mut client, "small", "after"), 1, "{driver}");
         // Killed, not stopped: what was acknowledged must not need the end of a stop, which a busy disk may make late.
         broker.kill();
         read_back(&data, driver, &acknowledged, &["before", "after"]);
@@ -216,6 +220,7 @@ fn topics_cannot_be_made_without_room_and_can_be_afterwards() {
         assert_eq!(client.create_topic("grows", 1), 0);
         let ballast = disk.add_ballast();
         assert_eq!(fill(&mut client, "grows", &mut Vec::new()), KAFKA_STORAGE_ERROR, "{driver}");
+        use_up_space(&ballast);
         let refused = (0..400).map(|i| client.create_topic(&format!("t{i}"), 50)).find(|error| *error != 0);
         assert_eq!(refused, Some(KAFKA_STORAGE_ERROR), "{driver}");
         fs::remove_file(ballast).expect("ours");

@@ -251,7 +251,7 @@ fn run(seed: u64, turns: u64, kill: bool, limits: &LogLimits) -> Model {
 fn a_crash_at_any_step_loses_no_last_value_and_brings_nothing_back() {
     let (mut gone, mut buried) = (0, 0);
     for seed in 0..4 {
-        for turns in (20..160).step_by(23).chain([300, 500]) {
+        for turns in (20..160).step_by(23).chain([300, 500, 800]) {
             let model = run(seed, turns, seed % 3 == 0, &often());
             (gone, buried) = (gone + model.gone, buried + model.buried);
         }

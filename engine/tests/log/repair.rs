@@ -180,9 +180,10 @@ fn a_salvage_gives_up_only_what_no_replica_has() {
     rig.set().salvage(id, Default::default());
     serve(&mut rig, id, 100_000, |from| stored((from..END).take_while(is_intact), 1000)).unwrap().unwrap();
 
-    let salvaged = world.read_file(segment(65)).unwrap();
+    let files = rig.set().segments(id).into_iter().flat_map(|(base, ..)| world.read_file(segment(base)).unwrap());
+    let salvaged: Vec<u8> = files.skip(65_000).collect();
     assert_eq!(salvaged[61..][..24_000], stored(76..100, 1000));
-    assert_eq!(salvaged[61 + 24_000 + 61..], stored(101..130, 1000));
+    assert_eq!(salvaged[61 + 24_000 + 61..], stored(101..END, 1000));
     assert!(!rig.set().is_fenced(id));
 }
 

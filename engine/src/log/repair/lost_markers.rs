@@ -86,7 +86,13 @@ impl LostMarkers {
                 known.aborted.iter().any(|it| it.producer_id == producer_id && (it.first..it.last).contains(&latest));
             let is_known = offsets.end <= known.upto;
             let is_open = is_known && known.open.iter().any(|&(id, first)| id == producer_id && first <= latest);
-            if !is_aborted && !is_open {
+            if is_aborted || is_open {
+                continue;
+            }
+            // The restored ABORT of a later transaction would end this one too.
+            if known.aborted.iter().any(|it| it.producer_id == producer_id && offsets.contains(&it.last)) {
+                markers.needy.push(Doubt { producer_id, epoch, is_committed: true });
+            } else {
                 markers.undecided.push(Doubt { producer_id, epoch, is_committed: is_known });
             }
         }
@@ -181,6 +187,9 @@ mod tests {
             ..committed.clone()
         };
         assert_eq!(markers(&aborted(15), &[data(3), marker(COMMIT, 3)]), [(15, ABORT)]);
+        let mut both = aborted(15);
+        both.aborted[0].first = 12;
+        assert_eq!(markers(&both, &[data(3), marker(COMMIT, 3)]), [(10, COMMIT), (15, ABORT)]);
         assert_eq!(markers(&aborted(25), &[marker(ABORT, 3)]), []);
         assert_eq!(markers(&KnownTransactions { open: vec![(7, 0)], ..committed }, &[]), []);
     }

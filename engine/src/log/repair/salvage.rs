@@ -8,7 +8,7 @@ use super::want::{Accepted, Want};
 use super::window::Window;
 use crate::log::accept::without_records;
 use crate::log::shortage::Shortage;
-use crate::log::{aside, names};
+use crate::log::{aside, names, tasks};
 use crate::shard::Io;
 use protocol::batch::layout::LEADER_EPOCH;
 use protocol::batch::{BatchView, iter_batches};
@@ -87,6 +87,12 @@ impl Salvage {
             Err(error) if Shortage::of(&error).is_none() => format!("could not be set aside: {error}"),
             Err(error) => return Err(RepairError::of_io(&copy, &error)),
         };
+
+        // A snapshot from within a hole need not agree with the new markers, from which the other replicas learn.
+        if given_up.iter().any(|lost| (lost.start + 1..lost.end).contains(&self.known.upto)) {
+            let snapshot = names::snapshot(&self.dir, self.known.upto);
+            tasks::unlink(io, &snapshot).await.map_err(|error| RepairError::of_io(&snapshot, &error))?;
+        }
         for Range { start, end } in given_up {
             tracing::error!(
                 "{}: the records {start} to {} are unreadable, and are given up. The damaged segment {kept}",

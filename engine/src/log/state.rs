@@ -470,6 +470,11 @@ impl Log {
         }
     }
 
+    /// Whether it belongs to a cluster node, which can repair it from other replicas.
+    pub(super) fn is_replicated(&self) -> bool {
+        self.retained_from != i64::MAX
+    }
+
     /// Where the write side of `base` stands, if it has one.
     pub(super) fn writer_mut(&mut self, base: i64) -> Option<&mut Writer> {
         self.writers.iter_mut().find(|writer| writer.base == base)

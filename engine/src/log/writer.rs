@@ -174,7 +174,10 @@ impl Writer {
     /// What its file must show by now.
     pub(super) fn landmarks(&self) -> Landmarks {
         let first = Mark { position: 0, offset: self.base, header_crc: 0 };
-        let batches = self.settled_from.map_or_else(Vec::new, |last| vec![first, last]);
+        let batches = self
+            .settled_from
+            .filter(|_| self.is_unchecked || self.closed)
+            .map_or_else(Vec::new, |last| vec![first, last]);
         // A move to another log directory closes the file, and does not copy its reserved space.
         let reserved = if matches!(self.file, WriterFile::Open(_)) { self.reserved } else { 0 };
         Landmarks { len_min: self.written.max(reserved), batches }

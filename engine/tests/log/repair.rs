@@ -260,6 +260,33 @@ fn a_lost_active_segment_is_restored_from_its_descriptor() {
 }
 
 #[test]
+fn a_shutdown_restores_a_lost_active_segment() {
+    let (world, mut rig, id) = written(&small());
+    rig.append(id, 1, 1000).unwrap();
+    rig.until_durable(id);
+    world.remove_file(segment(195)).unwrap();
+    rig.shutdown();
+    assert_eq!(world.read_file(segment(195)).unwrap(), stored(195..=END, 1000));
+}
+
+#[test]
+fn a_replica_writes_on_without_its_file_and_a_restart_knows_of_the_damage() {
+    let (world, mut rig, id) = written(&small());
+    rig.tolerates_damage = true;
+    rig.set().retain_from(id, END);
+    world.remove_file(segment(195)).unwrap();
+    rig.append(id, 1, 1000).unwrap();
+    rig.pass(1_500);
+    assert!(rig.set().needs_repair(id) && !rig.set().is_fenced(id));
+    drop(rig);
+    world.crash();
+
+    let mut rig = boot(&world, &small());
+    pass(&mut rig, id, RepairPolicy::Identical, healthy).unwrap();
+    assert_eq!(world.read_file(segment(195)).unwrap(), stored(195..=END, 1000));
+}
+
+#[test]
 fn a_truncated_active_segment_is_rolled_and_repaired() {
     let (world, mut rig, id) = written(&small());
     rig.tolerates_damage = true;

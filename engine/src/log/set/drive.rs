@@ -134,15 +134,15 @@ impl LogSet {
         if !log.writers[at].unnamed {
             log.writers[at].file = WriterFile::Opening;
             let (written, is_rough) = (log.writers[at].written(), log.writers[at].rough);
-            let (io, dir) = (self.io.clone(), log.name.dir.clone());
+            let (io, dir, is_replicated) = (self.io.clone(), log.name.dir.clone(), log.is_replicated());
             let task = async move {
                 if has_gap {
                     gaps::announce(&io, &dir).await?;
                 }
                 let opened = reopen(&io, path.clone()).await?;
-                // Opening a deleted file for writing creates an empty one in its place.
+                // Opening a deleted file for writing creates an empty one in its place, which only other replicas can fill.
                 if opened.file.len < written {
-                    return Err(lost_file::error());
+                    return if is_replicated { Ok(opened) } else { Err(lost_file::error()) };
                 }
                 if is_rough { reopen_at(&io, path, opened, written).await } else { Ok(opened) }
             };
@@ -445,6 +445,7 @@ impl LogSet {
         log.unopened = None;
         log.hollow |= opened.hollow;
         let Some(writer) = log.writer_mut(base) else { return };
+        writer.has_lost_file |= opened.file.len < writer.written();
         writer.file = WriterFile::Open(opened.file);
         writer.reserved = opened.reserved;
         // A recycled file that was closed while it was idle is one still.

@@ -66,10 +66,11 @@ impl LogSet {
         let Some(writer) = self.log_mut(id).and_then(Log::writer_to_check) else { return };
         let landmarks = match depth {
             Depth::Length => Landmarks { batches: Vec::new(), ..writer.landmarks() },
-            Depth::Batches if std::mem::take(&mut writer.is_unchecked) => writer.landmarks(),
+            Depth::Batches if writer.is_unchecked => writer.landmarks(),
             Depth::Batches => return,
         };
-        let base = writer.base;
+        writer.is_unchecked &= landmarks.batches.is_empty();
+        let (base, is_known) = (writer.base, writer.has_lost_file);
 
         // As one of the log's tasks, it holds back a truncation or a move, which would remove the file legitimately.
         let Some(log) = self.log(id) else { return };
@@ -78,23 +79,22 @@ impl LogSet {
         self.file_check.running += 1;
         self.start(id, async move {
             let _turn = turn.acquire().await;
-            TaskResult::FileChecked { base, is_lost: landmarks.are_missing(&io, &path).await }
+            TaskResult::FileChecked { base, is_lost: is_known || landmarks.are_missing(&io, &path).await }
         });
     }
 
     pub(super) fn file_checked(&mut self, id: LogId, base: i64, is_lost: bool) {
         self.file_check.running -= 1;
-        let (wall, is_actionable) = (self.wall, is_lost && !self.closing.get());
-        let Some(log) = self.log_mut(id).filter(|_| is_actionable) else { return };
-        let is_replicated = log.retained_from != i64::MAX;
-        // A segment that was rolled meanwhile gets a check of its own when it is sealed.
-        let Some(writer) = log.writer_to_check().filter(|writer| writer.base == base) else { return };
+        let (wall, is_closing) = (self.wall, self.closing.get());
+        let Some(log) = self.log_mut(id).filter(|_| is_lost) else { return };
+        log.writer_mut(base).into_iter().for_each(|writer| writer.has_lost_file = true);
+        let is_replicated = log.is_replicated();
+        let Some(writer) = log.writer_to_check().filter(|writer| writer.base == base && !is_closing) else { return };
 
         if !is_replicated && !matches!(writer.file, WriterFile::Open(_)) {
             // Only the operator can bring these records back, or give them up.
             return self.fence(id, &Trouble::at_segment("write", base, lost_file::error()));
         }
-        writer.has_lost_file = true;
         log.close_active();
         log.begin_segment(wall);
     }
@@ -103,7 +103,6 @@ impl LogSet {
     pub(super) fn report_lost_file(&mut self, id: LogId, base: i64) {
         let Some(segment) = self.log(id).and_then(|log| log.segments.iter().find(|it| it.base == base)) else { return };
         let (file, reason) = (segment.path.clone(), lost_file::error().to_string());
-        tracing::error!("{}: the records {base} to {} are damaged: {reason}", file.display(), segment.end - 1);
         let damage = Damage { position: 0, bytes: segment.bytes, base_offset: base, end_offset: segment.end, reason };
         self.suspects.add(id, base);
         self.events.push_back(LogEvent::Damaged { id, file, damage });

@@ -47,7 +47,7 @@ impl LogSet {
 
     /// The marker that the new segment at `base` needs, if any. A log that does not flush promises nothing after a crash.
     pub(super) fn new_marker(&mut self, id: LogId, log: &Log, base: i64) -> Option<PathBuf> {
-        let is_replicated = log.retained_from != i64::MAX;
+        let is_replicated = log.is_replicated();
         let dir = self.dirs.get_mut(log.name.data_dir()).filter(|_| is_replicated && log.flushes())?;
         let name = format!("{PREFIX}{}-{}-{base}", names::hex(&log.uid), log.partition);
         let path = names::private(log.name.data_dir()).join(name);

@@ -16,9 +16,9 @@ use crate::log::shortage::Shortage;
 use crate::log::state::{Health, SegmentIndexState};
 use crate::log::writer::{Writer, WriterFile};
 use crate::log::{names, tasks};
-use crate::shard::{Class, Io};
+use crate::shard::Io;
 use std::io;
-use std::path::PathBuf;
+use std::path::Path;
 use std::rc::Rc;
 
 /// What sealing found at the segment's path.
@@ -48,10 +48,11 @@ impl LogSet {
         let Some(segment) = log.segments.iter().find(|segment| segment.base == base) else { return };
         let SegmentIndexState::Memory(index) = &segment.index else { return };
         let segment_path = segment.path.clone();
-        let (index, bytes, path) = (Rc::clone(index), segment.bytes, names::index(&log.name.dir, base));
+        let (index, path) = (Rc::clone(index), names::index(&log.name.dir, base));
         let (io, class) = (self.io.clone(), self.background.clone());
         self.start(id, async move {
-            Result::Sealed { base, result: seal(io, class, writer, segment_path, bytes, index, path).await }
+            let _turn = class.acquire().await;
+            Result::Sealed { base, result: complete(&io, writer, &segment_path, &index, &path).await }
         });
     }
 
@@ -102,38 +103,45 @@ impl LogSet {
     }
 }
 
-async fn seal(
-    io: Io,
-    class: Class,
+/// Trims and flushes a segment's file, or restores it, and writes its index to `path`.
+pub(super) async fn complete(
+    io: &Io,
     writer: Option<Writer>,
-    segment: PathBuf,
-    bytes: u64,
-    index: Rc<SegmentIndex>,
-    path: PathBuf,
+    segment: &Path,
+    index: &SegmentIndex,
+    path: &Path,
 ) -> io::Result<SealedFile> {
-    let _turn = class.acquire().await;
     let is_lost = match &writer {
-        Some(writer) => writer.has_lost_file || writer.landmarks().are_missing(&io, &segment).await,
-        None => Landmarks { len_min: bytes, batches: Vec::new() }.are_missing(&io, &segment).await,
+        Some(writer) => writer.has_lost_file || writer.landmarks().are_missing(io, segment).await,
+        None => Landmarks { len_min: index.bytes, batches: Vec::new() }.are_missing(io, segment).await,
     };
 
     // A descriptor may have been given back while the segment was idle.
     let file = match writer.map(|writer| writer.file) {
         Some(WriterFile::Open(file)) => file,
-        _ => OpenFile::open(&io, &segment, OpenMode::Write).await?,
+        _ => OpenFile::open(io, segment, OpenMode::Write).await?,
     };
-    tasks::set_len(&io, &file, bytes).await?;
-    tasks::sync_data(&io, &file).await?;
-
-    let found = if !is_lost {
-        SealedFile::Intact
-    } else if Box::pin(lost_file::restore(&io, &file, &segment, &index)).await.unwrap_or(false) {
-        tracing::warn!("{} is restored from its open descriptor: {}", segment.display(), lost_file::error());
-        SealedFile::Restored
-    } else {
-        SealedFile::Lost
-    };
+    // Startup believes the index of a file that has the right length.
+    if !is_lost {
+        tasks::set_len(io, &file, index.bytes).await?;
+    }
+    tasks::sync_data(io, &file).await?;
+    let found = if is_lost { Box::pin(restore(io, &file, segment, index)).await } else { SealedFile::Intact };
 
     let archived = index.to_file().map_err(|error| io::Error::other(error.to_string()))?;
-    tasks::replace(&io, &path, archived).await.map(|()| found)
+    tasks::replace(io, path, archived).await.map(|()| found)
+}
+
+/// It does not wait for space: the descriptor would keep a full disk full.
+async fn restore(io: &Io, file: &OpenFile, segment: &Path, index: &SegmentIndex) -> SealedFile {
+    let (name, cause) = (segment.display(), lost_file::error());
+    match lost_file::restore(io, file, segment, index).await {
+        Ok(true) => {
+            tracing::warn!("{name} is restored from its open descriptor: {cause}");
+            return SealedFile::Restored;
+        }
+        Ok(false) => tracing::error!("{name} lacks records below offset {}: {cause}", index.end_offset),
+        Err(error) => tracing::error!("{name} cannot be restored ({error}): {cause}"),
+    }
+    SealedFile::Lost
 }

@@ -1,20 +1,20 @@
 //! A clean end: everything flushed, files cut to their length, indexes and the clean mark written.
 
 use super::LogSet;
-use crate::io::OpenMode;
+use super::seal::{SealedFile, complete};
 use crate::io::{Done, Owner};
 use crate::log::config::LogId;
-use crate::log::files::OpenFile;
 use crate::log::index::SegmentIndex;
 use crate::log::state::{Health, SegmentIndexState};
 use crate::log::tasks::CheckpointJob;
 use crate::log::writer::Writer;
-use crate::log::{names, tasks};
+use crate::log::{lost_file, names, tasks};
 use crate::shard::{Class, Io};
 use crate::time::{Mono, Wall};
 use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::rc::Rc;
 
 /// Segments that are cut side by side at shutdown.
@@ -196,15 +196,22 @@ impl LogSet {
         {
             obsolete.extend(log.recycled.drain(..).chain(log.prepared.take().map(|made| made.path)));
             let is_written = |writer: &Writer| writer.reserved > 0 && !writer.unnamed;
-            let written = log.writers.iter().filter(|writer| is_written(writer));
-            let bases: Vec<_> = written.map(|writer| writer.base).chain(log.unsealed.1.drain(..)).collect();
+            let (written, idle): (VecDeque<_>, _) = log.writers.drain(..).partition(is_written);
+            let written = written.into_iter().map(|writer| (writer.base, Some(writer)));
             // A segment that was idle since a crash gets no index, so the checkpoint must keep the checksum of its headers for
             // a repair. Kafka may rewrite the segments of an adopted log before the next start.
-            log.writers.retain(|writer| !is_written(writer) && !log.is_adopted);
-            for base in bases {
+            if !log.is_adopted {
+                log.writers = idle;
+            }
+            for (base, writer) in written.chain(log.unsealed.1.drain(..).map(|base| (base, None))) {
                 let Some(segment) = log.segments.iter().find(|segment| segment.base == base) else { continue };
                 let SegmentIndexState::Memory(index) = &segment.index else { continue };
-                segments.push((segment.path.clone(), names::index(&log.name.dir, segment.base), Rc::clone(index)));
+                segments.push((
+                    segment.path.clone(),
+                    names::index(&log.name.dir, segment.base),
+                    Rc::clone(index),
+                    writer,
+                ));
             }
         }
         obsolete.extend(self.dirs.values_mut().flat_map(|dir| dir.spares.drain(..)).map(|(path, _)| path));
@@ -220,8 +227,8 @@ impl LogSet {
 /// What is left to do once nothing is in flight.
 struct ClosingJob {
     io: Io,
-    /// Segment file, index file and index of every segment that was written.
-    segments: Vec<(PathBuf, PathBuf, Rc<SegmentIndex>)>,
+    /// Segment file, index file, index and writer of every segment that was written.
+    segments: Vec<(PathBuf, PathBuf, Rc<SegmentIndex>, Option<Writer>)>,
     obsolete: Vec<PathBuf>,
     /// The last checkpoint of each data folder.
     checkpoints: Vec<CheckpointJob>,
@@ -234,12 +241,15 @@ impl ClosingJob {
     async fn run(self, note_closed: impl Fn() + Clone + 'static) -> io::Result<()> {
         let class = Class::new(&self.io, CLOSING_AT_ONCE);
         let left = Rc::new(RefCell::new((self.segments.len(), Ok(()))));
-        for (segment, index_file, index) in self.segments {
+        for (segment, index_file, index, writer) in self.segments {
             let (io, class, left, note_closed) =
                 (self.io.clone(), class.clone(), Rc::clone(&left), note_closed.clone());
             self.io.spawn(async move {
                 let _turn = class.acquire().await;
-                let closed = close_segment(&io, &segment, &index_file, &index).await;
+                let closed = match complete(&io, writer, &segment, &index, &index_file).await {
+                    Ok(SealedFile::Lost) => Err(lost_file::error()),
+                    completed => completed.map(drop),
+                };
                 note_closed();
                 let mut left = left.borrow_mut();
                 left.0 -= 1;
@@ -266,12 +276,4 @@ impl ClosingJob {
         }
         Ok(())
     }
-}
-
-async fn close_segment(io: &Io, segment: &Path, index_file: &Path, index: &SegmentIndex) -> io::Result<()> {
-    let file = OpenFile::open(io, segment, OpenMode::Write).await?;
-    tasks::set_len(io, &file, index.bytes).await?;
-    tasks::sync_data(io, &file).await?;
-    let archived = index.to_file().map_err(|error| io::Error::other(error.to_string()))?;
-    tasks::replace(io, index_file, archived).await
 }

@@ -125,6 +125,11 @@ impl Candidate {
         (self.log.last_epoch, self.log.end)
     }
 
+    /// Whether this log shows no records beyond `other`. One that cannot be read reports its end without its last epoch.
+    fn is_within(&self, other: &Candidate) -> bool {
+        self.length() <= other.length() && (self.is_intact() || self.log.end <= other.log.end)
+    }
+
     /// Whether this log certainly has every committed record that the shorter `other` has.
     ///
     /// A later epoch does not show that: it may belong to an uncommitted tail that diverged from what was committed afterwards.
@@ -211,9 +216,9 @@ fn choose_intact(replicas: &[Replica], reported: &[Candidate], policy: Policy) -
     if let Some(best) = most_complete(pool().filter(|it| it.replica.is_eligible)) {
         let leader = if longest.length() > best.length() && longest.covers(best) { longest } else { best };
         let has_waited = best.age_ms >= COMPARE_WAIT_MS || (policy == Policy::Forced && has_all_running);
-        let witnesses = eligible().filter(|it| it.length() <= leader.length()).count();
+        let witnesses = eligible().filter(|it| it.is_within(leader)).count();
         // An empty log may have been created in place of a lost one, so it confirms no other.
-        let copies = eligible().filter(|it| it.length() <= leader.length() && (it.log.end > 0 || leader.log.end == 0));
+        let copies = eligible().filter(|it| it.is_within(leader) && (it.log.end > 0 || leader.log.end == 0));
         let is_sure = best.log.condition != Condition::Suspect
             || copies.count() >= 2
             || witnesses == replicas.iter().filter(|it| it.is_eligible).count();
@@ -225,8 +230,7 @@ fn choose_intact(replicas: &[Replica], reported: &[Candidate], policy: Policy) -
     }
 
     // An empty or stale log must not replace a longer one that a repair could bring back.
-    let is_best_left =
-        replicas.iter().all(|it| !it.is_eligible) && reported.iter().all(|it| it.length() <= longest.length());
+    let is_best_left = replicas.iter().all(|it| !it.is_eligible) && reported.iter().all(|it| it.is_within(longest));
     let is_last_leader = |it: &Candidate| {
         it.replica.was_leader
             && it.log.end > 0
@@ -300,6 +304,8 @@ mod tests {
         assert_eq!(leader([suspect, DOWN, DOWN], Policy::Clean), None);
         assert_eq!(leader([suspect, up(Recovered, 0), DOWN], Policy::Clean), None);
         assert_eq!(leader([suspect, up(Unavailable, 9), DOWN], Policy::Clean), None);
+        let unreadable = with(up(Unavailable, 9), |log, _| log.last_epoch = -1);
+        assert_eq!(leader([suspect, unreadable, DOWN], Policy::Clean), None);
         assert_eq!(leader([suspect, up(Suspect, 6), DOWN], Policy::Clean), Some((2, true)));
         assert_eq!(leader([suspect, stale(DOWN), stale(DOWN)], Policy::Clean), Some((1, true)));
         assert_eq!(leader([fresh(suspect), DOWN, DOWN], Policy::Forced), Some((1, false)));

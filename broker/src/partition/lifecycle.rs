@@ -197,9 +197,9 @@ impl<S: Store> Partitions<S> {
     /// records that an unclean election has lost.
     pub(crate) fn remove_reassigned(&mut self, key: PartitionKey, leader_epoch: i32) -> Option<LogId> {
         let partition = self.by_key.get(&key)?;
-        // Losing the leader, electing another and removing this replica take a leader epoch each.
+        // The election and the removal take a leader epoch each.
         let may_have_missed_election =
-            leader_epoch.saturating_sub(partition.agreed_epoch) >= 3 || partition.health == Health::Outdated;
+            leader_epoch.saturating_sub(partition.agreed_epoch) >= 2 || partition.health == Health::Outdated;
         if !may_have_missed_election || partition.offsets.start == partition.offsets.end {
             return self.remove(&key);
         }

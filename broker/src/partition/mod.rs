@@ -136,6 +136,8 @@ pub(crate) struct Partitions<S: Store> {
     pub(crate) progressed: BTreeSet<PartitionKey>,
     /// An ISR or a replica has to be looked at.
     pub(crate) wants_review: bool,
+    /// A salvage epoch has changed, which is stored with the high watermarks.
+    pub(crate) wants_checkpoint: bool,
     /// Replicas that were copied anew in this run. That is done once, so that a bad disk does not fill up with copies.
     replaced: BTreeSet<PartitionKey>,
     /// Those whose outdated log was put aside, until they are in sync. Their unfinished copies are not worth keeping.
@@ -181,6 +183,7 @@ impl<S: Store> Partitions<S> {
             unsent: BTreeSet::new(),
             progressed: BTreeSet::new(),
             wants_review: false,
+            wants_checkpoint: false,
             replaced: BTreeSet::new(),
             renewing: BTreeSet::new(),
             repairing: BTreeSet::new(),

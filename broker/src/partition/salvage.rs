@@ -18,9 +18,8 @@ use crate::store::{KnownTransactions, Store};
 const FAILED_SALVAGES_MAX: u8 = 3;
 
 impl<S: Store> Partitions<S> {
-    /// Turns the further repair passes of elected, damaged replicas into salvages. Returns whether a salvage epoch has changed.
-    pub(crate) fn salvage_elected(&mut self, image: &MetadataImage) -> bool {
-        let mut has_begun = false;
+    /// Turns the further repair passes of elected, damaged replicas into salvages.
+    pub(crate) fn salvage_elected(&mut self, image: &MetadataImage) {
         for key in &self.repairing {
             let state = image.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index));
             let (Some(state), Some(partition)) = (state, self.by_key.get_mut(key)) else { continue };
@@ -37,9 +36,9 @@ impl<S: Store> Partitions<S> {
                 key.index
             );
             repair.retry_now();
-            (partition.salvage_epoch, has_begun) = (Some(partition.leader_epoch), true);
+            partition.salvage_epoch = Some(partition.leader_epoch);
+            (self.wants_checkpoint, self.wants_review) = (true, true);
         }
-        has_begun
     }
 
     /// Whether this damaged replica keeps the leadership that an unclean election gave it.

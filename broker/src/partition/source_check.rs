@@ -98,7 +98,9 @@ impl<S: Store> Partitions<S> {
 /// The offset up to which the leader has served, or no longer needs, the records from `offset` on.
 fn verified_end(offset: i64, response: &PartitionData<'_>) -> Option<i64> {
     if response.error_code == ErrorCode::OffsetOutOfRange.code() {
-        return Some(if response.log_start_offset > offset { response.log_start_offset } else { i64::MAX });
+        // A read that retention has overtaken gives no log start offset.
+        let start = Some(response.log_start_offset).filter(|start| *start >= 0)?;
+        return Some(if start > offset { start } else { i64::MAX });
     }
     let batches = iter_batches(response.records.bytes().unwrap_or_default()).map_while(Result::ok);
     batches.last().map(|batch| batch.next_offset()).filter(|end| *end > offset)

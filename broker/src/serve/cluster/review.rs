@@ -50,7 +50,7 @@ impl<S: Store> Broker<S> {
             return;
         }
         review.due_ms = timer.after(REVIEW_MS.min(cluster.replica_lag_time_max_ms.div_ceil(2)));
-        if timer.now_ms >= review.checkpoint_ms {
+        if std::mem::take(&mut self.partitions.wants_checkpoint) || timer.now_ms >= review.checkpoint_ms {
             review.checkpoint_ms = timer.now_ms.saturating_add(cluster.replica_high_watermark_checkpoint_interval_ms);
             self.store_high_watermarks();
         }
@@ -72,10 +72,7 @@ impl<S: Store> Broker<S> {
         if self.cluster.review.proposing == 0 {
             self.propose(&me, cluster);
         }
-        if self.partitions.salvage_elected(&self.image) {
-            self.store_high_watermarks();
-            timer.after(0);
-        }
+        self.partitions.salvage_elected(&self.image);
         self.report(&me, cluster, timer);
         let mut care = self.partitions.care(&self.image, &cluster.directory_ids);
         if timer.now_ms < self.cluster.review.assign_ms || self.image.metadata_version() < DIRECTORIES_SINCE {

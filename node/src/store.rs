@@ -632,12 +632,8 @@ pub fn fault(error: log::ReadError) -> ReadFault {
         log::ReadError::Gone => ReadFault::Gone,
         corrupt @ log::ReadError::Corrupt { .. } => {
             marks::reached!("node: damaged records were refused");
-            tracing::error!("stored records are damaged: {corrupt}");
             ReadFault::Corrupt(corrupt.to_string())
         }
-        io @ log::ReadError::Io { .. } => {
-            tracing::error!("cannot read: {io}");
-            ReadFault::Io(io.to_string())
-        }
+        io @ log::ReadError::Io { .. } => ReadFault::Io(io.to_string()),
     }
 }

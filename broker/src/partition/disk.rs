@@ -17,16 +17,23 @@ pub(crate) enum DiskWait<C> {
     Replay(LogId),
 }
 
+/// Clients retry a failed read many times per second. A shard logs each error once in this time, and only so many different ones.
+const ERROR_QUIET_MS: u64 = 60_000;
+const ERRORS_LOGGED_MAX: usize = 100;
+
 /// The reads of one shard, by a number that is never reused.
 #[derive(Debug)]
 pub(crate) struct Disk<C> {
     waits: BTreeMap<u64, DiskWait<C>>,
     next: u64,
+    /// The errors that are not logged again before `quiet_until_ms`.
+    logged: Vec<String>,
+    quiet_until_ms: u64,
 }
 
 impl<C> Disk<C> {
     pub(super) fn new() -> Self {
-        Disk { waits: BTreeMap::new(), next: 0 }
+        Disk { waits: BTreeMap::new(), next: 0, logged: Vec::new(), quiet_until_ms: 0 }
     }
 
     fn open(&mut self, wait: DiskWait<C>) -> u64 {
@@ -46,6 +53,21 @@ impl<C> Disk<C> {
         self.waits
             .values()
             .any(|wait| matches!(wait, DiskWait::Fetch { key, ask, .. } if *key == partition && ask.read_committed))
+    }
+
+    fn log_error(&mut self, fault: &ReadFault, now_ms: u64) {
+        let message = match fault {
+            ReadFault::Gone => return,
+            ReadFault::Corrupt(error) => format!("stored records are damaged: {error}"),
+            ReadFault::Io(error) => format!("cannot read: {error}"),
+        };
+        if now_ms >= self.quiet_until_ms {
+            (self.logged, self.quiet_until_ms) = (Vec::new(), now_ms + ERROR_QUIET_MS);
+        }
+        if self.logged.len() < ERRORS_LOGGED_MAX && !self.logged.contains(&message) {
+            tracing::error!("{message}");
+            self.logged.push(message);
+        }
     }
 
     fn close(&mut self, ticket: u64) -> Option<DiskWait<C>> {
@@ -72,6 +94,7 @@ impl<S: Store> Partitions<S> {
 
     /// The disk answered [`PartitionOutput::ReadDisk`].
     pub(crate) fn read_done(&mut self, ticket: u64, result: Result<Vec<S::Chunk>, ReadFault>) {
+        let result = result.inspect_err(|fault| self.disk.log_error(fault, self.now_ms));
         match self.disk.close(ticket) {
             Some(DiskWait::Fetch { ticket, key, ask, fetched, .. }) => {
                 self.fetched_from_disk(ticket, key, &ask, fetched, result);
@@ -84,6 +107,7 @@ impl<S: Store> Partitions<S> {
 
     /// The disk answered [`PartitionOutput::FindTime`].
     pub(crate) fn time_found(&mut self, ticket: u64, result: Result<Option<S::Chunk>, ReadFault>) {
+        let result = result.inspect_err(|fault| self.disk.log_error(fault, self.now_ms));
         if let Some(DiskWait::Lookup { ticket, key, ask }) = self.disk.close(ticket) {
             self.looked_up(ticket, key, &ask, result.map(|batch| batch.into_iter().collect()));
         }

@@ -10,9 +10,6 @@ use crate::store::{Chunk, LogId, ReadRange, Store, StoreRead};
 use protocol::ErrorCode;
 use protocol::batch::iter_batches;
 
-/// Consumers retry a failed fetch many times per second, so a partition logs at most one in this time.
-const READ_ERROR_QUIET_MS: u64 = 60_000;
-
 /// What the parts of one message may still take of the answer.
 #[derive(Clone, Copy, Debug)]
 struct Budget {
@@ -138,15 +135,7 @@ impl<S: Store> Partitions<S> {
             Err(_) if failed && self.by_key.get(&key).is_some_and(Partition::is_repairing) => {
                 fetched = Fetched::failed(ErrorCode::KafkaStorageError);
             }
-            Err(fault) => {
-                if let Some(partition) =
-                    self.by_key.get_mut(&key).filter(|it| it.read_error_quiet_until_ms <= self.now_ms)
-                {
-                    partition.read_error_quiet_until_ms = self.now_ms + READ_ERROR_QUIET_MS;
-                    tracing::error!(topic = &*partition.name, partition = key.index, ?fault, "fetch failed on disk");
-                }
-                fetched = Fetched::failed(fault_code(&fault));
-            }
+            Err(fault) => fetched = Fetched::failed(fault_code(&fault)),
         }
         self.tell(ticket, Tell::Fetched(fetched));
     }

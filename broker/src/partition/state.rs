@@ -88,7 +88,6 @@ pub(crate) struct Partition<C> {
     pub(crate) is_offline: bool,
     /// The last read from disk failed.
     pub(crate) refused_by_disk: bool,
-    pub(crate) read_error_quiet_until_ms: u64,
     /// Kept here, because storage hears of them from us.
     pub(crate) offsets: LogOffsets,
     /// Exclusive end of what is committed; between the log's start and what is durable.
@@ -172,7 +171,6 @@ impl<C> Partition<C> {
             leader_epoch,
             is_offline: false,
             refused_by_disk: false,
-            read_error_quiet_until_ms: 0,
             offsets,
             high_watermark: offsets.durable,
             role: Role::Leader(Leader::default()),

@@ -147,4 +147,4 @@ def test_a_consumer_that_retries_a_corrupt_batch_does_not_flood_the_log(cluster)
         file.write(b"?")
     wait_for(lambda: cluster[1].fetch("t", 0, 0).error == 2)
     assert all(cluster[1].fetch("t", 0, 0).error == 2 for _ in range(50))
-    assert 1 <= cluster[1].said().count("fetch failed on disk") < 5
+    assert "stored records are damaged" in cluster[1].said() and cluster[1].said().count("ERROR") < 10

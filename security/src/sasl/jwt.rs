@@ -156,7 +156,7 @@ impl Validator {
             "its signature is wrong",
         )?;
         check(header["crit"].is_null(), "it has unsupported critical extensions")?;
-        let claims = part(token, 1).ok_or(Invalid::Token("its claims are not valid JSON"))?;
+        let claims = part(token, 1).ok_or(Invalid::Token("its claims are not valid JSON, or have a duplicate name"))?;
         let expires_ms = time_ms(&claims["exp"]).ok_or(Invalid::Token("it has no exp"))?;
         check(expires_ms.saturating_add(self.skew_ms) > now_ms, "it has expired")?;
         check(time_ms(&claims["iat"]).is_some(), "it has no iat")?;
@@ -197,8 +197,34 @@ fn decode(text: &str) -> Option<Vec<u8>> {
     URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()
 }
 
+/// The header or the claims. Like Kafka's jose4j it rejects a duplicate name at any depth, since parsers disagree on which value counts.
 fn part(token: &str, index: usize) -> Option<Value> {
-    serde_json::from_slice(&decode(token.split('.').nth(index)?)?).ok()
+    let json = decode(token.split('.').nth(index)?)?;
+    let value = serde_json::from_slice(&json).ok()?;
+    (members_parsed(&value) == members_written(&json)).then_some(value)
+}
+
+/// serde_json keeps one member of each name, and bounds the depth.
+fn members_parsed(value: &Value) -> usize {
+    match value {
+        Value::Object(members) => members.values().map(|member| 1 + members_parsed(member)).sum(),
+        Value::Array(items) => items.iter().map(members_parsed).sum(),
+        _ => 0,
+    }
+}
+
+/// Outside its strings, valid JSON has one colon for each member.
+fn members_written(json: &[u8]) -> usize {
+    let (mut bytes, mut is_in_string, mut count) = (json.iter(), false, 0);
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => is_in_string = !is_in_string,
+            b':' if !is_in_string => count += 1,
+            _ => {}
+        }
+    }
+    count
 }
 
 /// `none` and HMAC, whose secret would be the public key, are not among the algorithms.
@@ -320,5 +346,63 @@ mod tests {
     fn a_coordinate_may_have_a_sign_byte() {
         let padded = |x: &Value| URL_SAFE_NO_PAD.encode([vec![0], decode(x.as_str().unwrap()).unwrap()].concat());
         assert!(subject_of("alice", |key| key["x"] = padded(&key["x"]).into()).is_some());
+    }
+
+    const HEADER: &str = r#"{"alg":"EdDSA"}"#;
+
+    fn validator_with(settings: &[(&str, &str)]) -> Validator {
+        let values =
+            [(URL, "file:/none")].iter().chain(settings).map(|&(key, value)| (key.to_owned(), value.to_owned()));
+        let values = values.collect();
+        Validator::read(Keys::new(&values), Keys::new(&values), &mut Vec::new()).unwrap()
+    }
+
+    /// The subject of a token with this header and these further claims, ten seconds after it has expired.
+    fn subject_with(settings: &[(&str, &str)], header: &str, claims: &str) -> Option<String> {
+        let (validator, key) = (validator_with(settings), Ed25519KeyPair::generate().unwrap());
+        let set = json!({ "keys": [{ "kty": "OKP", "x": URL_SAFE_NO_PAD.encode(key.public_key()) }] });
+        validator.take_keys(set.to_string().as_bytes()).unwrap();
+
+        let claims = format!(r#"{{"sub":"alice","iat":0,"exp":1,{claims}}}"#);
+        let signed = [header, &claims].map(|part| URL_SAFE_NO_PAD.encode(part)).join(".");
+        let token = format!("{signed}.{}", URL_SAFE_NO_PAD.encode(key.sign(signed.as_bytes())));
+        validator.validate(&token, 11_000).ok().map(|it| it.subject)
+    }
+
+    #[test]
+    fn a_duplicate_name_is_rejected() {
+        for (header, claims, expected) in [
+            (HEADER, r#""a:":"\":\\","b":[{"sub":1},{"sub":":"}]"#, Some("alice")),
+            (HEADER, r#""sub":"admin""#, None),
+            (HEADER, r#""s\u0075b":"admin""#, None),
+            (HEADER, r#""a":[{"b":1,"b":1}]"#, None),
+            (r#"{"alg":"none","alg":"EdDSA"}"#, r#""a":1"#, None),
+        ] {
+            assert_eq!(subject_with(&[], header, claims).as_deref(), expected, "{header} {claims}");
+        }
+    }
+
+    #[test]
+    fn the_subject_claim_and_the_clock_skew_are_configurable() {
+        for (setting, expected) in [
+            (("sasl.oauthbearer.sub.claim.name", "user"), Some("bob")),
+            (("sasl.oauthbearer.clock.skew.seconds", "11"), Some("alice")),
+            (("sasl.oauthbearer.clock.skew.seconds", "10"), None),
+        ] {
+            assert_eq!(subject_with(&[setting], HEADER, r#""user":"bob""#).as_deref(), expected, "{setting:?}");
+        }
+    }
+
+    #[test]
+    fn failed_fetches_back_off_as_configured() {
+        let validator = validator_with(&[
+            ("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", "7"),
+            ("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", "20"),
+        ]);
+        let pauses_ms = [(); 3].map(|()| {
+            let _ = validator.refresh();
+            validator.schedule.lock().unwrap().last.take().unwrap().1.as_millis()
+        });
+        assert_eq!(pauses_ms, [7, 14, 20]);
     }
 }

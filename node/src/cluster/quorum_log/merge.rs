@@ -3,6 +3,9 @@
 //! An offset and an epoch identify a batch, and all batches before it. So the log is assembled backwards from the end that this node has
 //! acknowledged. A copy supplies a batch if it shares a later one, or if the batch has the epoch of its successor.
 //!
+//! A checksum does not cover the epoch. But every epoch begins with a control batch, so the epoch is carried backwards until one of
+//! those. There the preceding batches of all copies vote on the next.
+//!
 //! The result is written like a [refetch](super::refetch), so an interrupted merge can be repeated.
 
 use super::acknowledged::ACKNOWLEDGED;
@@ -12,10 +15,14 @@ use crate::metadata_log::{self, FILE_BYTES_MAX, FOLDER};
 use broker::metadata::snapshot::SnapshotId;
 use engine::log;
 use engine::shard::Io;
-use protocol::batch::BatchView;
+use protocol::batch::{BatchView, ControlRecord, Limits};
 use raft::{DiskOp, OffsetAndEpoch};
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
+
+/// Where a batch has its leader epoch.
+const EPOCH_BYTES: Range<usize> = 12..16;
 
 /// A complete log that has not been written yet.
 pub struct Merged {
@@ -31,7 +38,19 @@ pub struct Merged {
 struct Batch {
     base: i64,
     end: OffsetAndEpoch,
+    kind: Kind,
     bytes: Vec<u8>,
+}
+
+/// Whether a batch begins an epoch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// Never.
+    Data,
+    /// Always.
+    LeaderChange,
+    /// If `cluster recover` wrote it.
+    OtherControl,
 }
 
 /// The intact batches of one directory, oldest first.
@@ -67,7 +86,7 @@ impl Merged {
         let start = snapshot.as_ref().map_or(OffsetAndEpoch::default(), |(id, _)| *id);
         // Past a snapshot of a later epoch, this node's batches are a diverged tail.
         let end = acknowledged.end.max(start);
-        let batches = assemble(&mut sources, start.offset, end)?;
+        let batches = assemble(&mut sources, start, end)?;
         Ok(Some(Merged { inspected, snapshot, batches, end }))
     }
 
@@ -87,6 +106,28 @@ impl Merged {
             log.run(DiskOp::Append(self.batches)).await?;
         }
         log.run(DiskOp::Flush).await.map(drop)
+    }
+}
+
+impl Kind {
+    fn of(batch: &BatchView<'_>) -> Kind {
+        if !batch.is_control() {
+            return Kind::Data;
+        }
+        let first = batch
+            .records(&Limits::default())
+            .ok()
+            .and_then(|records| ControlRecord::decode_key(records.iter().next()?.ok()?.key?).ok());
+        if matches!(first, Some(ControlRecord::LeaderChange)) { Kind::LeaderChange } else { Kind::OtherControl }
+    }
+
+    /// Whether such a batch of `epoch` can follow a batch of the epoch `before`.
+    fn may_follow(self, before: i32, epoch: i32) -> bool {
+        match self {
+            Kind::Data => before == epoch,
+            Kind::LeaderChange => before < epoch,
+            Kind::OtherControl => before <= epoch,
+        }
     }
 }
 
@@ -124,6 +165,7 @@ fn intact_batches(base: i64, mut bytes: &[u8]) -> Vec<Batch> {
         found.extend(batch.map(|batch| Batch {
             base: batch.base_offset(),
             end: OffsetAndEpoch { epoch: batch.leader_epoch(), offset: batch.next_offset() },
+            kind: Kind::of(&batch),
             bytes: batch.bytes().to_vec(),
         }));
     }
@@ -139,38 +181,70 @@ fn intact_batches(base: i64, mut bytes: &[u8]) -> Vec<Batch> {
     confirmed
 }
 
-/// The batches from offset `start` up to `end`.
-fn assemble(sources: &mut [Source], start: i64, end: OffsetAndEpoch) -> io::Result<Vec<u8>> {
-    let (mut chain, mut wanted) = (Vec::new(), end);
-    while wanted.offset > start {
+/// The batches from `start` up to `end`.
+fn assemble(sources: &mut [Source], start: OffsetAndEpoch, end: OffsetAndEpoch) -> io::Result<Vec<u8>> {
+    let (mut chain, mut wanted, mut successor) = (Vec::new(), end, Kind::Data);
+    while wanted.offset > start.offset {
         for source in &mut *sources {
             while source.batches.pop_if(|last| last.end.offset > wanted.offset).is_some() {}
         }
 
-        // The checksum does not cover the epoch either. One above its successor's cannot pass, and one that is too low yields to a copy.
+        // A shared copy comes first, since only an unprotected epoch vouches for any other.
         let fits = |source: &Source, batch: &Batch| {
-            let has_epoch = batch.end.epoch == wanted.epoch || (source.is_shared && batch.end.epoch < wanted.epoch);
-            has_epoch && batch.end.offset == wanted.offset && (start..wanted.offset).contains(&batch.base)
+            let belongs = source.is_shared || (batch.end.epoch == wanted.epoch && successor != Kind::LeaderChange);
+            belongs && batch.end.offset == wanted.offset && (start.offset..wanted.offset).contains(&batch.base)
         };
         let candidates = sources.iter().enumerate().filter_map(|(at, source)| {
-            source.batches.last().filter(|batch| fits(source, batch)).map(|batch| (batch.end.epoch, at))
+            source.batches.last().filter(|batch| fits(source, batch)).map(|batch| (at, batch))
         });
-        let Some(batch) = candidates.max().and_then(|(_, at)| {
-            sources[at].is_shared = true;
-            sources[at].batches.pop()
-        }) else {
-            return Err(io::Error::other(format!(
-                "no copy has offset {} of the metadata log intact",
-                wanted.offset - 1
-            )));
+        let offset = wanted.offset - 1;
+        let Some((at, batch)) = candidates.max_by_key(|(at, _)| sources[*at].is_shared) else {
+            return Err(io::Error::other(format!("no copy has offset {offset} of the metadata log intact")));
         };
 
+        let is_possible = |epoch| epoch >= start.epoch && successor.may_follow(epoch, wanted.epoch);
+        let epoch = if successor == Kind::Data { Some(wanted.epoch) } else { vote(sources, batch, is_possible) };
+        let Some((epoch, mut batch)) = epoch.zip(sources[at].batches.pop()) else {
+            return Err(io::Error::other(format!(
+                "the leader epoch of offset {offset} of the metadata log is corrupt, and the copies do not settle it"
+            )));
+        };
+        batch.end.epoch = epoch;
+        batch.bytes[EPOCH_BYTES].copy_from_slice(&epoch.to_be_bytes());
+
+        sources[at].is_shared = true;
         sources.iter_mut().for_each(|source| source.is_shared |= source.batches.last() == Some(&batch));
-        wanted = OffsetAndEpoch { epoch: batch.end.epoch, offset: batch.base };
+        (wanted, successor) = (OffsetAndEpoch { epoch, offset: batch.base }, batch.kind);
         chain.push(batch.bytes);
     }
     chain.reverse();
     Ok(chain.concat())
+}
+
+/// The epoch of `batch`, by its copies and their predecessors back to a control batch. `None` for a tie.
+fn vote(sources: &[Source], batch: &Batch, is_possible: impl Fn(i32) -> bool) -> Option<i32> {
+    let is_copy = |it: &Batch| it.base == batch.base && it.bytes[EPOCH_BYTES.end..] == batch.bytes[EPOCH_BYTES.end..];
+    let mut tally: Vec<(i32, usize)> = Vec::new();
+    for source in sources.iter().filter(|source| source.batches.last().is_some_and(is_copy)) {
+        let mut batches = source.batches.iter().rev().peekable();
+        while let Some(Batch { base, end: OffsetAndEpoch { epoch, .. }, kind, .. }) = batches.next() {
+            // A control batch may be the only voter of its copy. It counts less if it contradicts the batch before it.
+            let before = batches.peek().map(|it| it.end).filter(|end| end.offset == *base);
+            let is_doubtful = *kind != Kind::Data && before.is_some_and(|it| !kind.may_follow(it.epoch, *epoch));
+            let weight = if is_doubtful { 1 } else { 2 };
+            match tally.iter_mut().find(|(known, _)| known == epoch) {
+                Some((_, votes)) => *votes += weight,
+                None if is_possible(*epoch) => tally.push((*epoch, weight)),
+                None => {}
+            }
+            if before.is_none() || *kind != Kind::Data {
+                break;
+            }
+        }
+    }
+
+    let (epoch, most) = tally.iter().max_by_key(|(_, votes)| *votes)?;
+    tally.iter().all(|(other, votes)| other == epoch || votes < most).then_some(*epoch)
 }
 
 #[cfg(test)]
@@ -178,11 +252,12 @@ mod tests {
     use super::*;
     use protocol::batch::BatchBuilder;
 
-    /// A segment with one batch of each of these epochs.
+    /// A segment with one batch of each of these epochs. Each epoch begins with a LeaderChange.
     fn segment(epochs: &[i32]) -> Vec<u8> {
         let batch = |(offset, epoch): (i64, &i32)| {
-            let mut builder = BatchBuilder::new();
-            builder.append(0, None, Some(&[offset as u8, *epoch as u8]), &[]);
+            let is_first = !epochs[..offset as usize].contains(epoch);
+            let mut builder = if is_first { BatchBuilder::new().control() } else { BatchBuilder::new() };
+            builder.append(0, Some(&[0, 0, 0, 2]), Some(&[offset as u8, *epoch as u8]), &[]);
             let mut bytes = builder.build();
             bytes[..8].copy_from_slice(&offset.to_be_bytes());
             bytes[12..16].copy_from_slice(&epoch.to_be_bytes());
@@ -198,7 +273,7 @@ mod tests {
 
     fn merged(copies: &[Vec<u8>], end: OffsetAndEpoch) -> Option<Vec<u8>> {
         let source = |bytes: &Vec<u8>| Source { batches: intact_batches(0, bytes), is_shared: false };
-        assemble(&mut copies.iter().map(source).collect::<Vec<_>>(), 0, end).ok()
+        assemble(&mut copies.iter().map(source).collect::<Vec<_>>(), OffsetAndEpoch::default(), end).ok()
     }
 
     #[test]
@@ -218,5 +293,30 @@ mod tests {
         let damaged = flipped(log.clone(), log.len() / 5 * 3 - 1, 0);
         assert_eq!(merged(&[damaged.clone(), segment(&[1, 1, 1, 1])], end), None);
         assert_eq!(merged(&[damaged, segment(&[1, 1, 1, 1]), segment(&[1, 1, 2, 3])], end), Some(log));
+    }
+
+    /// The `log` of so many batches, with a flipped bit in the epoch of one of them.
+    fn with_bad_epoch(log: &[u8], count: usize, index: usize, bit: u8) -> Vec<u8> {
+        flipped(log.to_vec(), log.len() / count * index + EPOCH_BYTES.end - 1, bit)
+    }
+
+    #[test]
+    fn a_corrupt_epoch_is_outvoted() {
+        let (log, end) = (segment(&[2, 2, 3, 4, 4, 4, 9, 9]), OffsetAndEpoch { epoch: 9, offset: 8 });
+        for (index, bit) in (0..8).flat_map(|index| (0..8).map(move |bit| (index, bit))) {
+            let damaged = with_bad_epoch(&log, 8, index, bit);
+            for copies in [[damaged.clone(), log.clone()], [log.clone(), damaged]] {
+                assert_eq!(merged(&copies, end).as_ref(), Some(&log), "bit {bit} of batch {index}");
+            }
+        }
+        assert_eq!(merged(&[with_bad_epoch(&log, 8, 5, 0)], end), Some(log), "by its own predecessors");
+    }
+
+    #[test]
+    fn an_epoch_is_not_guessed() {
+        let (log, end) = (segment(&[1, 2, 5]), OffsetAndEpoch { epoch: 5, offset: 3 });
+        let damaged = with_bad_epoch(&log, 3, 1, 0);
+        assert_eq!(merged(&[damaged.clone(), log.clone()], end), None);
+        assert_eq!(merged(&[damaged, log.clone(), log.clone()], end), Some(log));
     }
 }

@@ -20,11 +20,22 @@ pub enum Sickness {
     NoController = 8,
     /// Flushes complete, but slowly. The node does not step aside for this.
     DiskSlow = 16,
+    /// A replica awaits repair. The node keeps serving what it can read.
+    ReplicaDamaged = 32,
+    /// The node is configured to be a voter of the controller quorum, and is only an observer.
+    NotVoter = 64,
 }
 
 impl Sickness {
-    const ALL: [Sickness; 5] =
-        [Self::DiskHanging, Self::DiskFailed, Self::DiskFull, Self::NoController, Self::DiskSlow];
+    const ALL: [Sickness; 7] = [
+        Self::DiskHanging,
+        Self::DiskFailed,
+        Self::DiskFull,
+        Self::NoController,
+        Self::ReplicaDamaged,
+        Self::NotVoter,
+        Self::DiskSlow,
+    ];
 
     /// The bits of the causes that hold.
     pub fn encode(holds: impl Fn(Sickness) -> bool) -> i8 {
@@ -44,6 +55,8 @@ impl Sickness {
             Self::DiskFull => "disk_full",
             Self::NoController => "isolated",
             Self::DiskSlow => "disk_slow",
+            Self::ReplicaDamaged => "replica_damaged",
+            Self::NotVoter => "not_voter",
         }
     }
 
@@ -55,6 +68,8 @@ impl Sickness {
             Self::DiskFull => "a log directory is nearly full, and refuses producers",
             Self::NoController => "it is cut off from the controller",
             Self::DiskSlow => "its disk is slow to flush",
+            Self::ReplicaDamaged => "a replica is damaged and not repaired yet (the node's log names the partition)",
+            Self::NotVoter => "it is configured to vote, but is an observer (see kafka-metadata-quorum add-controller)",
         }
     }
 }

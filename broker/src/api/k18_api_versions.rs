@@ -88,9 +88,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             broker.connections.by_id.get(&request.origin.conn).is_some_and(|conn| conn.is_served(broker.now));
         let ringlog = match &*body.client_software_name {
             "ringlog" => 1 + i8::from(broker.has_joined()),
-            sickness::CLIENT_SOFTWARE_NAME if is_authenticated => {
-                Sickness::encode(|cause| broker.image.health().suffers(cause))
-            }
+            sickness::CLIENT_SOFTWARE_NAME if is_authenticated => Sickness::encode(|cause| broker.suffers(cause)),
             _ => 0,
         };
         ApiVersionsResponse {

@@ -221,6 +221,11 @@ impl<S: Store> Partitions<S> {
         }))
     }
 
+    /// Whether any replica awaits repair.
+    pub(crate) fn has_repairs(&self) -> bool {
+        !self.repairing.is_empty()
+    }
+
     /// The open partition that has this log.
     pub(crate) fn key_of(&self, log: LogId) -> Option<PartitionKey> {
         self.by_log.get(&log).copied()

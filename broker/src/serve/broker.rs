@@ -370,6 +370,7 @@ impl<S: Store> Broker<S> {
             Message::ImageApplied { version } => self.shard_applied(from, version),
             Message::Left => self.cluster.has_left = true,
             Message::Stranded => self.send_clients_away(),
+            Message::Damaged(is_damaged) => self.note_shard_damage(from, is_damaged),
             Message::AllLeft { version } => self.all_left(from, version),
             Message::EnsureTopic { name } => self.ensure_topic(&name),
             Message::WantProducerIds => self.reserve_ids(from),

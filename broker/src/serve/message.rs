@@ -134,4 +134,6 @@ pub enum Message<C: Chunk> {
     },
     /// The sender's partitions probably have other leaders by now: disconnect clients, so that they find out.
     Stranded,
+    /// Whether the sender has a replica that awaits repair; sent when that changes.
+    Damaged(bool),
 }

@@ -12,13 +12,14 @@ mod quorum;
 mod region;
 mod repairs;
 mod review;
+mod sickness;
 mod stranded;
 mod transactions;
 
 use crate::cluster::health::Watchdog;
 use crate::cluster::links::{Call, Lane, Links, Outcome};
 use crate::cluster::{ClusterInput, FoundMetadata};
-use crate::io::Timer;
+use crate::io::{ShardId, Timer};
 use crate::limits::CONTROLLER_WAIT_MS;
 use crate::partition::ReplicaState;
 use crate::replication::checkpoint::HighWatermarks;
@@ -75,6 +76,8 @@ pub(crate) struct Cluster<C> {
     region: region::Region,
     review: review::Review,
     is_stranded: bool,
+    /// The shards of this node that have a replica awaiting repair.
+    damaged_shards: Vec<ShardId>,
     /// On shard 0 of a standalone broker, which has no seat.
     pub(super) watchdog: Option<Watchdog>,
     /// When to drive again, in monotonic milliseconds; 0 when something has happened.
@@ -95,6 +98,7 @@ impl<C: Chunk> Cluster<C> {
             region: Default::default(),
             review: Default::default(),
             is_stranded: false,
+            damaged_shards: Vec::new(),
             watchdog: None,
             wake_ms: 0,
             has_left: false,
@@ -183,6 +187,7 @@ impl<S: Store> Broker<S> {
         self.drive_forwards(&mut timer);
         self.drive_repairs(cluster, &mut timer);
         self.review(cluster, &mut timer);
+        self.announce_damage();
         self.drive_region(&mut timer);
         self.drive_fetchers(cluster, &mut timer);
         self.partitions.wake_followers();

@@ -96,7 +96,7 @@ impl Harm {
 }
 
 impl Picture {
-    /// Why a node steps aside, by its own account.
+    /// What is wrong with a node, by its own account.
     pub(super) fn causes(&self, node: &Node) -> Vec<Sickness> {
         let has_controller =
             |it: &Node| it.is_broker && it.silence.is_none() && !it.sickness.contains(&Sickness::NoController);
@@ -104,6 +104,8 @@ impl Picture {
             Sickness::DiskSlow => false,
             // If no broker reaches a controller, the fault is the quorum's.
             Sickness::NoController => self.quorum.is_some() || self.nodes.values().any(has_controller),
+            // The node's metadata may be behind the leader's.
+            Sickness::NotVoter => node.seat == Some(Seat::Observer),
             _ => true,
         };
         node.sickness.iter().copied().filter(is_its_own).collect()
@@ -193,10 +195,11 @@ impl Picture {
 
     fn why_missing(&self, id: i32, partition: &Partition) -> String {
         let node = self.nodes.get(&id).filter(|node| node.is_broker);
-        if let Some(cause) = node.and_then(|node| self.causes(node).first().copied()) {
+        let affects_all = |cause: &Sickness| !matches!(cause, Sickness::ReplicaDamaged | Sickness::NotVoter);
+        if let Some(cause) = node.and_then(|node| self.causes(node).into_iter().find(affects_all)) {
             return format!("node {id}: {}", cause.description());
         }
-        match node.map(|node| self.ailment(node)) {
+        match node.map(|node| self.symptom(node)) {
             None => format!("node {id} is not registered"),
             Some(Some((word, _))) => format!("node {id} is {word}"),
             Some(None) if partition.offline.contains(&id) => format!("its folder on node {id} is out of service"),

@@ -1,7 +1,7 @@
 //! The questions behind a status. Only one of them needs the controller, and that one has little time.
 
 use super::judge::{Node, Picture, Seat};
-use crate::client::{Address, Client, Error, Topics};
+use crate::client::{Address, Client, Error, Settings, Topics};
 use crate::cluster::quorum::{self, Quorum};
 use crate::topics::read;
 use protocol::ErrorCode;
@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// Time for the controller's answer. Without a majority a broker holds the question back for longer.
 const QUORUM_WITHIN: Duration = Duration::from_secs(3);
+/// Time for a connection to a controller's listener, which a firewall may hide from clients.
+const CONTROLLER_WITHIN: Duration = Duration::from_secs(1);
 /// The resource type of brokers in DescribeConfigs.
 const BROKER: i8 = 4;
 
@@ -39,6 +41,7 @@ pub(super) fn look(client: &mut Client) -> Result<Picture, Error> {
             seat(&mut nodes, quorum);
             // The leader remembers for minutes an observer that has left.
             nodes.retain(|_, node| node.is_broker || node.votes() || !node.is_late());
+            examine_controllers(client, &mut nodes, quorum);
             if topics.iter().flat_map(|topic| &topic.topic.partitions).any(|row| row.isr.len() < row.replicas.len()) {
                 read::add_moves(client, &mut topics)?;
             }
@@ -70,6 +73,35 @@ fn probe<'n>(client: &Client, nodes: impl Iterator<Item = &'n mut Node>) {
             Ok(causes) => *sickness = causes,
             Err(cause) => *silence = Some(cause.to_string()),
         }
+    }
+}
+
+/// Adds what controller-only nodes report. Their listeners may be closed to this client, so a failure is no finding.
+fn examine_controllers(client: &Client, nodes: &mut BTreeMap<i32, Node>, quorum: &Quorum) {
+    // DescribeQuorum has the addresses of voters only.
+    if nodes.values().any(|node| node.address.is_none())
+        && let Some((_, leader)) = quorum.listeners.get(&quorum.leader.replica_id).and_then(|all| all.first())
+    {
+        let settings = Settings {
+            bootstrap: vec![leader.clone()],
+            quic: None,
+            connect_timeout: CONTROLLER_WITHIN,
+            request_timeout: QUORUM_WITHIN,
+            ..client.settings().clone()
+        };
+        let registered = Client::connect_to_controllers(settings).and_then(|mut client| client.nodes());
+        for controller in registered.unwrap_or_default().all {
+            if let Some(node) = nodes.get_mut(&controller.id) {
+                node.address.get_or_insert(controller.address);
+            }
+        }
+    }
+
+    let controllers = nodes.values_mut().filter(|node| !node.is_broker);
+    let (addresses, findings): (Vec<_>, Vec<_>) =
+        controllers.filter_map(|node| Some((node.address.as_ref()?, &mut node.sickness))).unzip();
+    for (sickness, result) in findings.into_iter().zip(client.examine(&addresses, CONTROLLER_WITHIN)) {
+        *sickness = result.unwrap_or_default();
     }
 }
 

@@ -1,0 +1,71 @@
+"""`ringlog cluster status` fails for faults that leave every ISR complete. Otherwise a rolling restart would go ahead despite them."""
+import json
+
+import pytest
+from clusters import Cluster, Node
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import AdminClient
+from ours import ours, wait_for
+from test_sick_hosts import SickNode
+
+pytestmark = pytest.mark.ours
+CORRUPT_MESSAGE = 2
+
+
+def status(node):
+    """The exit code, and the causes by node."""
+    ran = ours("cluster", "status", "-b", node.address, "-o", "json", code=None)
+    return ran.code, {it["id"]: it["causes"] for it in json.loads(ran.out or "{}").get("nodes", []) if it["causes"]}
+
+
+def test_an_unrepaired_replica_is_reported_until_its_records_are_given_up(tmp_path):
+    broker = Node(tmp_path, 1, "broker")
+    with Cluster([Node(tmp_path, 2, "controller"), broker]) as cluster:
+        # One partition on each shard.
+        cluster.start().create("t", 2, 1)
+        for partition in (0, 1):
+            for value in (b"doomed", b"intact"):
+                assert cluster.write("t", [value], partition) == []
+        broker.stop()
+        cluster.start().settled("t")
+
+        admin = AdminClient(cluster.client)
+        for partition in (0, 1):
+            with (broker.data / f"t-{partition}" / f"{0:020}.log").open("r+b") as segment:
+                segment.seek(segment.read().index(b"doomed"))
+                segment.write(b"?")
+            wait_for(lambda partition=partition: broker.fetch("t", partition, 0).error == CORRUPT_MESSAGE)
+            wait_for(lambda: status(broker) == (1, {1: ["replica_damaged"]}))
+
+            [deleted] = admin.delete_records([TopicPartition("t", partition, 1)]).values()
+            deleted.result(60)
+            wait_for(lambda: status(broker) == (0, {}))
+
+
+def test_a_controller_only_node_names_its_cause(sick_host, tmp_path):
+    controller, broker = SickNode(sick_host, tmp_path, 2), Node(tmp_path, 4, "broker")
+    controller.roles = "controller"
+    with Cluster([controller, broker]) as cluster:
+        cluster.start()
+        wait_for(lambda: status(broker) == (0, {}))
+        (controller.faults / "full").write_text("on")
+        wait_for(lambda: status(broker) == (1, {2: ["disk_full"]}))
+
+
+@pytest.mark.full
+def test_controllers_that_recovery_left_as_observers_are_reported(tmp_path):
+    survivor, *others = nodes = [Node(tmp_path, 1), Node(tmp_path, 2), Node(tmp_path, 3, "controller")]
+    with Cluster(nodes) as cluster:
+        for node in cluster.start().nodes:
+            node.votes()
+        for node in reversed(nodes):
+            node.stop()
+        ours("cluster", "recover", survivor.file, "--yes")
+        survivor.start().ready()
+        cluster.start()
+        wait_for(lambda: status(survivor) == (1, {2: ["not_voter"], 3: ["not_voter"]}))
+
+        for node in others:
+            line = ("kafka-metadata-quorum", "--bootstrap-server", survivor.address, "--command-config", node.file, "add-controller")
+            wait_for(lambda line=line: ours(*line, code=None).code == 0)
+        wait_for(lambda: status(survivor) == (0, {}))

@@ -31,6 +31,8 @@ impl Synonym {
     /// The broker's value in the topic key's unit. Numbers that would overflow stop at the largest.
     pub fn convert(&self, value: &str) -> String {
         let factor = match self.unit {
+            // As in Kafka, any negative retention of a broker is unlimited. A topic takes only -1.
+            Unit::Same if self.key == "log.retention.ms" => 1,
             Unit::Same => return value.to_owned(),
             Unit::Minutes => 60_000,
             Unit::Hours => 3_600_000,
@@ -78,6 +80,14 @@ pub fn validate(name: &str, value: &str) -> Result<(), InvalidValue> {
     };
     check(name, key.kind, key.rule, value)?;
     refuse_what_is_not_there(name, value)
+}
+
+/// Checks a broker's value by the rule of the topic key that inherits it, which may be stricter.
+pub fn validate_inherited(broker_key: &str, value: &str) -> Result<(), InvalidValue> {
+    KEYS.iter().try_for_each(|key| {
+        let synonym = key.synonyms.iter().find(|synonym| synonym.key == broker_key);
+        synonym.map_or(Ok(()), |synonym| check(broker_key, key.kind, key.rule, &synonym.convert(value)))
+    })
 }
 
 /// Tiered storage would move data; taking the setting without acting on it would mislead.

@@ -19,6 +19,7 @@ mod offsets;
 mod produce;
 mod questions;
 mod security;
+mod setting_effects;
 mod settings_page;
 mod soak;
 mod storage_faults;

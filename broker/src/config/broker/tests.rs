@@ -76,7 +76,7 @@ fn every_expected_key_is_there_once() {
 fn every_synonym_of_a_topic_key_is_a_broker_key() {
     for synonym in topic::KEYS.iter().flat_map(|key| key.synonyms) {
         let key = find(synonym.key);
-        assert!(key.is_some_and(|key| key.fate == Fate::Used), "{}", synonym.key);
+        assert!(key.is_some_and(|key| matches!(key.fate, Fate::Used | Fate::Notice(why::TIERED))), "{}", synonym.key);
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{BrokerKey, boolean, int, list, long, string};
 use crate::config::DurabilityClass;
 use crate::config::broker::Scope::{Broker, Cluster, Fixed};
-use crate::config::broker::why::RECOVERY;
+use crate::config::broker::why::{RECOVERY, TIERED};
 use crate::config::value::Rule::{Any, AnyOf, DefaultOr, Min, OneOf, Range};
 
 pub(super) const KEYS: &[BrokerKey] = &[
@@ -54,9 +54,9 @@ pub(super) const KEYS: &[BrokerKey] = &[
     long("log.initial.task.delay.ms", Some("30000"), Min(0), Fixed)
         .unused(RECOVERY, "Delay after startup before periodic log tasks run."),
     long("log.local.retention.bytes", Some("-2"), Min(-2), Cluster)
-        .used("With tiered storage, the size that stays on local disks, for topics without a local.retention.bytes."),
+        .unused(TIERED, "With tiered storage, the size that stays on local disks, for topics without a local.retention.bytes."),
     long("log.local.retention.ms", Some("-2"), Min(-2), Cluster)
-        .used("With tiered storage, how long data stays on local disks, for topics without a local.retention.ms."),
+        .unused(TIERED, "With tiered storage, how long data stays on local disks, for topics without a local.retention.ms."),
     long("log.message.timestamp.after.max.ms", Some("3600000"), Min(0), Cluster)
         .used("How far timestamps may be in the future, for topics without a message.timestamp.after.max.ms."),
     long("log.message.timestamp.before.max.ms", Some("9223372036854775807"), Min(0), Cluster)

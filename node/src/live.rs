@@ -6,6 +6,7 @@ use crate::zookeeper::ZooKeeper;
 use crate::{listen, logging};
 use broker::BrokerSettings;
 use broker::config::broker::dynamic::{PER_IP_OVERRIDES, per_ip_overrides};
+use broker::config::broker::{Standing, judge};
 use broker::config::layers::{Layers, Source};
 use broker::config::{DurabilityClass, TopicSettings, Values};
 use broker::loggers::Loggers;
@@ -64,6 +65,7 @@ impl Live {
         match change {
             Outside::Configs(image) => {
                 warn_of_durability(image.layers());
+                report_ineffective(image.layers());
                 self.limit_connections(image.layers());
                 self.limit_listeners(image.settings(), image.layers());
                 self.renewal.iter().for_each(|renewal| renewal.follow(image.layers()));
@@ -111,6 +113,18 @@ impl Live {
 fn chosen(layers: Layers<'_>, name: &'static str) -> Option<usize> {
     let (value, source) = layers.broker_value(name)?;
     value.trim().parse().ok().filter(|_| source != Source::Default)
+}
+
+/// Names the dynamic settings that are stored and ignored. A successful response to AlterConfigs cannot carry a warning.
+fn report_ineffective(layers: Layers<'_>) {
+    const NAMED_MAX: usize = 20;
+    let mut ignored =
+        layers.broker.iter().chain(layers.cluster).filter(|(key, value)| judge(key, value) != Ok(Standing::Used));
+    let mut names = Vec::from_iter(ignored.by_ref().take(NAMED_MAX).map(|(key, _)| security::printable(key)));
+    names.extend(ignored.next().map(|_| "and more".to_owned()));
+    if !names.is_empty() {
+        tracing::info!("dynamic settings without effect: {}", names.join(", "));
+    }
 }
 
 /// Corrects the banner, which is printed before the dynamic configuration is known.

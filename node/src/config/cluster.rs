@@ -14,6 +14,7 @@ use broker::config::value::words_of;
 use broker::settings::{ClusterSettings, ControllerListener};
 use protocol::btree::CollectBTree;
 use raft::Address;
+use security::Protocol;
 use std::collections::BTreeMap;
 use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
@@ -23,6 +24,7 @@ const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 const ROLES: &str = "process.roles";
 const NAMES: &str = "controller.listener.names";
 const INTER_BROKER: &str = "inter.broker.listener.name";
+const INTER_BROKER_PROTOCOL: &str = "security.inter.broker.protocol";
 const ZOOKEEPER: &str = "zookeeper.connect";
 
 /// The settings of a cluster's node, without what `meta.properties` says; `None` for a node that is alone.
@@ -171,7 +173,7 @@ pub(super) fn place_metadata(
 
 /// The listeners for clients and other brokers; none on a node that is only a controller.
 pub(super) fn listeners(from: &Gathered, cluster: &mut ClusterSettings) -> Result<Vec<Listener>, ConfigError> {
-    if let Some(name) = words(from, INTER_BROKER).first().or(words(from, "security.inter.broker.protocol").first()) {
+    if let Some(name) = words(from, INTER_BROKER).first().or(words(from, INTER_BROKER_PROTOCOL).first()) {
         cluster.inter_broker_listener_name = name.to_ascii_uppercase();
     }
     if !cluster.is_broker {
@@ -186,7 +188,25 @@ pub(super) fn listeners(from: &Gathered, cluster: &mut ClusterSettings) -> Resul
         );
         return Err(from.unfit("listeners", why));
     }
+    check_inter_broker_protocol(from, cluster)?;
     Ok(all)
+}
+
+/// Refuses an inter-broker listener that lacks the requested TLS or SASL. Kafka refuses any file that sets both keys.
+fn check_inter_broker_protocol(from: &Gathered, cluster: &ClusterSettings) -> Result<(), ConfigError> {
+    let Some(requested) = from.value(INTER_BROKER_PROTOCOL).and_then(Protocol::named) else { return Ok(()) };
+    let name = &cluster.inter_broker_listener_name;
+    let actual = listeners::protocol(from, name)?;
+    let lacks_tls = requested.has_tls() && !actual.has_tls() && !cluster.has_quic_links;
+    if lacks_tls || (requested.has_sasl() && !actual.has_sasl()) {
+        let why = format!(
+            "brokers would replicate over the listener {name}, whose protocol is {}; change {INTER_BROKER} or \
+             listener.security.protocol.map, or remove this setting",
+            actual.name()
+        );
+        return Err(from.refused(INTER_BROKER_PROTOCOL, why));
+    }
+    Ok(())
 }
 
 /// What other nodes are told of a listener: the machine's name where nothing else is said, as in Kafka.

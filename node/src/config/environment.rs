@@ -132,7 +132,8 @@ impl Environment {
 
     /// Takes what is meant for a broker out of `variables`. An empty one is an empty value, as in `apache/kafka`.
     pub fn new(variables: impl IntoIterator<Item = (String, String)>) -> Self {
-        let mut set: Vec<(String, String)> = variables.into_iter().collect();
+        // The images write them to a properties file, whose values are trimmed.
+        let mut set = Vec::from_iter(variables.into_iter().map(|(name, value)| (name, value.trim().to_owned())));
         // Compose files make empty variables of what is missing elsewhere, so another spelling with a value wins.
         set.sort_by_key(|(name, value)| (!value.is_empty(), strength(name), name.clone()));
         let named = |id: &'static str| {

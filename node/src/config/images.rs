@@ -335,3 +335,11 @@ fn a_placeholder_never_becomes_a_password() {
         format!("{SASL}\nKAFKA_LISTENER_NAME_SASL__PLAINTEXT_PLAIN_SASL_JAAS_CONFIG={MODULE} user_a=\"${{env:A}}\";");
     assert!(start(&inline).expect_err("no provider").to_string().contains("`env` is not in config.providers"));
 }
+
+#[test]
+fn whitespace_around_a_value_does_not_void_it() {
+    let variables = [("KAFKA_NODE_ID", " 7"), ("KAFKA_SOCKET_REQUEST_MAX_BYTES", "5000\n")];
+    let environment = Environment::new(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    let config = Config::from_sources(&args(&[]), None, &environment).expect("a start");
+    assert_eq!((config.node_id, config.request_bytes_max), (Some(7), 5_000));
+}

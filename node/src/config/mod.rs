@@ -10,6 +10,7 @@ pub mod console;
 pub mod environment;
 mod expected;
 mod folders;
+mod ineffective;
 pub mod listeners;
 pub mod notice;
 pub mod protection;
@@ -293,8 +294,17 @@ impl Config {
         let mut security = protection::plan(&from, cluster.as_ref(), &listeners, environment, &mut notices)?;
         listeners::warn(&from, &listeners, &security, &mut notices);
         notices.extend(environment.bitnami_default(&from, &security).filter(|_| has_variables));
+        let console = console::plan(&from, &mut security)?;
+        ineffective::Node {
+            from: &from,
+            cluster: cluster.as_ref(),
+            listeners: &listeners,
+            security: &security,
+            log_dirs: &data_dirs,
+        }
+        .report(&mut notices);
         Ok(Self {
-            console: console::plan(&from, &mut security)?,
+            console,
             link_tls: tls::of_links(&from, cluster.as_ref(), &listeners, &mut notices)?,
             listeners,
             transports,

@@ -4,15 +4,13 @@
 use super::listeners::{self, Listener};
 use super::{ConfigError, Environment, Gathered, Notice};
 use broker::config::Values;
-use broker::config::broker::{self as table, Standing};
-use broker::metadata::region;
 use broker::settings::{ClusterSettings, SecuritySettings};
 use protocol::btree::CollectBTree;
 use security::acl::ANONYMOUS;
 use security::client::Protection;
 use security::listener::Certificates;
+use security::sasl::Mechanism;
 use security::sasl::client::Credentials;
-use security::sasl::{Mechanism, jaas};
 use security::tls::Stores;
 use security::tls::config::{Acceptor, Connector};
 use security::{Keys, ListenerSecurity, SettingError};
@@ -145,7 +143,6 @@ pub(super) fn plan(
     }
     warnings.dedup();
     notices.extend(warnings.into_iter().map(|SettingError { key, why }| from.warning(&key, why)));
-    report_idle(from, served, &security, notices);
     warn_of_access(from, &SecuritySettings::new(&values), &security, notices);
     Ok(security)
 }
@@ -170,47 +167,6 @@ fn check_names(from: &Gathered, served: &[Listener]) -> Result<(), ConfigError> 
         }
     }
     Ok(())
-}
-
-/// Warns of settings that have an effect in general, and none in the form in which they are set or on the listener that they name.
-fn report_idle(from: &Gathered, served: &[Listener], security: &Security, notices: &mut Vec<Notice>) {
-    for (key, value) in from.settings.iter().map(|(key, (value, _))| (key, value)) {
-        let is_used = !value.is_empty() && table::judge(key, value) == Ok(Standing::Used);
-        let is_reported = notices.iter().any(|notice| notice.key == *key);
-        if let Some(why) = why_idle(from, key, served, security).filter(|_| is_used && !is_reported) {
-            notices.push(from.warning(key, format!("no effect: {why}")));
-        }
-    }
-}
-
-fn why_idle(from: &Gathered, key: &str, served: &[Listener], security: &Security) -> Option<String> {
-    const JAAS: &str = "as in Kafka, a broker reads it only as listener.name.NAME.MECHANISM.sasl.jaas.config";
-    let Some((name, rest)) = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) else {
-        return match key {
-            jaas::KEY => Some(JAAS.to_owned()),
-            _ if key.starts_with(region::PREFIX) => Some("`ringlog region` sets it for the whole cluster".to_owned()),
-            _ => None,
-        };
-    };
-
-    let (name, base) = (name.to_ascii_uppercase(), table::base(key)?.name);
-    if base == "max.connections" {
-        return served.iter().all(|it| it.name != name).then(|| format!("this node has no broker listener {name}"));
-    }
-    // The same file may be given to nodes with other listeners.
-    let protocol = security.listeners.get(&name)?.protocol;
-    let mechanism = rest.strip_suffix(base)?.strip_suffix('.');
-    match base {
-        _ if base.starts_with("ssl.") => (!protocol.has_tls() && !from.transports.quic && !from.has_quic_links())
-            .then(|| format!("{name} has no TLS")),
-        "principal.builder.class" => None,
-        _ if !protocol.has_sasl() => Some(format!("{name} has no SASL")),
-        "sasl.server.max.receive.size" => Some("it is read only without a listener's prefix".to_owned()),
-        jaas::KEY if mechanism.is_none() => Some(JAAS.to_owned()),
-        _ => mechanism
-            .filter(|it| Mechanism::named(it).is_none())
-            .map(|it| format!("{it} is not a supported SASL mechanism")),
-    }
 }
 
 /// Of rules that do not do what their operator thinks.

@@ -15,11 +15,11 @@ const SECRETS: &str = "/etc/kafka/secrets";
 
 /// Puts the values in. What cannot be found stops the start: in Kafka the text would stay, and become the password.
 pub(super) fn resolve(from: &mut Gathered) -> Result<(), ConfigError> {
+    let declared = from.settings.keys().filter_map(|key| key.strip_prefix("config.providers.")?.strip_suffix(".class"));
+    let starts = Vec::from_iter(declared.chain(["file", "dir", "env"]).map(|provider| format!("${{{provider}:")));
     // In a JAAS configuration the placeholder stands in the middle of the value.
     let is_meant = |key: &str, value: &str| {
-        ["${file:", "${dir:", "${env:"]
-            .iter()
-            .any(|start| value.starts_with(start) || is_secret(key) && value.contains(start))
+        starts.iter().any(|start| value.starts_with(start) || is_secret(key) && value.contains(start))
     };
     let is_needed = |key: &str| {
         (!listeners::are_plaintext(from) || super::console::has_tls(from))
@@ -29,7 +29,7 @@ pub(super) fn resolve(from: &mut Gathered) -> Result<(), ConfigError> {
     for key in keys {
         let value = substitute(from.value(&key).unwrap_or_default(), &|key| from.value(key).map(str::to_owned));
         let value = value.map_err(|why| from.unfit(&key, why))?;
-        from.settings.entry(key).and_modify(|(old, _)| *old = value);
+        from.settings.entry(key).and_modify(|(old, _)| *old = value.trim().to_owned());
     }
     Ok(())
 }

@@ -461,6 +461,20 @@ fn a_setting_in_a_form_without_effect_is_reported() {
         ("listener.name.sasl_ssl.sasl.jaas.config=x", Some("NAME.MECHANISM.sasl.jaas.config")),
         ("sasl.jaas.config=x", Some("NAME.MECHANISM.sasl.jaas.config")),
         ("listener.name.other.max.connections=5", Some("no broker listener OTHER")),
+        ("listener.name.sasl_ssl.plain.connections.max.reauth.ms=5", Some("not in sasl.enabled.mechanisms")),
+        ("listener.name.metrics.sasl.enabled.mechanisms=PLAIN", Some("METRICS reads only ssl.*")),
+        ("listener.name.admin.ssl.enabled.protocols=TLSv1.3", Some("only with https://")),
+        ("allow.everyone.if.no.acl.found=false", Some("every client has full access")),
+        ("super.users=User:admin", Some("every client has full access")),
+        ("log.roll.ms=0", Some("the default applies")),
+        ("log.flush.interval.ms=-1", Some("the default applies")),
+        ("sasl.server.max.receive.size=-1", Some("the default applies")),
+        ("group.coordinator.rebalance.protocols=consumer", Some("cannot be disabled")),
+        ("group.coordinator.rebalance.protocols=classic,share", Some("not supported")),
+        ("log.dirs=/a,/b\ncordoned.log.dirs=/a,/c", Some("/c is not in log.dirs")),
+        ("log.dirs=/a,/b\ncordoned.log.dirs=/b/", None),
+        ("log.retention.ms=-2", None),
+        ("ssl.cipher.suites=TLS_AES_256_GCM_SHA384", None),
         ("region.role=follower", Some("`ringlog region`")),
         ("listener.name.sasl_ssl.ssl.client.auth=required", None),
         ("listener.name.sasl_ssl.scram-sha-512.connections.max.reauth.ms=5", None),
@@ -470,6 +484,67 @@ fn a_setting_in_a_form_without_effect_is_reported() {
         assert_eq!(warned.len(), usize::from(why.is_some()), "{setting}: {warned:?}");
         assert!(why.is_none_or(|why| warned[0].1.contains(why)), "{setting}: {warned:?}");
     }
+}
+
+/// A node of a cluster, without `listener.security.protocol.map`.
+const MEMBER: &str = "node.id=1\ncontroller.quorum.voters=1@localhost:2,2@localhost:3\ncontroller.listener.names=C\n\
+                      listeners=IN://localhost:1,C://localhost:2\ninter.broker.listener.name=IN\n";
+
+#[test]
+fn a_setting_without_effect_on_this_node_is_reported() {
+    const HTTPS: &str = "ssl.endpoint.identification.algorithm=https";
+    let (_dir, stores) = stores();
+    let tls = &*format!("{MEMBER}{stores}listener.security.protocol.map=IN:SSL");
+    let quic = &*format!("{MEMBER}{stores}listener.security.protocol.map=IN:PLAINTEXT\ninter.broker.transport=quic");
+    let mixed = &*format!("{tls}\ninter.broker.transport=quic");
+    let sasl = "listeners=SASL_PLAINTEXT://127.0.0.1:1\nsasl.enabled.mechanisms=SCRAM-SHA-512";
+    for (node, setting, why) in [
+        (quic, HTTPS, Some("for any host")),
+        (quic, &format!("listener.name.c.{HTTPS}"), Some("for any host")),
+        (tls, HTTPS, Some("for any host")),
+        (quic, "ssl.endpoint.identification.algorithm=", None),
+        (quic, "ssl.cipher.suites=TLS_AES_256_GCM_SHA384", Some("no effect over QUIC")),
+        (quic, "ssl.enabled.protocols=TLSv1.2", Some("no effect over QUIC")),
+        (quic, "ssl.enabled.protocols=TLSv1.3", None),
+        (mixed, "listener.name.c.ssl.client.auth=required", Some("C has no TLS")),
+        (tls, "sasl.enabled.mechanisms=PLAIN", Some("no listener has SASL")),
+        (tls, "controller.listener.names=C,D", Some("D is not")),
+        (tls, "replica.selector.class=my.Selector", Some("no class is loaded")),
+        (tls, "broker.heartbeat.interval.ms=2000", Some("at most 250 ms")),
+        (tls, "replica.lag.time.max.ms=-1", Some("the default applies")),
+        (tls, "replica.lag.time.max.ms=5000", None),
+        (sasl, "replica.lag.time.max.ms=5000", Some("single-node")),
+        (sasl, "offsets.topic.replication.factor=3", Some("single-node")),
+        (sasl, "ssl.client.auth=required", Some("no listener has TLS")),
+        (sasl, "log.local.retention.ms=5", Some("tiered storage")),
+    ] {
+        let config = file(&format!("{node}\n{setting}")).expect(setting);
+        let told = told(&config, setting.split('=').next().unwrap_or_default());
+        assert!(why.map_or(told.is_empty(), |why| told.iter().any(|it| it.1.contains(why))), "{setting}: {told:?}");
+    }
+}
+
+#[test]
+fn replication_has_the_requested_protection_or_is_refused() {
+    let (_dir, stores) = stores();
+    for (actual, requested, is_refused) in
+        [("PLAINTEXT", "SSL", true), ("SSL", "SASL_SSL", true), ("SSL", "SSL", false), ("SSL", "PLAINTEXT", false)]
+    {
+        let text = format!(
+            "{MEMBER}{stores}listener.security.protocol.map=IN:{actual}\nsecurity.inter.broker.protocol={requested}"
+        );
+        let refusal = file(&text).err().map(|error| error.to_string().contains("would replicate over"));
+        assert_eq!(refusal, is_refused.then_some(true), "{actual} for {requested}");
+    }
+}
+
+#[test]
+fn the_placeholder_of_an_unlisted_provider_does_not_become_a_password() {
+    let text = "listeners=SASL_PLAINTEXT://127.0.0.1:1\nsasl.enabled.mechanisms=PLAIN\n\
+                config.providers.secrets.class=org.apache.kafka.common.config.provider.FileConfigProvider\n\
+                listener.name.sasl_plaintext.plain.sasl.jaas.config=\
+                org.apache.kafka.common.security.plain.PlainLoginModule required user_admin=\"${secrets:/f:admin}\";";
+    assert!(error(text).contains("`secrets` is not in config.providers"));
 }
 
 /// The table's claim that a key has an effect needs code that reads it; any other key is reported or refused at the start.
@@ -488,7 +563,11 @@ fn every_key_is_read_or_reported() {
     while let Some(path) = pending.pop() {
         if path.is_dir() && !path.ends_with("config/broker") && !path.ends_with("testing") {
             pending.extend(std::fs::read_dir(path).expect("a directory").map(|entry| entry.expect("readable").path()));
-        } else if path.is_file() && !path.to_string_lossy().ends_with("tests.rs") && !path.ends_with("images.rs") {
+        } else if path.is_file()
+            && !path.to_string_lossy().ends_with("tests.rs")
+            && !path.ends_with("images.rs")
+            && !path.ends_with("ineffective.rs")
+        {
             let text = std::fs::read_to_string(path).unwrap_or_default();
             code += text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         }

@@ -1,0 +1,231 @@
+//! Reports settings whose key has an effect in general, but not with this value, under this prefix or on this node. Keys that never
+//! have one are listed in the `broker` crate's table.
+
+use super::listeners::Listener;
+use super::protection::{AUTHORIZER, Certified, Security};
+use super::{Gathered, Level, Notice, console, tls};
+use broker::config::broker::{self as table, Standing};
+use broker::config::topic;
+use broker::config::value::words_of;
+use broker::metadata::region;
+use broker::settings::ClusterSettings;
+use security::sasl::{Mechanism, jaas};
+use security::tls::Verifier;
+use std::path::{self, PathBuf};
+
+const HOST_CHECK: &str = "ssl.endpoint.identification.algorithm";
+const JAAS: &str = "as in Kafka, a broker reads it only as listener.name.NAME.MECHANISM.sasl.jaas.config";
+const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+const QUIC_SUITES: [&str; 3] = ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"];
+
+/// Prefixes of the keys that only a node of a cluster reads.
+const OF_CLUSTERS: &[&str] = &[
+    "auto.leader.rebalance.",
+    "broker.heartbeat.",
+    "broker.session.",
+    "controller.quorum.auto.join.",
+    "controller.quorum.election.",
+    "controller.quorum.fetch.",
+    "controller.quorum.request.",
+    "controller.quorum.retry.",
+    "follower.replication.",
+    "initial.broker.registration.",
+    "leader.",
+    "metadata.log.max.",
+    "num.replica.fetchers",
+    "replica.fetch.",
+    "replica.high.watermark.",
+    "replica.lag.",
+    "replica.selector.",
+    "replica.socket.",
+];
+
+/// Keys that Kafka defines without a minimum, and that are read as unsigned numbers.
+const UNSIGNED: &[&str] = &[
+    "broker.heartbeat.interval.ms",
+    "broker.session.timeout.ms",
+    "initial.broker.registration.timeout.ms",
+    "log.cleaner.dedupe.buffer.size",
+    "replica.fetch.wait.max.ms",
+    "replica.high.watermark.checkpoint.interval.ms",
+    "replica.lag.time.max.ms",
+    "replica.socket.timeout.ms",
+    "sasl.server.max.receive.size",
+];
+
+/// What the settings have come to.
+pub(super) struct Node<'a> {
+    pub(super) from: &'a Gathered,
+    pub(super) cluster: Option<&'a ClusterSettings>,
+    pub(super) listeners: &'a [Listener],
+    pub(super) security: &'a Security,
+    pub(super) log_dirs: &'a [PathBuf],
+}
+
+impl Node<'_> {
+    /// Adds a notice for each such setting.
+    pub(super) fn report(&self, notices: &mut Vec<Notice>) {
+        for (key, (value, _)) in &self.from.settings {
+            let is_reported = notices.iter().any(|it| it.key == *key && it.level == Level::WithoutEffect);
+            if value.is_empty() || is_reported || table::judge(key, value) != Ok(Standing::Used) {
+                continue;
+            }
+
+            if let Some(why) = self.harmless(key, value) {
+                let notice = self.from.warning(key, format!("accepted, without effect: {why}"));
+                notices.push(Notice { level: Level::WithoutEffect, ..notice });
+            } else if let Some(why) = self.by_prefix(key).or_else(|| self.ignored(key, value)) {
+                notices.push(self.from.warning(key, format!("no effect: {why}")));
+            } else if let Some(text) = self.partly_ignored(key, value) {
+                notices.push(self.from.warning(key, text));
+            }
+        }
+    }
+
+    /// Why a setting has no effect, where the operator need not act.
+    fn harmless(&self, key: &str, value: &str) -> Option<String> {
+        let number = value.parse::<u64>().unwrap_or(0);
+        let Some(cluster) = self.cluster else {
+            let counts_replicas = matches!(
+                key,
+                "offsets.topic.replication.factor"
+                    | "transaction.state.log.replication.factor"
+                    | "transaction.state.log.min.isr"
+            );
+            let needs_peers =
+                OF_CLUSTERS.iter().any(|prefix| key.starts_with(prefix)) || (counts_replicas && number > 1);
+            return needs_peers.then(|| "this is a single-node cluster".to_owned());
+        };
+        (key == "broker.heartbeat.interval.ms" && number > cluster.heartbeat_interval_ms)
+            .then(|| format!("the interval is at most {} ms", cluster.heartbeat_interval_ms))
+    }
+
+    /// Why a setting has no effect on the listener or mechanism that it names.
+    fn by_prefix(&self, key: &str) -> Option<String> {
+        let (name, rest) = key.strip_prefix("listener.name.")?.split_once('.')?;
+        let (name, base) = (name.to_ascii_uppercase(), table::base(key)?.name);
+        if base == "max.connections" {
+            let is_unknown = self.listeners.iter().all(|it| it.name != name);
+            return is_unknown.then(|| format!("this node has no broker listener {name}"));
+        }
+
+        // The same file may be given to nodes with other listeners.
+        let Some(listener) = self.security.listeners.get(&name) else {
+            let applies = base.starts_with("ssl.") && self.security.certified.iter().any(|it| it.name == name);
+            return (console::NAMES.contains(&name.as_str()) && !applies)
+                .then(|| format!("{name} reads only ssl.* settings, and only with https://"));
+        };
+        let mechanism = rest.strip_suffix(base)?.strip_suffix('.');
+        match base {
+            _ if base.starts_with("ssl.") => {
+                let has_tls = listener.protocol.has_tls() || self.has_quic(&name, base);
+                (!has_tls).then(|| format!("{name} has no TLS"))
+            }
+            "principal.builder.class" => None,
+            _ if !listener.protocol.has_sasl() => Some(format!("{name} has no SASL")),
+            "sasl.server.max.receive.size" => Some("it is read only without a listener's prefix".to_owned()),
+            jaas::KEY if mechanism.is_none() => Some(JAAS.to_owned()),
+            _ => {
+                let word = mechanism?;
+                let Some(mechanism) = Mechanism::named(word) else {
+                    return Some(format!("{word} is not a supported SASL mechanism"));
+                };
+                let is_offered = listener.offers.iter().any(|offer| offer.mechanism() == mechanism);
+                // The node's own login at other nodes may use it.
+                (!is_offered && !self.is_link(&name))
+                    .then(|| format!("{word} is not in sasl.enabled.mechanisms of {name}"))
+            }
+        }
+    }
+
+    /// Why a setting without a prefix has no effect.
+    fn ignored(&self, key: &str, value: &str) -> Option<String> {
+        let mut listeners = self.security.listeners.iter();
+        let is_default = table::find(key)?.default == Some(value);
+        match key {
+            jaas::KEY => Some(JAAS.to_owned()),
+            "super.users" | "allow.everyone.if.no.acl.found" if !self.from.is_set(AUTHORIZER) => {
+                Some(format!("without {AUTHORIZER}, every client has full access"))
+            }
+            _ if is_default => None,
+            _ if key.starts_with(region::PREFIX) => Some("`ringlog region` sets it for the whole cluster".to_owned()),
+            _ if key.starts_with("ssl.") => {
+                let has_tls = listeners.any(|(name, it)| it.protocol.has_tls() || self.has_quic(name, key));
+                (!has_tls && !console::has_tls(self.from)).then(|| "no listener has TLS".to_owned())
+            }
+            _ if UNSIGNED.contains(&key) && value.starts_with('-') => {
+                Some("it is negative, so the default applies".to_owned())
+            }
+            _ if key.starts_with("sasl.") || key == "connections.max.reauth.ms" => {
+                listeners.all(|(_, it)| !it.protocol.has_sasl()).then(|| "no listener has SASL".to_owned())
+            }
+            _ => {
+                topic::validate_inherited(key, value).err().map(|it| format!("{}, so the default applies", it.allowed))
+            }
+        }
+    }
+
+    /// What part of a setting has no effect.
+    fn partly_ignored(&self, key: &str, value: &str) -> Option<String> {
+        let base = table::base(key)?.name;
+        let lists = |word: &str| words_of(value).any(|it| it == word);
+        let applies_to = |name: &str| tls::key_of(self.from, name, base) == key;
+        let over_quic = || self.security.listeners.keys().filter(|name| applies_to(name) && self.has_quic(name, base));
+        match base {
+            "ssl.cipher.suites" if !QUIC_SUITES.into_iter().all(lists) => {
+                over_quic().next().map(|_| format!("no effect over QUIC, which allows {}", QUIC_SUITES.join(", ")))
+            }
+            "ssl.enabled.protocols" if !lists("TLSv1.3") => {
+                over_quic().next().map(|_| "no effect over QUIC, which always uses TLSv1.3".to_owned())
+            }
+            HOST_CHECK => {
+                let mut links =
+                    self.security.certified.iter().filter(|it| self.is_link(&it.name) && applies_to(&it.name));
+                links.any(|it| self.from.has_quic_links() || trusts_own_certificate(it)).then(|| {
+                    "between nodes, a certificate that is itself in the truststore can be accepted for any host; to verify \
+                     every hostname, keep only CAs there"
+                        .to_owned()
+                })
+            }
+            "controller.listener.names" if self.cluster.is_some_and(|it| it.controller.is_some()) => {
+                words_of(value).nth(1).map(|name| format!("only the first listener is opened, and {name} is not"))
+            }
+            "cordoned.log.dirs" => {
+                let is_known =
+                    |entry| self.log_dirs.iter().any(|dir| path::absolute(dir).ok() == path::absolute(entry).ok());
+                let unknown = words_of(value).find(|entry| *entry != "*" && !is_known(*entry))?;
+                Some(format!("{unknown} is not in log.dirs, so it cordons nothing"))
+            }
+            "group.coordinator.rebalance.protocols" if !lists("classic") => {
+                Some("the classic protocol cannot be disabled".to_owned())
+            }
+            "group.coordinator.rebalance.protocols" if lists("share") || lists("streams") => {
+                Some("share groups and streams groups are not supported".to_owned())
+            }
+            "replica.selector.class" if value != RACK_AWARE => {
+                Some("no class is loaded; replicas are selected as by RackAwareReplicaSelector".to_owned())
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether nodes connect to each other on this listener.
+    fn is_link(&self, name: &str) -> bool {
+        self.cluster.is_some_and(|it| it.inter_broker_listener_name == name || it.controller_listener_name == name)
+    }
+
+    /// Whether the listener has QUIC connections that the `ssl.*` key is about. Links always use mTLS, and leave the TCP port open.
+    fn has_quic(&self, name: &str, key: &str) -> bool {
+        let for_clients = self.from.transports.quic && self.listeners.iter().any(|it| it.name == name);
+        for_clients || (self.from.has_quic_links() && self.is_link(name) && key != "ssl.client.auth")
+    }
+}
+
+/// Whether a listener's certificate is itself in its truststore, so that it passes for a host that it cannot name.
+fn trusts_own_certificate(listener: &Certified) -> bool {
+    let check = || {
+        let verifier = Verifier::new(listener.stores.trusted.as_ref()?).ok()?.for_node_links();
+        verifier.check_name(listener.stores.identity.as_ref()?.certificate(), &"host.invalid".try_into().ok()?).ok()
+    };
+    check().is_some()
+}

@@ -150,7 +150,6 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
         cluster.directory_ids = directory_ids(&places, &identity)?;
         cluster.metadata_directory = places.paths().iter().position(|path| *path == paths[0]).unwrap_or(0);
     }
-    places.remember()?;
     if config.core_endpoints {
         endpoints::check_id(identity.node_id)?;
     }
@@ -173,6 +172,8 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     let durability = durability_line(&config);
     let quic = Quic::prepare(&config, &sockets, &paths, &identity, shards, args.congestion.into())?;
     settings.live.renewal.iter().for_each(|renewal| renewal.add(&quic.renewables));
+    // After the checks: a refused start removes a new log directory again, so the others must not list it yet.
+    places.remember()?;
     endpoints::tell_limits(&sockets);
     let shards = Shards::assemble(&settings, &sockets, controller_socket, &quic, signals);
     // Without drivers or threads no shard has looked at a folder yet.

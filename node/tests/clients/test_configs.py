@@ -7,6 +7,8 @@ import pytest
 import raw
 import servers
 from adapters import ALL, STAMP, Record
+from clusters import Node
+from ours import ours
 from raw import APPEND, BROKER, CLIENT_METRICS, DELETE, GROUP, LOGGER, SET, SUBTRACT, TOPIC
 from servers import java
 
@@ -326,3 +328,38 @@ def test_connections_and_log_levels_follow_at_once():
         eventually(logged, b"")
     finally:
         broker.stop()
+
+
+@pytest.fixture
+def standalone(tmp_path):
+    node = Node(tmp_path, 2_000_000)
+    node.configure({})
+    try:
+        node.start().ready()
+        yield node
+    finally:
+        node.kill()
+
+
+@pytest.mark.ours
+def test_a_dynamic_setting_without_effect_is_logged(standalone):
+    ours("configs", "set", "broker", "default", "num.io.threads=9", "log.retention.ms=5", "-b", standalone.address)
+    standalone.says("dynamic settings without effect: num.io.threads\n")
+
+
+@pytest.mark.ours
+def test_a_refused_start_does_not_register_a_new_log_directory(standalone, tmp_path):
+    def contents():
+        return {file: file.read_bytes() for file in standalone.data.rglob("*") if file.is_file()}
+
+    standalone.stop()
+    before, both = contents(), {"log.dirs": f"{standalone.data},{tmp_path / 'new'}"}
+    # The node id is too large for this, which is among the last checks.
+    standalone.configure({**both, "core.endpoints": "true"})
+    assert standalone.start().process.wait(60) == 1
+    assert "core.endpoints" in standalone.said()
+    assert contents() == before
+    assert not (tmp_path / "new").exists()
+
+    standalone.configure(both)
+    standalone.start().ready()

@@ -62,6 +62,8 @@ struct Forward<C> {
     request: C,
     asker: Asker<C>,
     step: Step,
+    /// When to ask the controller where its log ends, if that is due.
+    describe_at_ms: Option<u64>,
     /// When it stops waiting for a controller, or for the metadata.
     deadline_ms: u64,
 }
@@ -139,9 +141,10 @@ impl<S: Store> Broker<S> {
         }
         forwards.next_id += 1;
         let deadline_ms = self.now.mono_ms + CONTROLLER_WAIT_MS;
-        forwards
-            .by_id
-            .insert(forwards.next_id, Forward { request, asker, step: Step::Unsent { at_ms: 0 }, deadline_ms });
+        forwards.by_id.insert(
+            forwards.next_id,
+            Forward { request, asker, step: Step::Unsent { at_ms: 0 }, describe_at_ms: None, deadline_ms },
+        );
         self.cluster.wake_ms = 0;
     }
 
@@ -195,6 +198,7 @@ impl<S: Store> Broker<S> {
                 _ => self.end_forward(asker, Err(Rejection::new(ErrorCode::RequestTimedOut, NO_CONTROLLER))),
             }
         }
+        self.request_metadata_ends(timer);
         let Some(to) = self.image.controller_address() else { return };
         for (id, forward) in &mut self.cluster.forwards.by_id {
             if !matches!(forward.step, Step::Unsent { at_ms } if timer.is_due(at_ms)) {
@@ -211,6 +215,19 @@ impl<S: Store> Broker<S> {
         }
     }
 
+    fn request_metadata_ends(&mut self, timer: &mut Timer) {
+        if self.image.controller_address().is_none() {
+            return;
+        }
+        let forwards = self.cluster.forwards.by_id.iter_mut();
+        let due = forwards.filter_map(|(id, it)| it.describe_at_ms.take_if(|ms| timer.is_due(*ms)).map(|_| *id));
+        for id in due.collect::<Vec<_>>() {
+            let partitions = vec![PartitionData { partition_index: 0 }];
+            let topics = vec![TopicData { topic_name: raft::TOPIC.into(), partitions }];
+            self.call_controller(Call::of(DescribeQuorumRequest { topics }), Purpose::MetadataEnd(id));
+        }
+    }
+
     pub(super) fn forward_answered(&mut self, id: u64, outcome: &Outcome<S::Chunk>) {
         let Some(mut forward) = self.cluster.forwards.by_id.remove(&id) else { return };
         let response = match forward.asker {
@@ -220,13 +237,7 @@ impl<S: Store> Broker<S> {
         };
         match response {
             Ok(EnvelopeResponse { error_code: 0, response_data: Some(answer) }) => {
-                let topics = vec![TopicData {
-                    topic_name: raft::TOPIC.into(),
-                    partitions: vec![PartitionData { partition_index: 0 }],
-                }];
-                let is_asked =
-                    self.call_controller(Call::of(DescribeQuorumRequest { topics }), Purpose::MetadataEnd(id));
-                forward.step = Step::Answered(answer.to_vec(), if is_asked { i64::MAX } else { 0 });
+                (forward.step, forward.describe_at_ms) = (Step::Answered(answer.to_vec(), i64::MAX), Some(0));
                 forward.deadline_ms = self.now.mono_ms + CONTROLLER_WAIT_MS;
             }
             Ok(EnvelopeResponse { error_code, .. }) if error_code != ErrorCode::NotController.code() => {
@@ -245,9 +256,16 @@ impl<S: Store> Broker<S> {
     }
 
     pub(super) fn metadata_end_told(&mut self, id: u64, outcome: &Outcome<S::Chunk>) {
-        if let Some(Forward { step: Step::Answered(_, version), .. }) = self.cluster.forwards.by_id.get_mut(&id) {
-            let answer = outcome.read(DescribeQuorumResponse::decode).ok();
-            *version = answer.and_then(|it| Some(it.topics.first()?.partitions.first()?.high_watermark)).unwrap_or(0);
+        let forward = self.cluster.forwards.by_id.get_mut(&id);
+        let Some(Forward { step: Step::Answered(_, version), describe_at_ms, .. }) = forward else { return };
+        let response = outcome.read(DescribeQuorumResponse::decode).unwrap_or_default();
+        match response.topics.first().and_then(|topic| topic.partitions.first()) {
+            _ if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() => *version = 0,
+            Some(log) if log.error_code == ErrorCode::None.code() && log.high_watermark > 0 => {
+                *version = log.high_watermark
+            }
+            // The controller has failed since its response. Its successor has the change too.
+            _ => *describe_at_ms = Some(self.now.mono_ms + CONTROLLER_RETRY_MS),
         }
     }
 

@@ -219,7 +219,18 @@ impl Inspected {
 }
 
 pub(super) fn check_snapshot(id: OffsetAndEpoch, bytes: &[u8]) -> Result<(), LogError> {
-    SnapshotReader::new(id).read(bytes)?.finish().map(drop)
+    SnapshotReader::new(id).read(bytes)?.finish()?;
+
+    // No checksum covers a batch's offset and epoch, and the image is not restored if they are wrong.
+    let (mut next_offset, mut epoch) = (0, None);
+    for batch in protocol::batch::iter_batches(bytes) {
+        let batch = batch?;
+        if batch.base_offset() != next_offset || *epoch.get_or_insert(batch.leader_epoch()) != batch.leader_epoch() {
+            return Err(LogError::Snapshot("in which a batch has a wrong offset or epoch"));
+        }
+        next_offset = batch.next_offset();
+    }
+    Ok(())
 }
 
 async fn read_optional(io: &Io, path: &Path) -> io::Result<Option<Vec<u8>>> {

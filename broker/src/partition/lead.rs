@@ -88,6 +88,8 @@ impl<S: Store> Partitions<S> {
                 // The fault may be this leader's, and a successor has to be in the ISR.
                 lag_ms_max = lag_ms_max.max(cluster.unheard_ms() + 3 * REVIEW_MS);
             }
+            let silence_ms_max = if partition.has_reports { cluster.unheard_ms() + 2 * REVIEW_MS } else { u64::MAX };
+            leader.note_cut_off(silence_ms_max, self.now_ms);
             let Some(followers) =
                 leader.propose(partition.high_watermark, partition.offsets.end, lag_ms_max, self.now_ms)
             else {

@@ -50,6 +50,8 @@ struct Progress {
     heard_until_ms: u64,
     /// When it last fetched, or became a follower or a member of the ISR.
     fetched_ms: u64,
+    /// It has stopped fetching while the others go on.
+    is_cut_off: bool,
 }
 
 /// The leader's state. The default is that of a partition with one replica.
@@ -157,6 +159,16 @@ impl Leader {
         last_ms.is_some_and(|ms| now_ms >= ms + for_ms)
     }
 
+    /// Lets [`Leader::propose`] remove the followers that have not fetched for so many milliseconds, if others have and min ISR holds.
+    /// The controller does not fence a broker that reaches it but not this leader.
+    pub(crate) fn note_cut_off(&mut self, for_ms: u64, now_ms: u64) {
+        let is_heard = |it: &Progress, within_ms: u64| now_ms < it.fetched_ms.saturating_add(within_ms);
+        // When the leader is the one that is cut off, its followers fall silent one shortly after the other.
+        let heard = self.followers.iter().filter(|it| it.is_in_isr && is_heard(it, for_ms / 2)).count();
+        let can_spare = heard > 0 && 1 + heard >= self.min_isr;
+        self.followers.iter_mut().for_each(|it| it.is_cut_off = can_spare && !is_heard(it, for_ms));
+    }
+
     /// Whether removing the followers that lag by so many milliseconds would leave the leader alone and under min ISR.
     pub(crate) fn would_stand_alone(&self, lag_ms_max: u64, now_ms: u64) -> bool {
         let mut in_sync = self.followers.iter().filter(|it| it.is_in_isr);
@@ -235,7 +247,7 @@ impl Leader {
         if self.proposal.is_none() {
             let (committed, is_recovering) = (high_watermark.max(self.epoch_start), self.is_recovering);
             let belongs = |it: &Progress| match it.is_in_isr {
-                true => it.flushed() >= end || now_ms <= it.caught_up_ms.saturating_add(lag_ms_max),
+                true => it.flushed() >= end || (!it.is_cut_off && now_ms <= it.caught_up_ms.saturating_add(lag_ms_max)),
                 false => !is_recovering && it.may_join(committed, self.partition_epoch, now_ms),
             };
             if !is_recovering && self.followers.iter().all(|it| it.is_in_isr == belongs(it)) {
@@ -294,6 +306,18 @@ mod tests {
         assign(leader, 6, &[1, 2]);
         fetch(leader, 4, 100);
         assert_eq!(leader.committed(100, 0), Some(60));
+    }
+
+    #[test]
+    fn a_silent_follower_leaves_early_only_if_the_others_suffice() {
+        for (min_isr, heard_ms, expected) in [(2, 5_000, Some(1)), (3, 5_000, None), (1, 500, None)] {
+            let leader = &mut Leader::new(0);
+            let state = PartitionImage { leader: 1, replicas: vec![1, 2, 3], isr: vec![1, 2, 3], ..Default::default() };
+            leader.assign(&state, min_isr, 0);
+            leader.followers[0].fetched_ms = heard_ms;
+            leader.note_cut_off(5_000, 5_000);
+            assert_eq!(leader.propose(0, 100, 30_000, 5_000).map(|followers| followers.len()), expected);
+        }
     }
 
     #[test]

@@ -65,7 +65,10 @@ impl<'a> Sender<'a> {
                 log_start: want.log_start,
                 high_watermark: want.high_watermark,
                 may_join: image.is_usable(state, id) && [-1, image.broker_epoch(id)].contains(&broker_epoch),
-                is_throttled: !state.isr.contains(&id) && topic.settings.leader_throttled_replicas.has(index, me),
+                // A repair always gets a batch, so charging it would only starve the followers.
+                is_throttled: id != REPAIRING_REPLICA
+                    && !state.isr.contains(&id)
+                    && topic.settings.leader_throttled_replicas.has(index, me),
             })),
         }
     }

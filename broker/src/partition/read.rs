@@ -260,6 +260,7 @@ fn find_for_repair<S: Store>(
         last_stable_offset: offsets.end,
         log_start: offsets.start,
         diverging,
+        preferred_replica: partition.salvage_epoch,
         ..Fetched::failed(ErrorCode::None)
     };
     let range = ReadRange {

@@ -151,7 +151,11 @@ impl<S: Store> Partitions<S> {
 
         let forgotten_below =
             self.store.first_dirty(partition.log).max(partition.offsets.start).min(wanted.offsets.end);
-        let supplied = if would_expose_aborted(partition, response, forgotten_below) {
+        let last_epoch = self.store.end_of_epoch(partition.log, i32::MAX).map_or(-1, |(epoch, _)| epoch);
+        let is_salvaged_since = response.preferred_read_replica > last_epoch.max(partition.salvage_epoch.unwrap_or(-1));
+        let supplied = if is_salvaged_since && partition.health == Health::Fenced {
+            Err("its log has been salvaged, so this replica has to be copied again".to_owned())
+        } else if would_expose_aborted(partition, response, forgotten_below) {
             Err("they include an aborted transaction that this replica has no record of".to_owned())
         } else {
             self.store.supply(partition.log, records, response.diverging_epoch.epoch)

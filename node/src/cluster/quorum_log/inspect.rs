@@ -7,7 +7,7 @@ use super::segment::{Segment, batch_ends};
 use super::{FLUSHED, STATE, id_of};
 use crate::metadata_log::{self, FILE_BYTES_MAX, FOLDER};
 use broker::cluster::FoundMetadata;
-use broker::metadata::snapshot::SnapshotId;
+use broker::metadata::snapshot::{self, SnapshotId};
 use engine::log::{self, Advice, Finding};
 use engine::shard::Io;
 use protocol::btree::CollectBTree;
@@ -218,19 +218,10 @@ impl Inspected {
     }
 }
 
+/// Makes the checks of both the quorum and the image, either of which would stop the node.
 pub(super) fn check_snapshot(id: OffsetAndEpoch, bytes: &[u8]) -> Result<(), LogError> {
     SnapshotReader::new(id).read(bytes)?.finish()?;
-
-    // No checksum covers a batch's offset and epoch, and the image is not restored if they are wrong.
-    let (mut next_offset, mut epoch) = (0, None);
-    for batch in protocol::batch::iter_batches(bytes) {
-        let batch = batch?;
-        if batch.base_offset() != next_offset || *epoch.get_or_insert(batch.leader_epoch()) != batch.leader_epoch() {
-            return Err(LogError::Snapshot("in which a batch has a wrong offset or epoch"));
-        }
-        next_offset = batch.next_offset();
-    }
-    Ok(())
+    snapshot::check(bytes).map(drop).map_err(|_| LogError::Snapshot("in which a batch has a wrong offset or epoch"))
 }
 
 async fn read_optional(io: &Io, path: &Path) -> io::Result<Option<Vec<u8>>> {
@@ -261,6 +252,17 @@ mod tests {
         let io = Io::new(Box::new(world.driver()));
         let task_io = io.clone();
         io.block_on(async move { Ok(Inspected::read(&task_io, Path::new("/data")).await?.damage) }, |_| {})
+    }
+
+    #[test]
+    fn a_snapshot_is_corrupt_also_where_no_checksum_covers_it() {
+        let (id, intact) = (OffsetAndEpoch::default(), snapshot::encode(&Default::default()));
+        assert!(check_snapshot(id, &intact).is_ok());
+        for position in [7, 15] {
+            let mut corrupt = intact.clone();
+            corrupt[position] ^= 1;
+            assert!(check_snapshot(id, &corrupt).is_err(), "byte {position}");
+        }
     }
 
     #[test]

@@ -6,13 +6,15 @@
 //! |---|---|
 //! | known to be aborted within the hole | ABORT, at the original offset |
 //! | known to be aborted later, or still open | no |
-//! | known to be committed | COMMIT, unless the producer's next marker is one |
+//! | known to be committed | COMMIT, unless one follows before its producer's next aborted or open transaction |
 //! | unknown | ABORT, unless the next marker is one, or its epoch shows that it ends this transaction (KIP-890) |
 
 use protocol::batch::{AbortedTransaction, BatchView, Marker, ProducerBatch};
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::path::Path;
+
+const ABORT: Marker = Marker { is_commit: false, coordinator_epoch: 0 };
 
 /// What a log's owner knows of its transactions from a snapshot.
 #[derive(Clone, Debug, Default)]
@@ -55,6 +57,18 @@ struct Doubt {
     producer_id: i64,
     epoch: i16,
     is_committed: bool,
+    /// Where its producer's next transaction begins that is known not to be committed.
+    ends_before: i64,
+    likelihood: Likelihood,
+}
+
+/// How likely a marker is to be lost. A hole may have too few offsets for all that are in doubt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Likelihood {
+    Certain,
+    Possible,
+    /// The producer's next batch is a marker.
+    Unlikely,
 }
 
 /// The markers for one hole. Show it the batches after the hole until it [is decided](LostMarkers::is_decided) or the log ends.
@@ -65,7 +79,7 @@ pub(super) struct LostMarkers {
     /// By offset.
     batches: BTreeMap<i64, Vec<u8>>,
     undecided: Vec<Doubt>,
-    /// Those that need a marker. The ones that have certainly lost theirs come first, since the hole may have few offsets.
+    /// Those that need a marker.
     needy: Vec<Doubt>,
 }
 
@@ -78,7 +92,7 @@ impl LostMarkers {
             known.aborted.iter().filter(|it| offsets.contains(&it.last))
         {
             let epoch = open.by_producer.get(&producer_id).map_or(0, |(epoch, _)| *epoch);
-            markers.put(last, Doubt { producer_id, epoch, is_committed: false });
+            markers.put(last, (producer_id, epoch), ABORT);
         }
 
         for (&producer_id, &(epoch, latest)) in &open.by_producer {
@@ -89,12 +103,18 @@ impl LostMarkers {
             if is_aborted || is_open {
                 continue;
             }
-            // The restored ABORT of a later transaction would end this one too.
-            if known.aborted.iter().any(|it| it.producer_id == producer_id && offsets.contains(&it.last)) {
-                markers.needy.push(Doubt { producer_id, epoch, is_committed: true });
-            } else {
-                markers.undecided.push(Doubt { producer_id, epoch, is_committed: is_known });
-            }
+
+            let others = known.aborted.iter().map(|it| (it.producer_id, it.first)).chain(known.open.iter().copied());
+            let later = others.filter(|&(id, first)| id == producer_id && first > latest);
+            let ends_before = later.map(|(_, first)| first).min().unwrap_or(i64::MAX);
+            let is_committed = is_known || ends_before <= known.upto;
+            markers.undecided.push(Doubt {
+                producer_id,
+                epoch,
+                is_committed,
+                ends_before,
+                likelihood: Likelihood::Unlikely,
+            });
         }
         markers
     }
@@ -110,8 +130,13 @@ impl LostMarkers {
             let bumps = i32::from(batch.header().producer_epoch) - i32::from(doubt.epoch);
             match Marker::of(batch) {
                 // A producer gets a new epoch only after its transaction has ended.
-                None if bumps != 0 => self.needy.insert(0, doubt),
-                None => return ControlFlow::Continue(()),
+                next if batch.base_offset() >= doubt.ends_before || (next.is_none() && bumps != 0) => {
+                    self.needy.push(Doubt { likelihood: Likelihood::Certain, ..doubt });
+                }
+                None => {
+                    self.undecided[at].likelihood = Likelihood::Possible;
+                    return ControlFlow::Continue(());
+                }
                 Some(next) if next.is_commit == doubt.is_committed || (next.is_commit && bumps == 1) => {}
                 Some(_) => self.needy.push(doubt),
             }
@@ -123,7 +148,11 @@ impl LostMarkers {
     /// The markers by offset, which is not in their headers yet. Guesses are logged under the log's directory `dir`.
     pub(super) fn into_batches(mut self, dir: &Path) -> BTreeMap<i64, Vec<u8>> {
         let (dir, start) = (dir.display(), self.offsets.start);
-        for doubt @ Doubt { producer_id, .. } in [&self.needy[..], &self.undecided].concat() {
+        let mut needy = std::mem::take(&mut self.needy);
+        needy.extend(self.undecided.iter().map(|doubt| Doubt { likelihood: Likelihood::Possible, ..*doubt }));
+        needy.sort_by_key(|doubt| (doubt.ends_before.min(self.offsets.end), doubt.likelihood));
+
+        for doubt @ Doubt { producer_id, .. } in needy {
             let Some(offset) = self.offsets.clone().find(|offset| !self.batches.contains_key(offset)) else {
                 tracing::error!(
                     "{dir}: the transaction of producer {producer_id} that is open at offset {start} may have lost its marker, and \
@@ -136,14 +165,13 @@ impl LostMarkers {
                     "{dir}: the transaction of producer {producer_id} that is open at offset {start} may have lost its marker, and is aborted"
                 );
             }
-            self.put(offset, doubt);
+            self.put(offset, (producer_id, doubt.epoch), Marker { is_commit: doubt.is_committed, ..ABORT });
         }
         self.batches
     }
 
-    fn put(&mut self, offset: i64, doubt: Doubt) {
-        let marker = Marker { is_commit: doubt.is_committed, coordinator_epoch: 0 };
-        self.batches.insert(offset, marker.to_batch(doubt.producer_id, doubt.epoch, self.timestamp));
+    fn put(&mut self, offset: i64, (producer_id, epoch): (i64, i16), marker: Marker) {
+        self.batches.insert(offset, marker.to_batch(producer_id, epoch, self.timestamp));
     }
 }
 
@@ -170,7 +198,8 @@ mod tests {
         let mut open = OpenTransactions::default();
         open.note(&BatchView::parse(&data(3)).unwrap().0);
         let mut markers = LostMarkers::new(10..20, &open, known);
-        _ = later.iter().try_for_each(|batch| markers.note_later(&BatchView::parse(batch).unwrap().0));
+        let mut later = (26_i64..).zip(later).map(|(offset, batch)| [&offset.to_be_bytes(), &batch[8..]].concat());
+        _ = later.try_for_each(|batch| markers.note_later(&BatchView::parse(&batch).unwrap().0));
         let is_commit = |batch: &[u8]| Marker::of(&BatchView::parse(batch).unwrap().0).unwrap().is_commit;
         markers.into_batches(Path::new("t-0")).into_iter().map(|(offset, batch)| (offset, is_commit(&batch))).collect()
     }
@@ -190,6 +219,8 @@ mod tests {
         let mut both = aborted(15);
         both.aborted[0].first = 12;
         assert_eq!(markers(&both, &[data(3), marker(COMMIT, 3)]), [(10, COMMIT), (15, ABORT)]);
+        (both.aborted[0].first, both.aborted[0].last) = (22, 23);
+        assert_eq!(markers(&both, &[data(3), marker(COMMIT, 3)]), [(10, COMMIT)], "the ABORT is in a later hole");
         assert_eq!(markers(&aborted(25), &[marker(ABORT, 3)]), []);
         assert_eq!(markers(&KnownTransactions { open: vec![(7, 0)], ..committed }, &[]), []);
     }

@@ -102,13 +102,27 @@ async fn heal(me: &Actor) -> Checked {
 
 /// Waits until `check` passes. What a disk's error has done to a process may show only much later, and needs a restart then.
 async fn attend(me: &Actor, check: impl Fn(&Scene) -> Checked) -> Checked {
-    for _ in 1..PATIENCE_MS / RESTART_MS {
+    let mut rounds = 1;
+    while rounds < PATIENCE_MS / RESTART_MS {
+        let lag = total_lag(&me.scene);
         if me.until(RESTART_MS, &check).await.is_ok() {
             return Ok(());
         }
         restart_unwell(&me.scene, |node| node.is_troubled);
+        // A throttled replica that is catching up is not stuck.
+        rounds += u64::from(total_lag(&me.scene) >= lag);
     }
     me.until(RESTART_MS, check).await
+}
+
+/// The committed records that running replicas lack.
+fn total_lag(scene: &Scene) -> i64 {
+    let lag_of = |key| -> i64 {
+        let committed = scene.truth.borrow_mut().log(key).committed;
+        let replicas = scene.ids().into_iter().filter_map(|id| scene.replica(id, key));
+        replicas.map(|replica| (committed - replica.offsets.end).max(0)).sum()
+    };
+    scene.partitions().into_iter().map(lag_of).sum()
 }
 
 /// Restarts those among the nodes that keep a replica out of service.

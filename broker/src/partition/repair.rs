@@ -173,7 +173,9 @@ impl<S: Store> Partitions<S> {
 
     fn repair_ended(&mut self, key: PartitionKey, leader: Option<i32>, result: &Result<(), RepairError>) {
         let Some(partition) = self.by_key.get_mut(&key) else { return };
-        partition.failed_salvages += u8::from(result.is_err() && partition.gives_up_batches());
+        // After a resignation the next election may pick an empty replica, so a salvage waits for disk space.
+        let has_failed = matches!(result, Err(RepairError::Failed(_) | RepairError::NoCopy(_)));
+        partition.failed_salvages += u8::from(has_failed && partition.gives_up_batches());
         let Some(repair) = &mut partition.repair else { return };
         self.wants_review = true;
         self.progressed.insert(key);

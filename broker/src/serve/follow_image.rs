@@ -152,7 +152,8 @@ impl<S: Store> Broker<S> {
         let Some(topic) = self.image.topic_by_id(key.topic).cloned() else { return };
         marks::reached!("follower: a damaged replica was copied anew");
         tracing::warn!(
-            "{}-{} is re-replicated from its leader. The old directory ends in -stray; remove it once the replica is in sync",
+            "{}-{} is re-replicated from its leader. The old directory ends in -stray; remove it once the replica is in sync, \
+             unless you need records from it that an unclean election has lost",
             topic.name,
             key.index
         );

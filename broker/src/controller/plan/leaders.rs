@@ -31,7 +31,12 @@ impl Plan {
     /// Plans the record that turns `old` into `new`, if they differ.
     pub(super) fn push_partition(&mut self, old: &PartitionImage, new: &PartitionImage) {
         let Some(topic) = self.image.topic_by_id(old.topic_id) else { return };
-        if new.leader != old.leader && new.leader_recovery_state > old.leader_recovery_state && new.replicas.len() > 1 {
+        // The partition may still be recovering from an earlier unclean election.
+        let was_eligible =
+            old.isr.iter().chain(old.eligible_leader_replicas.iter().flatten()).any(|id| *id == new.leader);
+        let is_unclean = new.leader_recovery_state > old.leader_recovery_state
+            || (new.leader_recovery_state > 0 && new.leader >= 0 && !was_eligible);
+        if new.leader != old.leader && is_unclean && new.replicas.len() > 1 {
             self.warn(format!(
                 "{}-{}: unclean leader election: broker {} may lack acknowledged records",
                 topic.name, old.partition_id, new.leader

@@ -18,6 +18,7 @@ import signal
 import subprocess
 import tempfile
 import time
+import traceback
 
 import pytest
 
@@ -59,6 +60,34 @@ def pytest_terminal_summary(terminalreporter, exitstatus, config):
         reports = terminalreporter.stats.get("failed", []) + terminalreporter.stats.get("error", [])
         with open(config.getoption("--list-failed"), "w") as file:
             file.writelines(sorted({report.nodeid + "\n" for report in reports}))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(call):
+    """Adds `digest` to a failure's report, which also travels from a worker to the controlling process."""
+    report = yield
+    if report.failed and call.excinfo:
+        frames = [it for it in traceback.extract_tb(call.excinfo.tb) if pathlib.Path(it.filename).is_relative_to(servers.HERE)]
+        lines = [f"{pathlib.Path(it.filename).name}:{it.lineno}: {it.line[:160]}" for it in frames[:3]]
+        report.digest = "\n    ".join([*lines, abridged(call.excinfo.exconly())])
+    return report
+
+
+def pytest_unconfigure(config):
+    """Ends the output with a few lines per failure, since CI keeps only the end. There, pytest's own summary has whole diffs."""
+    terminal = config.pluginmanager.get_plugin("terminalreporter")
+    if terminal is None or hasattr(config, "workerinput"):
+        return
+    for report in terminal.stats.get("error", []) + terminal.stats.get("failed", []):
+        # Collection errors and crashed workers have no digest.
+        digest = getattr(report, "digest", None) or abridged(report.longreprtext)
+        terminal.write_line(f"FAILED {report.nodeid} ({report.when})\n    {digest}")
+
+
+def abridged(error):
+    """One line with the start and the end, where a command's output or a node's log has the cause."""
+    text = " ".join(error.split())
+    return text if len(text) <= 500 else f"{text[:300]} … {text[-200:]}"
 
 
 #: The modules that take longest start first, so that the run does not end with one busy worker.

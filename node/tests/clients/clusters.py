@@ -1,5 +1,6 @@
 """Several nodes on loopback, ours and Kafka's, and what tests do with them: load, and a look at every replica."""
 import collections
+import contextlib
 import itertools
 import signal
 import struct
@@ -69,8 +70,9 @@ class Node:
         return self.log.read_bytes()[self.log_from:].decode(errors="replace")
 
     def says(self, text):
-        wait_for(lambda: text in self.said() or not self.runs, seconds=servers.START_S, every=0.02)
-        assert text in self.said()
+        with contextlib.suppress(AssertionError):
+            wait_for(lambda: text in self.said() or not self.runs, seconds=servers.START_S, every=0.02)
+        assert text in self.said(), f"node {self.id} did not log {text!r}; its log ends with: {self.said()[-400:]}"
 
     def ready(self):
         self.says(self.READY)
@@ -92,7 +94,7 @@ class Node:
 
     def stop(self):
         self.process.send_signal(signal.SIGTERM)
-        assert self.process.wait(60) in (0, 143)
+        assert self.process.wait(60) in (0, 143), f"node {self.id} exited with {self.process.returncode}: {self.said()[-400:]}"
 
     def fetch(self, topic, partition, offset, replica=-1, rack=""):
         """In version 11, the first that followers serve."""
@@ -211,34 +213,64 @@ class Cluster:
         wait_for(lambda: all(node.knows(topic) for node in serving))
 
     def partitions(self, topic):
+        """From any one broker, so a second call can return older metadata than the first."""
         known = AdminClient(self.client).list_topics(timeout=60).topics.get(topic)
         return [known.partitions[index] for index in sorted(known.partitions)] if known else []
 
+    def leader(self, topic, partition=0):
+        """Waits until a running node leads the partition, and returns it."""
+        def running_leader():
+            leaders = [it.leader for it in self.partitions(topic) if it.id == partition]
+            return next((node for node in self.nodes if node.id in leaders and node.runs), None)
+
+        return wait_for(running_leader)
+
     def settled(self, topic, offset=0):
-        """Waits until all replicas are in sync and have the same batches."""
+        """Waits until all replicas are in sync, know that they are, and serve the same batches, including all acknowledged ones."""
         def is_settled(partition):
-            if len(partition.isrs) < len(partition.replicas):
+            if len(partition.isrs) < len(partition.replicas) or partition.leader < 0:
+                return False
+            # After a restart, all replicas can agree on an old high watermark.
+            if raw.latest_offset(self[partition.leader].address, topic, partition.id) is None:
                 return False
             logs = [self[node].batches(topic, partition.id, offset) for node in partition.replicas]
             return None not in logs and all(log == logs[0] for log in logs)
 
-        wait_for(lambda: (partitions := self.partitions(topic)) and all(map(is_settled, partitions)), seconds=60)
+        def are_settled():
+            # One broker's metadata can be from before another's restart.
+            replicas = {node for partition in self.partitions(topic) for node in partition.replicas}
+            views = [raw.metadata(self[node].address).get(topic) for node in replicas]
+            return any(views) and all(view == views[0] for view in views) and all(map(is_settled, views[0]))
+
+        wait_for(are_settled, seconds=60)
+
+    def end(self, topic, partition, isolation):
+        """Waits until a leader reports the latest offset, and returns it."""
+        def latest():
+            offset = raw.latest_offset(self.leader(topic, partition).address, topic, partition, isolation)
+            return [] if offset is None else [offset]
+
+        return wait_for(latest)[0]
 
     def read(self, topic, **settings):
-        """The values of each partition."""
-        consumer = Consumer({**self.client, "group.id": "unused", "enable.partition.eof": True, "enable.auto.commit": False,
-                             "fetch.wait.max.ms": 20, **settings})
-        left, values = {partition.id for partition in self.partitions(topic)}, collections.defaultdict(list)
-        consumer.assign([TopicPartition(topic, index, -2) for index in left])
-        while left:
-            message = consumer.poll(30)
-            assert message is not None, f"partitions {left} do not end"
-            if message.error():
-                assert message.error().code() == KafkaError._PARTITION_EOF
-                left.discard(message.partition())
-            else:
-                values[message.partition()].append(message.value())
-        consumer.close()
+        """The values of each partition, including all that were acknowledged before this call."""
+        settings = {**self.client, "group.id": "unused", "enable.partition.eof": True, "enable.auto.commit": False,
+                    "fetch.wait.max.ms": 20, "isolation.level": "read_committed", **settings}
+        ends = {it.id: self.end(topic, it.id, settings["isolation.level"]) for it in self.partitions(topic)}
+        values = collections.defaultdict(list)
+        with contextlib.closing(Consumer(settings)) as consumer:
+            consumer.assign([TopicPartition(topic, index, -2) for index in ends])
+            while ends:
+                message = consumer.poll(60)
+                assert message is not None, f"these partitions do not reach their latest offsets: {ends}"
+                if not message.error():
+                    values[message.partition()].append(message.value())
+                    continue
+
+                # An EOF is only the high watermark of one replica, which lags on a follower and on a new leader.
+                assert message.error().code() == KafkaError._PARTITION_EOF, message.error()
+                if message.offset() >= ends.get(message.partition(), 0):
+                    ends.pop(message.partition(), None)
         return values
 
     def write(self, topic, values, partition=0, **settings):

@@ -1,9 +1,12 @@
 """A few requests written by hand, byte for byte, for answers that no client library shows whole (codes and messages)."""
+import collections
 import socket
 import struct
 
 TOPIC, BROKER, LOGGER, CLIENT_METRICS, GROUP = 2, 4, 8, 16, 32
 SET, DELETE, APPEND, SUBTRACT = 0, 1, 2, 3
+
+Partition = collections.namedtuple("Partition", "id leader replicas isrs")
 
 
 def string(text):
@@ -82,6 +85,33 @@ def receive(sock, size):
         assert part, "the connection was closed"
         data += part
     return data
+
+
+def metadata(address):
+    """Metadata, version 1: the partitions of each topic, as this broker knows them. A client library picks the broker itself."""
+    reader = ask(address, 3, 1, struct.pack(">i", -1))
+    _brokers = reader.array(lambda: (reader.take("i"), reader.string(), reader.take("i"), reader.string()))
+    _controller = reader.take("i")
+
+    def ids():
+        return reader.array(lambda: reader.take("i"))
+
+    def partition():
+        _code = reader.take("h")
+        return Partition(reader.take("i"), reader.take("i"), ids(), ids())
+
+    def topic():
+        _code, name, _is_internal = reader.take("h"), reader.string(), reader.take("?")
+        return name, sorted(reader.array(partition))
+    return dict(reader.array(topic))
+
+
+def latest_offset(address, topic, partition, isolation="read_uncommitted"):
+    """ListOffsets, version 2. None unless the broker leads, and its high watermark has reached its predecessor's (KIP-207)."""
+    head = struct.pack(">i?", -1, isolation == "read_committed")
+    reader = ask(address, 2, 2, head + array([string(topic) + array([struct.pack(">iq", partition, -1)])]))
+    code, _timestamp, offset = struct.unpack(">hqq", reader.data[-18:])
+    return None if code else offset
 
 
 def outcome(reader):

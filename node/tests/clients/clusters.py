@@ -19,6 +19,11 @@ CLUSTER_ID = "Ringlog_client_suite_A"
 QUIET = {"log_level": 0, "reconnect.backoff.max.ms": 200}
 #: A fetch that is not ended early outlasts every test.
 ENDLESS_FETCHES = {"replica.fetch.wait.max.ms": 600_000, "replica.socket.timeout.ms": 900_000, "replica.lag.time.max.ms": 1_200_000}
+#: For tests that depend on who leads and who is in sync: by default, a node that stalls for 1.5 s on a busy machine is fenced.
+#: A killed node is still noticed by its closed connections, but after a power cut brokers wait this long to register again.
+LONG_SESSIONS = {"broker.session.timeout.ms": 6000}
+#: The same with several voters. A new controller deducts the fetch timeout from its predecessor's session.
+LONG_TIMEOUTS = {**LONG_SESSIONS, "controller.quorum.fetch.timeout.ms": 4000}
 
 
 Fetched = collections.namedtuple("Fetched", "error high_watermark preferred_replica records")

@@ -5,7 +5,7 @@ import signal
 from pathlib import Path
 
 import pytest
-from clusters import CLUSTER_ID, Cluster, Load, Node, over_quic
+from clusters import CLUSTER_ID, LONG_TIMEOUTS, Cluster, Load, Node, over_quic
 from confluent_kafka import OFFSET_INVALID, Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from conftest import commit_offsets
@@ -14,12 +14,18 @@ from ours import ours, wait_for
 pytestmark = pytest.mark.ours
 VALUES = [b"%04d" % n * 50 for n in range(500)]
 ALSO_OVER_QUIC = pytest.mark.parametrize("cluster", ["default", "quic"], indirect=True)
+DEFAULT_TIMEOUTS = pytest.mark.parametrize("timeouts", [{}], ids=["default_timeouts"])
 
 
 @pytest.fixture
-def cluster(tmp_path, request):
+def timeouts():
+    return LONG_TIMEOUTS
+
+
+@pytest.fixture
+def cluster(tmp_path, request, timeouts):
     settings = {"metadata.log.max.record.bytes.between.snapshots": 2000, "replica.high.watermark.checkpoint.interval.ms": 200,
-                "replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector"}
+                "replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector", **timeouts}
     if getattr(request, "param", None) == "quic":
         settings |= over_quic(tmp_path)
     with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], settings) as nodes:
@@ -27,6 +33,7 @@ def cluster(tmp_path, request):
 
 
 @ALSO_OVER_QUIC
+@DEFAULT_TIMEOUTS
 def test_each_node_is_killed_and_each_is_stopped_under_load(cluster):
     cluster.create("t", 6)
     assert sorted(partition.replicas[0] for partition in cluster.partitions("t")) == [1, 1, 2, 2, 3, 3]
@@ -39,6 +46,7 @@ def test_each_node_is_killed_and_each_is_stopped_under_load(cluster):
                 wait_for(lambda: all(len(partition.isrs) == 3 for partition in cluster.partitions("t")))
 
 
+@DEFAULT_TIMEOUTS
 def test_a_frozen_controller_is_replaced_and_all_nodes_are_killed_together(cluster):
     cluster.create("t", 3)
     with Load(cluster, "t") as load:

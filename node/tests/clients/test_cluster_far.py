@@ -5,7 +5,7 @@ import threading
 
 import pytest
 import servers
-from clusters import Cluster, ENDLESS_FETCHES, Load, Node
+from clusters import Cluster, ENDLESS_FETCHES, LONG_SESSIONS, Load, Node
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
 from ours import wait_for
@@ -64,7 +64,7 @@ class Line(threading.Thread):
 
 def test_several_fetches_are_in_flight_and_the_copies_are_equal(tmp_path):
     leader = Node(tmp_path, 2, "broker")
-    with Line(leader.port) as line, Cluster([Node(tmp_path, 1)]) as cluster:
+    with Line(leader.port) as line, Cluster([Node(tmp_path, 1)], LONG_SESSIONS) as cluster:
         cluster.add(leader, {"advertised.listeners": f"PLAINTEXT://127.0.0.1:{line.port}"})
         cluster.start().create("t", 3, -1, replica_assignment=[[2, 1]] * 3)
         with Load(cluster, "t") as load:
@@ -80,7 +80,7 @@ def test_several_fetches_are_in_flight_and_the_copies_are_equal(tmp_path):
 
 def test_a_new_partition_and_a_new_start_are_copied_at_once_while_fetches_wait(tmp_path):
     with Cluster([Node(tmp_path, n, roles) for n, roles in ((1, "broker,controller"), (2, "broker"))],
-                 ENDLESS_FETCHES) as cluster:
+                 ENDLESS_FETCHES | LONG_SESSIONS) as cluster:
         cluster.start()
         for topic in "abc":
             cluster.create(topic, 1, -1, replica_assignment=[[1, 2]])

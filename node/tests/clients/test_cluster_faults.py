@@ -7,7 +7,7 @@ import urllib.request
 
 import pytest
 import servers
-from clusters import Cluster, Node
+from clusters import LONG_SESSIONS, LONG_TIMEOUTS, Cluster, Node
 from ours import ours, wait_for
 
 pytestmark = pytest.mark.ours
@@ -18,7 +18,7 @@ VALUES = [b"%04d" % n * 50 for n in range(500)]
 def cluster(tmp_path):
     """Three brokers and a separate controller, so that any of the brokers can be down."""
     nodes = [Node(tmp_path, 9, "controller"), *(Node(tmp_path, n, "broker") for n in (1, 2, 3))]
-    with Cluster(nodes, {"replica.high.watermark.checkpoint.interval.ms": 200}) as cluster:
+    with Cluster(nodes, {**LONG_SESSIONS, "replica.high.watermark.checkpoint.interval.ms": 200}) as cluster:
         for node in nodes:
             node.http = f"127.0.0.1:{servers.free_port()}"
             node.configure({**cluster.settings, "metrics.listener": node.http})
@@ -248,7 +248,7 @@ def test_a_node_that_hears_nobody_is_not_ready_and_still_serves_reads(cluster):
 
 
 def test_recover_reports_the_loss_asks_and_restores_the_quorum(tmp_path):
-    with Cluster([Node(tmp_path, n) for n in (1, 2, 3)]) as cluster:
+    with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], LONG_TIMEOUTS) as cluster:
         create(cluster.start())
         cluster.create("gone", 1, -1, replica_assignment=[[1, 2]])
         for node in cluster.nodes:

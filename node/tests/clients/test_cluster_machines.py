@@ -5,7 +5,7 @@ import subprocess
 import needs
 import pytest
 import servers
-from clusters import CLUSTER_ID, Cluster, Node
+from clusters import CLUSTER_ID, LONG_TIMEOUTS, Cluster, Node
 from ours import command, wait_for
 
 pytestmark = pytest.mark.ours
@@ -68,6 +68,7 @@ def test_three_machines_make_one_cluster_of_what_their_old_files_are_told(machin
             node.start().ready()
             node.stop()
             told = re.findall(r"^[a-z.]+=.*\n", node.said(), re.MULTILINE)
+            told += [f"{key}={value}\n" for key, value in LONG_TIMEOUTS.items()]
             node.file.write_text(TUTORIAL.format(id=node.id, data=node.data) + "".join(told).replace("HOST", "kafka"))
             node.start()
         # No cable is plugged in yet.

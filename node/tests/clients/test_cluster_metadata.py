@@ -6,7 +6,7 @@ import subprocess
 
 import needs
 import pytest
-from clusters import Cluster, KafkaNode, Node
+from clusters import LONG_SESSIONS, Cluster, KafkaNode, Node
 from confluent_kafka.admin import AdminClient
 from ours import ours, wait_for
 
@@ -145,7 +145,7 @@ def test_a_leader_that_reads_corruption_makes_way(tmp_path):
 
 def test_the_only_voter_refuses_to_start_and_changes_nothing(tmp_path):
     voter, broker = Node(tmp_path, 1, "controller"), Node(tmp_path, 2, "broker")
-    with Cluster([voter, broker]) as cluster:
+    with Cluster([voter, broker], LONG_SESSIONS) as cluster:
         cluster.start().create("t", 1, 1)
         segment = f"{LOG}/{0:020}.log"
         voter.votes()

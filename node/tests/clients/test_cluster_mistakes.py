@@ -6,7 +6,7 @@ import struct
 
 import pytest
 import servers
-from clusters import Cluster, Load, Node
+from clusters import LONG_TIMEOUTS, Cluster, Load, Node
 from ours import ours
 
 pytestmark = pytest.mark.ours
@@ -16,7 +16,7 @@ OFFSET_OUT_OF_RANGE, UNKNOWN_LEADER_EPOCH = 1, 75
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     folder = tmp_path_factory.mktemp("mistakes")
-    with Cluster([Node(folder, n) for n in (1, 2, 3)], {"initial.broker.registration.timeout.ms": 1000}) as nodes:
+    with Cluster([Node(folder, n) for n in (1, 2, 3)], {**LONG_TIMEOUTS, "initial.broker.registration.timeout.ms": 1000}) as nodes:
         nodes.start().create("t", 3)
         with Load(nodes, "t"):
             yield nodes

@@ -7,7 +7,7 @@ from pathlib import Path
 import needs
 import pytest
 import servers
-from clusters import Cluster, Load, Node, over_quic
+from clusters import LONG_SESSIONS, Cluster, Load, Node, over_quic
 from ours import Running, command, ours, wait_for
 
 pytestmark = pytest.mark.ours
@@ -70,7 +70,7 @@ def test_the_end_of_a_process_is_seen_without_a_session_timeout(tmp_path):
 
 def test_who_is_believed(tmp_path):
     (tmp_path / "other").mkdir()
-    with Cluster([Node(tmp_path, 1)], signed(tmp_path, "first", "IP:127.0.0.1")) as cluster:
+    with Cluster([Node(tmp_path, 1)], signed(tmp_path, "first", "IP:127.0.0.1") | LONG_SESSIONS) as cluster:
         cluster.start()
         strangers = {
             2: ({**signed(tmp_path / "other", "second", "IP:127.0.0.1"), "ssl.truststore.location": tmp_path / "ca.pem"},

@@ -12,6 +12,7 @@ import subprocess
 import pytest
 
 import servers
+from clusters import LONG_TIMEOUTS
 from ours import Running, command, ours, wait_for
 
 pytestmark = pytest.mark.ours
@@ -71,6 +72,7 @@ def cluster(tmp_path_factory):
     try:
         # Small fetches, so that a throttle holds a move of little data.
         settings = ["offsets.topic.num.partitions=3", "auto.leader.rebalance.enable=false", "replica.fetch.max.bytes=65536"]
+        settings += [f"{key}={value}" for key, value in LONG_TIMEOUTS.items()]
         cluster.start("--nodes", 3, "--listen", f"127.0.0.1:{servers.free_port(6)}", *servers.HTTP_OVERRIDES, *(f"--override={setting}" for setting in settings))
         yield cluster
     finally:

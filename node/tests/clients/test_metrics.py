@@ -15,7 +15,7 @@ import needs
 import pytest
 import raw
 import servers
-from clusters import Cluster, Node
+from clusters import LONG_TIMEOUTS, Cluster, Node
 from confluent_kafka import Consumer, Producer, TopicPartition
 from ours import Running, command, ours, wait_for
 from watched import Watched, address_in, commit, create, http, produce, series
@@ -323,7 +323,7 @@ def test_a_taken_port_stops_nothing_and_a_careless_one_stops_the_start(tmp_path)
 
 def test_every_node_of_a_cluster_knows_all_lag_and_sees_a_death(tmp_path):
     nodes = [Node(tmp_path, number) for number in (1, 2, 3)]
-    with Cluster(nodes, {"metrics.listener": "127.0.0.1:0", "admin.listener": "127.0.0.1:0"}).start():
+    with Cluster(nodes, LONG_TIMEOUTS).start():
         urls = [address_in(node.said(), "metrics") for node in nodes]
 
         def each(name, **labels):

@@ -4,7 +4,7 @@ import json
 
 import pytest
 import transactors
-from clusters import Cluster, Load, Node, over_quic
+from clusters import LONG_TIMEOUTS, Cluster, Load, Node, over_quic
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from ours import ours, wait_for
@@ -137,7 +137,7 @@ def test_topics_settings_and_groups_follow_and_writes_are_refused(tmp_path):
 
 
 def test_a_promotion_states_the_loss_and_the_old_region_keeps_its_tail_until_it_is_cut(tmp_path):
-    with regions(tmp_path, 2, 1) as (first, second):
+    with regions(tmp_path, 2, 1, **LONG_TIMEOUTS) as (first, second):
         first.create("t", 1, 2)
         first.create("open", 3, 2)
         first.create("keys", 1, 2, config={"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"})

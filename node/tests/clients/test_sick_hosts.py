@@ -5,7 +5,7 @@ import struct
 
 import pytest
 import servers
-from clusters import Cluster, Node, over_quic
+from clusters import LONG_TIMEOUTS, Cluster, Node, over_quic
 from confluent_kafka import Producer
 from conftest import make_topic
 from ours import Running, command, ours, wait_for
@@ -63,6 +63,8 @@ def kill_controller(cluster):
 
 
 def test_a_broker_with_a_full_disk_gets_no_new_partitions_and_status_says_why(cluster):
+    for node in cluster.nodes:
+        node.configure(cluster.settings | LONG_TIMEOUTS)
     cluster.start().create("old", 1)
     (cluster[3].faults / "full").write_text("on")
     wait_for(lambda: [it["why"] for it in status(cluster[1]).get("unhealthy_partitions", [])] == [f"node 3: {FULL}"])

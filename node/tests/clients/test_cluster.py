@@ -5,6 +5,7 @@ import signal
 from pathlib import Path
 
 import pytest
+import raw
 from clusters import CLUSTER_ID, LONG_TIMEOUTS, Cluster, Load, Node, over_quic
 from confluent_kafka import OFFSET_INVALID, Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -43,7 +44,8 @@ def test_each_node_is_killed_and_each_is_stopped_under_load(cluster):
                 end(node)
                 load.goes_on()
                 node.start().ready()
-                wait_for(lambda: all(len(partition.isrs) == 3 for partition in cluster.partitions("t")))
+                # Another broker's metadata could still be from before the restart.
+                wait_for(lambda node=node: all(len(partition.isrs) == 3 for partition in raw.metadata(node.address)["t"]))
 
 
 @DEFAULT_TIMEOUTS
@@ -120,7 +122,7 @@ def test_one_disk_of_three_is_enough_by_the_steps_of_the_manual(cluster):
 def test_a_damaged_replica_is_repaired_from_another(cluster):
     cluster.create("t", 1)
     assert cluster.write("t", VALUES) == []
-    node = cluster[cluster.partitions("t")[0].leader]
+    node = cluster.leader("t")
     node.stop()
     segment = node.data / "t-0" / f"{0:020}.log"
     segment.write_bytes(segment.read_bytes().replace(VALUES[7], VALUES[8]))

@@ -9,6 +9,7 @@ import pytest
 import servers
 from clusters import LONG_SESSIONS, LONG_TIMEOUTS, Cluster, Node
 from ours import ours, wait_for
+from watched import series
 
 pytestmark = pytest.mark.ours
 VALUES = [b"%04d" % n * 50 for n in range(500)]
@@ -32,6 +33,11 @@ def get(node, path):
         return error.read().decode()
 
 
+def counted(node, counter):
+    """Waits until the counter is above 0, which can be after the event is logged, and returns it."""
+    return wait_for(lambda: sum(series(get(node, "/metrics"), counter)))
+
+
 def create(cluster, **config):
     """Topic t, with one partition that broker 1 prefers to lead, and VALUES on all replicas."""
     cluster.create("t", 1, -1, replica_assignment=[[1, 2, 3]], config=config)
@@ -40,7 +46,13 @@ def create(cluster, **config):
 
 
 def elect(node, kind):
-    ours("kafka-leader-election", "--bootstrap-server", node.address, "--election-type", kind, "--topic", "t", "--partition", 0)
+    def is_elected():
+        ran = ours("kafka-leader-election", "--bootstrap-server", node.address, "--election-type", kind, "--topic", "t", "--partition", 0, code=None)
+        # An unclean election is refused until all running replicas have reported their logs, which nothing else shows.
+        assert ran.code == 0 or b"EligibleLeadersNotAvailable" in ran.out, ran
+        return ran.code == 0
+
+    wait_for(is_elected)
 
 
 def power_cut(cluster):
@@ -84,7 +96,8 @@ def test_any_replica_that_was_in_sync_leads_after_a_power_cut(cluster, survivor)
     cluster[9].start()
     cluster[survivor].start().ready()
     wait_for(lambda: cluster.partitions("t")[0].leader == survivor, seconds=60)
-    assert cluster[survivor].fetch("t", 0, len(VALUES)).error == 0
+    # The partition's shard can get the metadata later than the shard that responded.
+    wait_for(lambda: cluster[survivor].fetch("t", 0, len(VALUES)).error == 0)
 
 
 @pytest.mark.full
@@ -187,8 +200,7 @@ def test_an_unclean_election_picks_the_longest_log_and_lost_records_are_set_asid
     cluster.settled("t")
     [stray] = cluster[3].data.glob("t-0*-stray")
     assert b"on one" in (stray / f"{0:020}.log").read_bytes()
-    counts = [line.split()[-1] for line in get(cluster[3], "/metrics").splitlines() if line.startswith("ringlog_set_aside_records_total")]
-    assert sum(map(float, counts)) == 1
+    assert counted(cluster[3], "ringlog_set_aside_records_total") == 1
 
 
 @pytest.mark.parametrize("automatic", [True, False])
@@ -227,16 +239,15 @@ def test_a_failed_log_directory_gives_up_idle_replicas_and_gets_no_new_ones(clus
     wait_for(lambda: {partition.id for partition in cluster.partitions("t") if 1 not in partition.isrs} == idle, seconds=60)
     # Each log notices its missing file by itself, which can be before the directory counts as offline.
     wait_for(lambda: get(node, "/readyz") == "a log directory is offline after I/O errors\n", seconds=60)
-    metrics = get(node, "/metrics")
-    assert f'ringlog_disk_online{{folder="{second}"}} 0' in metrics
-    assert 'ringlog_node_sick{cause="disk_failed"} 1' in metrics
+    wait_for(lambda: f'ringlog_disk_online{{folder="{second}"}} 0' in get(node, "/metrics"))
+    wait_for(lambda: 'ringlog_node_sick{cause="disk_failed"} 1' in get(node, "/metrics"))
     cluster.create("new", 4, -1, replica_assignment=[[1]] * 4)
     assert all(cluster.write("new", [b"x"], partition) == [] for partition in range(4))
 
 
 def test_a_node_that_hears_nobody_is_not_ready_and_still_serves_reads(cluster):
     create(cluster)
-    node = cluster[cluster.partitions("t")[0].leader]
+    node = cluster.leader("t")
     others = [other for other in cluster.nodes if other is not node]
     for other in others:
         other.process.send_signal(signal.SIGSTOP)

@@ -86,7 +86,8 @@ def test_three_machines_make_one_cluster_of_what_their_old_files_are_told(machin
         client.run(*command("produce", "t", "-b", "kafka3:9092"), stdin="after\n")
         client.ip("link set to1 up")
         wait_for(lambda: cluster[1].said().count("broker 1 is unfenced") > 1 or cluster[3].said().count("broker 1 is unfenced") > 1)
-        assert client.run(*command("consume", "t", "--exit", "-b", "kafka1:9092")) == "before\nafter\n"
+        # Until broker 1 has the new metadata too, it serves its own log as the leader.
+        wait_for(lambda: client.run(*command("consume", "t", "--exit", "-b", "kafka1:9092")) == "before\nafter\n")
 
 
 def test_a_controller_and_a_broker_as_kafkas_example_files_have_them(machines, tmp_path):

@@ -149,8 +149,18 @@ def test_the_only_voter_refuses_to_start_and_changes_nothing(tmp_path):
         cluster.start().create("t", 1, 1)
         segment = f"{LOG}/{0:020}.log"
         voter.votes()
-        wait_for(lambda: (voter.data / segment).read_bytes() == (broker.data / segment).read_bytes())
-        voter.stop()
+
+        def is_copied():
+            return (voter.data / segment).read_bytes() == (broker.data / segment).read_bytes()
+
+        def stops_with_a_complete_copy():
+            """The voter can append a record, such as a directory assignment, just before it stops."""
+            cluster.start()
+            wait_for(is_copied)
+            voter.stop()
+            return is_copied()
+
+        wait_for(stops_with_a_complete_copy)
         for damage in (lambda: flip(voter.data / segment, -1), lambda: shutil.rmtree(voter.data / LOG)):
             damage()
             before = contents(voter.data)

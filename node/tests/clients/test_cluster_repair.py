@@ -5,8 +5,9 @@ import pytest
 import test_cluster_faults as faults
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
+from conftest import commit_offsets
 from ours import ours, wait_for
-from test_cluster_faults import VALUES, create, get
+from test_cluster_faults import VALUES, counted, create
 
 pytestmark = pytest.mark.ours
 cluster = faults.cluster
@@ -53,8 +54,7 @@ def test_bad_blocks_on_all_replicas_heal_while_the_partition_serves(cluster):
     cluster.settled("t")
     for node in BROKERS:
         cluster[node].says("t-0 is repaired")
-        lines = get(cluster[node], "/metrics").splitlines()
-        assert sum(float(line.split()[-1]) for line in lines if line.startswith("ringlog_replica_repairs_total")) == 1
+        assert counted(cluster[node], "ringlog_replica_repairs_total") == 1
     assert_healed_in_place(cluster)
 
 
@@ -145,7 +145,7 @@ def test_a_coordinator_waits_for_the_start_of_its_log(cluster):
     cluster.create("t", 2)
     committer = consumer()
     for partition in (0, 1, 1, 1):
-        committer.commit(offsets=[TopicPartition("t", partition, 77, "m" * 1200)], asynchronous=False)
+        commit_offsets(committer, [TopicPartition("t", partition, 77, "m" * 1200)])
     committer.close()
     cluster.settled("__consumer_offsets")
     stop_brokers(cluster)
@@ -163,9 +163,9 @@ def test_a_leader_that_cannot_repair_itself_hands_over(cluster):
     for node in (1, 2):
         cluster[node].start().ready()
     wait_for(lambda: len(cluster.partitions("t")[0].isrs) == 2, seconds=60)
-    segment = segments(cluster[cluster.partitions("t")[0].leader])[1]
+    segment = segments(cluster.leader("t"))[1]
     segment.unlink()
     segment.symlink_to(segment)
 
-    wait_for(lambda: cluster[cluster.partitions("t")[0].leader].batches("t", 0), seconds=60)
+    wait_for(lambda: cluster.leader("t").batches("t", 0), seconds=60)
     assert cluster.read("t") == {0: VALUES}

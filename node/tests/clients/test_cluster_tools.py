@@ -11,6 +11,7 @@ import subprocess
 
 import pytest
 
+import raw
 import servers
 from clusters import LONG_TIMEOUTS
 from ours import Running, command, ours, wait_for
@@ -47,6 +48,11 @@ class Cluster:
 
     def await_health(self):
         wait_for(lambda: ours("cluster", "status", "-b", self.all, code=None).code == 0)
+        self.await_metadata()
+
+    def await_metadata(self):
+        """Only the broker that responded is known to have applied a change, and the next tool may query another."""
+        wait_for(lambda: len({str(raw.metadata(at)) for at in self.address.values()}) == 1)
 
     def create(self, topic, assignment):
         ours("kafka-topics", *self.server, "--create", "--topic", topic, "--replica-assignment", assignment)
@@ -62,6 +68,8 @@ class Cluster:
         finally:
             wait_for(lambda: not any(self.file(node, "pid").exists() for node in nodes))
             self.alone += [Running(command("start", self.file(node))) for node in nodes]
+            for restarted in self.alone[-len(nodes):]:
+                restarted.await_ready()
             wait_for(lambda: all(self.file(node, "pid").exists() for node in nodes))
             self.await_health()
 
@@ -153,6 +161,7 @@ def test_replicas_move(cluster, tmp_path):
 
     def begin_and_cancel(run):
         begun = run(*tool, "--execute", *plan, "--throttle", 1)
+        cluster.await_metadata()
         assert "adding: 3. removing: 2." in same(*tool, "--list")
         assert "still in progress" in same(*tool, "--verify", *plan)
         moving = same("topics", *cluster.server, "--describe", "--topic", "moves")
@@ -162,11 +171,13 @@ def test_replicas_move(cluster, tmp_path):
         # A move that is given up leaves the replicas in another order.
         said(*tool, "--execute", *back)
         wait_for(lambda: "throttled" not in described() and "Replicas: 2,3\t" in described())
+        cluster.await_metadata()
         return begun, moving.splitlines()[0], cancelled
 
     assert begin_and_cancel(said) == begin_and_cancel(lambda *line: kafkas(*line).out)
     said(*tool, "--execute", *plan)
     wait_for(lambda: said(*tool, "--verify", *plan).count("is completed") == 2)
+    cluster.await_metadata()
     assert ours("consume", "moves", "--exit", "-b", cluster.all).out == records * 2
 
 

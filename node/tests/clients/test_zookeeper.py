@@ -13,7 +13,7 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 
 import needs
 import servers
-from clusters import Cluster, Node
+from clusters import LONG_TIMEOUTS, Cluster, Node
 from conftest import make_topic
 
 pytestmark = pytest.mark.ours
@@ -166,7 +166,7 @@ def test_zkcli_under_a_chroot_keeps_its_watch_over_a_restart(tmp_path):
 
 def test_a_cluster_shows_that_its_controller_has_died(tmp_path):
     ports = {node_id: servers.free_port() for node_id in (1, 2, 3)}
-    with Cluster([Node(tmp_path, node_id) for node_id in ports]) as cluster:
+    with Cluster([Node(tmp_path, node_id) for node_id in ports], LONG_TIMEOUTS) as cluster:
         for member in cluster.nodes:
             member.configure({**cluster.settings, "zookeeper.listener": f"127.0.0.1:{ports[member.id]}"})
         cluster.start().create("copied", 1)
@@ -181,7 +181,13 @@ def test_a_cluster_shows_that_its_controller_has_died(tmp_path):
             cluster[first].kill()
             until(lambda: zk.get_children("/brokers/ids") == list(map(str, others)))
             until(lambda: sorted(read(zk, "/brokers/topics/copied/partitions/0/state")["isr"]) == others)
-            assert read(zk, "/controller")["brokerid"] in others and read(zk, "/controller_epoch") > epoch
+
+            def controller():
+                """The znode is absent during an election."""
+                with contextlib.suppress(NoNodeError):
+                    return read(zk, "/controller")["brokerid"]
+
+            assert until(controller) in others and read(zk, "/controller_epoch") > epoch
 
 
 def test_a_wrong_address_ends_the_start_before_a_folder_is_made(node, tmp_path):

@@ -232,18 +232,23 @@ class Cluster:
 
     def settled(self, topic, offset=0):
         """Waits until all replicas are in sync, know that they are, and serve the same batches, including all acknowledged ones."""
+        def is_in_sync(partition):
+            return len(partition.isrs) == len(partition.replicas) and partition.leader >= 0
+
         def is_settled(partition):
-            if len(partition.isrs) < len(partition.replicas) or partition.leader < 0:
-                return False
             # After a restart, all replicas can agree on an old high watermark.
-            if raw.latest_offset(self[partition.leader].address, topic, partition.id) is None:
+            if not is_in_sync(partition) or raw.latest_offset(self[partition.leader].address, topic, partition.id) is None:
                 return False
             logs = [self[node].batches(topic, partition.id, offset) for node in partition.replicas]
             return None not in logs and all(log == logs[0] for log in logs)
 
         def are_settled():
+            # A replica that is out of sync may not be listening yet.
+            partitions = self.partitions(topic)
+            if not all(map(is_in_sync, partitions)):
+                return False
             # One broker's metadata can be from before another's restart.
-            replicas = {node for partition in self.partitions(topic) for node in partition.replicas}
+            replicas = {node for partition in partitions for node in partition.replicas}
             views = [raw.metadata(self[node].address).get(topic) for node in replicas]
             return any(views) and all(view == views[0] for view in views) and all(map(is_settled, views[0]))
 

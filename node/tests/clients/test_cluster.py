@@ -5,7 +5,8 @@ import signal
 from pathlib import Path
 
 import pytest
-from clusters import CLUSTER_ID, Cluster, Load, Node, over_quic
+import raw
+from clusters import CLUSTER_ID, LONG_TIMEOUTS, Cluster, Load, Node, over_quic
 from confluent_kafka import OFFSET_INVALID, Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from conftest import commit_offsets
@@ -14,12 +15,18 @@ from ours import ours, wait_for
 pytestmark = pytest.mark.ours
 VALUES = [b"%04d" % n * 50 for n in range(500)]
 ALSO_OVER_QUIC = pytest.mark.parametrize("cluster", ["default", "quic"], indirect=True)
+DEFAULT_TIMEOUTS = pytest.mark.parametrize("timeouts", [{}], ids=["default_timeouts"])
 
 
 @pytest.fixture
-def cluster(tmp_path, request):
+def timeouts():
+    return LONG_TIMEOUTS
+
+
+@pytest.fixture
+def cluster(tmp_path, request, timeouts):
     settings = {"metadata.log.max.record.bytes.between.snapshots": 2000, "replica.high.watermark.checkpoint.interval.ms": 200,
-                "replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector"}
+                "replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector", **timeouts}
     if getattr(request, "param", None) == "quic":
         settings |= over_quic(tmp_path)
     with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], settings) as nodes:
@@ -27,6 +34,7 @@ def cluster(tmp_path, request):
 
 
 @ALSO_OVER_QUIC
+@DEFAULT_TIMEOUTS
 def test_each_node_is_killed_and_each_is_stopped_under_load(cluster):
     cluster.create("t", 6)
     assert sorted(partition.replicas[0] for partition in cluster.partitions("t")) == [1, 1, 2, 2, 3, 3]
@@ -36,9 +44,11 @@ def test_each_node_is_killed_and_each_is_stopped_under_load(cluster):
                 end(node)
                 load.goes_on()
                 node.start().ready()
-                wait_for(lambda: all(len(partition.isrs) == 3 for partition in cluster.partitions("t")))
+                # Another broker's metadata could still be from before the restart.
+                wait_for(lambda node=node: all(len(partition.isrs) == 3 for partition in raw.metadata(node.address)["t"]))
 
 
+@DEFAULT_TIMEOUTS
 def test_a_frozen_controller_is_replaced_and_all_nodes_are_killed_together(cluster):
     cluster.create("t", 3)
     with Load(cluster, "t") as load:
@@ -112,7 +122,7 @@ def test_one_disk_of_three_is_enough_by_the_steps_of_the_manual(cluster):
 def test_a_damaged_replica_is_repaired_from_another(cluster):
     cluster.create("t", 1)
     assert cluster.write("t", VALUES) == []
-    node = cluster[cluster.partitions("t")[0].leader]
+    node = cluster.leader("t")
     node.stop()
     segment = node.data / "t-0" / f"{0:020}.log"
     segment.write_bytes(segment.read_bytes().replace(VALUES[7], VALUES[8]))

@@ -5,7 +5,7 @@ import subprocess
 import needs
 import pytest
 import servers
-from clusters import CLUSTER_ID, Cluster, Node
+from clusters import CLUSTER_ID, LONG_TIMEOUTS, Cluster, Node
 from ours import command, wait_for
 
 pytestmark = pytest.mark.ours
@@ -68,6 +68,7 @@ def test_three_machines_make_one_cluster_of_what_their_old_files_are_told(machin
             node.start().ready()
             node.stop()
             told = re.findall(r"^[a-z.]+=.*\n", node.said(), re.MULTILINE)
+            told += [f"{key}={value}\n" for key, value in LONG_TIMEOUTS.items()]
             node.file.write_text(TUTORIAL.format(id=node.id, data=node.data) + "".join(told).replace("HOST", "kafka"))
             node.start()
         # No cable is plugged in yet.
@@ -85,7 +86,8 @@ def test_three_machines_make_one_cluster_of_what_their_old_files_are_told(machin
         client.run(*command("produce", "t", "-b", "kafka3:9092"), stdin="after\n")
         client.ip("link set to1 up")
         wait_for(lambda: cluster[1].said().count("broker 1 is unfenced") > 1 or cluster[3].said().count("broker 1 is unfenced") > 1)
-        assert client.run(*command("consume", "t", "--exit", "-b", "kafka1:9092")) == "before\nafter\n"
+        # Until broker 1 has the new metadata too, it serves its own log as the leader.
+        wait_for(lambda: client.run(*command("consume", "t", "--exit", "-b", "kafka1:9092")) == "before\nafter\n")
 
 
 def test_a_controller_and_a_broker_as_kafkas_example_files_have_them(machines, tmp_path):

@@ -371,6 +371,7 @@ impl<S: Store> Broker<S> {
             Message::Left => self.cluster.has_left = true,
             Message::Stranded => self.send_clients_away(),
             Message::Damaged(is_damaged) => self.note_shard_damage(from, is_damaged),
+            Message::LostVote(has_lost_vote) => self.cluster.has_lost_vote = has_lost_vote,
             Message::AllLeft { version } => self.all_left(from, version),
             Message::EnsureTopic { name } => self.ensure_topic(&name),
             Message::WantProducerIds => self.reserve_ids(from),

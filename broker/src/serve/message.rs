@@ -136,4 +136,6 @@ pub enum Message<C: Chunk> {
     Stranded,
     /// Whether the sender has a replica that awaits repair; sent when that changes.
     Damaged(bool),
+    /// Whether a recovery has left this controller an observer; sent when that changes.
+    LostVote(bool),
 }

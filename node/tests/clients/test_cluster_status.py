@@ -1,5 +1,6 @@
 """`ringlog cluster status` fails for faults that leave every ISR complete. Otherwise a rolling restart would go ahead despite them."""
 import json
+import re
 
 import pytest
 from clusters import Cluster, Node
@@ -69,3 +70,24 @@ def test_controllers_that_recovery_left_as_observers_are_reported(tmp_path):
             line = ("kafka-metadata-quorum", "--bootstrap-server", survivor.address, "--command-config", node.file, "add-controller")
             wait_for(lambda line=line: ours(*line, code=None).code == 0)
         wait_for(lambda: status(survivor) == (0, {}))
+
+
+def test_a_controller_that_is_an_observer_on_purpose_is_healthy(tmp_path):
+    first, removed, outside = Node(tmp_path, 2), Node(tmp_path, 3), Node(tmp_path, 4)
+    with Cluster([first, removed], quorum="bootstrap.servers") as cluster:
+        first.format("--standalone")
+        cluster.add(outside, {"controller.quorum.auto.join.enable": "false"})
+        cluster.start()
+        removed.votes()
+        directory = re.search(r"directory.id=(\S+)", (removed.data / "meta.properties").read_text())[1]
+
+        def is_removed():
+            ours("kafka-metadata-quorum", "--bootstrap-server", first.address, "remove-controller", "-i", 3, f"--controller-directory-id={directory}", code=None)
+            ran = ours("cluster", "status", "-b", first.address, "-o", "json", code=None)
+            return [it["quorum"] for it in json.loads(ran.out or "{}").get("nodes", [])] == ["leader", "observer", "observer"]
+
+        wait_for(is_removed)
+        # A node that knows this topic knows of the removal.
+        cluster.create("t", 1)
+        wait_for(lambda: status(first) == (0, {}))
+        assert "node 4 votes" not in first.said()

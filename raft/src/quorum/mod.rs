@@ -179,6 +179,20 @@ impl Quorum {
         }
     }
 
+    /// Whether the committed log shows that a forced recovery took this replica's vote. RemoveRaftVoter removes one voter at a time,
+    /// so only a recovery removes several.
+    pub fn is_dropped_by_recovery(&self) -> bool {
+        let mut later_count = None;
+        for voters in self.log.memberships_until(self.high_watermark).iter().rev().flat_map(|then| &then.voters) {
+            let count = voters.iter().count();
+            if voters.contains(self.config.local) {
+                return later_count.is_some_and(|later: usize| later + 1 < count);
+            }
+            later_count = Some(count);
+        }
+        false
+    }
+
     /// Does from now on what [`Config::auto_join`] does from the start.
     pub fn join(&mut self, now: Now) {
         self.event(now, |quorum| quorum.wants_to_join = !quorum.config.endpoints.is_empty());

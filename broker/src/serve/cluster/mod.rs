@@ -78,6 +78,8 @@ pub(crate) struct Cluster<C> {
     is_stranded: bool,
     /// The shards of this node that have a replica awaiting repair.
     damaged_shards: Vec<ShardId>,
+    /// `cluster recover` on another node has left this controller an observer.
+    pub(super) has_lost_vote: bool,
     /// On shard 0 of a standalone broker, which has no seat.
     pub(super) watchdog: Option<Watchdog>,
     /// When to drive again, in monotonic milliseconds; 0 when something has happened.
@@ -99,6 +101,7 @@ impl<C: Chunk> Cluster<C> {
             review: Default::default(),
             is_stranded: false,
             damaged_shards: Vec::new(),
+            has_lost_vote: false,
             watchdog: None,
             wake_ms: 0,
             has_left: false,
@@ -188,6 +191,7 @@ impl<S: Store> Broker<S> {
         self.drive_repairs(cluster, &mut timer);
         self.review(cluster, &mut timer);
         self.announce_damage();
+        self.announce_lost_vote();
         self.drive_region(&mut timer);
         self.drive_fetchers(cluster, &mut timer);
         self.partitions.wake_followers();

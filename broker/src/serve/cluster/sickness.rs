@@ -10,13 +10,7 @@ impl<S: Store> Broker<S> {
     pub(crate) fn suffers(&self, cause: Sickness) -> bool {
         match cause {
             Sickness::ReplicaDamaged => !self.cluster.damaged_shards.is_empty(),
-            Sickness::NotVoter => {
-                // The log of a static quorum names no voters.
-                let voters = self.image.quorum().voters();
-                self.settings.cluster.as_ref().is_some_and(|cluster| cluster.controller.is_some() && cluster.auto_join)
-                    && !voters.is_empty()
-                    && voters.iter().all(|(id, _)| *id != self.settings.node_id)
-            }
+            Sickness::NotVoter => self.cluster.has_lost_vote,
             _ => self.image.health().suffers(cause),
         }
     }
@@ -28,6 +22,22 @@ impl<S: Store> Broker<S> {
             self.note_shard_damage(me, is_damaged);
             let others = (0..self.shards).map(ShardId).filter(|shard| *shard != me);
             self.effects.extend(others.map(|to| Effect::Send { to, msg: Message::Damaged(is_damaged) }));
+        }
+    }
+
+    /// Notifies the other shards when a recovery has left this controller an observer, and when it votes again. A controller that is
+    /// still joining, or that an operator removed, is healthy.
+    pub(super) fn announce_lost_vote(&mut self) {
+        let Some(seat) = &self.cluster.seat else { return };
+        let quorum = &seat.replica.quorum;
+        // The finding outlasts the snapshot that removes the recovery from the log.
+        let has_lost_vote =
+            self.settings.cluster.as_ref().is_some_and(|cluster| cluster.controller.is_some() && cluster.auto_join)
+                && quorum.voters().iter().all(|voter| voter.key.id != self.settings.node_id)
+                && (self.cluster.has_lost_vote || quorum.is_dropped_by_recovery());
+        if std::mem::replace(&mut self.cluster.has_lost_vote, has_lost_vote) != has_lost_vote {
+            let others = (0..self.shards).map(ShardId).filter(|shard| *shard != self.me);
+            self.effects.extend(others.map(|to| Effect::Send { to, msg: Message::LostVote(has_lost_vote) }));
         }
     }
 

@@ -9,12 +9,13 @@ use crate::endpoints::Bound;
 use crate::identity;
 use engine::io::SharedDatagrams;
 use engine::shard::Io;
+use security::Keys;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use transport_quic::congestion::Congestion;
-use transport_quic::tls::{self, ClientAuth, Identity, NodeTls, Renewed, Stores, TlsError};
+use transport_quic::tls::{self, ClientAuth, Identity, NodeTls, Policy, Renewed, Stores, TlsError};
 use transport_quic::{Greeting, Handshake, QuicDialer, STEERING_BYTE, Server};
 
 /// In a data folder: the key and certificate of a broker that was given none.
@@ -132,7 +133,9 @@ impl Quic {
             };
             quic.addresses.push(format!("quic://{}#{}", listener.reached_at(bound.address()), identity.fingerprint()));
             first.get_or_insert_with(|| identity.clone());
-            let (made, clients) = (tls::server_config(identity.clone(), tls.clients.clone())?, tls.clients.clone());
+            let (policy, clients) =
+                (Policy::read(Keys::of_listener(&config.statics, &listener.name)), tls.clients.clone());
+            let made = tls::server_config_with(identity.clone(), clients.clone(), &policy)?;
             let remake = move |stores: &Stores| {
                 let trusted = || stores.trusted.clone().ok_or(TlsError::NoCertificate);
                 let clients = match clients {
@@ -140,7 +143,7 @@ impl Quic {
                     ClientAuth::Requested(_) => ClientAuth::Requested(trusted()?),
                     ClientAuth::Required(_) => ClientAuth::Required(trusted()?),
                 };
-                tls::server_config(stores.identity.as_ref().unwrap_or(&identity).clone(), clients)
+                tls::server_config_with(stores.identity.as_ref().unwrap_or(&identity).clone(), clients, &policy)
             };
             handshakes.push(quic.renewable(&listener.name, false, made, remake) as Handshake);
         }
@@ -153,14 +156,14 @@ impl Quic {
             if let Some((at, tls)) = brokers {
                 first.get_or_insert_with(|| tls.identity.clone());
                 let (handshake, greeting) =
-                    quic.of_nodes(&cluster.inter_broker_listener_name, tls, *at < handshakes.len())?;
+                    quic.of_nodes(config, &cluster.inter_broker_listener_name, tls, *at < handshakes.len())?;
                 match handshakes.get_mut(*at) {
                     Some(shared) => *shared = handshake,
                     None => handshakes.push(handshake),
                 }
                 to_brokers = Some(greeting);
             }
-            let (handshake, greeting) = quic.of_nodes(&cluster.controller_listener_name, controllers, false)?;
+            let (handshake, greeting) = quic.of_nodes(config, &cluster.controller_listener_name, controllers, false)?;
             quic.links = Some(Linking {
                 greetings: (to_brokers, greeting),
                 controller: Server::of_controller(handshake, congestion, &secret(&controllers.identity, "controller")),
@@ -181,6 +184,7 @@ impl Quic {
     /// Both sides of the links at a listener.
     fn of_nodes(
         &mut self,
+        config: &Config,
         listener: &str,
         tls: &NodeTls,
         serves_clients: bool,
@@ -191,9 +195,12 @@ impl Quic {
                 stores.identity.clone().zip(stores.trusted.clone()).ok_or(TlsError::NoCertificate)?;
             Ok::<_, TlsError>(NodeTls { identity, trusted, checks_names })
         };
-        let server = move |stores: &Stores| with(stores)?.server(serves_clients);
-        let handshake = self.renewable(listener, true, tls.server(serves_clients)?, server);
-        Ok((handshake, self.renewable(listener, true, tls.client()?, move |stores| with(stores)?.client())))
+        let policy = Policy::read(Keys::of_listener(&config.statics, listener));
+        let (handshake, greeting) = (tls.server_with(serves_clients, &policy)?, tls.client_with(&policy)?);
+        let server_policy = policy.clone();
+        let server = move |stores: &Stores| with(stores)?.server_with(serves_clients, &server_policy);
+        let client = move |stores: &Stores| with(stores)?.client_with(&policy);
+        Ok((self.renewable(listener, true, handshake, server), self.renewable(listener, true, greeting, client)))
     }
 
     fn renewable<T: ?Sized + Send + Sync + 'static>(

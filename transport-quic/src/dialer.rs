@@ -359,7 +359,7 @@ fn described(error: &ConnectionError) -> io::Error {
         match error {
             ConnectionError::ConnectionClosed(close) if is_of_tls(close.error_code) => {
                 format!(
-                    "it refuses this node's TLS handshake; its ssl.truststore.location must have the signer of our certificate ({words})"
+                    "it refuses this node's TLS handshake; its ssl.truststore.location must have the signer of our certificate, and its ssl.cipher.suites one of ours ({words})"
                 )
             }
             _ => words,

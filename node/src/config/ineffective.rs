@@ -2,7 +2,7 @@
 //! have one are listed in the `broker` crate's table.
 
 use super::listeners::Listener;
-use super::protection::{AUTHORIZER, Certified, Security};
+use super::protection::{AUTHORIZER, Security};
 use super::{Gathered, Level, Notice, console, tls};
 use broker::config::broker::{self as table, Standing};
 use broker::config::topic;
@@ -10,10 +10,8 @@ use broker::config::value::words_of;
 use broker::metadata::region;
 use broker::settings::ClusterSettings;
 use security::sasl::{Mechanism, jaas};
-use security::tls::Verifier;
 use std::path::{self, PathBuf};
 
-const HOST_CHECK: &str = "ssl.endpoint.identification.algorithm";
 const JAAS: &str = "as in Kafka, a broker reads it only as listener.name.NAME.MECHANISM.sasl.jaas.config";
 const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 const QUIC_SUITES: [&str; 3] = ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"];
@@ -39,6 +37,34 @@ const OF_CLUSTERS: &[&str] = &[
     "replica.selector.",
     "replica.socket.",
 ];
+
+/// Prefixes of the keys that only a broker reads. Controllers read the defaults for topics and the bounds of group configurations too.
+const OF_BROKERS: &[&str] = &[
+    "admin.listener",
+    "broker.rack",
+    "fetch.max.bytes",
+    "follower.replication.",
+    "group.initial.",
+    "group.max.",
+    "group.members.",
+    "group.min.",
+    "leader.replication.",
+    "log.cleaner.backoff.",
+    "log.cleaner.dedupe.",
+    "log.cleaner.io.",
+    "log.retention.check.",
+    "num.replica.fetchers",
+    "offset.metadata.",
+    "offsets.retention.",
+    "producer.id.",
+    "replica.",
+    "transaction.max.",
+    "transactional.id.",
+];
+
+/// Prefixes of the keys that only a controller reads.
+const OF_CONTROLLERS: &[&str] =
+    &["auto.leader.rebalance.", "broker.session.", "controller.quorum.auto.join.", "leader.imbalance."];
 
 /// Keys that Kafka defines without a minimum, and that are read as unsigned numbers.
 const UNSIGNED: &[&str] = &[
@@ -85,6 +111,7 @@ impl Node<'_> {
     /// Why a setting has no effect, where the operator need not act.
     fn harmless(&self, key: &str, value: &str) -> Option<String> {
         let number = value.parse::<u64>().unwrap_or(0);
+        let is_among = |prefixes: &[&str]| prefixes.iter().any(|prefix| key.starts_with(prefix));
         let Some(cluster) = self.cluster else {
             let counts_replicas = matches!(
                 key,
@@ -92,10 +119,15 @@ impl Node<'_> {
                     | "transaction.state.log.replication.factor"
                     | "transaction.state.log.min.isr"
             );
-            let needs_peers =
-                OF_CLUSTERS.iter().any(|prefix| key.starts_with(prefix)) || (counts_replicas && number > 1);
+            let needs_peers = is_among(OF_CLUSTERS) || (counts_replicas && number > 1);
             return needs_peers.then(|| "this is a single-node cluster".to_owned());
         };
+        if !cluster.is_broker && is_among(OF_BROKERS) {
+            return Some("this node is not a broker".to_owned());
+        }
+        if cluster.controller.is_none() && is_among(OF_CONTROLLERS) {
+            return Some("this node is not a controller".to_owned());
+        }
         (key == "broker.heartbeat.interval.ms" && number > cluster.heartbeat_interval_ms)
             .then(|| format!("the interval is at most {} ms", cluster.heartbeat_interval_ms))
     }
@@ -172,20 +204,11 @@ impl Node<'_> {
         let applies_to = |name: &str| tls::key_of(self.from, name, base) == key;
         let over_quic = || self.security.listeners.keys().filter(|name| applies_to(name) && self.has_quic(name, base));
         match base {
-            "ssl.cipher.suites" if !QUIC_SUITES.into_iter().all(lists) => {
-                over_quic().next().map(|_| format!("no effect over QUIC, which allows {}", QUIC_SUITES.join(", ")))
-            }
+            "ssl.cipher.suites" if !QUIC_SUITES.into_iter().any(lists) => over_quic()
+                .next()
+                .map(|_| format!("no effect over QUIC unless it names one of {}", QUIC_SUITES.join(", "))),
             "ssl.enabled.protocols" if !lists("TLSv1.3") => {
                 over_quic().next().map(|_| "no effect over QUIC, which always uses TLSv1.3".to_owned())
-            }
-            HOST_CHECK => {
-                let mut links =
-                    self.security.certified.iter().filter(|it| self.is_link(&it.name) && applies_to(&it.name));
-                links.any(|it| self.from.has_quic_links() || trusts_own_certificate(it)).then(|| {
-                    "between nodes, a certificate that is itself in the truststore can be accepted for any host; to verify \
-                     every hostname, keep only CAs there"
-                        .to_owned()
-                })
             }
             "controller.listener.names" if self.cluster.is_some_and(|it| it.controller.is_some()) => {
                 words_of(value).nth(1).map(|name| format!("only the first listener is opened, and {name} is not"))
@@ -219,13 +242,4 @@ impl Node<'_> {
         let for_clients = self.from.transports.quic && self.listeners.iter().any(|it| it.name == name);
         for_clients || (self.from.has_quic_links() && self.is_link(name) && key != "ssl.client.auth")
     }
-}
-
-/// Whether a listener's certificate is itself in its truststore, so that it passes for a host that it cannot name.
-fn trusts_own_certificate(listener: &Certified) -> bool {
-    let check = || {
-        let verifier = Verifier::new(listener.stores.trusted.as_ref()?).ok()?.for_node_links();
-        verifier.check_name(listener.stores.identity.as_ref()?.certificate(), &"host.invalid".try_into().ok()?).ok()
-    };
-    check().is_some()
 }

@@ -499,11 +499,12 @@ fn a_setting_without_effect_on_this_node_is_reported() {
     let mixed = &*format!("{tls}\ninter.broker.transport=quic");
     let sasl = "listeners=SASL_PLAINTEXT://127.0.0.1:1\nsasl.enabled.mechanisms=SCRAM-SHA-512";
     for (node, setting, why) in [
-        (quic, HTTPS, Some("for any host")),
-        (quic, &format!("listener.name.c.{HTTPS}"), Some("for any host")),
-        (tls, HTTPS, Some("for any host")),
+        (quic, HTTPS, None),
+        (quic, &format!("listener.name.c.{HTTPS}"), None),
+        (tls, HTTPS, None),
         (quic, "ssl.endpoint.identification.algorithm=", None),
-        (quic, "ssl.cipher.suites=TLS_AES_256_GCM_SHA384", Some("no effect over QUIC")),
+        (quic, "ssl.cipher.suites=TLS_AES_256_GCM_SHA384", None),
+        (quic, "ssl.cipher.suites=TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", Some("no effect over QUIC")),
         (quic, "ssl.enabled.protocols=TLSv1.2", Some("no effect over QUIC")),
         (quic, "ssl.enabled.protocols=TLSv1.3", None),
         (mixed, "listener.name.c.ssl.client.auth=required", Some("C has no TLS")),

@@ -3,7 +3,9 @@
 use super::listeners::Listener;
 use super::{ConfigError, Gathered, Notice};
 use broker::settings::ClusterSettings;
-use transport_quic::tls::{ClientAuth, Identity, NodeTls, StoreError, Stores};
+use protocol::btree::CollectBTree;
+use security::Keys;
+use transport_quic::tls::{ClientAuth, Identity, NodeTls, Policy, StoreError, Stores};
 
 /// What the links between nodes run over.
 pub const LINKS: &str = "inter.broker.transport";
@@ -38,6 +40,7 @@ pub(super) fn of_links(
         notices.extend(from.has_quic_links().then(|| from.warning(LINKS, text.to_owned())));
         return Ok(None);
     };
+    let values = from.settings.iter().map(|(key, (value, _))| (key.clone(), value.clone())).collect_map();
     let of = |name: &str, host: Option<&str>| {
         let Stores { identity: Some(identity), trusted: Some(trusted) } = stores(from, name)? else {
             let why = "nodes authenticate each other with mTLS, which needs ssl.keystore.location and \
@@ -54,7 +57,8 @@ pub(super) fn of_links(
         let checks_names =
             from.value(&key_of(from, name, "ssl.endpoint.identification.algorithm")).is_none_or(|it| !it.is_empty());
         let tls = NodeTls { identity, trusted, checks_names };
-        if let Some(host) = host.filter(|host| tls.is_misnamed(host)) {
+        let policy = Policy::read(Keys::of_listener(&values, name));
+        if let Some(host) = host.filter(|host| tls.is_misnamed_with(host, &policy)) {
             let why = format!(
                 "the certificate of {name} does not name {host}, this node's advertised host, so no node would \
                  accept it; name that host in it, or set ssl.endpoint.identification.algorithm to an empty value"

@@ -13,9 +13,9 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 const KEYSTORE: &str = "ssl.keystore.location";
 const TRUSTSTORE: &str = "ssl.truststore.location";
-const PROTOCOLS: &str = "ssl.enabled.protocols";
-const SUITES: &str = "ssl.cipher.suites";
-const NAME_CHECK: &str = "ssl.endpoint.identification.algorithm";
+pub(crate) const PROTOCOLS: &str = "ssl.enabled.protocols";
+pub(crate) const SUITES: &str = "ssl.cipher.suites";
+pub(crate) const NAME_CHECK: &str = "ssl.endpoint.identification.algorithm";
 
 /// A value that another thread may replace. It is looked at once for each connection.
 #[derive(Debug)]
@@ -124,7 +124,7 @@ impl Connector {
 
     /// The same with the `stores` that they name. Without a truststore, the one in `KAFKA_OPTS` or the system's CAs are trusted.
     pub fn with(keys: Keys<'_>, stores: &Stores) -> Result<Connector, SettingError> {
-        Connector::build(keys, stores, stores.identity.as_ref())
+        Connector::build(keys, stores, stores.identity.as_ref().filter(|_| !verifies_every_host(keys)))
     }
 
     /// For a node's connections to a listener of its own that has these `stores`. It trusts that certificate, and presents none.
@@ -167,13 +167,31 @@ impl Connector {
     }
 }
 
+/// Whether hostname verification is requested explicitly. It then covers certificates that are themselves in the truststore too.
+pub fn verifies_every_host(keys: Keys<'_>) -> bool {
+    keys.get(NAME_CHECK).is_some()
+}
+
+/// The supported TLS 1.3 suites that `ssl.cipher.suites` names.
+pub fn named_tls13_suites(keys: Keys<'_>) -> Vec<SupportedCipherSuite> {
+    let (named, mut suites) = (keys.list(SUITES), provider().cipher_suites.clone());
+    suites.retain(|suite| suite.tls13().is_some() && named.contains(&java_name(suite).as_str()));
+    suites
+}
+
+fn java_name(suite: &SupportedCipherSuite) -> String {
+    suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
+}
+
 type Versions = Vec<&'static SupportedProtocolVersion>;
 
 /// The suites and versions that are asked for and that there are.
-fn choose(keys: Keys<'_>, warnings: &mut Vec<SettingError>) -> Result<(Arc<CryptoProvider>, Versions), SettingError> {
+pub(crate) fn choose(
+    keys: Keys<'_>,
+    warnings: &mut Vec<SettingError>,
+) -> Result<(Arc<CryptoProvider>, Versions), SettingError> {
     let mut provider = Arc::unwrap_or_clone(provider());
-    let name = |suite: &SupportedCipherSuite| suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_");
-    let suites = provider.cipher_suites.iter().map(|suite| (name(suite), *suite)).collect();
+    let suites = provider.cipher_suites.iter().map(|suite| (java_name(suite), *suite)).collect();
     provider.cipher_suites = chosen(keys, SUITES, suites, warnings)?;
     let versions = vec![("TLSv1.3".to_owned(), &version::TLS13), ("TLSv1.2".to_owned(), &version::TLS12)];
     Ok((Arc::new(provider), chosen(keys, PROTOCOLS, versions, warnings)?))

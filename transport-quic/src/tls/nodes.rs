@@ -1,6 +1,6 @@
 //! TLS between nodes: both sides show a certificate, which the other's trusted ones must have signed, or include.
 
-use super::{Identity, TlsError, Trusted, provider};
+use super::{Identity, Policy, TlsError, Trusted};
 use crate::{ALPN_CLIENT, ALPN_NODE, Greeting, Handshake};
 use quinn_proto::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::pki_types::ServerName;
@@ -22,38 +22,60 @@ pub struct NodeTls {
 impl NodeTls {
     /// For the side that connects.
     pub fn client(&self) -> Result<Greeting, TlsError> {
+        self.client_with(&Policy::default())
+    }
+
+    /// [`NodeTls::client`] under a policy.
+    pub fn client_with(&self, policy: &Policy) -> Result<Greeting, TlsError> {
         let (chain, key) = self.identity.clone().into_parts();
-        let builder = rustls::ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13])?;
-        let verifier = self.verifier(true)?;
+        let builder =
+            rustls::ClientConfig::builder_with_provider(policy.provider()).with_protocol_versions(&[&TLS13])?;
+        let verifier = self.verifier(true, policy)?;
         let mut config =
             builder.dangerous().with_custom_certificate_verifier(verifier).with_client_auth_cert(chain, key)?;
         config.alpn_protocols = vec![ALPN_NODE.to_vec()];
         // One that is resumed shows no certificate, so an expired one would go unnoticed.
         config.resumption = rustls::client::Resumption::disabled();
-        let config = QuicClientConfig::try_from(config);
-        Ok(Arc::new(config.unwrap_or_else(|_| unreachable!("the provider has the cipher that QUIC begins with"))))
+        let config = QuicClientConfig::try_from(config)
+            .unwrap_or_else(|_| unreachable!("the provider has the cipher that QUIC begins with"));
+        Ok(policy.restrict_client(Arc::new(config)))
     }
 
     /// For the side that listens. Where it `serves_clients` too, these need no certificate.
     pub fn server(&self, serves_clients: bool) -> Result<Handshake, TlsError> {
+        self.server_with(serves_clients, &Policy::default())
+    }
+
+    /// [`NodeTls::server`] under a policy.
+    pub fn server_with(&self, serves_clients: bool, policy: &Policy) -> Result<Handshake, TlsError> {
         let (chain, key) = self.identity.clone().into_parts();
-        let builder = rustls::ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13])?;
+        let builder =
+            rustls::ServerConfig::builder_with_provider(policy.provider()).with_protocol_versions(&[&TLS13])?;
         let mut config =
-            builder.with_client_cert_verifier(self.verifier(!serves_clients)?).with_single_cert(chain, key)?;
+            builder.with_client_cert_verifier(self.verifier(!serves_clients, policy)?).with_single_cert(chain, key)?;
         config.alpn_protocols =
             [ALPN_NODE].into_iter().chain(serves_clients.then_some(ALPN_CLIENT)).map(Vec::from).collect();
+        policy.restrict_server(&mut config);
         let config = QuicServerConfig::try_from(config);
         Ok(Arc::new(config.unwrap_or_else(|_| unreachable!("the provider has the cipher that QUIC begins with"))))
     }
 
     /// Whether a node that believes what this one does would refuse its certificate for the name of `host`.
     pub fn is_misnamed(&self, host: &str) -> bool {
-        let (Ok(verifier), Ok(host)) = (self.verifier(true), ServerName::try_from(host)) else { return false };
+        self.is_misnamed_with(host, &Policy::default())
+    }
+
+    /// [`NodeTls::is_misnamed`] under a policy.
+    pub fn is_misnamed_with(&self, host: &str, policy: &Policy) -> bool {
+        let (Ok(verifier), Ok(host)) = (self.verifier(true, policy), ServerName::try_from(host)) else { return false };
         verifier.check_name(self.identity.certificate(), &host).is_err()
     }
 
-    fn verifier(&self, is_mandatory: bool) -> Result<Arc<Verifier>, TlsError> {
-        let mut verifier = Verifier::new(&self.trusted)?.for_node_links();
+    fn verifier(&self, is_mandatory: bool, policy: &Policy) -> Result<Arc<Verifier>, TlsError> {
+        let mut verifier = Verifier::new(&self.trusted)?;
+        if !policy.verifies_every_host {
+            verifier = verifier.for_node_links();
+        }
         (verifier.checks_names, verifier.is_mandatory) = (self.checks_names, is_mandatory);
         Ok(Arc::new(verifier))
     }

@@ -1,0 +1,69 @@
+//! What `ssl.*` settings require of a handshake, apart from the stores.
+//!
+//! Initial packets always use AES-128-GCM (RFC 9001, section 5), and rustls starts no QUIC session unless its provider has that suite,
+//! even with quinn's `with_initial`. So where the list excludes it, it comes last, and each side rejects a handshake that would select it.
+
+use super::provider;
+use super::server_hello::WithoutAes128;
+use crate::Greeting;
+use rustls::crypto::CryptoProvider;
+use rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256;
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+use rustls::{ServerConfig, SupportedCipherSuite};
+use security::Keys;
+use security::tls::config::{named_tls13_suites, verifies_every_host};
+use std::sync::Arc;
+
+/// Restrictions on the handshakes of one listener. The default has none.
+#[derive(Clone, Debug, Default)]
+pub struct Policy {
+    /// Empty allows all: a list of TLS 1.2 suites says nothing about QUIC.
+    suites: Vec<SupportedCipherSuite>,
+    /// A node's certificate must name its host even if it is itself in the truststore.
+    pub(super) verifies_every_host: bool,
+}
+
+impl Policy {
+    /// By `ssl.cipher.suites` and `ssl.endpoint.identification.algorithm`.
+    pub fn read(keys: Keys<'_>) -> Policy {
+        Policy { suites: named_tls13_suites(keys), verifies_every_host: verifies_every_host(keys) }
+    }
+
+    pub(super) fn provider(&self) -> Arc<CryptoProvider> {
+        let mut provider = Arc::unwrap_or_clone(provider());
+        provider.cipher_suites.retain(|suite| self.suites.is_empty() || self.suites.contains(suite));
+        provider.cipher_suites.extend(self.excludes_aes_128().then_some(TLS13_AES_128_GCM_SHA256));
+        Arc::new(provider)
+    }
+
+    pub(super) fn restrict_server(&self, config: &mut ServerConfig) {
+        if self.excludes_aes_128() {
+            config.ignore_client_order = true;
+            config.cert_resolver =
+                Arc::new(RequiringSuite { suites: self.suites.clone(), inner: Arc::clone(&config.cert_resolver) });
+        }
+    }
+
+    pub(super) fn restrict_client(&self, config: Greeting) -> Greeting {
+        if self.excludes_aes_128() { Arc::new(WithoutAes128(config)) } else { config }
+    }
+
+    fn excludes_aes_128(&self) -> bool {
+        !self.suites.is_empty() && !self.suites.contains(&TLS13_AES_128_GCM_SHA256)
+    }
+}
+
+/// Aborts the handshake of a client that offers none of `suites`. rustls consults it for resumed sessions too.
+#[derive(Debug)]
+struct RequiringSuite {
+    suites: Vec<SupportedCipherSuite>,
+    inner: Arc<dyn ResolvesServerCert>,
+}
+
+impl ResolvesServerCert for RequiringSuite {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        self.suites.iter().find(|it| hello.cipher_suites().contains(&it.suite()))?;
+        self.inner.resolve(hello)
+    }
+}

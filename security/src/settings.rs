@@ -51,6 +51,11 @@ impl<'a> Keys<'a> {
         self.system_properties?.get(name).map(String::as_str)
     }
 
+    /// Every key that is set, as it is written.
+    pub(crate) fn names(self) -> impl Iterator<Item = &'a str> {
+        self.values.keys().map(String::as_str)
+    }
+
     /// The listener's own form of `key`; `key` itself for a client.
     pub fn own(self, key: &str) -> String {
         let Some(listener) = self.listener else { return key.to_owned() };

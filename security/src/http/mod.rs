@@ -2,7 +2,8 @@
 
 mod tls;
 
-use crate::tls::Trusted;
+pub(crate) use tls::TlsConnector;
+
 use std::io::Read;
 use std::time::Duration;
 use ureq::unversioned::resolver::DefaultResolver;
@@ -18,20 +19,19 @@ const REDIRECTS_MAX: u32 = 10;
 #[derive(Clone, Debug)]
 pub(crate) struct Endpoint {
     url: String,
-    /// `None`: [`Trusted::by_default`].
-    trusted: Option<Trusted>,
+    tls: TlsConnector,
 }
 
 /// Sends a document of JSON to an `http:` or `https:` address.
 pub fn post_json(url: &str, document: &str) -> Result<(), String> {
-    let agent = Endpoint::new(url, None)?.agent(0);
+    let agent = Endpoint::new(url, TlsConnector::default())?.agent(0);
     body(agent.post(url).content_type("application/json").send(document)).map(drop)
 }
 
 impl Endpoint {
-    pub(crate) fn new(url: &str, trusted: Option<Trusted>) -> Result<Endpoint, &'static str> {
+    pub(crate) fn new(url: &str, tls: TlsConnector) -> Result<Endpoint, &'static str> {
         let is_known = ["file:", "http://", "https://"].iter().any(|scheme| url.starts_with(scheme));
-        is_known.then(|| Endpoint { url: url.to_owned(), trusted }).ok_or("expected https://…, http://… or file:…")
+        is_known.then(|| Endpoint { url: url.to_owned(), tls }).ok_or("expected https://…, http://… or file:…")
     }
 
     /// Where it lies, if it is a file.
@@ -54,7 +54,7 @@ impl Endpoint {
     fn agent(&self, redirects_max: u32) -> ureq::Agent {
         let config = ureq::Agent::config_builder().timeout_global(Some(PATIENCE)).proxy(None);
         let config = config.max_redirects(redirects_max).https_only(self.url.starts_with("https:"));
-        let connector = ().chain(TcpConnector::default()).chain(tls::TlsConnector { trusted: self.trusted.clone() });
+        let connector = ().chain(TcpConnector::default()).chain(self.tls.clone());
         ureq::Agent::with_parts(config.build(), connector, DefaultResolver::default())
     }
 }
@@ -77,16 +77,24 @@ fn bounded(from: impl Read) -> std::io::Result<Vec<u8>> {
 mod tests {
     use super::*;
     use crate::tls::authority::Authority;
-    use crate::tls::{Identity, provider};
+    use crate::tls::{Identity, Trusted, Verifier, provider};
+    use rustls::server::NoClientAuth;
+    use rustls::server::danger::ClientCertVerifier;
     use std::io::{BufRead, BufReader, Write};
     use std::net::TcpListener;
+    use std::sync::Arc;
 
     /// The URL of a server that answers one request with `head`, and has a certificate with only the common name `name`.
     fn serve(ca: &Authority, name: &str, head: &str) -> String {
+        serve_to(Arc::new(NoClientAuth), ca, name, head)
+    }
+
+    fn serve_to(clients: Arc<dyn ClientCertVerifier>, ca: &Authority, name: &str, head: &str) -> String {
         let pem = ca.issue(name, &[]).unwrap();
         let (chain, key) = Identity::from_pem(pem.as_bytes(), pem.as_bytes()).unwrap().into_parts();
-        let config = rustls::ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
-        let config = config.unwrap().with_no_client_auth().with_single_cert(chain, key).unwrap();
+        let config =
+            rustls::ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[&rustls::version::TLS13]);
+        let config = config.unwrap().with_client_cert_verifier(clients).with_single_cert(chain, key).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("https://localhost:{}/", listener.local_addr().unwrap().port());
 
@@ -101,12 +109,38 @@ mod tests {
         url
     }
 
+    fn endpoint(url: &str, ca: &Authority, options: &[(&str, &str)]) -> Endpoint {
+        let trust = [("ssl.truststore.certificates", ca.certificate.as_str())];
+        let options = trust.iter().chain(options).map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
+        Endpoint::new(url, TlsConnector::read(crate::Keys::new(&options)).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn jaas_options_apply_but_cannot_disable_hostname_verification() {
+        let ca = Authority::new("ca").unwrap();
+        for (host, option, succeeds) in [
+            ("localhost", ("ssl.enabled.protocols", "TLSv1.2"), false),
+            ("localhost", ("ssl.cipher.suites", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"), false),
+            ("localhost", ("ssl.cipher.suites", "TLS_AES_256_GCM_SHA384"), true),
+            ("elsewhere", ("ssl.endpoint.identification.algorithm", ""), false),
+        ] {
+            assert_eq!(endpoint(&serve(&ca, host, "200 OK"), &ca, &[option]).get().is_ok(), succeeds, "{option:?}");
+        }
+
+        let clients = Arc::new(Verifier::new(&Trusted::from_pem(ca.certificate.as_bytes()).unwrap()).unwrap());
+        let with_mtls = || serve_to(clients.clone(), &ca, "localhost", "200 OK");
+        let pem = ca.issue("client", &[]).unwrap();
+        let keystore = ["ssl.keystore.key", "ssl.keystore.certificate.chain"].map(|key| (key, pem.as_str()));
+        assert!(endpoint(&with_mtls(), &ca, &[]).get().is_err());
+        assert_eq!(endpoint(&with_mtls(), &ca, &keystore).get(), Ok(b"keys".to_vec()));
+    }
+
     #[test]
     fn every_server_of_a_redirected_request_is_verified() {
         let [ca, other] = ["ca", "other"].map(|name| Authority::new(name).unwrap());
         let redirecting = |to: &str| {
             let url = serve(&ca, "localhost", &format!("302 Found\r\nLocation: {to}"));
-            Endpoint::new(&url, Trusted::from_pem(ca.certificate.as_bytes()).ok()).unwrap()
+            endpoint(&url, &ca, &[])
         };
 
         let good = serve(&ca, "localhost", "200 OK");

@@ -1,7 +1,8 @@
 //! TLS for ureq with Ringlog's [`Verifier`](crate::tls::Verifier). ureq's own connector takes root certificates, but no verifier.
 
-use crate::Keys;
-use crate::tls::{Stores, Trusted, config};
+use crate::tls::Stores;
+use crate::tls::config::{self, NAME_CHECK, PROTOCOLS, SUITES};
+use crate::{Keys, SettingError};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
 use std::collections::BTreeMap;
@@ -13,9 +14,36 @@ use ureq::unversioned::transport::{
 };
 
 /// Adds TLS to the connections for `https:` URLs.
-#[derive(Debug)]
-pub(super) struct TlsConnector {
-    pub(super) trusted: Option<Trusted>,
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TlsConnector {
+    stores: Stores,
+    /// The `ssl.*` settings other than the stores.
+    settings: BTreeMap<String, String>,
+}
+
+impl TlsConnector {
+    /// By the `ssl.*` among the `options` of a JAAS configuration; blocks.
+    pub(crate) fn read(options: Keys<'_>) -> Result<TlsConnector, SettingError> {
+        config::choose(options, &mut Vec::new())?;
+        let mut settings = BTreeMap::new();
+        for key in [PROTOCOLS, SUITES] {
+            settings.extend(options.get(key).map(|value| (key.to_owned(), value.to_owned())));
+        }
+        // As in Java, HTTPS always verifies the hostname.
+        settings.insert(NAME_CHECK.to_owned(), "https".to_owned());
+        Ok(TlsConnector { stores: Stores::of(options)?, settings })
+    }
+
+    /// The `ssl.*` among the `options` that have no effect on requests to `url`.
+    pub(crate) fn ignored<'a>(options: Keys<'a>, url: &str) -> Vec<&'a str> {
+        let is_honoured = |key: &str| match key {
+            _ if !url.starts_with("https:") => false,
+            NAME_CHECK => config::verifies_every_host(options),
+            PROTOCOLS | SUITES | "ssl.key.password" => true,
+            _ => key.starts_with("ssl.keystore.") || key.starts_with("ssl.truststore."),
+        };
+        options.names().filter(|key| key.starts_with("ssl.") && !is_honoured(key)).collect()
+    }
 }
 
 impl<Tcp: Transport> Connector<Tcp> for TlsConnector {
@@ -27,10 +55,8 @@ impl<Tcp: Transport> Connector<Tcp> for TlsConnector {
             plain => return Ok(plain),
         };
 
-        // No `ssl.*` setting applies: as in Java, HTTPS always verifies the hostname.
-        let stores = Stores { identity: None, trusted: self.trusted.clone() };
         let tls =
-            config::Connector::with(Keys::new(&BTreeMap::new()), &stores).map_err(|it| io::Error::other(it.why))?;
+            config::Connector::with(Keys::new(&self.settings), &self.stores).map_err(|it| io::Error::other(it.why))?;
         let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let host = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let session = ClientConnection::new(tls.current(), host).map_err(io::Error::other)?;

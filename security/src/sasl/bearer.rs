@@ -2,9 +2,8 @@
 
 use super::jwt;
 use crate::Secret;
-use crate::http::Endpoint;
+use crate::http::{Endpoint, TlsConnector};
 use crate::settings::{Keys, SettingError};
-use crate::tls::Stores;
 use crate::tls::config::Renewable;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -38,7 +37,7 @@ impl TokenSource {
             .get(URL)
             .ok_or_else(|| keys.error(URL, "OAUTHBEARER needs it: the provider's address, or file:… with a token"))?;
         let endpoint =
-            Endpoint::new(url, Stores::of(Keys::new(options))?.trusted).map_err(|why| keys.error(URL, why))?;
+            Endpoint::new(url, TlsConnector::read(Keys::new(options))?).map_err(|why| keys.error(URL, why))?;
         let of = |key, option: &str| keys.get(key).or(options.get(option).map(String::as_str));
         let pair = of(ID, "clientId").zip(of(SECRET, "clientSecret")).or(endpoint.path().map(|_| ("", "")));
         let (id, secret) = pair.ok_or_else(|| keys.error(URL, format!("it also requires {ID} and {SECRET}")))?;

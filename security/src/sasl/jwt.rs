@@ -5,9 +5,8 @@
 //! aws-lc verifies signatures and serde_json parses. The `jsonwebtoken` crate would replace little more than [`verify`], lacks ES512,
 //! which Kafka accepts, and checks expiry by the system clock instead of the caller's.
 
-use crate::http::Endpoint;
+use crate::http::{Endpoint, TlsConnector};
 use crate::settings::{Keys, SettingError};
-use crate::tls::Stores;
 use aws_lc_rs::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -69,7 +68,7 @@ struct Schedule {
 }
 
 impl Validator {
-    /// By a listener's settings, without keys yet. The `ssl.*` among the `options` of its JAAS say whom the provider is believed by.
+    /// By a listener's settings, without keys yet. The `ssl.*` among the `options` of its JAAS configure TLS to the provider.
     pub(super) fn read(
         keys: Keys<'_>,
         options: Keys<'_>,
@@ -77,7 +76,12 @@ impl Validator {
     ) -> Result<Validator, SettingError> {
         let none = "OAUTHBEARER needs the provider's keys here: unsigned tokens are never accepted";
         let url = keys.get(URL).ok_or_else(|| keys.error(URL, none))?;
-        let endpoint = Endpoint::new(url, Stores::of(options)?.trusted).map_err(|why| keys.error(URL, why))?;
+        let endpoint = Endpoint::new(url, TlsConnector::read(options)?).map_err(|why| keys.error(URL, why))?;
+        let ignored = TlsConnector::ignored(options, url).join(", ");
+        if !ignored.is_empty() {
+            warnings.push(keys.error(URL, format!("these JAAS options have no effect on it: {ignored}")));
+        }
+
         let pause = |key: &str, default| {
             keys.number(&format!("sasl.oauthbearer.jwks.endpoint.{key}"), default).map(Duration::from_millis)
         };

@@ -172,16 +172,14 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     let durability = durability_line(&config);
     let quic = Quic::prepare(&config, &sockets, &paths, &identity, shards, args.congestion.into())?;
     settings.live.renewal.iter().for_each(|renewal| renewal.add(&quic.renewables));
-    // After the checks: a refused start removes a new log directory again, so the others must not list it yet.
-    places.remember()?;
     endpoints::tell_limits(&sockets);
-    let shards = Shards::assemble(&settings, &sockets, controller_socket, &quic, signals);
-    // Without drivers or threads no shard has looked at a folder yet.
-    if !matches!(shards, Err(ShardsError::Driver(_) | ShardsError::System { .. })) {
-        places.keep();
-        adoptions.0.clear();
-    }
-    let mut shards = shards?;
+    let spawned = Shards::spawn(&settings, &sockets, controller_socket, &quic, signals)?;
+
+    // Up to here a failed start removes a new log directory again, so the others must not list it any earlier.
+    places.keep();
+    places.remember()?;
+    adoptions.0.clear();
+    let mut shards = spawned.open_logs()?;
     let of = |bound: &Bound| bound.addresses().map(|at| (bound.name.clone(), at)).collect::<Vec<_>>();
     let addresses: Vec<(String, SocketAddr)> = sockets.iter().flat_map(of).collect();
     let notes = shards.caps.notes.clone();

@@ -161,15 +161,54 @@ pub struct Contents {
     pub partitions: usize,
 }
 
+/// Shards that have their threads and drivers, and have not touched a log directory yet.
+pub(crate) struct Spawned {
+    shards: Shards,
+    wakers: Vec<Arc<dyn Waker>>,
+    stages: Arc<Stages>,
+}
+
+impl Spawned {
+    /// Recovers and opens all logs.
+    pub(crate) fn open_logs(self) -> Result<Shards, ShardsError> {
+        let Spawned { mut shards, wakers, stages } = self;
+        for (shard, inbox) in shards.orders.iter().enumerate() {
+            shards
+                .send(inbox, Order::Begin { wakers: wakers.clone(), stages: Arc::clone(&stages), scan: shard == 0 })?;
+        }
+        let Report::Scanned(found) = shards.next()? else { return Err(ShardsError::Gone) };
+        for (inbox, share) in shards.orders.iter().zip(found.shares(wakers.len())) {
+            shards.send(inbox, Order::Adopt(Box::new(share)))?;
+        }
+        for _ in 0..wakers.len() {
+            if let Report::Adopted(highest) = shards.next()? {
+                shards.producer_id = shards.producer_id.max(highest);
+            }
+        }
+        Ok(shards)
+    }
+}
+
 impl Shards {
     /// Starts the threads and opens all logs.
     pub fn assemble(
         settings: &ShardSettings,
         sockets: &[Bound],
-        mut controller: Option<ControllerSockets>,
+        controller: Option<ControllerSockets>,
         quic: &Quic,
         signals: Signals,
     ) -> Result<Shards, ShardsError> {
+        Shards::spawn(settings, sockets, controller, quic, signals)?.open_logs()
+    }
+
+    /// Starts the threads, and waits until each has its I/O driver.
+    pub(crate) fn spawn(
+        settings: &ShardSettings,
+        sockets: &[Bound],
+        mut controller: Option<ControllerSockets>,
+        quic: &Quic,
+        signals: Signals,
+    ) -> Result<Spawned, ShardsError> {
         let (to_main, reports) = channel();
         let mut shards = Shards {
             orders: Vec::new(),
@@ -204,17 +243,16 @@ impl Shards {
                 .map_err(system("start a thread"))?;
             shards.orders.push(to_shard);
         }
-        shards.bring_up(settings, signals, probes, to_main)?;
-        Ok(shards)
+        shards.bring_up(settings, signals, probes, to_main)
     }
 
     fn bring_up(
-        &mut self,
+        mut self,
         settings: &ShardSettings,
         signals: Signals,
         probes: Vec<Sender<Probe>>,
         to_main: Sender<Report>,
-    ) -> Result<(), ShardsError> {
+    ) -> Result<Spawned, ShardsError> {
         let mut wakers: Vec<Option<Arc<dyn Waker>>> = vec![None; settings.shards];
         for _ in 0..settings.shards {
             if let Report::Up { shard, waker, caps } = self.next()? {
@@ -226,19 +264,7 @@ impl Shards {
         let stages = Arc::new(Stages::new(wakers.clone()));
         self.observed = Some((probes.into_iter().zip(wakers.clone()).collect(), Arc::clone(&stages)));
         watch_signals(signals, Arc::clone(&stages), to_main)?;
-        for (shard, inbox) in self.orders.iter().enumerate() {
-            self.send(inbox, Order::Begin { wakers: wakers.clone(), stages: Arc::clone(&stages), scan: shard == 0 })?;
-        }
-        let Report::Scanned(found) = self.next()? else { return Err(ShardsError::Gone) };
-        for (inbox, share) in self.orders.iter().zip(found.shares(settings.shards)) {
-            self.send(inbox, Order::Adopt(Box::new(share)))?;
-        }
-        for _ in 0..settings.shards {
-            if let Report::Adopted(highest) = self.next()? {
-                self.producer_id = self.producer_id.max(highest);
-            }
-        }
-        Ok(())
+        Ok(Spawned { shards: self, wakers, stages })
     }
 
     /// Lets clients in, and returns once every shard serves.

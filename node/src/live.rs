@@ -8,7 +8,7 @@ use broker::BrokerSettings;
 use broker::config::broker::dynamic::{PER_IP_OVERRIDES, per_ip_overrides};
 use broker::config::broker::{Standing, judge};
 use broker::config::layers::{Layers, Source};
-use broker::config::{DurabilityClass, TopicSettings, Values};
+use broker::config::{DurabilityClass, TopicSettings, Values, topic};
 use broker::loggers::Loggers;
 use broker::metadata::MetadataImage;
 use engine::shard::Io;
@@ -118,8 +118,9 @@ fn chosen(layers: Layers<'_>, name: &'static str) -> Option<usize> {
 /// Names the dynamic settings that are stored and ignored. A successful response to AlterConfigs cannot carry a warning.
 fn report_ineffective(layers: Layers<'_>) {
     const NAMED_MAX: usize = 20;
-    let mut ignored =
-        layers.broker.iter().chain(layers.cluster).filter(|(key, value)| judge(key, value) != Ok(Standing::Used));
+    let mut ignored = layers.broker.iter().chain(layers.cluster).filter(|(key, value)| {
+        judge(key, value) != Ok(Standing::Used) || topic::validate_inherited(key, value).is_err()
+    });
     let mut names = Vec::from_iter(ignored.by_ref().take(NAMED_MAX).map(|(key, _)| security::printable(key)));
     names.extend(ignored.next().map(|_| "and more".to_owned()));
     if !names.is_empty() {

@@ -90,6 +90,12 @@ pub fn validate_inherited(broker_key: &str, value: &str) -> Result<(), InvalidVa
     })
 }
 
+/// Whether a topic's value would make a difference only with tiered storage.
+pub(crate) fn needs_tiered_storage(name: &str, value: &str) -> bool {
+    (name.starts_with("local.retention.") || name.starts_with("remote.log."))
+        && KEYS.iter().any(|key| key.name == name && key.default != value)
+}
+
 /// Tiered storage would move data; taking the setting without acting on it would mislead.
 fn refuse_what_is_not_there(name: &str, value: &str) -> Result<(), InvalidValue> {
     if name == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true") {

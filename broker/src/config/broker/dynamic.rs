@@ -6,7 +6,6 @@
 
 use super::{BrokerKey, Scope, Standing, base, find, is_of_protection, judge};
 use crate::config::layers::Values;
-use crate::config::topic;
 use crate::config::value::InvalidValue;
 use std::net::IpAddr;
 
@@ -85,8 +84,7 @@ fn validate_one(name: &str, value: &str) -> Result<(), InvalidValue> {
         }
         Standing::Used if AT_START.contains(&name) => refused("it is read when the broker starts"),
         Standing::Used if name == PER_IP_OVERRIDES => per_ip_overrides(value).map(drop),
-        Standing::Used => topic::validate_inherited(name, value),
-        Standing::Notice(_) => Ok(()),
+        Standing::Used | Standing::Notice(_) => Ok(()),
     }
 }
 

@@ -151,6 +151,9 @@ impl Plan {
             if marks::planted!("broker: record half of an alteration") && key > "d" {
                 continue;
             }
+            if kind == ResourceType::Topic && value.is_some_and(|value| topic::needs_tiered_storage(key, value)) {
+                self.warn(format!("topic {name}: {key} has no effect, since tiered storage is not supported"));
+            }
             self.push(record::config(kind, name, key, value));
         }
     }

@@ -1,14 +1,17 @@
 """Configurations altered and described by unmodified clients and tools, their effects, and what is refused with which words."""
 import re
+import subprocess
 import time
 
 import pytest
 
+import needs
 import raw
 import servers
+import watched
 from adapters import ALL, STAMP, Record
-from clusters import Node
-from ours import ours
+from clusters import ENDLESS_FETCHES, Cluster, Node
+from ours import command, ours, wait_for
 from raw import APPEND, BROKER, CLIENT_METRICS, DELETE, GROUP, LOGGER, SET, SUBTRACT, TOPIC
 from servers import java
 
@@ -343,8 +346,13 @@ def standalone(tmp_path):
 
 @pytest.mark.ours
 def test_a_dynamic_setting_without_effect_is_logged(standalone):
-    ours("configs", "set", "broker", "default", "num.io.threads=9", "log.retention.ms=5", "-b", standalone.address)
-    standalone.says("dynamic settings without effect: num.io.threads\n")
+    ours("configs", "set", "broker", "default", "num.io.threads=9", "log.roll.ms=0", "log.retention.ms=5", "-b", standalone.address)
+    standalone.says("dynamic settings without effect: log.roll.ms, num.io.threads\n")
+
+    ours("topics", "create", "t", "--config", "local.retention.bytes=-2", "--config", "local.retention.ms=5", "-b", standalone.address)
+    ours("configs", "set", "topic", "t", "remote.log.copy.disable=true", "-b", standalone.address)
+    standalone.says("topic t: remote.log.copy.disable has no effect")
+    assert re.findall(r"topic t: (\S+) has no effect", standalone.said()) == ["local.retention.ms", "remote.log.copy.disable"]
 
 
 @pytest.mark.ours
@@ -362,4 +370,88 @@ def test_a_refused_start_does_not_register_a_new_log_directory(standalone, tmp_p
     assert not (tmp_path / "new").exists()
 
     standalone.configure(both)
+    # The file descriptors suffice for the checks, but not for a driver on each shard.
+    line = ["sh", "-c", 'ulimit -n 64 && exec "$@"', "sh", *command("start", standalone.file, "--io", "posix", "--shards", 32)]
+    said = subprocess.run(line, capture_output=True, text=True, timeout=60).stderr
+    assert re.search("the posix driver cannot start|cannot share a socket|cannot register", said), said
+    assert contents() == before
+    assert not (tmp_path / "new").exists()
+
     standalone.start().ready()
+
+
+@pytest.mark.ours
+def test_a_setting_for_another_role_is_logged(tmp_path):
+    keys = {"leader.imbalance.check.interval.seconds": 7, "replica.fetch.backoff.ms": 7}
+    with Cluster([Node(tmp_path, 2, "controller"), Node(tmp_path, 4, "broker")], keys) as cluster:
+        assert [[key in node.said() for key in keys] for node in cluster.start().nodes] == [[False, True], [True, False]]
+
+
+@pytest.mark.ours
+def test_the_listen_backlog():
+    with watched.Watched({"socket.listen.backlog.size": 77}) as broker:
+        needs.program("ip")  # Its package has ss too.
+        sockets = subprocess.check_output(["ss", "-Hltn", f"sport = :{broker.port}"], text=True)
+        assert {line.split()[2] for line in sockets.splitlines()} == {"77"}
+
+
+@pytest.mark.ours
+def test_burrows_cluster_name_and_allowed_lag():
+    with watched.Watched({"burrow.cluster.name": "east", "burrow.allowed.lag": 5, "burrow.intervals": 2, "burrow.min.distance.ms": 0}) as broker:
+        def status(group, offset):
+            watched.commit(broker.address, group, "t", {0: offset})
+            found = broker.burrow(f"east/consumer/{group}/lag").get("status", {})
+            return found.get("complete") == 1 and found["totallag"] == 10 - offset and found["status"]
+
+        watched.create(broker.address, ["t"])
+        watched.produce(broker.address, "t", [b"x"] * 10)
+        wait_for(lambda: (status("within", 5), status("beyond", 4)) == ("OK", "ERR"))
+        assert status("within", 5) == "OK"
+
+
+@pytest.mark.ours
+def test_the_scrub_keeps_to_its_rate(standalone):
+    watched.create(standalone.address, ["t"], 4)
+    watched.produce(standalone.address, "t", [{"value": bytes(50_000), "partition": index} for index in range(4)])
+    standalone.stop()
+    standalone.configure({"log.scrub.interval.ms": 100, "log.scrub.bytes.per.second": 100_000})
+    begun = time.monotonic()
+    standalone.start().says("scrub finished")
+    assert time.monotonic() - begun > 1.4, "only the first segment is read without a pause"
+
+
+def lagging_follower(cluster, topics):
+    """Stops broker 4, and writes 20 batches to each of these new topics."""
+    cluster.start()
+    for topic, config in topics.items():
+        cluster.create(topic, 1, -1, replica_assignment=[[2, 4]], config={"min.insync.replicas": "1", **config})
+    cluster[4].stop()
+    for topic in topics:
+        assert cluster.write(topic, [bytes(1000)] * 20, **{"batch.num.messages": 1}) == []
+    return cluster[4]
+
+
+@pytest.mark.ours
+@pytest.mark.parametrize("side", ["leader", "follower"])
+def test_a_replication_throttle_holds_until_it_is_removed(tmp_path, side):
+    leader, rate = Node(tmp_path, 2, "broker"), f"{side}.replication.throttled.rate"
+    with Cluster([Node(tmp_path, 6, "controller"), leader, Node(tmp_path, 4, "broker")], {"replica.fetch.max.bytes": 1}) as cluster:
+        follower = lagging_follower(cluster, {"throttled": {f"{side}.replication.throttled.replicas": "*"}, "free": {}})
+        ours("configs", "set", "broker", "default", f"{rate}=1", "-b", leader.address)
+        follower.start().ready()
+        cluster.settled("free")
+        assert len(follower.batches("throttled", 0) or []) < 20
+        ours("configs", "unset", "broker", "default", rate, "-b", leader.address)
+        cluster.settled("throttled")
+
+
+@pytest.mark.ours
+def test_a_follower_limits_its_fetch_responses(tmp_path):
+    leader = Node(tmp_path, 2, "broker")
+    nodes = [Node(tmp_path, 6, "controller"), leader, Node(tmp_path, 4, "broker")]
+    with Cluster(nodes, {"replica.fetch.response.max.bytes": 1, "metrics.listener": "127.0.0.1:0", **ENDLESS_FETCHES}) as cluster:
+        follower = lagging_follower(cluster, {"t": {}})
+        follower.start().ready()
+        url = watched.address_in(leader.said(), "metrics") + "/metrics"
+        # Each response has one batch. With the default, one has them all.
+        wait_for(lambda: sum(watched.series(watched.http(url).text, "ringlog_request_duration_seconds_count", api="Fetch")) >= 20)

@@ -175,6 +175,7 @@ def prepare(ask, port):
         {"resourceType": kind, "resourceName": "kafka-cluster" if kind == CLUSTER else user, "resourcePatternType": 3 if kind == CLUSTER else 4,
          "principal": f"User:{user}", "host": "*", "operation": operation, "permissionType": 3}
         for user, rights in zip(USERS, RIGHTS, strict=True) for kind, operation in rights]})
+    # Kafka's broker applies ACLs after it has responded. The coordinators' topics follow them in the metadata log, so this waits for both.
     for kind in (0, 1):
         done("FIND_COORDINATOR", 4, {"keyType": kind, "coordinatorKeys": ["any"]})
     done("INIT_PRODUCER_ID", 4, {"transactionalId": f"{USERS[-1]}-known", "transactionTimeoutMs": 60_000})

@@ -21,9 +21,10 @@ import raw
 import servers
 from aiokafka import AIOKafkaProducer
 from aiokafka.abc import AbstractTokenProvider
+from clusters import Cluster, Node, over_quic
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from ours import Running, command, ours, wait_for
-from secured import PASSWORD, Secured, issue, jaas
+from secured import PASSWORD, Provider, Secured, issue, jaas
 from test_rights import batch
 
 pytestmark = pytest.mark.ours
@@ -407,7 +408,7 @@ def test_a_renewed_certificate_counts_over_quic_too(tmp_path):
 
     port, old = servers.free_port(), fingerprint()
     node = Running(command("--transport", "quic", "--listen", f"127.0.0.1:{port}", "--data-dir", tmp_path / "data", *servers.HTTP_OVERRIDES,
-                           "--override", f"ssl.keystore.location={tmp_path / 'broker.pem'}"))
+                           "--override", f"ssl.keystore.location={tmp_path / 'broker.pem'}", "--override", "ssl.cipher.suites=TLS_AES_256_GCM_SHA384"))
     try:
         wait_for(lambda: any(it.startswith("ready") for it in node.lines))
         ours("topics", "list", "-b", f"quic://127.0.0.1:{port}#sha256:{old}")
@@ -453,6 +454,14 @@ def test_a_start_warns_of_settings_that_do_not_do_what_they_seem_to(tmp_path):
             node.interrupt(60)
 
 
+def wait_for_metadata(addresses, admin, marker):
+    """Until every broker has applied all changes so far. They apply the metadata log in order, and describe their own configuration."""
+    login = ["--bootstrap-server", addresses, "--command-config", admin]
+    ours("configs", "set", "broker", "default", f"log.retention.ms={marker}", *login)
+    for node in (1, 2, 3):
+        wait_for(lambda node=node: b"log.retention.ms=%d" % marker in ours("kafka-configs", "--describe", "--all", "--broker", node, *login).out)
+
+
 def test_a_secure_cluster_in_one_command(tmp_path):
     line = command("cluster", "start", "--secure", "--data-dir", tmp_path / "c", "--listen", f"127.0.0.1:{servers.free_port(6)}", *servers.HTTP_OVERRIDES,
                    "--override", "connections.max.reauth.ms=3000")
@@ -467,9 +476,12 @@ def test_a_secure_cluster_in_one_command(tmp_path):
             bob.write_text(re.sub(r'username=.*;', 'username="bob" password="b";', admin.read_text()))
             if words == b"first\n":
                 ours("kafka-configs", *brokers, "--command-config", admin, "--alter", "--user", "bob", "--add-config", "SCRAM-SHA-512=[password=b]")
+                wait_for_metadata(brokers[1], admin, 86_400_001)
                 assert "TOPIC_AUTHORIZATION_FAILED" in ours("topics", "create", "t", *brokers, "--command-config", bob, code=None).err
                 ours("acls", "allow", "bob", "producer,consumer", "--topic", "t", *brokers, "--command-config", admin)
+                wait_for_metadata(brokers[1], admin, 86_400_002)
                 ours("topics", "create", "t", *brokers, "--command-config", bob)
+                wait_for_metadata(brokers[1], admin, 86_400_003)
                 assert "CLUSTER_AUTHORIZATION_FAILED" in ours("acls", "allow", "bob", "all", "--cluster", *brokers, "--command-config", bob, code=None).err
                 # Longer than a session, so that the links between the nodes have to reauthenticate.
                 time.sleep(3)
@@ -479,3 +491,82 @@ def test_a_secure_cluster_in_one_command(tmp_path):
             assert "session has expired" not in "".join(it.read_text() for it in tmp_path.glob("c/node-*/server.log"))
         finally:
             cluster.interrupt(60)
+
+
+HOST_CHECK = "ssl.endpoint.identification.algorithm"
+
+
+@pytest.mark.parametrize(("allowed", "other", "why"), [
+    ("TLS_AES_256_GCM_SHA384", "TLS_AES_128_GCM_SHA256", "it refuses this node's TLS handshake"),
+    ("TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "which is not in ssl.cipher.suites"),
+])
+def test_quic_honours_cipher_suites(tmp_path, allowed, other, why):
+    with Cluster([Node(tmp_path, 2, "controller"), Node(tmp_path, 4, "broker")], {**over_quic(tmp_path), "ssl.cipher.suites": allowed}) as cluster:
+        cluster.add(Node(tmp_path, 6, "broker"), {"ssl.cipher.suites": ""})
+        cluster.start()
+        cluster.add(Node(tmp_path, 8, "broker"), {"ssl.cipher.suites": other}).start().says(why)
+
+
+def test_quic_links_honour_explicit_hostname_verification(tmp_path):
+    with Cluster([Node(tmp_path, 2, "controller")], over_quic(tmp_path)) as cluster:
+        cluster.start()
+        # The shared certificate names no host.
+        cluster.add(Node(tmp_path, 8, "broker"), {f"listener.name.controller.{HOST_CHECK}": "https"}).start().says("not valid for 127.0.0.1")
+        assert "does not name 127.0.0.1" in ours("start", cluster.add(Node(tmp_path, 10, "broker"), {HOST_CHECK: "https"}).file, code=1).err
+
+
+@contextlib.contextmanager
+def single_node(folder, protocol, settings):
+    node = Node(folder, 2)
+    node.configure({"listeners": f"{protocol}://{node.address}", **settings})
+    try:
+        node.start().ready()
+        yield node
+    finally:
+        node.kill()
+
+
+def test_explicit_hostname_verification_covers_a_shared_certificate(tmp_path):
+    pem, client = issue(tmp_path, "all", "/CN=all", "DNS:elsewhere"), tmp_path / "client"
+    stores = {"ssl.keystore.location": pem, "ssl.truststore.location": pem}
+    with single_node(tmp_path, "SSL", stores) as node:
+        servers.write_properties(client, {"security.protocol": "SSL", **stores})
+        ours("topics", "list", "-b", node.address, "--command-config", client)
+        servers.write_properties(client, {"security.protocol": "SSL", **stores, HOST_CHECK: "https"})
+        assert "not valid for 127.0.0.1" in ours("topics", "list", "-b", node.address, "--command-config", client, code=None).err
+
+
+@pytest.mark.parametrize(("allowed", "refused"), [("dn", "san"), ("san", "dn")])
+def test_a_renewal_may_change_the_names_that_are_allowed_to(tmp_path, allowed, refused):
+    changes = {"dn": ("/CN=other", "IP:127.0.0.1"), "san": ("/CN=broker", "DNS:other")}
+    with single_node(tmp_path, "SSL", {"ssl.keystore.location": issue(tmp_path, "broker", "/CN=broker"), f"ssl.allow.{allowed}.changes": "true"}) as node:
+        issue(tmp_path, "broker", *changes[refused])
+        node.says(f"ssl.allow.{refused}.changes=true allows that")
+        issue(tmp_path, "broker", *changes[allowed])
+        node.says("has new certificates")
+
+
+def test_oauth_scope_refresh_interval_and_ignored_options(tmp_path):
+    provider, forms, client = Provider(tmp_path), [], tmp_path / "client"
+
+    class Recording(provider.RequestHandlerClass):
+        def do_POST(self):
+            forms.append(self.rfile.read(int(self.headers["Content-Length"])))
+            self.answer({"access_token": provider.token()})
+
+    provider.RequestHandlerClass = Recording
+    servers.write_properties(client, {
+        "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "OAUTHBEARER", "sasl.oauthbearer.token.endpoint.url": provider.url,
+        "sasl.jaas.config": jaas("OAUTHBEARER", 'clientId="a" clientSecret="b"'), "sasl.oauthbearer.scope": "orders"})
+    settings = {
+        "sasl.enabled.mechanisms": "OAUTHBEARER", "sasl.oauthbearer.expected.audience": "kafka",
+        "sasl.oauthbearer.jwks.endpoint.url": provider.url, "sasl.oauthbearer.jwks.endpoint.refresh.ms": 1,
+        "listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config": jaas("OAUTHBEARER", 'ssl.provider="BC"')}
+    try:
+        with single_node(tmp_path, "SASL_PLAINTEXT", settings) as node:
+            node.says("these JAAS options have no effect on it: ssl.provider")
+            wait_for(lambda: provider.fetches >= 3)
+            ours("topics", "list", "-b", node.address, "--command-config", client)
+            assert set(forms) == {b"grant_type=client_credentials&scope=orders"}
+    finally:
+        provider.shutdown()

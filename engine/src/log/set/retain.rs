@@ -264,7 +264,8 @@ impl LogSet {
             }
             let written = log.writers.iter().all(|writer| writer.is_written() && writer.is_quiet());
             let open = !log.tail.is_empty();
-            if is_idle && written {
+            // A shutdown restores a lost file from its descriptor.
+            if is_idle && written && !self.closing.get() {
                 let freed = log.tail.evict_all();
                 self.held -= freed;
                 look_again |= freed > 0;

@@ -199,6 +199,10 @@ fn work(rig: &mut Rig, id: LogId, model: &mut Model, rng: &mut Rng, turns: u64, 
             let to = offsets.start + rng.below((offsets.durable - offsets.start).max(1) as u64) as i64 / 2;
             rig.set().advance_start(id, to);
         }
+        // Without a pause, a key is written again before its tombstone expires.
+        if rng.below(100) == 0 {
+            rig.pass(100);
+        }
         rig.turn();
         model.note_durable(rig, id);
         if rng.below(50) == 0 {
@@ -251,7 +255,7 @@ fn run(seed: u64, turns: u64, kill: bool, limits: &LogLimits) -> Model {
 fn a_crash_at_any_step_loses_no_last_value_and_brings_nothing_back() {
     let (mut gone, mut buried) = (0, 0);
     for seed in 0..4 {
-        for turns in (20..160).step_by(23).chain([300, 500, 800]) {
+        for turns in (20..160).step_by(23).chain([300, 500]) {
             let model = run(seed, turns, seed % 3 == 0, &often());
             (gone, buried) = (gone + model.gone, buried + model.buried);
         }

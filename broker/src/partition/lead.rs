@@ -88,8 +88,9 @@ impl<S: Store> Partitions<S> {
                 // The fault may be this leader's, and a successor has to be in the ISR.
                 lag_ms_max = lag_ms_max.max(cluster.unheard_ms() + 3 * REVIEW_MS);
             }
-            let silence_ms_max = if partition.has_reports { cluster.unheard_ms() + 2 * REVIEW_MS } else { u64::MAX };
-            leader.note_cut_off(silence_ms_max, self.now_ms);
+            // It comes after a handover, and grows with the setting: on a slow link, one response can take long to arrive.
+            let silence_ms_max = (cluster.replica_lag_time_max_ms / 5).max(cluster.unheard_ms() + 2 * REVIEW_MS);
+            leader.note_cut_off(if partition.has_reports { silence_ms_max } else { u64::MAX }, self.now_ms);
             let Some(followers) =
                 leader.propose(partition.high_watermark, partition.offsets.end, lag_ms_max, self.now_ms)
             else {

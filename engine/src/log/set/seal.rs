@@ -121,7 +121,6 @@ pub(super) async fn complete(
         Some(WriterFile::Open(file)) => file,
         _ => OpenFile::open(io, segment, OpenMode::Write).await?,
     };
-    // Startup believes the index of a file that has the right length.
     if !is_lost {
         tasks::set_len(io, &file, index.bytes).await?;
     }
@@ -129,7 +128,15 @@ pub(super) async fn complete(
     let found = if is_lost { Box::pin(restore(io, &file, segment, index)).await } else { SealedFile::Intact };
 
     let archived = index.to_file().map_err(|error| io::Error::other(error.to_string()))?;
-    tasks::replace(io, path, archived).await.map(|()| found)
+    if found != SealedFile::Lost {
+        return tasks::replace(io, path, archived).await.map(|()| found);
+    }
+
+    // The index only helps to verify the repair. Startup would believe it for a file of the right length.
+    if OpenFile::open(io, segment, OpenMode::Read).await.map_or(true, |file| file.len != index.bytes) {
+        let _ = tasks::replace(io, path, archived).await;
+    }
+    Ok(found)
 }
 
 /// It does not wait for space: the descriptor would keep a full disk full.

@@ -110,9 +110,7 @@ impl<S: Store> Partitions<S> {
         let Some(partition) = self.by_key.get_mut(&key) else { return false };
         let salvage_epoch = partition.salvage_epoch;
         let outcome = take(&mut self.store, partition, answer, now, &mut self.records_set_aside);
-        if partition.salvage_epoch != salvage_epoch {
-            (self.wants_checkpoint, self.wants_review) = (true, true);
-        }
+        self.wants_checkpoint |= partition.salvage_epoch != salvage_epoch;
         if partition.observer.is_some() {
             self.hear_observed(key, answer);
         } else {

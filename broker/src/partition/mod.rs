@@ -253,6 +253,7 @@ impl<S: Store> Partitions<S> {
         if !self.unsent.is_empty()
             || !self.progressed.is_empty()
             || self.wants_review
+            || self.wants_checkpoint
             || self.store.has_repair_event()
             || self.has_unsent_pass()
         {

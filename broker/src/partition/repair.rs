@@ -19,6 +19,9 @@ use protocol::ErrorCode;
 use protocol::batch::{ProducerBatch, iter_batches};
 use protocol::messages::fetch::PartitionData;
 
+/// The partition is offline until its salvage has succeeded.
+const SALVAGE_RETRY_MS_MAX: u64 = 10_000;
+
 /// One fetch with the replica id of repairs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RepairFetch {
@@ -176,6 +179,7 @@ impl<S: Store> Partitions<S> {
         // After a resignation the next election may pick an empty replica, so a salvage waits for disk space.
         let has_failed = matches!(result, Err(RepairError::Failed(_) | RepairError::NoCopy(_)));
         partition.failed_salvages += u8::from(has_failed && partition.gives_up_batches());
+        let is_salvage = partition.gives_up_batches();
         let Some(repair) = &mut partition.repair else { return };
         self.wants_review = true;
         self.progressed.insert(key);
@@ -183,15 +187,23 @@ impl<S: Store> Partitions<S> {
         // A replica that is out of service does not wait for records that its leader does without.
         let before = repair.status;
         repair.end(result, leader.filter(|_| partition.health == Health::Fenced), self.now_ms);
+        if is_salvage {
+            repair.retry_by(self.now_ms + SALVAGE_RETRY_MS_MAX);
+        }
         let is_start_lost =
             matches!(result, Err(RepairError::NoCopy(offset)) if Some(*offset) == partition.missing_start);
         if let Some(oldest) = repair.oldest_elsewhere().filter(|_| is_start_lost) {
             **repair = Repair::new();
             self.raise_missing_start(key, oldest);
         } else if let Some(error) = result.as_ref().err().filter(|_| repair.status != before) {
+            let advice = if repair.status == Status::Blocked {
+                "If the disk is full, free the space of two segments"
+            } else {
+                "Start any of its replicas that are down, or give the records up: with kafka-delete-records, or without a leader \
+                 by an unclean election"
+            };
             tracing::error!(
-                "{}-{} is damaged and not repaired yet: {error}. The repair is retried. Start any of its replicas \
-                 that are down, or give the records up: with kafka-delete-records, or without a leader by an unclean election",
+                "{}-{} is damaged and not repaired yet: {error}. The repair is retried. {advice}",
                 partition.name,
                 key.index
             );

@@ -37,7 +37,7 @@ impl<S: Store> Partitions<S> {
             );
             repair.retry_now();
             partition.salvage_epoch = Some(partition.leader_epoch);
-            (self.wants_checkpoint, self.wants_review) = (true, true);
+            self.wants_checkpoint = true;
         }
     }
 

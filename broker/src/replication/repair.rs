@@ -143,6 +143,11 @@ impl Repair {
         };
     }
 
+    /// Shortens the backoff.
+    pub(crate) fn retry_by(&mut self, latest_ms: u64) {
+        self.due_ms = self.due_ms.map(|ms| ms.min(latest_ms));
+    }
+
     /// Forgets the backoff, because another peer may be able to help now.
     pub(crate) fn retry_now(&mut self) {
         self.failures = self.failures.min(PASSES_MIN);

@@ -21,6 +21,11 @@ impl<S: Store> Broker<S> {
     }
 
     pub(super) fn drive_repairs(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
+        // Its write begins before the salvage, which takes several flushes before it changes the log.
+        if std::mem::take(&mut self.partitions.wants_checkpoint) {
+            self.store_high_watermarks();
+        }
+
         let mut fetches = self.partitions.drive_repairs(self.now, &self.image, timer);
         fetches.append(&mut self.partitions.poll_peer_compaction(&self.image));
         fetches.extend(std::iter::from_fn(|| self.partitions.poll_source_check()));

@@ -50,7 +50,7 @@ impl<S: Store> Broker<S> {
             return;
         }
         review.due_ms = timer.after(REVIEW_MS.min(cluster.replica_lag_time_max_ms.div_ceil(2)));
-        if std::mem::take(&mut self.partitions.wants_checkpoint) || timer.now_ms >= review.checkpoint_ms {
+        if timer.now_ms >= review.checkpoint_ms {
             review.checkpoint_ms = timer.now_ms.saturating_add(cluster.replica_high_watermark_checkpoint_interval_ms);
             self.store_high_watermarks();
         }

@@ -6,6 +6,7 @@ use super::exchange::Exchange;
 use super::lost_markers::{KnownTransactions, LostMarkers, OpenTransactions};
 use super::want::{Accepted, Want};
 use super::window::Window;
+use crate::io::Op;
 use crate::log::accept::without_records;
 use crate::log::shortage::Shortage;
 use crate::log::{aside, names, tasks};
@@ -27,6 +28,8 @@ pub(in crate::log) struct Salvage {
     /// The base offsets of the log's segments, and the index of the damaged one.
     pub(in crate::log) bases: Vec<i64>,
     pub(in crate::log) at: usize,
+    /// The offsets of the owner's snapshots.
+    pub(in crate::log) snapshots: Vec<i64>,
     pub(in crate::log) known: Rc<KnownTransactions>,
 }
 
@@ -85,12 +88,17 @@ impl Salvage {
         let kept = match aside::keep_bytes(io, &path, 0..u64::MAX, &copy).await {
             Ok(()) => format!("is in {}", self.stray.display()),
             Err(error) if Shortage::of(&error).is_none() => format!("could not be set aside: {error}"),
-            Err(error) => return Err(RepairError::of_io(&copy, &error)),
+            Err(error) => {
+                io.detach(Op::RemoveDir { path: self.stray.clone() });
+                return Err(RepairError::of_io(&copy, &error));
+            }
         };
 
         // A snapshot from within a hole need not agree with the new markers, from which the other replicas learn.
-        if given_up.iter().any(|lost| (lost.start + 1..lost.end).contains(&self.known.upto)) {
-            let snapshot = names::snapshot(&self.dir, self.known.upto);
+        for upto in
+            self.snapshots.iter().filter(|upto| given_up.iter().any(|lost| (lost.start + 1..lost.end).contains(upto)))
+        {
+            let snapshot = names::snapshot(&self.dir, *upto);
             tasks::unlink(io, &snapshot).await.map_err(|error| RepairError::of_io(&snapshot, &error))?;
         }
         for Range { start, end } in given_up {

@@ -193,6 +193,7 @@ impl LogSet {
             stray: names::stray_folder(&log.name.dir, &place::random_id(&io)),
             bases: log.segments.iter().map(|segment| segment.base).collect(),
             at,
+            snapshots: log.snapshots.clone(),
             known,
         });
         let job = Job {

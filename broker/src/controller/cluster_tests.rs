@@ -5,6 +5,7 @@ use super::limits::COMPARE_WAIT_MS;
 use super::plan::{How, Layout, NewTopic, Plan, Target};
 use super::random::Random;
 use super::sessions::Sessions;
+use super::{Controller, ControllerOutput};
 use crate::cluster::disk_report::DiskReport;
 use crate::config::Values;
 use crate::metadata::image::{LOST_DIRECTORY, RECOVERING};
@@ -431,4 +432,30 @@ fn sessions_end_early_with_their_connection_and_not_by_a_stall_of_the_controller
     let times = (0..=1_000).step_by(50).chain((60_000..61_000).step_by(50));
     let ended: Vec<_> = times.map(|ms| (ms, sessions.expire(ms))).filter(|(_, ids)| !ids.is_empty()).collect();
     assert_eq!(ended, [(400, vec![2]), (60_400, vec![1, 3, 4])]);
+}
+
+#[test]
+fn changes_that_wait_for_a_commit_share_the_next() {
+    let (_, image) = Cluster::new().plan.finish().unwrap();
+    let mut controller = Controller::new(Arc::new(image), 1, 1);
+    let tickets = ["a", "b", "c"].map(|name| {
+        let new = NewTopic { name: name.to_owned(), layout: Layout::Manual(vec![vec![1]]), configs: Values::new() };
+        let mut plan = controller.plan();
+        plan.create_topic(&new, controller.random()).unwrap();
+        controller.stage(plan).unwrap()
+    });
+
+    let (mut batch_counts, mut done) = (Vec::new(), Vec::new());
+    while let Some(output) = controller.poll() {
+        match output {
+            ControllerOutput::Append { ticket, batch } => {
+                batch_counts.push(protocol::batch::iter_batches(&batch).count());
+                controller.appended(ticket, Ok(()));
+            }
+            ControllerOutput::Publish(image) => controller.applied(super::CONTROLLER, image.version()),
+            ControllerOutput::Done { ticket, result } => done.push(result.map(|()| ticket)),
+        }
+    }
+    assert_eq!(batch_counts, [1, 2]);
+    assert_eq!(done, tickets.map(Ok));
 }

@@ -38,7 +38,7 @@ pub enum ControllerOutput {
     Append {
         /// Comes back in [`Controller::appended`].
         ticket: ChangeTicket,
-        /// The batch, its offsets set.
+        /// The batch, its offsets set. In a cluster there may be several, of all changes up to `ticket`.
         batch: Vec<u8>,
     },
     /// Give this image to every shard; each answers by [`Controller::applied`].
@@ -79,8 +79,7 @@ pub struct Controller {
     newest: Arc<MetadataImage>,
     /// With everything that the log has for certain; what was published last.
     durable: Arc<MetadataImage>,
-    /// Staged and not yet durable, oldest first; the last one's image is `newest`. Only the first is with the log: were the
-    /// second there too, it could outlive the first, on which it was planned.
+    /// Staged and not yet durable, oldest first; the last one's image is `newest`. The log has one append at a time.
     in_flight: VecDeque<Staged>,
     /// Published and not yet applied everywhere, by version.
     published: BTreeMap<i64, ChangeTicket>,
@@ -167,31 +166,40 @@ impl Controller {
         self.newest = Arc::new(image);
         self.in_flight.push_back(Staged { ticket, image: Arc::clone(&self.newest), batch });
         if self.in_flight.len() == 1 {
-            self.append_first();
+            self.append_next();
         }
         Some(ticket)
     }
 
-    fn append_first(&mut self) {
-        if let Some(first) = self.in_flight.front_mut() {
-            let batch = std::mem::take(&mut first.batch);
-            self.outputs.push_back(ControllerOutput::Append { ticket: first.ticket, batch });
+    /// The quorum gets all waiting changes at once, or they would queue without bound on a slow disk. A standalone broker's log gets
+    /// only the first: the second could outlive it, although it was planned on top of it.
+    fn append_next(&mut self) {
+        let count = if self.newest.is_alone() { 1 } else { self.in_flight.len() };
+        let (mut last, mut batch) = (None, Vec::new());
+        for staged in self.in_flight.iter_mut().take(count) {
+            last = Some(staged.ticket);
+            batch.extend(std::mem::take(&mut staged.batch));
         }
+        self.outputs.extend(last.map(|ticket| ControllerOutput::Append { ticket, batch }));
     }
 
     /// The log has, or has not, taken a batch. A failure takes back every change staged since, too: they were planned on
     /// top of it.
     pub fn appended(&mut self, ticket: ChangeTicket, result: Result<(), ErrorCode>) {
-        let Some(first) = self.in_flight.pop_front_if(|first| first.ticket == ticket) else { return };
+        let Some(last) = self.in_flight.iter().position(|it| it.ticket == ticket && it.batch.is_empty()) else {
+            return;
+        };
         match result {
             Ok(()) => {
-                self.published.insert(first.image.version(), ticket);
-                self.durable = first.image;
+                for staged in self.in_flight.drain(..=last) {
+                    self.published.insert(staged.image.version(), staged.ticket);
+                    self.durable = staged.image;
+                }
                 self.outputs.push_back(ControllerOutput::Publish(Arc::clone(&self.durable)));
-                self.append_first();
+                self.append_next();
             }
             Err(code) => {
-                let failed = std::iter::once(ticket).chain(self.in_flight.drain(..).map(|staged| staged.ticket));
+                let failed = self.in_flight.drain(..).map(|staged| staged.ticket);
                 self.outputs.extend(failed.map(|ticket| ControllerOutput::Done { ticket, result: Err(code) }));
                 self.newest = Arc::clone(&self.durable);
             }

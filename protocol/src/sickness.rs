@@ -24,14 +24,17 @@ pub enum Sickness {
     ReplicaDamaged = 32,
     /// The node is configured to be a voter of the controller quorum, and is only an observer.
     NotVoter = 64,
+    /// It reaches the controller, but connections to or from the other brokers fail.
+    CutOff = -128,
 }
 
 impl Sickness {
-    const ALL: [Sickness; 7] = [
+    const ALL: [Sickness; 8] = [
         Self::DiskHanging,
         Self::DiskFailed,
         Self::DiskFull,
         Self::NoController,
+        Self::CutOff,
         Self::ReplicaDamaged,
         Self::NotVoter,
         Self::DiskSlow,
@@ -54,6 +57,7 @@ impl Sickness {
             Self::DiskFailed => "disk_failed",
             Self::DiskFull => "disk_full",
             Self::NoController => "isolated",
+            Self::CutOff => "peers_unreachable",
             Self::DiskSlow => "disk_slow",
             Self::ReplicaDamaged => "replica_damaged",
             Self::NotVoter => "not_voter",
@@ -67,6 +71,7 @@ impl Sickness {
             Self::DiskFailed => "a log directory is offline after I/O errors",
             Self::DiskFull => "a log directory is nearly full, and refuses producers",
             Self::NoController => "it is cut off from the controller",
+            Self::CutOff => "connections to or from the other brokers fail",
             Self::DiskSlow => "its disk is slow to flush",
             Self::ReplicaDamaged => "a replica is damaged and not repaired yet (the node's log names the partition)",
             Self::NotVoter => "it is configured to vote, but is an observer (see kafka-metadata-quorum add-controller)",

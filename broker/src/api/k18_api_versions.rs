@@ -11,6 +11,7 @@
 //! says otherwise; Produce is listed from 0 in any case (KAFKA-18659). To an unknown
 //! version Kafka lists ApiVersions alone; we list everything.
 
+use crate::cluster::neighbours;
 use crate::connections::HeartbeatWait;
 use crate::limits::CLIENT_SOFTWARE_BYTES_MAX;
 use crate::metadata::features;
@@ -88,6 +89,11 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             broker.connections.by_id.get(&request.origin.conn).is_some_and(|conn| conn.is_served(broker.now));
         let ringlog = match &*body.client_software_name {
             "ringlog" => 1 + i8::from(broker.has_joined()),
+            neighbours::CLIENT_SOFTWARE_NAME if is_authenticated => body
+                .client_software_version
+                .parse()
+                .is_ok_and(|id| broker.image.health().unreachable.contains(&id))
+                .into(),
             sickness::CLIENT_SOFTWARE_NAME if is_authenticated => Sickness::encode(|cause| broker.suffers(cause)),
             _ => 0,
         };

@@ -18,7 +18,7 @@ const _: () = assert!(BrokerHeartbeatRequest::VERSIONS.max == 2, "check FIXED_BY
 /// The default stands for a broker that sends none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DiskReport {
-    /// No log directory that takes new partitions is healthy.
+    /// No log directory that takes new partitions is healthy, or the broker is cut off from its peers.
     pub(crate) is_unwritable: bool,
     pub(crate) is_hanging: bool,
     /// See [`Watchdog::latency_ms`](super::health::Watchdog::latency_ms).

@@ -50,6 +50,10 @@ pub struct NodeHealth {
     pub(crate) is_slow: bool,
     /// A disk hangs, and the controller has fenced the broker. It does not if the other brokers' disks are as slow.
     pub(crate) is_fenced_for_disk: bool,
+    /// The [neighbours](super::neighbours) that its probes do not reach.
+    pub(crate) unreachable: Vec<i32>,
+    /// It reaches the controller, and its links to both neighbours are broken.
+    pub(crate) is_cut_off: bool,
 }
 
 impl NodeHealth {
@@ -65,6 +69,7 @@ impl NodeHealth {
             Sickness::DiskFailed => self.has(DirHealth::Failed),
             Sickness::DiskFull => self.has(DirHealth::Full),
             Sickness::NoController => self.has_lost_controller,
+            Sickness::CutOff => self.is_cut_off,
             Sickness::DiskSlow => self.is_slow,
             _ => false,
         }

@@ -40,6 +40,8 @@ pub(crate) enum Lane {
     Throttled,
     /// Fetches of damaged ranges.
     Repairs,
+    /// Probes of the neighbouring brokers.
+    Probes,
     /// What a follower asks that is answered at once.
     Acknowledgements,
     /// What leaders ask the coordinators of transactions.

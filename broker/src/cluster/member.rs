@@ -233,7 +233,8 @@ impl Member {
                 && !cordon::is_cordoned(image.layers(), &dir.path)
         };
         let report = DiskReport {
-            is_unwritable: !settings.log_dirs.iter().zip(&health.dirs).enumerate().any(takes_partitions),
+            is_unwritable: health.is_cut_off
+                || !settings.log_dirs.iter().zip(&health.dirs).enumerate().any(takes_partitions),
             is_hanging: health.has(DirHealth::Hanging),
             latency_ms: flush_latency_ms,
         };

@@ -8,6 +8,7 @@ pub mod health;
 pub(crate) mod links;
 pub(crate) mod member;
 pub(crate) mod metadata_replica;
+pub(crate) mod neighbours;
 
 use crate::controller::random::Random;
 use crate::log_dirs::DirId;

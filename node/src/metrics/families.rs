@@ -153,7 +153,7 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
     ] {
         out.family(&format!("ringlog_{name}"), Gauge, help).series(&[], value);
     }
-    out.family("ringlog_node_sick", Gauge, "1 while this node is not ready for this cause.");
+    out.family("ringlog_node_sick", Gauge, "1 while this node is sick for this cause.");
     readings.sickness().iter().for_each(|(cause, holds, _)| _ = out.series(&[("cause", cause)], u64::from(*holds)));
     type OfFolder = fn(&console::Folder) -> u64;
     let each: [Family<OfFolder>; 3] = [

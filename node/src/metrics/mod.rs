@@ -158,6 +158,8 @@ impl Node for Observed {
         match readings.worst_sickness() {
             // No other broker can take its clients, and the operator needs it in order to delete topics.
             Some(_) if self.is_standalone && readings.serves_reads() => Health::Ready,
+            // Kubernetes removes the DNS name of a pod that is not ready, which would keep it cut off.
+            Some(cause) if cause == protocol::sickness::Sickness::CutOff.description() => Health::Ready,
             Some(cause) => Health::Unready(cause),
             None if readings.is_fenced() => Health::Unready("fenced: the controller does not hear from this broker"),
             None => Health::Ready,

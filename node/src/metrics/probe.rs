@@ -117,15 +117,16 @@ impl Readings {
     }
 
     /// Each way in which a node can be sick: its label, whether it holds, and its description.
-    pub(super) fn sickness(&self) -> [(&'static str, bool, &'static str); 4] {
+    pub(super) fn sickness(&self) -> [(&'static str, bool, &'static str); 5] {
         let health = self.image().health();
         let is_isolated = health.has_lost_controller && self.shards.iter().any(|shard| shard.is_stranded);
-        let disk = |cause: Sickness| (cause.label(), health.suffers(cause), cause.description());
+        let of = |cause: Sickness| (cause.label(), health.suffers(cause), cause.description());
         [
-            disk(Sickness::DiskHanging),
+            of(Sickness::DiskHanging),
             ("isolated", is_isolated, "isolated: neither the controller nor the other replicas respond"),
-            disk(Sickness::DiskFailed),
-            disk(Sickness::DiskFull),
+            of(Sickness::DiskFailed),
+            of(Sickness::DiskFull),
+            of(Sickness::CutOff),
         ]
     }
 

@@ -74,6 +74,31 @@ def test_a_broker_with_a_full_disk_gets_no_new_partitions_and_status_says_why(cl
 
 
 @pytest.mark.full
+def test_a_broker_that_its_peers_cannot_reach_is_named_and_gets_no_new_partitions(cluster):
+    cause, metrics = "connections to or from the other brokers fail", {}
+    for node in cluster.nodes:
+        port, metrics[node.id] = servers.free_port(), f"127.0.0.1:{servers.free_port()}"
+        # Broker 3 listens on an address that its name does not resolve to.
+        everywhere(cluster, f"broker{node.id}.test", "127.0.0.2" if node.id == 3 else "127.0.0.1")
+        node.configure({
+            **cluster.settings, "metrics.listener": metrics[node.id], "inter.broker.listener.name": "IN",
+            "listeners": f"PLAINTEXT://{node.address},CONTROLLER://127.0.0.1:{node.controller_port},IN://127.0.0.1:{port}",
+            "advertised.listeners": f"PLAINTEXT://{node.address},IN://broker{node.id}.test:{port}",
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,IN:PLAINTEXT",
+        })
+
+    cluster.start()[3].says("connections from the other brokers fail")
+    wait_for(lambda: status(cluster[1]).get("problems") == [f"node 3 is sick: {cause}"])
+    assert http(f"http://{metrics[3]}/readyz")[:2] == (200, f"ok\nwarning: {cause}\n")
+    assert 'ringlog_node_sick{cause="peers_unreachable"} 1' in http(f"http://{metrics[3]}/metrics")[1]
+    cluster.create("new", 6, 2)
+    assert {replica for it in cluster.partitions("new") for replica in it.replicas} == {1, 2}
+
+    everywhere(cluster, "broker3.test", "127.0.0.1")
+    wait_for(lambda: status(cluster[1]).get("problems") == [])
+
+
+@pytest.mark.full
 def test_status_names_a_hanging_disk_and_clients_get_no_outdated_metadata(cluster):
     (cluster.start()[3].faults / "flush-ms").write_text(FOREVER_MS)
     wait_for(lambda: status(cluster[1]).get("problems") == [f"node 3 is fenced: {HANGS}"])

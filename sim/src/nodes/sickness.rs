@@ -6,6 +6,7 @@ use super::actor::Actor;
 use super::router::Router;
 use super::truth::{Checked, ensure, key_of};
 use engine::io::sim::{Chance, SimWorld};
+use protocol::sickness::Sickness as Cause;
 
 /// What is wrong with the node. Its process keeps running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +29,9 @@ impl Sickness {
     }
 }
 
+/// Within this time a node with a network fault says so, and no other does.
+const DIAGNOSIS_MS: u64 = 15_000;
+
 /// A hanging disk stays so for this many milliseconds, which is longer than any deadline.
 const HANG_MS: u64 = 12_000;
 
@@ -45,6 +49,17 @@ pub(super) async fn check_progress(me: &mut Actor) -> Checked {
     switch(me, id, sickness, true);
     write_everywhere(me, id, sickness.deadline_ms(), 1_000, &format!("{sickness:?}")).await?;
 
+    if matches!(sickness, Isolated | Unreachable | Mute) {
+        me.until(DIAGNOSIS_MS, |scene| {
+            for node in scene.nodes.borrow().iter() {
+                let causes = [Cause::CutOff, Cause::NoController];
+                let is_sick = node.image().is_some_and(|image| causes.iter().any(|it| image.health().suffers(*it)));
+                ensure!(is_sick == (node.id == id), "node {} has the wrong diagnosis of {sickness:?}", node.id);
+            }
+            Ok(())
+        })
+        .await?;
+    }
     if sickness == HangingDisk {
         me.sleep(HANG_MS.saturating_sub(me.now().since(began).as_millis() as u64)).await;
     }

@@ -57,10 +57,11 @@ impl Plan {
 
     /// Gives partitions back to their preferred leaders; true if there may be more.
     pub fn rebalance_leaders(&mut self) -> bool {
-        let mut count = 0;
+        let (mut count, sick) = (0, self.placer.sick.clone());
         self.elect_all(Election::Preferred, |partition| {
             let first = partition.replicas.first().filter(|id| partition.leader >= 0 && **id != partition.leader);
-            let is_due = count < REBALANCED_MAX && first.is_some_and(|id| partition.isr.contains(id));
+            let is_due =
+                count < REBALANCED_MAX && first.is_some_and(|id| partition.isr.contains(id) && !sick.contains(id));
             count += usize::from(is_due);
             is_due
         });

@@ -139,6 +139,17 @@ impl<S: Store> Broker<S> {
         health.has_lost_controller = seat.member.has_lost_controller(cluster, election_ms, timer);
         health.is_fenced_for_disk = health.has(DirHealth::Hanging) && seat.member.is_fenced;
 
+        health.unreachable = seat.neighbours.unreachable();
+        health.is_cut_off = seat.neighbours.is_cut_off() && !health.has_lost_controller;
+        if health.is_cut_off && !self.image.health().is_cut_off {
+            seat.member.hurry();
+            let direction = if health.unreachable.is_empty() { "from" } else { "to" };
+            tracing::error!(
+                "connections {direction} the other brokers fail, so this broker gets no new partitions. Check firewalls, and the \
+                 inter-broker listener in advertised.listeners"
+            );
+        }
+
         if self.has_image && health.dirs != self.image.health().dirs {
             seat.member.hurry();
         }

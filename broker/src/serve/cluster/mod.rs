@@ -1,13 +1,14 @@
 //! Driving a node of a cluster. Inputs only note what happened; all that follows from them is done once a turn, in
 //! [`Broker::drive_cluster`], so that one request speaks for many partitions.
 //!
-//! Shard 0 has [`quorum`], [`membership`] and [`forward`]. Every shard has [`fetchers`], [`review`], [`stranded`] and [`transactions`]
+//! Shard 0 has [`quorum`], [`membership`], [`probes`] and [`forward`]. Every shard has [`fetchers`], [`review`], [`stranded`] and [`transactions`]
 //! for its own partitions, and in a follower [`region`].
 
 mod disks;
 mod fetchers;
 mod forward;
 mod membership;
+mod probes;
 mod quorum;
 mod region;
 mod repairs;
@@ -41,6 +42,7 @@ enum Purpose {
     Quorum(raft::RequestId, ApiKey),
     Registration,
     Heartbeat,
+    Probe(crate::cluster::neighbours::Peer),
     Forward(u64),
     /// How far the metadata goes behind that forwarded request.
     MetadataEnd(u64),
@@ -187,6 +189,7 @@ impl<S: Store> Broker<S> {
         }
         self.drive_quorum(cluster, &mut timer);
         self.drive_membership(cluster, &mut timer);
+        self.send_probes(cluster, &mut timer);
         self.drive_forwards(&mut timer);
         self.drive_repairs(cluster, &mut timer);
         self.review(cluster, &mut timer);
@@ -208,6 +211,7 @@ impl<S: Store> Broker<S> {
             Purpose::Quorum(id, key) => self.quorum_answered(id, key, outcome),
             Purpose::Registration => self.registration_answered(outcome, cluster),
             Purpose::Heartbeat => self.heartbeat_answered(outcome),
+            Purpose::Probe(peer) => self.probe_answered(peer, outcome, cluster),
             Purpose::Forward(id) => self.forward_answered(id, outcome),
             Purpose::MetadataEnd(id) => self.metadata_end_told(id, outcome),
             Purpose::ProducerIds => {
@@ -259,6 +263,7 @@ impl<S: Store> Broker<S> {
 
     /// This shard has a newer image than `old`.
     pub(super) fn cluster_follows_image(&mut self, old: &crate::metadata::MetadataImage) {
+        self.choose_neighbours();
         let controller = self.image.controller_address();
         self.cluster
             .links

@@ -6,6 +6,7 @@ use crate::cluster::health::Watchdog;
 use crate::cluster::links::{Call, CallError, Lane, Outcome};
 use crate::cluster::member::Member;
 use crate::cluster::metadata_replica::MetadataReplica;
+use crate::cluster::neighbours::Neighbours;
 use crate::controller::sessions::Sessions;
 use crate::controller::{ChangeTicket, Controller};
 use crate::cores::Endpoint;
@@ -27,6 +28,7 @@ pub(super) struct Seat {
     pub(super) replica: MetadataReplica,
     pub(super) member: Member,
     pub(super) watchdog: Watchdog,
+    pub(super) neighbours: Neighbours,
     pub(super) standing: super::membership::Standing,
     /// Requests that the quorum has yet to answer.
     asked: BTreeMap<ReplyTo, (Origin, Header)>,
@@ -51,6 +53,7 @@ impl<S: Store> Broker<S> {
                     replica,
                     member: Member::new(&self.settings, found.predecessors),
                     watchdog: Watchdog::new(&self.settings.log_dirs, self.now.mono_ms),
+                    neighbours: Neighbours::default(),
                     standing: super::membership::Standing::new(self.shards, self.now.mono_ms),
                     asked: BTreeMap::new(),
                     asked_count: 0,

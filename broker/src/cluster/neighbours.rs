@@ -1,0 +1,107 @@
+//! Finds out whether a broker that reaches the controller is cut off from the other brokers, in either direction.
+//!
+//! The unfenced brokers form a ring by id, and each probes its two neighbours. A response says whether the neighbour's own probes
+//! of this broker fail. One broken link does not show which end is at fault, so a broker is cut off only if both are broken.
+
+use crate::io::Timer;
+
+/// Makes an ApiVersions request a probe. Its software version is the sender's id, and the response's `Ringlog` field is 1 if the
+/// sender cannot be reached.
+pub(crate) const CLIENT_SOFTWARE_NAME: &str = "ringlog-probe";
+
+/// From the end of a probe to the next.
+const INTERVAL_MS: u64 = 1_000;
+/// A single failure may be this process's own stall.
+const FAILURES_MIN: u32 = 2;
+
+/// A broker's id and epoch.
+pub(crate) type Peer = (i32, i64);
+
+/// Calling order: [`Neighbours::follow`] when the brokers may have changed, [`Neighbours::poll`] until it returns `None`, and
+/// [`Neighbours::probed`] once for each peer that it returned.
+#[derive(Debug, Default)]
+pub(crate) struct Neighbours(Vec<Neighbour>);
+
+#[derive(Debug, Default)]
+struct Neighbour {
+    peer: Peer,
+    /// `u64::MAX` while a probe is in flight.
+    due_ms: u64,
+    reached_ms: u64,
+    failures: u32,
+    is_unreachable: bool,
+    cannot_reach_us: bool,
+}
+
+impl Neighbours {
+    /// `ring` is ascending. Returns whether a neighbour was dropped.
+    pub(crate) fn follow(&mut self, me: i32, ring: &[Peer], now_ms: u64) -> bool {
+        let at = ring.iter().position(|(id, _)| *id == me).filter(|_| ring.len() >= 3);
+        let peers =
+            at.map_or_else(Vec::new, |at| [1, ring.len() - 1].map(|step| ring[(at + step) % ring.len()]).into());
+        let dropped = self.0.extract_if(.., |it| !peers.contains(&it.peer)).count();
+        for peer in peers {
+            if self.0.iter().all(|it| it.peer != peer) {
+                self.0.push(Neighbour {
+                    peer,
+                    due_ms: now_ms + INTERVAL_MS,
+                    reached_ms: now_ms,
+                    ..Neighbour::default()
+                });
+            }
+        }
+        dropped > 0
+    }
+
+    /// The next neighbour to probe now.
+    pub(crate) fn poll(&mut self, timer: &mut Timer) -> Option<Peer> {
+        let neighbour = self.0.iter_mut().find(|it| timer.is_due(it.due_ms))?;
+        neighbour.due_ms = u64::MAX;
+        Some(neighbour.peer)
+    }
+
+    /// `response` is whether the peer cannot reach this broker. Without one for `timeout_ms`, the peer is unreachable.
+    pub(crate) fn probed(&mut self, peer: Peer, response: Option<bool>, timeout_ms: u64, now_ms: u64) {
+        let Some(it) = self.0.iter_mut().find(|it| it.peer == peer) else { return };
+        it.due_ms = now_ms + INTERVAL_MS;
+        match response {
+            Some(cannot_reach_us) => (it.cannot_reach_us, it.failures, it.reached_ms) = (cannot_reach_us, 0, now_ms),
+            None => it.failures = it.failures.saturating_add(1),
+        }
+        it.is_unreachable = it.failures >= FAILURES_MIN && now_ms >= it.reached_ms.saturating_add(timeout_ms);
+    }
+
+    pub(crate) fn unreachable(&self) -> Vec<i32> {
+        self.0.iter().filter(|it| it.is_unreachable).map(|it| it.peer.0).collect()
+    }
+
+    pub(crate) fn is_cut_off(&self) -> bool {
+        !self.0.is_empty() && self.0.iter().all(|it| it.is_unreachable || it.cannot_reach_us)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether broker 1 is cut off after so many seconds in which each peer responds like this.
+    fn is_cut_off(brokers: i32, seconds: u64, response: fn(i32) -> Option<bool>) -> bool {
+        let mut neighbours = Neighbours::default();
+        neighbours.follow(1, &Vec::from_iter((1..=brokers).map(|id| (id, 0))), 0);
+        for now_ms in (0..=seconds).map(|second| second * 1_000) {
+            while let Some(peer) = neighbours.poll(&mut Timer { now_ms, wake_ms: 0 }) {
+                neighbours.probed(peer, response(peer.0), 5_000, now_ms);
+            }
+        }
+        neighbours.is_cut_off()
+    }
+
+    #[test]
+    fn a_broker_is_cut_off_when_both_links_stay_broken() {
+        assert!(is_cut_off(3, 5, |_| None));
+        assert!(is_cut_off(5, 1, |id| Some([2, 5].contains(&id))));
+        assert!(!is_cut_off(3, 4, |_| None));
+        assert!(!is_cut_off(3, 9, |id| (id == 2).then_some(false)));
+        assert!(!is_cut_off(2, 9, |_| None));
+    }
+}

@@ -3,6 +3,7 @@
 //! `story` calls this while all replicas are in sync and no other fault is active.
 
 use super::actor::Actor;
+use super::plan::Links;
 use super::router::Router;
 use super::truth::{Checked, ensure, key_of};
 use engine::io::sim::{Chance, SimWorld};
@@ -49,7 +50,8 @@ pub(super) async fn check_progress(me: &mut Actor) -> Checked {
     switch(me, id, sickness, true);
     write_everywhere(me, id, sickness.deadline_ms(), 1_000, &format!("{sickness:?}")).await?;
 
-    if matches!(sickness, Isolated | Unreachable | Mute) {
+    // The simulated firewall passes datagrams.
+    if sickness == Isolated || (matches!(sickness, Unreachable | Mute) && me.scene.plan.links == Links::Tcp) {
         me.until(DIAGNOSIS_MS, |scene| {
             for node in scene.nodes.borrow().iter() {
                 let causes = [Cause::CutOff, Cause::NoController];

@@ -39,6 +39,8 @@ const REGRESSIONS: &[&[&str]] = &[
     // A fetch that needs several disk reads, and a group member with a large lag.
     &["--seed", "266", "--seeds", "1"],
     &["--seed", "697781497", "--seeds", "1"],
+    // A leader becomes unreachable twice within a minute.
+    &["--nodes", "--seed", "950008"],
     // A pre-vote is rejected, and segments roll during the first commits, at 2 s per flush.
     &["--nodes", "--seed", "37", "--seconds", "2", "--only", "slow-flushes,kill"],
 ];

@@ -116,7 +116,11 @@ fn yields_to_intact_replica<C>(partition: &mut Partition<C>, now_ms: u64) -> boo
 
 /// Followers that stay in the ISR without fetching reach the controller but not this leader, so the fault is probably here.
 fn wants_handover<C>(partition: &mut Partition<C>, index: i32, now_ms: u64, cluster: &ClusterSettings) -> bool {
-    if !matches!(&partition.role, Role::Leader(leader) if leader.is_unheard(cluster.unheard_ms(), now_ms)) {
+    let Role::Leader(leader) = &partition.role else { return false };
+    if !leader.is_unheard(cluster.unheard_ms(), now_ms) {
+        // Leadership has come to rest here, so the next fault is a new one.
+        let is_over = leader.was_reached() && !partition.cannot_repair_itself();
+        partition.handover.take_if(|(epoch, _)| is_over && *epoch != partition.leader_epoch);
         return false;
     }
     if partition.handover.is_none_or(|(_, since_ms)| now_ms >= since_ms + HANDOVER_INTERVAL_MS) {

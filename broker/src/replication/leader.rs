@@ -159,6 +159,11 @@ impl Leader {
         last_ms.is_some_and(|ms| now_ms >= ms + for_ms)
     }
 
+    /// Whether a follower has fetched in this epoch.
+    pub(crate) fn was_reached(&self) -> bool {
+        self.followers.iter().any(|it| it.fetch.is_some())
+    }
+
     /// Lets [`Leader::propose`] remove the followers that have not fetched for so many milliseconds, if others have and min ISR holds.
     /// The controller does not fence a broker that reaches it but not this leader.
     pub(crate) fn note_cut_off(&mut self, for_ms: u64, now_ms: u64) {

@@ -79,7 +79,7 @@ def test_a_corrupt_last_batch_is_not_taken_for_a_torn_write(tmp_path):
         assert "metadata log" in ours("cluster", "recover", node.file, "--yes", code=1).err
         assert "Start the node first" in ours("hand-back", node.file, code=None).err
         cluster[3].start()
-        node.start().says("There is no active controller")
+        node.start().says("no active controller supplies it")
         assert "is the active controller" not in node.said() + cluster[3].said()
 
         cluster.start().settled("t")

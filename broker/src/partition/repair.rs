@@ -199,8 +199,8 @@ impl<S: Store> Partitions<S> {
             let advice = if repair.status == Status::Blocked {
                 "If the disk is full, free the space of two segments"
             } else {
-                "Start any of its replicas that are down, or give the records up: with kafka-delete-records, or without a leader \
-                 by an unclean election"
+                "Start any of its replicas that are down. Otherwise see \"Corrupt batch with no intact replica\" in the manual; \
+                 kafka-delete-records would delete all earlier records too"
             };
             tracing::error!(
                 "{}-{} is damaged and not repaired yet: {error}. The repair is retried. {advice}",

@@ -129,6 +129,7 @@ pub fn wait_for_cluster(config: &mut Config, file: Option<&Path>) -> Result<Past
             let own = file.filter(|_| cluster.controller.is_some());
             tracing::warn!(
                 "{} belongs to no cluster yet, and no controller responds: this node waits, and joins when one does. \
+                 If most controllers have lost their disks, see `ringlog cluster recover --help`, and do not format. \
                  To create a new cluster, which has no topics, run this for ONE of its controllers: ringlog format \
                  {}{}",
                 config.data_dirs[0].display(),

@@ -159,9 +159,9 @@ impl Leader {
         last_ms.is_some_and(|ms| now_ms >= ms + for_ms)
     }
 
-    /// Whether a follower has fetched in this epoch.
+    /// Whether a follower in the ISR has fetched in this epoch.
     pub(crate) fn was_reached(&self) -> bool {
-        self.followers.iter().any(|it| it.fetch.is_some())
+        self.followers.iter().any(|it| it.is_in_isr && it.fetch.is_some())
     }
 
     /// Lets [`Leader::propose`] remove the followers that have not fetched for so many milliseconds, if others have and min ISR holds.
@@ -323,6 +323,16 @@ mod tests {
             leader.note_cut_off(5_000, 5_000);
             assert_eq!(leader.propose(0, 100, 30_000, 5_000).map(|followers| followers.len()), expected);
         }
+    }
+
+    #[test]
+    fn only_a_follower_in_sync_shows_that_the_leader_can_be_reached() {
+        let leader = &mut Leader::new(0);
+        assign(leader, 5, &[1]);
+        fetch(leader, 5, 60);
+        assert!(!leader.was_reached());
+        assign(leader, 6, &[1, 2]);
+        assert!(leader.was_reached());
     }
 
     #[test]

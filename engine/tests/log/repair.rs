@@ -302,6 +302,36 @@ fn a_truncated_active_segment_is_rolled_and_repaired() {
 }
 
 #[test]
+fn a_restart_knows_of_a_truncated_segment_that_has_grown_again() {
+    for has_older_index in [false, true] {
+        let (world, mut rig, mut id) = written(&small());
+        if has_older_index {
+            rig.shutdown();
+            rig = boot(&world, &small());
+            id = rig.logs["t-0"];
+        }
+        rig.tolerates_damage = true;
+        rig.append(id, 1, 1000).unwrap();
+        rig.until_durable(id);
+        zero(&world, 195, 0..32_768);
+        trickle(&mut rig, id);
+
+        // With this snapshot, startup does not read the segment for its producers.
+        let end = rig.set().offsets(id).durable;
+        rig.set().put_snapshot(id, end, b"state".to_vec());
+        rig.pass(300);
+        drop(rig);
+        world.crash();
+
+        let mut rig = boot(&world, &small());
+        let id = rig.logs["t-0"];
+        assert!(rig.set().needs_repair(id), "{has_older_index}");
+        pass(&mut rig, id, RepairPolicy::Identical, healthy).unwrap();
+        assert_eq!(rig.read_all(id).len() as i64, end);
+    }
+}
+
+#[test]
 fn an_idle_log_that_loses_its_active_segment_is_repaired_or_fenced() {
     for (replace, is_replicated) in REPLACEMENTS[..2].iter().flat_map(|replace| [(replace, true), (replace, false)]) {
         let (world, mut rig, id) = written(&small());

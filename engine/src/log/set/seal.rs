@@ -74,6 +74,7 @@ impl LogSet {
             Ok(SealedFile::Lost) => self.report_lost_file(id, base),
             Ok(SealedFile::Intact) | Err(_) => {}
         }
+        let is_lost = matches!(result, Ok(SealedFile::Lost));
         if let Err(error) = result {
             if Shortage::of(&error).is_none() {
                 return self.trouble(id, Trouble::at_segment("seal", base, error));
@@ -92,7 +93,10 @@ impl LogSet {
         let Some(segment) = log.segments.iter_mut().find(|segment| segment.base == base) else { return };
         segment.is_sealed = true;
         let end = segment.end;
-        if let SegmentIndexState::Memory(index) = std::mem::replace(&mut segment.index, SegmentIndexState::File) {
+        // A lost segment may have no index file, and its repair is verified by the index.
+        if !is_lost
+            && let SegmentIndexState::Memory(index) = std::mem::replace(&mut segment.index, SegmentIndexState::File)
+        {
             indexes.borrow_mut().keep(id, base, index);
         }
         let is_obsolete = end <= log.start && matches!(log.health, Health::Good | Health::Short { .. });
@@ -132,8 +136,12 @@ pub(super) async fn complete(
         return tasks::replace(io, path, archived).await.map(|()| found);
     }
 
-    // The index only helps to verify the repair. Startup would believe it for a file of the right length.
-    if OpenFile::open(io, segment, OpenMode::Read).await.map_or(true, |file| file.len != index.bytes) {
+    // Startup believes any index that the file is long enough for, also one from an earlier shutdown.
+    tasks::unlink(io, path).await?;
+    tasks::sync_dir(io, path.parent().unwrap_or(Path::new("."))).await?;
+    // Any other index helps to verify a repair after a restart.
+    let opened = OpenFile::open(io, segment, OpenMode::Read).await;
+    if opened.map_or_else(|error| error.kind() == io::ErrorKind::NotFound, |file| file.len < index.bytes) {
         let _ = tasks::replace(io, path, archived).await;
     }
     Ok(found)

@@ -25,6 +25,8 @@ mod producer;
 mod regions;
 #[cfg(test)]
 mod repair_tests;
+#[cfg(test)]
+mod replica_tests;
 mod router;
 mod run;
 mod scene;

@@ -69,7 +69,7 @@ fn a_replica_whose_active_segment_is_deleted_is_restored() {
     });
 }
 
-fn play(script: impl AsyncFnOnce(Actor) -> Checked + 'static) {
+pub(super) fn play(script: impl AsyncFnOnce(Actor) -> Checked + 'static) {
     let plan = Plan { features: BTreeSet::new(), nodes: 3, voters: 3, links: Links::Tcp, ..Plan::draw(1) };
     let scene = Rc::new(Scene::new(&plan));
     for node in scene.nodes.borrow_mut().iter_mut() {
@@ -82,13 +82,19 @@ fn play(script: impl AsyncFnOnce(Actor) -> Checked + 'static) {
 }
 
 async fn fill(me: &mut Actor, replicas: &[i32]) -> Checked {
+    let configs = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01"), ("delete.retention.ms", "1")];
+    create(me, replicas, &configs).await?;
+    for offset in 0..END {
+        let key = if offset == TOMBSTONE { 0 } else { offset.min(UNIQUE_END) };
+        produce(me, offset, key as u8, (offset != TOMBSTONE).then_some(&[7; 900][..])).await?;
+    }
+    Ok(())
+}
+
+/// Creates `t0` with one partition and `min.insync.replicas=1`.
+pub(super) async fn create(me: &mut Actor, replicas: &[i32], configs: &[(&'static str, &'static str)]) -> Checked {
     me.until(PATIENCE_MS, Scene::check_whole).await?;
-    let configs = [
-        ("cleanup.policy", "compact"),
-        ("min.cleanable.dirty.ratio", "0.01"),
-        ("delete.retention.ms", "1"),
-        ("min.insync.replicas", "1"),
-    ];
+    let configs = configs.iter().copied().chain([("min.insync.replicas", "1")]);
     let topic = CreatableTopic {
         name: "t0".into(),
         num_partitions: -1,
@@ -96,31 +102,28 @@ async fn fill(me: &mut Actor, replicas: &[i32]) -> Checked {
         assignments: vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: replicas.to_vec() }],
         configs: configs
             .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) })
-            .into(),
+            .collect(),
     };
     me.ask(1, 7, &CreateTopicsRequest { topics: vec![topic], timeout_ms: 2_000, validate_only: false }).await?;
-    me.until(PATIENCE_MS, Scene::check_whole).await?;
+    me.until(PATIENCE_MS, Scene::check_whole).await
+}
 
-    let topic_id = me.scene.partitions()[0].topic;
-    for offset in 0..END {
-        let key = if offset == TOMBSTONE { 0 } else { offset.min(UNIQUE_END) };
-        let mut builder = BatchBuilder::new();
-        let value = (offset != TOMBSTONE).then_some(&[7; 900][..]);
-        builder.append(me.scene.world.wall_ms(), Some(&[key as u8]), value, &[]);
-        let batch = builder.build();
-        let partition_data = vec![PartitionProduceData { index: 0, records: Records::Bytes(&batch), mirror_at: -1 }];
-        let topic_data = vec![TopicProduceData { name: "".into(), topic_id, partition_data }];
-        let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 2_000, topic_data };
-        let response = me.ask(1, 13, &request).await?.ok_or("no response")?;
-        let base_offset =
-            response.read::<ProduceRequest<'_>>("a test")?.responses[0].partition_responses[0].base_offset;
-        ensure!(base_offset == offset, "offset {offset} is not written");
-        me.sleep(50).await;
-    }
+/// Writes one record to node 1, which must get `offset`.
+pub(super) async fn produce(me: &mut Actor, offset: i64, key: u8, value: Option<&[u8]>) -> Checked {
+    let mut builder = BatchBuilder::new();
+    builder.append(me.scene.world.wall_ms(), Some(&[key]), value, &[]);
+    let (batch, topic_id) = (builder.build(), me.scene.partitions()[0].topic);
+    let partition_data = vec![PartitionProduceData { index: 0, records: Records::Bytes(&batch), mirror_at: -1 }];
+    let topic_data = vec![TopicProduceData { name: "".into(), topic_id, partition_data }];
+    let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 2_000, topic_data };
+    let response = me.ask(1, 13, &request).await?.ok_or("no response")?;
+    let base_offset = response.read::<ProduceRequest<'_>>("a test")?.responses[0].partition_responses[0].base_offset;
+    ensure!(base_offset == offset, "offset {offset} is not written");
+    me.sleep(50).await;
     Ok(())
 }
 
-async fn stop(me: &Actor, id: i32) -> Checked {
+pub(super) async fn stop(me: &Actor, id: i32) -> Checked {
     me.scene.node(id).down_until = NEVER;
     me.scene.node(id).process.iter_mut().for_each(|process| process.request_stop());
     await_stop(me, id).await

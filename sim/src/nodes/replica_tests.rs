@@ -1,0 +1,96 @@
+//! Scripted faults that need exact timing or an operator's steps, which seeds seldom draw. Node 1 leads partition `t0-0`.
+
+use super::actor::{Actor, PATIENCE_MS};
+use super::repair_tests::{create, play, produce, stop};
+use super::scene::Scene;
+use super::truth::{Checked, ensure};
+use crate::cluster::process::NEVER;
+use protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
+use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use protocol::messages::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+
+/// Records of 900 bytes, which fill several segments.
+const END: i64 = 30;
+
+#[test]
+fn a_forwarded_change_is_applied_before_the_response_although_the_controller_dies() {
+    play(async |mut me| {
+        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        let controller = me.scene.image().controller_id().ok_or("no controller")?;
+        let broker = controller % 3 + 1;
+        let [near, far] = [controller, broker].map(|id| me.scene.node(id).machine.clone());
+        for (from, to) in [(&near, &far), (&far, &near)] {
+            from.link(to, |link| link.latency_ns = 100_000_000..100_000_001);
+        }
+
+        let topic =
+            CreatableTopic { name: "t0".into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
+        me.request_ms = PATIENCE_MS;
+        me.send(broker, 7, &CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, validate_only: false });
+        until_exactly(&me, |scene| scene.image().topic("t0").is_some()).await?;
+        // The response has reached the broker by then, and the commit has not.
+        me.sleep(130).await;
+        let has_topic = |me: &Actor| me.scene.node(broker).image().is_some_and(|image| image.topic("t0").is_some());
+        ensure!(!has_topic(&me), "the commit arrives too early for this test");
+        crash(&me, controller);
+
+        let response = me.receive().await?.ok_or("no response")?;
+        let code = response.read::<CreateTopicsRequest<'_>>("a test")?.topics[0].error_code;
+        ensure!(code == 0 && has_topic(&me), "the broker responds with {code} before it has the topic");
+        Ok(())
+    });
+}
+
+#[test]
+fn repairs_do_not_use_up_the_replication_throttle() {
+    play(async |mut me| {
+        fill(&mut me, &[1, 2], &[("leader.replication.throttled.replicas", "*")]).await?;
+        let (name, value) = ("leader.replication.throttled.rate".into(), Some("1000".into()));
+        let configs = vec![AlterableConfig { name, config_operation: 0, value }];
+        let resources = vec![AlterConfigsResource { resource_type: 4, resource_name: "1".into(), configs }];
+        me.ask(1, 1, &IncrementalAlterConfigsRequest { resources, validate_only: false }).await?;
+        stop(&me, 2).await?;
+        produce(&mut me, END, 0, Some(b"missed")).await?;
+
+        let partitions = vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
+        let topics = vec![FetchTopic { topic_id: me.scene.partitions()[0].topic, partitions, ..Default::default() }];
+        let repair = FetchRequest { replica_id: -7_001, topics, ..Default::default() };
+        // Charged to the throttle, these would hold the follower back for minutes.
+        for _ in 0..200 {
+            let response = me.ask(1, 13, &repair).await?.ok_or("no response")?;
+            let records = &response.read::<FetchRequest<'_>>("a test")?.responses[0].partitions[0].records;
+            ensure!(records.bytes().is_some_and(|bytes| !bytes.is_empty()), "a repair gets no records");
+        }
+        start(&me, 2);
+        me.until(PATIENCE_MS, Scene::check_whole).await
+    });
+}
+
+async fn fill(me: &mut Actor, replicas: &[i32], configs: &[(&'static str, &'static str)]) -> Checked {
+    create(me, replicas, configs).await?;
+    for offset in 0..END {
+        produce(me, offset, 0, Some(&[7; 900])).await?;
+    }
+    Ok(())
+}
+
+fn start(me: &Actor, id: i32) {
+    me.scene.node(id).down_until = me.now();
+}
+
+fn crash(me: &Actor, id: i32) {
+    me.scene.node(id).down_until = NEVER;
+    me.scene.node(id).machine.crash();
+}
+
+/// Returns within a millisecond of the condition coming true.
+async fn until_exactly(me: &Actor, holds: impl Fn(&Scene) -> bool) -> Checked {
+    let deadline = me.now().plus_millis(PATIENCE_MS);
+    while !holds(&me.scene) {
+        ensure!(me.now() < deadline, "stuck: {:?}", me.scene.image().topic("t0").map(|topic| &topic.partitions));
+        me.sleep(1).await;
+    }
+    Ok(())
+}

@@ -45,7 +45,8 @@ pub enum ClusterEffect {
     Disk(DiskOp),
     /// Store this snapshot durably, then give [`ClusterInput::SnapshotStored`]. On shard 0.
     StoreSnapshot(OffsetAndEpoch, Vec<u8>),
-    /// Keep this shard's [high watermarks](crate::replication::checkpoint) for the next start.
+    /// Keep this shard's [high watermarks](crate::replication::checkpoint) for the next start, then give
+    /// [`ClusterInput::HighWatermarksStored`]. A write that a newer one replaces may be skipped.
     StoreHighWatermarks(Vec<u8>),
     /// Write and flush a few bytes in this log directory, then give [`ClusterInput::DirProbed`]. On shard 0.
     ProbeDir(DirId),
@@ -62,6 +63,8 @@ pub enum ClusterInput<C> {
     Disk(Vec<u8>),
     /// A snapshot of so many bytes is durable.
     SnapshotStored(OffsetAndEpoch, u64),
+    /// These high watermarks are durable. `None` if a write has failed.
+    HighWatermarksStored(Option<Vec<u8>>),
     /// The files of the metadata log cannot be used any more.
     DiskFailed(String),
     /// The process is to end: hand everything over, until [`Broker::may_stop`](crate::Broker::may_stop). On shard 0.

@@ -82,6 +82,9 @@ impl<S: Store> Partitions<S> {
         let me = self.settings.node_id;
         for &key in &self.repairing {
             let Some(state) = state_of(key) else { continue };
+            if self.by_key.get(&key).is_some_and(Partition::awaits_salvage_epoch) {
+                continue;
+            }
             let is_next =
                 |it: &&Partition<_>| it.gives_up_batches() && it.repair.as_ref().is_some_and(|it| it.due_ms.is_some());
             let salvage = self.by_key.get(&key).filter(is_next).map(Partition::known_transactions);

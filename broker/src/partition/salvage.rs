@@ -5,12 +5,13 @@
 //!
 //! A salvage changes a log below its end, where truncation by leader epoch finds no difference. So each replica has a *salvage epoch*:
 //! the leader epoch in which the log that it copies was last salvaged. A follower that has another one than its leader sets its log
-//! aside, and with it the records that were given up.
+//! aside, and with it the records that were given up. The epoch is durable before the salvage begins, or a crash could hide the change.
 
 use super::Partitions;
 use super::state::{Health, Partition, Role};
 use crate::metadata::image::RECOVERING;
 use crate::metadata::{MetadataImage, PartitionImage};
+use crate::replication::checkpoint::HighWatermarks;
 use crate::replication::repair::Status;
 use crate::store::{KnownTransactions, Store};
 
@@ -41,6 +42,18 @@ impl<S: Store> Partitions<S> {
         }
     }
 
+    /// The checkpoint with these bytes is durable.
+    pub(crate) fn note_stored_salvage_epochs(&mut self, bytes: &[u8]) {
+        let mut stored = HighWatermarks::default();
+        if self.repairing.is_empty() || stored.read(bytes).is_err() {
+            return;
+        }
+        for key in &self.repairing {
+            let Some(partition) = self.by_key.get_mut(key) else { continue };
+            partition.stored_salvage_epoch = stored.take_salvage_epoch(*key);
+        }
+    }
+
     /// Whether this damaged replica keeps the leadership that an unclean election gave it.
     pub(super) fn is_salvaging(
         &self,
@@ -62,6 +75,11 @@ impl<C> Partition<C> {
             && matches!(self.role, Role::Leader(_))
             && self.health == Health::Fenced
             && self.failed_salvages < FAILED_SALVAGES_MAX
+    }
+
+    /// Whether its salvage may not begin yet. The checkpoint has only replicated partitions.
+    pub(super) fn awaits_salvage_epoch(&self) -> bool {
+        self.gives_up_batches() && self.is_replicated && self.stored_salvage_epoch != self.salvage_epoch
     }
 
     /// What recovery read after the snapshot may have lacked markers.

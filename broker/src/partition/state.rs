@@ -113,6 +113,8 @@ pub(crate) struct Partition<C> {
     pub(crate) condition: Condition,
     /// See [`salvage`](super::salvage).
     pub(crate) salvage_epoch: Option<i32>,
+    /// The same in the last checkpoint that became durable during a repair.
+    pub(crate) stored_salvage_epoch: Option<i32>,
     pub(crate) failed_salvages: u8,
     /// See [`missing_start`](super::missing_start).
     pub(crate) missing_start: Option<i64>,
@@ -188,6 +190,7 @@ impl<C> Partition<C> {
             source_check: None,
             condition: Condition::Recovered,
             salvage_epoch: None,
+            stored_salvage_epoch: None,
             failed_salvages: 0,
             missing_start: None,
             is_awaited: false,

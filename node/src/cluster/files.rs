@@ -49,6 +49,8 @@ pub struct ClusterFiles {
     high_watermarks: PathBuf,
     unwritten: Cell<Option<Vec<u8>>>,
     is_writing: Cell<bool>,
+    /// The last write of the high watermarks has failed, which was logged.
+    has_failed: Cell<bool>,
 }
 
 impl ClusterFiles {
@@ -79,6 +81,7 @@ impl ClusterFiles {
             high_watermarks: private.join(format!("{HIGH_WATERMARKS}{}", me.0)),
             unwritten: Cell::default(),
             is_writing: Cell::default(),
+            has_failed: Cell::default(),
         }));
         Ok(())
     }
@@ -114,20 +117,25 @@ impl ClusterFiles {
         });
     }
 
-    /// Writes the high watermarks; of several in a row the last counts.
-    pub fn store_high_watermarks(self: Rc<Self>, bytes: Vec<u8>) {
+    /// Writes the high watermarks, and tells `inbox`. Of several in a row the last counts.
+    pub fn store_high_watermarks(self: Rc<Self>, bytes: Vec<u8>, inbox: Inbox) {
         self.unwritten.set(Some(bytes));
         if self.is_writing.replace(true) {
             return;
         }
         self.io.clone().spawn(async move {
             while let Some(bytes) = self.unwritten.take() {
-                if let Err(error) = log::replace(&self.io, &self.high_watermarks, log::seal_copy(&bytes)).await {
+                let written = log::replace(&self.io, &self.high_watermarks, log::seal_copy(&bytes)).await;
+                let had_failed = self.has_failed.replace(written.is_err());
+                if let Some(error) = written.as_ref().err().filter(|_| !had_failed) {
                     tracing::warn!(
-                        "{}: {error}; the next start uses older high watermarks",
+                        "{}: {error}. Until a retry succeeds, a restart uses older high watermarks, and a damaged log that wins \
+                         an unclean election stays offline",
                         self.high_watermarks.display()
                     );
                 }
+                let stored = ClusterInput::HighWatermarksStored(written.is_ok().then_some(bytes));
+                inbox.borrow_mut().push_back(Input::Cluster(stored));
             }
             self.is_writing.set(false);
         });

@@ -4,7 +4,9 @@ use super::actor::{Actor, PATIENCE_MS};
 use super::repair_tests::{create, play, produce, stop};
 use super::scene::Scene;
 use super::truth::{Checked, ensure};
+use super::unlinking::files_of;
 use crate::cluster::process::NEVER;
+use broker::partition::ReplicaState;
 use protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
 use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::messages::incremental_alter_configs::{
@@ -68,6 +70,40 @@ fn repairs_do_not_use_up_the_replication_throttle() {
     });
 }
 
+#[test]
+fn a_salvage_waits_until_its_epoch_is_durable() {
+    play(async |mut me| {
+        damage_last_replica_in_sync(&mut me).await?;
+        // A directory in the place of the temporary file makes the write fail.
+        let machine = me.scene.node(1).machine.clone();
+        let obstacles = [0, 1, 2].map(|shard| format!("/data/.ringlog/high-watermarks-{shard}.rtmp"));
+        obstacles.iter().try_for_each(|path| machine.write_file(format!("{path}/file"), b""))?;
+        start(&me, 1);
+        until_exactly(&me, |scene| replica(scene, 1).is_some_and(|it| it.leads)).await?;
+        me.sleep(20_000).await;
+        ensure!(replica(&me.scene, 1).is_some_and(|it| it.leads && !it.is_well), "the salvage has not waited");
+
+        for (shard, path) in obstacles.iter().enumerate() {
+            machine.link_folder(path, format!("/elsewhere/{shard}"))?;
+            machine.remove_file(path)?;
+        }
+        until_exactly(&me, |scene| replica(scene, 1).is_some_and(|it| it.leads && it.is_well)).await
+    });
+}
+
+/// Stops both replicas of a topic with unclean elections. Node 2 is intact and out of sync, and startup will find node 1 damaged.
+async fn damage_last_replica_in_sync(me: &mut Actor) -> Checked {
+    fill(me, &[1, 2], &[("unclean.leader.election.enable", "true")]).await?;
+    stop(me, 2).await?;
+    stop(me, 1).await?;
+    let machine = me.scene.node(1).machine.clone();
+    let oldest = &files_of(&machine, "t0-0")[0];
+    machine.flip_bit(oldest, 2_500, 0)?;
+    machine.remove_file(oldest.with_extension("ridx"))?;
+    me.scene.node(1).note_data_loss();
+    Ok(())
+}
+
 async fn fill(me: &mut Actor, replicas: &[i32], configs: &[(&'static str, &'static str)]) -> Checked {
     create(me, replicas, configs).await?;
     for offset in 0..END {
@@ -93,4 +129,8 @@ async fn until_exactly(me: &Actor, holds: impl Fn(&Scene) -> bool) -> Checked {
         me.sleep(1).await;
     }
     Ok(())
+}
+
+fn replica(scene: &Scene, id: i32) -> Option<ReplicaState> {
+    scene.replica(id, scene.partitions()[0])
 }

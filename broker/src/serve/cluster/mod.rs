@@ -172,6 +172,7 @@ impl<S: Store> Broker<S> {
             (ClusterInput::SnapshotStored(id, size_bytes), Some(seat)) => seat.replica.snapshot_stored(id, size_bytes),
             (ClusterInput::Leave, Some(seat)) => seat.member.leave(now.mono_ms),
             (ClusterInput::DirProbed(dir, result), _) => self.dir_probed(dir, &result),
+            (ClusterInput::HighWatermarksStored(bytes), _) => self.high_watermarks_stored(bytes.as_deref()),
             (ClusterInput::DiskFailed(reason), _) => self.give_up(reason),
             (_, None) => {}
         }

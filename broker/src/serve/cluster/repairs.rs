@@ -21,7 +21,6 @@ impl<S: Store> Broker<S> {
     }
 
     pub(super) fn drive_repairs(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
-        // Its write begins before the salvage, which takes several flushes before it changes the log.
         if std::mem::take(&mut self.partitions.wants_checkpoint) {
             self.store_high_watermarks();
         }

@@ -22,6 +22,9 @@ use std::collections::BTreeMap;
 /// Partitions of one request: Kafka's controller takes at most 2,250 assignments at once, and writes at most 10,000 records.
 const PARTITIONS_MAX: usize = 2_000;
 
+/// The longest wait before a failed write of the high watermarks is repeated.
+const CHECKPOINT_RETRY_MS: u64 = 5_000;
+
 /// When each part is due, in monotonic milliseconds.
 #[derive(Debug, Default)]
 pub(super) struct Review {
@@ -160,6 +163,18 @@ impl<S: Store> Broker<S> {
         if bytes != self.cluster.review.stored {
             self.cluster.review.stored.clone_from(&bytes);
             self.effects.push_back(Effect::Cluster(ClusterEffect::StoreHighWatermarks(bytes)));
+        }
+    }
+
+    /// A failed write is repeated even if nothing changes, because a salvage may be waiting for it.
+    pub(super) fn high_watermarks_stored(&mut self, bytes: Option<&[u8]>) {
+        let review = &mut self.cluster.review;
+        match bytes {
+            Some(bytes) => self.partitions.note_stored_salvage_epochs(bytes),
+            None => {
+                review.stored.clear();
+                review.checkpoint_ms = review.checkpoint_ms.min(self.now.mono_ms + CHECKPOINT_RETRY_MS);
+            }
         }
     }
 }

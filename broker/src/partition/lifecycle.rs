@@ -194,20 +194,22 @@ impl<S: Store> Partitions<S> {
     }
 
     /// As [`Partitions::remove`], for a replica that a reassignment has removed by `leader_epoch`. Its files stay if it may have
-    /// records that an unclean election has lost.
+    /// records that an unclean election has lost, or if no remaining replica was verified to be [intact](super::intact).
     pub(crate) fn remove_reassigned(&mut self, key: PartitionKey, leader_epoch: i32) -> Option<LogId> {
         let partition = self.by_key.get(&key)?;
         // The election and the removal take a leader epoch each.
         let may_have_missed_election =
             leader_epoch.saturating_sub(partition.agreed_epoch) >= 2 || partition.health == Health::Outdated;
-        if !may_have_missed_election || partition.offsets.start == partition.offsets.end {
+        if !(may_have_missed_election || partition.is_being_added) || partition.offsets.start == partition.offsets.end {
             return self.remove(&key);
         }
-        tracing::warn!(
-            "{}-{} was reassigned before its log was compared with the leader's; the directory is kept, and ends in -stray",
-            partition.name,
-            key.index
-        );
+
+        let cause = if partition.is_being_added {
+            "was being added by a reassignment that is cancelled or redirected, which verifies no other replica"
+        } else {
+            "was reassigned before its log was compared with the leader's"
+        };
+        tracing::warn!("{}-{} {cause}; the directory is kept, and ends in -stray", partition.name, key.index);
         self.close(key).inspect(|log| self.store.put_aside(*log))
     }
 

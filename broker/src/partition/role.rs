@@ -58,6 +58,7 @@ impl<S: Store> Partitions<S> {
         partition.partition_epoch = state.partition_epoch;
         partition.is_replicated = state.replicas.len() > 1;
         partition.is_awaited &= !state.removing_replicas.is_empty();
+        partition.is_being_added = state.adding_replicas.contains(&self.settings.node_id);
         let others = state.isr.iter().filter(|id| **id != self.settings.node_id).count();
         if others < state.isr.len() {
             self.renewing.remove(&key);

@@ -120,6 +120,8 @@ pub(crate) struct Partition<C> {
     pub(crate) missing_start: Option<i64>,
     /// A reassignment waits for this replica to be [intact](super::intact).
     pub(crate) is_awaited: bool,
+    /// A reassignment is adding this replica.
+    pub(crate) is_being_added: bool,
     /// Its log directory has only its reserve left.
     pub(crate) is_disk_full: bool,
     /// Storage has refused its last append for lack of space, descriptors or memory.
@@ -194,6 +196,7 @@ impl<C> Partition<C> {
             failed_salvages: 0,
             missing_start: None,
             is_awaited: false,
+            is_being_added: false,
             is_disk_full: false,
             is_short: false,
             stays_out: false,

@@ -6,7 +6,11 @@ use super::scene::Scene;
 use super::truth::{Checked, ensure};
 use super::unlinking::files_of;
 use crate::cluster::process::NEVER;
+use broker::metadata::PartitionImage;
 use broker::partition::ReplicaState;
+use protocol::messages::alter_partition_reassignments::{
+    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
+};
 use protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
 use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::messages::incremental_alter_configs::{
@@ -91,6 +95,30 @@ fn a_salvage_waits_until_its_epoch_is_durable() {
     });
 }
 
+#[test]
+fn only_a_verified_reassignment_deletes_a_replica() {
+    // A cancellation, a new plan without node 2, and a shrink after a plan that completes with it.
+    for plans in [&[None][..], &[Some(vec![1])], &[Some(vec![1, 2]), Some(vec![1])]].map(<[_]>::to_vec) {
+        play(async |mut me| {
+            fill(&mut me, &[1], &[]).await?;
+            stop(&me, 3).await?;
+            reassign(&mut me, Some(vec![1, 2, 3])).await?;
+            until_exactly(&me, |scene| state(scene).isr.contains(&2)).await?;
+
+            let is_verified = plans.len() > 1;
+            for plan in plans {
+                reassign(&mut me, plan.clone()).await?;
+                let target = plan.unwrap_or(vec![1]);
+                until_exactly(&me, |scene| state(scene).replicas == target).await?;
+                me.sleep(2_000).await;
+            }
+            ensure!(replica(&me.scene, 2).is_none(), "node 2 still has its replica");
+            ensure!(has_file(&me.scene, 2, "-stray/") != is_verified, "wrong fate of node 2's log: {is_verified}");
+            Ok(())
+        });
+    }
+}
+
 /// Stops both replicas of a topic with unclean elections. Node 2 is intact and out of sync, and startup will find node 1 damaged.
 async fn damage_last_replica_in_sync(me: &mut Actor) -> Checked {
     fill(me, &[1, 2], &[("unclean.leader.election.enable", "true")]).await?;
@@ -133,4 +161,21 @@ async fn until_exactly(me: &Actor, holds: impl Fn(&Scene) -> bool) -> Checked {
 
 fn replica(scene: &Scene, id: i32) -> Option<ReplicaState> {
     scene.replica(id, scene.partitions()[0])
+}
+
+fn state(scene: &Scene) -> PartitionImage {
+    scene.image().topic("t0").unwrap().partitions[0].clone()
+}
+
+fn has_file(scene: &Scene, id: i32, part: &str) -> bool {
+    scene.node(id).machine.fs_list().iter().any(|(path, _)| path.to_string_lossy().contains(part))
+}
+
+/// `None` cancels.
+async fn reassign(me: &mut Actor, replicas: Option<Vec<i32>>) -> Checked {
+    let partitions = vec![ReassignablePartition { partition_index: 0, replicas }];
+    let topics = vec![ReassignableTopic { name: "t0".into(), partitions }];
+    me.ask(1, 0, &AlterPartitionReassignmentsRequest { timeout_ms: 2_000, topics, ..Default::default() })
+        .await
+        .map(drop)
 }

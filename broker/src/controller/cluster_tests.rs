@@ -109,6 +109,7 @@ impl Cluster {
                     end,
                     high_watermark: 0,
                     lacks_start: false,
+                    is_partial_copy: false,
                     unreadable: 0,
                 }),
             );

@@ -13,6 +13,7 @@
 //!
 //! An unclean election waits only for the replicas that are running. It alone can pick a damaged log, and does so if that has more
 //! readable records than the intact log that would lead otherwise. With no intact log, and an eligible replica down, only an operator can.
+//! The same holds for a partial copy: its replica had more records before it set its log aside, relying on the one that is down.
 
 use super::limits::COMPARE_WAIT_MS;
 use crate::PartitionKey;
@@ -97,6 +98,8 @@ pub(super) enum Wait {
     SecondCopy(i32),
     /// The most complete log, on this broker, is damaged.
     Repair(i32),
+    /// The most complete log, on this broker, is a partial copy of one that is down.
+    Source(i32),
 }
 
 /// A replica that has reported.
@@ -229,6 +232,11 @@ fn choose_intact(replicas: &[Replica], reported: &[Candidate], policy: Policy) -
         };
     }
 
+    let is_source_down = replicas.iter().any(|it| it.is_eligible && !it.is_active);
+    if policy == Policy::Unclean && longest.log.is_partial_copy && is_source_down {
+        return Err(Wait::Source(longest.replica.id));
+    }
+
     // An empty or stale log must not replace a longer one that a repair could bring back.
     let is_best_left = replicas.iter().all(|it| !it.is_eligible) && reported.iter().all(|it| it.is_within(longest));
     let is_last_leader = |it: &Candidate| {
@@ -258,7 +266,15 @@ mod tests {
     /// An eligible replica that reported long ago, with a log of epoch 1.
     fn up(condition: Condition, end: i64) -> Replica {
         let last_epoch = if end == 0 { -1 } else { 1 };
-        let log = LogState { condition, last_epoch, end, high_watermark: 0, lacks_start: false, unreadable: 0 };
+        let log = LogState {
+            condition,
+            last_epoch,
+            end,
+            high_watermark: 0,
+            lacks_start: false,
+            is_partial_copy: false,
+            unreadable: 0,
+        };
         Replica { is_active: true, log: Some((log, COMPARE_WAIT_MS)), ..DOWN }
     }
 
@@ -361,6 +377,15 @@ mod tests {
     fn only_an_operator_gives_up_batches_that_an_eligible_replica_may_bring_back() {
         assert_eq!(leader([up(Damaged, 9), DOWN, DOWN], Policy::Unclean), None);
         assert_eq!(leader([up(Damaged, 9), DOWN, DOWN], Policy::Forced), Some((1, false)));
+    }
+
+    #[test]
+    fn only_an_operator_elects_a_partial_copy_while_its_source_is_down() {
+        let partial = stale(with(up(Recovered, 5), |log, _| log.is_partial_copy = true));
+        assert_eq!(leader([partial, DOWN, stale(DOWN)], Policy::Unclean), None);
+        assert_eq!(leader([partial, DOWN, stale(DOWN)], Policy::Forced), Some((1, false)));
+        assert_eq!(leader([partial, DOWN, stale(up(Recovered, 6))], Policy::Unclean), Some((3, false)));
+        assert_eq!(leader([partial, stale(DOWN), stale(DOWN)], Policy::Unclean), Some((1, false)));
     }
 
     #[test]

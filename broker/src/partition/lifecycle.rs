@@ -125,6 +125,7 @@ impl<S: Store> Partitions<S> {
         partition.is_offline = adopted.is_offline;
         if self.settings.cluster.is_some() {
             partition.salvage_epoch = self.checkpointed.take_salvage_epoch(key);
+            partition.is_partial_copy = self.checkpointed.take_partial_copy(key);
             let (checkpointed, was_suspect) = self.checkpointed.take(key);
             let checkpointed = if marks::planted!("follower: take its whole log for committed at a start") {
                 i64::MAX
@@ -217,6 +218,8 @@ impl<S: Store> Partitions<S> {
     pub(crate) fn put_aside(&mut self, key: PartitionKey) -> Option<LogId> {
         let is_outdated = self.by_key.get(&key)?.health == Health::Outdated;
         if is_outdated { &mut self.renewing } else { &mut self.replaced }.insert(key);
+        self.checkpointed.mark_partial_copy(key);
+        self.wants_checkpoint = true;
         self.close(key).inspect(|log| self.store.put_aside(*log))
     }
 

@@ -136,7 +136,7 @@ pub(crate) struct Partitions<S: Store> {
     pub(crate) progressed: BTreeSet<PartitionKey>,
     /// An ISR or a replica has to be looked at.
     pub(crate) wants_review: bool,
-    /// A salvage epoch has changed, which is stored with the high watermarks.
+    /// A salvage epoch has changed or a log was replaced, which is stored with the high watermarks.
     pub(crate) wants_checkpoint: bool,
     /// Replicas that were copied anew in this run. That is done once, so that a bad disk does not fill up with copies.
     replaced: BTreeSet<PartitionKey>,

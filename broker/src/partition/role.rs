@@ -65,6 +65,7 @@ impl<S: Store> Partitions<S> {
             partition.stays_out = false;
             if state.leader >= 0 {
                 partition.condition = Condition::Verified;
+                partition.is_partial_copy = false;
                 partition.agreed_epoch = state.leader_epoch;
             }
         } else {
@@ -202,6 +203,9 @@ impl<S: Store> Partitions<S> {
             stored.0.insert(*key, (partition.leader_epoch, partition.high_watermark));
             if partition.condition == Condition::Suspect {
                 stored.mark_suspect(*key);
+            }
+            if partition.is_partial_copy {
+                stored.mark_partial_copy(*key);
             }
             partition.salvage_epoch.into_iter().for_each(|epoch| stored.mark_salvaged(*key, epoch));
         }

@@ -111,6 +111,8 @@ pub(crate) struct Partition<C> {
     pub(crate) repair: Option<Box<Repair>>,
     pub(crate) source_check: Option<Box<super::source_check::SourceCheck>>,
     pub(crate) condition: Condition,
+    /// Its log replaces one that was set aside, and it has not been in sync since.
+    pub(crate) is_partial_copy: bool,
     /// See [`salvage`](super::salvage).
     pub(crate) salvage_epoch: Option<i32>,
     /// The same in the last checkpoint that became durable during a repair.
@@ -191,6 +193,7 @@ impl<C> Partition<C> {
             repair: None,
             source_check: None,
             condition: Condition::Recovered,
+            is_partial_copy: false,
             salvage_epoch: None,
             stored_salvage_epoch: None,
             failed_salvages: 0,

@@ -99,6 +99,7 @@ fn log_state<S: Store>(store: &S, partition: &Partition<S::Chunk>) -> LogState {
         end: partition.offsets.end,
         high_watermark: partition.high_watermark,
         lacks_start: partition.missing_start.is_some(),
+        is_partial_copy: partition.is_partial_copy,
         unreadable: unreadable.unwrap_or(0),
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! A second entry, with the index complemented, marks a log that may have lost its end. Recovery sees that only once, and a second
 //! restart must not make the log look complete. An entry with bit 30 of the index set has the log's salvage epoch in place of
-//! the high watermark (`partition/salvage.rs`).
+//! the high watermark (`partition/salvage.rs`). One with bit 29 set marks the unfinished copy that replaces a log which was set aside.
 
 use crate::PartitionKey;
 use protocol::{DecodeError, Reader};
@@ -55,9 +55,19 @@ impl HighWatermarks {
         salvage_epoch.try_into().ok().filter(|_| is_current)
     }
 
+    pub(crate) fn mark_partial_copy(&mut self, key: PartitionKey) {
+        let entry = *self.0.entry(key).or_insert((-1, 0));
+        self.0.insert(partial_copy_key(key), entry);
+    }
+
+    /// Call it before [`HighWatermarks::take`]. A newer entry from another shard voids the mark.
+    pub(crate) fn take_partial_copy(&mut self, key: PartitionKey) -> bool {
+        self.0.remove(&partial_copy_key(key)).is_some_and(|mark| Some(&mark) >= self.0.get(&key))
+    }
+
     /// Copies what `other` has for a partition.
     pub(crate) fn carry_over(&mut self, other: &HighWatermarks, key: PartitionKey) {
-        for key in [key, suspect_key(key), salvage_key(key)] {
+        for key in [key, suspect_key(key), salvage_key(key), partial_copy_key(key)] {
             self.0.extend(other.0.get(&key).map(|entry| (key, *entry)));
         }
     }
@@ -82,6 +92,10 @@ impl HighWatermarks {
 
 fn salvage_key(key: PartitionKey) -> PartitionKey {
     PartitionKey { index: key.index | 1 << 30, ..key }
+}
+
+fn partial_copy_key(key: PartitionKey) -> PartitionKey {
+    PartitionKey { index: key.index | 1 << 29, ..key }
 }
 
 fn suspect_key(key: PartitionKey) -> PartitionKey {

@@ -4,7 +4,8 @@
 //!
 //! ```text
 //! for each replica: topic id 16 | partition i32 | leader epoch i32 | kind i8                         big-endian
-//! kind 0 continues: condition i8 | last epoch i32 | end i64 | high watermark i64 | lacks start i8 | unreadable i64
+//! kind 0 continues: condition i8 | last epoch i32 | end i64 | high watermark i64 | flags i8 | unreadable i64
+//! flags: 1 lacks start, 2 partial copy
 //! ```
 
 use crate::PartitionKey;
@@ -42,6 +43,8 @@ pub(crate) struct LogState {
     pub(crate) high_watermark: i64,
     /// Its oldest segment files are missing.
     pub(crate) lacks_start: bool,
+    /// It replaces a log that was set aside, and has not been in sync since.
+    pub(crate) is_partial_copy: bool,
     /// How many offsets a [`Condition::Damaged`] log would give up.
     pub(crate) unreadable: i64,
 }
@@ -74,7 +77,7 @@ pub(crate) fn encode(writer: &mut Writer, broker_id: i32, broker_epoch: i64, rep
                 field.extend(log.last_epoch.to_be_bytes());
                 field.extend(log.end.to_be_bytes());
                 field.extend(log.high_watermark.to_be_bytes());
-                field.push(log.lacks_start.into());
+                field.push(u8::from(log.lacks_start) | u8::from(log.is_partial_copy) << 1);
                 field.extend(log.unreadable.to_be_bytes());
             }
             Kind::LeaveIsr => field.push(1),
@@ -114,20 +117,7 @@ pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Vec<Report>, DecodeError
     while reader.position() < field.len() {
         let (key, leader_epoch) = (PartitionKey { topic: reader.uuid()?, index: reader.i32()? }, reader.i32()?);
         let kind = match reader.i8()? {
-            0 => Kind::Log(LogState {
-                condition: match reader.i8()? {
-                    0 => Condition::Verified,
-                    1 => Condition::Recovered,
-                    2 => Condition::Suspect,
-                    4 => Condition::Damaged,
-                    _ => Condition::Unavailable,
-                },
-                last_epoch: reader.i32()?,
-                end: reader.i64()?,
-                high_watermark: reader.i64()?,
-                lacks_start: reader.i8()? != 0,
-                unreadable: reader.i64()?,
-            }),
+            0 => Kind::Log(decode_log(&mut reader)?),
             1 => Kind::LeaveIsr,
             2 => Kind::HandOver,
             3 => Kind::Intact,
@@ -136,6 +126,19 @@ pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Vec<Report>, DecodeError
         reports.push(Report { key, leader_epoch, kind });
     }
     Ok(reports)
+}
+
+fn decode_log(reader: &mut Reader<'_>) -> Result<LogState, DecodeError> {
+    let condition = match reader.i8()? {
+        0 => Condition::Verified,
+        1 => Condition::Recovered,
+        2 => Condition::Suspect,
+        4 => Condition::Damaged,
+        _ => Condition::Unavailable,
+    };
+    let (last_epoch, end, high_watermark, flags) = (reader.i32()?, reader.i64()?, reader.i64()?, reader.i8()?);
+    let (lacks_start, is_partial_copy) = (flags & 1 != 0, flags & 2 != 0);
+    Ok(LogState { condition, last_epoch, end, high_watermark, lacks_start, is_partial_copy, unreadable: reader.i64()? })
 }
 
 #[cfg(test)]
@@ -152,6 +155,7 @@ mod tests {
             end: 90,
             high_watermark: 80,
             lacks_start: true,
+            is_partial_copy: true,
             unreadable: 6,
         };
         let key = PartitionKey { topic: Uuid([7; 16]), index: 3 };

@@ -96,6 +96,30 @@ fn a_salvage_waits_until_its_epoch_is_durable() {
 }
 
 #[test]
+fn a_partial_copy_does_not_lead_while_its_source_is_down() {
+    play(async |mut me| {
+        damage_last_replica_in_sync(&mut me).await?;
+        start(&me, 1);
+        until_exactly(&me, |scene| replica(scene, 1).is_some_and(|it| it.leads && it.is_well)).await?;
+        me.scene.node(2).cluster_settings()?.replica_fetch_max_bytes = 1;
+        start(&me, 2);
+        until_exactly(&me, |scene| replica(scene, 2).is_some_and(|it| (10..END).contains(&it.offsets.end))).await?;
+        crash(&me, 1);
+
+        for _ in ["before a restart", "after it"] {
+            me.sleep(15_000).await;
+            ensure!(state(&me.scene).leader < 0, "a partial copy leads");
+            stop(&me, 2).await?;
+            start(&me, 2);
+        }
+        start(&me, 1);
+        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        ensure!(replica(&me.scene, 2).is_some_and(|it| it.offsets.end == END), "records are lost");
+        Ok(())
+    });
+}
+
+#[test]
 fn only_a_verified_reassignment_deletes_a_replica() {
     // A cancellation, a new plan without node 2, and a shrink after a plan that completes with it.
     for plans in [&[None][..], &[Some(vec![1])], &[Some(vec![1, 2]), Some(vec![1])]].map(<[_]>::to_vec) {

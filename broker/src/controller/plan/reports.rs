@@ -69,6 +69,13 @@ impl Plan {
                     topic.name,
                     key.index
                 ),
+                Err(Wait::Source(id)) if !std::mem::replace(&mut round.has_warned, true) => tracing::warn!(
+                    "{}-{} stays offline: broker {id} has set its log aside, and has not finished the new copy. Start one of its \
+                     replicas {:?}, or run an unclean leader election",
+                    topic.name,
+                    key.index,
+                    old.eligible_leader_replicas.iter().flatten().collect::<Vec<_>>()
+                ),
                 Err(_) => {}
             }
             true

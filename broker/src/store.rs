@@ -322,8 +322,6 @@ pub enum RepairPolicy {
 /// What a partition knows of its transactions, for the markers that [`Store::salvage`] may lose.
 #[derive(Clone, Debug)]
 pub struct KnownTransactions {
-    /// The partition has had transactional producers.
-    pub has_any: bool,
     /// The lists are complete below this offset.
     pub upto: i64,
     /// Those that were aborted.

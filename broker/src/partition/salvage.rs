@@ -86,7 +86,6 @@ impl<C> Partition<C> {
     pub(super) fn known_transactions(&self) -> KnownTransactions {
         let transactions = &self.producers.transactions;
         KnownTransactions {
-            has_any: !transactions.is_empty() || self.producers.iter().any(|(_, producer)| producer.marker.is_some()),
             upto: self.snapshots.kept.unwrap_or(0),
             aborted: transactions.aborted().collect(),
             open: transactions.open().map(|(producer_id, open)| (producer_id, open.first)).collect(),

@@ -2,7 +2,10 @@
 
 use crate::rig::{Rig, batch, limits, small};
 use engine::io::sim::SimWorld;
-use engine::log::{Append, LogConfig, LogEvent, LogId, LogLimits, RepairError, RepairEvent, RepairPolicy};
+use engine::log::{
+    Append, KnownTransactions, LogConfig, LogEvent, LogId, LogLimits, RepairError, RepairEvent, RepairPolicy,
+};
+use protocol::batch::{BatchBuilder, Marker, iter_batches};
 use std::ops::Range;
 use std::path::Path;
 
@@ -453,6 +456,42 @@ fn a_power_cut_at_any_step_leaves_a_log_that_can_be_repaired() {
             }
         }
     }
+}
+
+#[test]
+fn a_salvage_restores_the_commit_of_a_producer_that_its_owner_has_forgotten() {
+    let (world, mut rig, id) = written(&small());
+    let mut data = BatchBuilder::new().producer(7, 0, 0).transactional();
+    data.append(1000, None, Some(b"committed"), &[]);
+    let commit = Marker { is_commit: true, coordinator_epoch: 0 };
+
+    // The marker is in a later segment than the records of its transaction.
+    let mut offset = 0;
+    for bytes in [data.build(), commit.to_batch(7, 0, 1000)] {
+        offset = rig.set().offsets(id).end;
+        let append = Append {
+            bytes: &bytes,
+            base_offset: offset,
+            last_offset: offset,
+            leader_epoch: 7,
+            max_timestamp: 1000,
+            offset_of_max_timestamp: offset,
+        };
+        rig.set().append(id, append).unwrap();
+        (0..70).for_each(|_| _ = rig.append(id, 1, 1000).unwrap());
+    }
+    rig.until_durable(id);
+    let (base, ..) = rig.set().segments(id).into_iter().rfind(|(base, ..)| *base <= offset).unwrap();
+    rig.shutdown();
+    world.flip_bit(segment(base), (offset - base) as u64 * 1000 + 70, 0).unwrap();
+    world.remove_file(segment(base).replace(".log", ".ridx")).unwrap();
+
+    let mut rig = boot(&world, &small());
+    let id = rig.logs["t-0"];
+    rig.set().salvage(id, KnownTransactions { upto: offset + 70, ..Default::default() });
+    serve(&mut rig, id, 100_000, |_| Vec::new()).unwrap().unwrap();
+    let fetched = rig.fetch(id, offset, 1).unwrap();
+    assert_eq!(Marker::of(&iter_batches(&fetched[0]).next().unwrap().unwrap()), Some(commit));
 }
 
 #[test]

@@ -11,8 +11,8 @@ pub(super) fn policy(policy: RepairPolicy) -> log::RepairPolicy {
 }
 
 pub(super) fn transactions(known: KnownTransactions) -> log::KnownTransactions {
-    let KnownTransactions { has_any, upto, aborted, open } = known;
-    log::KnownTransactions { has_any, upto, aborted, open }
+    let KnownTransactions { upto, aborted, open } = known;
+    log::KnownTransactions { upto, aborted, open }
 }
 
 pub(super) fn event(event: log::RepairEvent) -> RepairEvent {

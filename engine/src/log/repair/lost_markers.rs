@@ -19,8 +19,6 @@ const ABORT: Marker = Marker { is_commit: false, coordinator_epoch: 0 };
 /// What a log's owner knows of its transactions from a snapshot.
 #[derive(Clone, Debug, Default)]
 pub struct KnownTransactions {
-    /// The log has had transactional producers. Otherwise no transaction is looked for before the damaged segment.
-    pub has_any: bool,
     /// The lists are complete below this offset: any other transaction that began there was committed.
     pub upto: i64,
     /// Those that were aborted.

@@ -34,16 +34,15 @@ pub(in crate::log) struct Salvage {
 }
 
 impl Salvage {
-    /// The transactions that are open where the damaged segment begins. Finding them means reading the log up to there.
+    /// The transactions that are open where the damaged segment begins. Finding them means reading the log up to there: the owner
+    /// knows nothing of a committed transaction whose producer has expired.
     pub(super) async fn open_before(&self, window: &mut Window) -> Result<OpenTransactions, RepairError> {
         let mut open = OpenTransactions::default();
-        if self.known.has_any {
-            let mut note = |batch: &BatchView<'_>| {
-                open.note(batch);
-                ControlFlow::Continue(())
-            };
-            self.visit(window, 0..self.at, 0, &mut note).await?;
-        }
+        let mut note = |batch: &BatchView<'_>| {
+            open.note(batch);
+            ControlFlow::Continue(())
+        };
+        self.visit(window, 0..self.at, 0, &mut note).await?;
         Ok(open)
     }
 

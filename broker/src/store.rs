@@ -376,6 +376,8 @@ pub trait Store {
     fn create(&mut self, spec: &LogSpec) -> LogId;
     /// If an earlier run had this log and it is gone, its records are not missed: [`Store::create`] makes an empty one.
     fn write_off(&mut self, _spec: &LogSpec) {}
+    /// All logs of the first metadata image are open. What an earlier run has noted of any other is obsolete.
+    fn forget_absent_logs(&mut self) {}
     /// True where something lies in the place of this partition's log that cannot be looked at: nothing may be put there.
     fn is_blocked(&self, _topic: &str, _partition: i32) -> bool {
         false

@@ -340,7 +340,8 @@ pub async fn open(
         }
     }
     if settings.broker.cluster.is_some() {
-        let lost = broker.store_mut().logs.lost_segments().await;
+        let is_own = |uid, partition| owner(Some(uid), partition, settings.shards) == usize::from(me.0);
+        let lost = broker.store_mut().logs.lost_segments(is_own).await;
         for (topic, index) in lost.map_err(|error| RecoverError::Home { path: settings.data_dirs[0].clone(), error })? {
             broker.note_truncated(broker::PartitionKey { topic: Uuid(topic), index });
         }

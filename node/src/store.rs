@@ -323,6 +323,10 @@ impl Store for EngineStore {
         self.earlier.extend(lost.map(|lost| ((lost.uid, lost.partition), None)));
     }
 
+    fn forget_absent_logs(&mut self) {
+        self.logs.remove_orphaned_markers();
+    }
+
     fn is_blocked(&self, topic: &str, partition: i32) -> bool {
         let folder = format!("{topic}-{partition}");
         self.nameless.iter().any(|(path, is_unreadable)| *is_unreadable && path.ends_with(&folder))

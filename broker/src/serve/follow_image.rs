@@ -85,7 +85,9 @@ impl<S: Store> Broker<S> {
             self.configure_log_dirs();
             self.partitions.follow_health(&self.image);
         }
-        self.has_image = true;
+        if !std::mem::replace(&mut self.has_image, true) {
+            self.partitions.store_mut().forget_absent_logs();
+        }
         self.tell_left();
     }
 

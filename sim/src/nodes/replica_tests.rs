@@ -143,6 +143,26 @@ fn only_a_verified_reassignment_deletes_a_replica() {
     }
 }
 
+#[test]
+fn a_restart_removes_the_markers_of_deleted_logs_but_not_of_lost_ones() {
+    play(async |mut me| {
+        // A log has no directory before its first record.
+        create(&mut me, &[1, 2], &[]).await?;
+        stop(&me, 2).await?;
+        let [deleted, lost] = [[9; 16], me.scene.partitions()[0].topic.0]
+            .map(|topic| format!("/data/.ringlog/new-segment-{:032x}-0-0", u128::from_be_bytes(topic)));
+        for marker in [&deleted, &lost] {
+            me.scene.node(2).machine.write_file(marker, b"")?;
+        }
+
+        start(&me, 2);
+        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        ensure!(!has_file(&me.scene, 2, &deleted), "the marker of a deleted log stays");
+        ensure!(has_file(&me.scene, 2, &lost), "a second restart would not know of the loss");
+        Ok(())
+    });
+}
+
 /// Stops both replicas of a topic with unclean elections. Node 2 is intact and out of sync, and startup will find node 1 damaged.
 async fn damage_last_replica_in_sync(me: &mut Actor) -> Checked {
     fill(me, &[1, 2], &[("unclean.leader.election.enable", "true")]).await?;

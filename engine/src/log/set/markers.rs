@@ -5,7 +5,7 @@
 //! durable. The file is outside the log's directory, which may be lost as a whole, and is removed once a checkpoint covers the segment.
 
 use super::LogSet;
-use crate::io::OpenMode;
+use crate::io::{Op, OpenMode};
 use crate::log::config::LogId;
 use crate::log::files::OpenFile;
 use crate::log::state::Log;
@@ -24,25 +24,36 @@ pub(super) struct Marker {
 
 impl LogSet {
     /// The topic ids and partitions that had a new segment, and whose records this set lacks: the log ends before the segment, or is
-    /// not in this set at all. Call it once, after adopting the recovered logs.
-    pub async fn lost_segments(&mut self) -> io::Result<Vec<([u8; 16], i32)>> {
+    /// not in this set at all. Call it once, after adopting the recovered logs. `is_own` says which partitions belong to this set.
+    pub async fn lost_segments(&mut self, is_own: impl Fn([u8; 16], i32) -> bool) -> io::Result<Vec<([u8; 16], i32)>> {
         let mut lost = Vec::new();
         for (data, dir) in &mut self.dirs {
             for entry in tasks::list(&self.io, &names::private(data)).await? {
-                let Some((uid, partition, base)) = parse(&entry.name) else { continue };
+                let Some((uid, partition, base)) = parse(&entry.name).filter(|it| is_own(it.0, it.1)) else { continue };
                 let mut logs = (0..).zip(&self.logs).filter_map(|(at, log)| Some((LogId(at), log.as_deref()?)));
                 let found = logs.find(|(_, log)| (log.uid, log.partition) == (uid, partition));
                 if found.is_none_or(|(_, log)| log.end <= base) {
                     lost.push((uid, partition));
                 }
-                dir.markers.extend(found.map(|(id, _)| Marker {
-                    id,
-                    base,
-                    path: names::private(data).join(entry.name),
-                }));
+
+                let path = names::private(data).join(entry.name);
+                match found {
+                    Some((id, _)) => dir.markers.push(Marker { id, base, path }),
+                    None => self.orphaned_markers.push(((uid, partition), path)),
+                }
             }
         }
         Ok(lost)
+    }
+
+    /// Removes the markers that [`LogSet::lost_segments`] found without a log, unless the log has been created since. Call it once
+    /// the owner has created all that it is to have: the others were deleted, not lost.
+    pub fn remove_orphaned_markers(&mut self) {
+        for (identity, path) in std::mem::take(&mut self.orphaned_markers) {
+            if !self.logs.iter().flatten().any(|log| (log.uid, log.partition) == identity) {
+                self.io.detach(Op::Unlink { path });
+            }
+        }
     }
 
     /// The marker that the new segment at `base` needs, if any. A log that does not flush promises nothing after a crash.

@@ -136,6 +136,8 @@ pub struct LogSet {
     repair_events: exchange::Events,
     /// Logs that refuse appends because the system is short of something.
     short: BTreeSet<LogId>,
+    /// The markers that startup found without their logs, by topic id and partition.
+    orphaned_markers: Vec<(([u8; 16], i32), PathBuf)>,
 }
 
 /// What the set knows of a data folder.
@@ -251,6 +253,7 @@ impl LogSet {
             suspects: Suspects::default(),
             repair_events: Rc::default(),
             short: BTreeSet::new(),
+            orphaned_markers: Vec::new(),
         }
     }
 

@@ -6,7 +6,6 @@ use crate::limits::{ADDRESSES_MAX, CONNECTIONS_MAX};
 use crate::socket::endpoint_to;
 use crate::trust::Trust;
 use crate::upstream::Address;
-use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{ClientConfig, ConnectionError, Endpoint, RecvStream, SendStream, TransportErrorCode, VarInt};
 use std::io;
 use std::mem::discriminant;
@@ -283,7 +282,8 @@ fn why_refused(error: &ConnectionError) -> String {
             "it does not speak Kafka over QUIC for clients".to_owned()
         }
         ConnectionError::ConnectionClosed(close) if TLS_ALERTS.contains(&close.error_code.into()) => format!(
-            "its TLS says {:?}. If it has ssl.client.auth, name a certificate that it trusts: ssl.keystore.location in --command-config",
+            "its TLS says {:?}. If it has ssl.client.auth, name a certificate that it trusts: ssl.keystore.location in --command-config. \
+             If it has ssl.cipher.suites, allow one of them",
             String::from_utf8_lossy(&close.reason)
         ),
         ConnectionError::ApplicationClosed(close) if close.error_code == code(CloseCode::GoingAway) => {
@@ -304,8 +304,7 @@ fn why_refused(error: &ConnectionError) -> String {
 impl Config {
     fn new(address: &Address, dialer: &Dialer) -> Result<Config, LinkError> {
         let proof = dialer.trust.proof(address, ALPN_CLIENT).map_err(|error| LinkError::Here(error.to_string()))?;
-        let tls = QuicClientConfig::try_from(proof.tls).map_err(|error| LinkError::Here(error.to_string()))?;
-        let mut quic = ClientConfig::new(Arc::new(tls));
+        let mut quic = ClientConfig::new(proof.tls);
         quic.transport_config(Arc::new(tuning::client(dialer.congestion)));
         Ok(Config { quic, is_only_local: proof.is_only_local, within: dialer.connect_timeout })
     }

@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use tracing::instrument::WithSubscriber;
 use tracing::subscriber::NoSubscriber;
 use transport_quic::congestion::Congestion;
-use transport_quic::tls::Stores;
+use transport_quic::tls::{Policy, Stores};
 
 /// Where clients connect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -139,13 +139,27 @@ pub struct Gateway {
 impl Gateway {
     /// Listens; clients are served from now on. Brokers are connected to meanwhile, and what goes wrong there is logged.
     pub fn start(settings: Settings) -> Result<Gateway, StartError> {
-        Ok(Gateway::begin(settings, Clients::Others)?.0)
+        Gateway::start_with(settings, Policy::default())
+    }
+
+    /// As [`Gateway::start`], with a choice of cipher suites and hostname verification.
+    pub fn start_with(settings: Settings, policy: Policy) -> Result<Gateway, StartError> {
+        Ok(Gateway::begin(settings, policy, Clients::Others)?.0)
     }
 
     /// A gateway for this program alone: `is_own` is asked about each connection that has sent something. Waits for a broker, and
     /// fails if none can be reached.
     pub fn start_own(settings: Settings, is_own: fn(SocketAddr) -> bool) -> Result<Gateway, StartError> {
-        let (gateway, connected) = Gateway::begin(settings, Clients::Own(is_own))?;
+        Gateway::start_own_with(settings, Policy::default(), is_own)
+    }
+
+    /// As [`Gateway::start_own`], with a choice of cipher suites and hostname verification.
+    pub fn start_own_with(
+        settings: Settings,
+        policy: Policy,
+        is_own: fn(SocketAddr) -> bool,
+    ) -> Result<Gateway, StartError> {
+        let (gateway, connected) = Gateway::begin(settings, policy, Clients::Own(is_own))?;
         // Without an answer the thread has ended, which a client sees as well.
         connected.blocking_recv().unwrap_or(Ok(()))?;
         Ok(gateway)
@@ -154,10 +168,11 @@ impl Gateway {
     /// The second part tells how the first try to connect to a broker ended.
     fn begin(
         settings: Settings,
+        policy: Policy,
         clients: Clients,
     ) -> Result<(Gateway, oneshot::Receiver<Result<(), LinkError>>), StartError> {
         let Settings { listen, upstream, stores, congestion, connect_timeout } = settings;
-        let dialer = Dialer { trust: Trust::new(&upstream, stores)?, congestion, connect_timeout };
+        let dialer = Dialer { trust: Trust::new(&upstream, stores, policy)?, congestion, connect_timeout };
         let refused = |error| StartError::Listen { listen: listen.clone(), error };
         let listener = TcpListener::bind((listen.ip, listen.port)).map_err(refused)?;
         let address = listener.local_addr().map_err(refused)?;

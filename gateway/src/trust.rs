@@ -2,12 +2,14 @@
 //! on this machine may both be missing.
 
 use crate::upstream::{Address, Fingerprint, Upstream};
+use quinn::crypto::rustls::QuicClientConfig;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 use std::sync::Arc;
-use transport_quic::tls::{self, Identity, Rejected, Stores};
+use transport_quic::Greeting;
+use transport_quic::tls::{self, Identity, Policy, Rejected, Stores};
 
 /// Why nobody can be trusted as it was asked for.
 #[derive(Debug, thiserror::Error)]
@@ -35,24 +37,27 @@ pub(crate) struct Trust {
     authorities: Option<Arc<tls::Verifier>>,
     /// What brokers are shown that ask for a certificate.
     identity: Option<Identity>,
+    policy: Policy,
 }
 
 /// How one broker is known.
-#[derive(Debug)]
 pub(crate) struct Proof {
     /// What its connections are made with.
-    pub(crate) tls: rustls::ClientConfig,
+    pub(crate) tls: Greeting,
     /// Anybody is believed, so it must be on this machine.
     pub(crate) is_only_local: bool,
 }
 
 impl Trust {
     /// Checks that every given broker can be known.
-    pub(crate) fn new(given: &[Upstream], stores: Stores) -> Result<Trust, TrustError> {
-        let provider = tls::provider();
+    pub(crate) fn new(given: &[Upstream], stores: Stores, policy: Policy) -> Result<Trust, TrustError> {
         let authorities = stores.trusted.as_ref().map(tls::Verifier::new).transpose();
-        let authorities = authorities.map_err(|error| TrustError::Tls(error.to_string()))?.map(Arc::new);
-        let trust = Trust { provider, given: given.to_vec(), authorities, identity: stores.identity };
+        let authorities = authorities.map_err(|error| TrustError::Tls(error.to_string()))?.map(|mut verifier| {
+            verifier.checks_names = !policy.verifies_no_host();
+            Arc::new(verifier)
+        });
+        let provider = policy.provider();
+        let trust = Trust { provider, given: given.to_vec(), authorities, identity: stores.identity, policy };
         given.iter().try_for_each(|upstream| trust.verifier(&upstream.address).map(drop))?;
         Ok(trust)
     }
@@ -72,7 +77,8 @@ impl Trust {
             None => builder.with_no_client_auth(),
         };
         tls.alpn_protocols = vec![alpn.to_vec()];
-        Ok(Proof { tls, is_only_local })
+        let tls = QuicClientConfig::try_from(tls).map_err(|error| TrustError::Tls(error.to_string()))?;
+        Ok(Proof { tls: self.policy.restrict_client(Arc::new(tls)), is_only_local })
     }
 
     /// A broker that was given with a fingerprint has that one. One that another broker named has any of those given: each of
@@ -182,7 +188,7 @@ mod tests {
     use super::*;
 
     fn trust(list: &str) -> Result<Trust, TrustError> {
-        Trust::new(&crate::parse_list(list).unwrap(), Stores::default())
+        Trust::new(&crate::parse_list(list).unwrap(), Stores::default(), Policy::default())
     }
 
     fn at(host: &str) -> Address {

@@ -184,7 +184,11 @@ impl Settings {
                 );
             }
             key if !STORES.contains(&key) && STORES.iter().any(|store| is_typo(key, store)) => return Ok(false),
-            key if key.starts_with("ssl.") => self.tls.push(entry.clone()),
+            key if key.starts_with("ssl.") => {
+                // One that is not read still shows that TLS is meant.
+                self.tls.push(entry.clone());
+                return Ok(STORES.contains(&key) || OTHER_TLS_KEYS.contains(&key));
+            }
             key if key.starts_with("sasl.") => self.sasl.0.push(entry.clone()),
             _ => return Ok(false),
         }
@@ -243,6 +247,20 @@ const KEYS: &[&str] = &[
 const STORES: &[&str] =
     &["ssl.keystore.location", "ssl.keystore.password", "ssl.truststore.location", "ssl.truststore.password"];
 
+/// The other `ssl.*` keys that apply. A store's type is detected from its content.
+const OTHER_TLS_KEYS: &[&str] = &[
+    "ssl.ca.location",
+    "ssl.cipher.suites",
+    "ssl.enabled.protocols",
+    "ssl.endpoint.identification.algorithm",
+    "ssl.key.password",
+    "ssl.keystore.certificate.chain",
+    "ssl.keystore.key",
+    "ssl.keystore.type",
+    "ssl.truststore.certificates",
+    "ssl.truststore.type",
+];
+
 /// Whether a key has the beginning of a store's, and an end that is nearly the same.
 fn is_typo(key: &str, store: &str) -> bool {
     let ends = key.rsplit_once('.').zip(store.rsplit_once('.'));
@@ -250,7 +268,7 @@ fn is_typo(key: &str, store: &str) -> bool {
 }
 
 fn unknown(key: &str, also_known: &[&str]) -> Notice {
-    let known = KEYS.iter().chain(STORES).chain(also_known).copied();
+    let known = KEYS.iter().chain(STORES).chain(OTHER_TLS_KEYS).chain(also_known).copied();
     let hint = crate::suggest::nearest(key, known).map_or_else(String::new, |near| format!("; did you mean {near}?"));
     Notice(format!("the setting {key} has no effect here{hint}"))
 }
@@ -285,6 +303,18 @@ mod tests {
         assert_eq!(notices[1].0, "the setting nonsense.entirely has no effect here");
         let (_, _, notices) = applied("ssl.truststore.locaton=a", &[]).unwrap();
         assert!(notices.len() == 1 && notices[0].0.ends_with("did you mean ssl.truststore.location?"), "{notices:?}");
+    }
+
+    #[test]
+    fn tls_keys_that_are_not_read_get_a_notice() {
+        let text = "ssl.crl.location=a\nssl.cipher.suite=a\nssl.cipher.suites=a\nssl.truststore.type=PEM";
+        let (_, notices) = Settings::default().apply(properties::parse(text.as_bytes()).unwrap(), &[]).unwrap();
+        let expected = ["ssl.crl.location has no effect here", "did you mean ssl.cipher.suites?"];
+        assert!(
+            notices.len() == 2 && notices.iter().zip(expected).all(|(it, part)| it.0.contains(part)),
+            "{notices:?}"
+        );
+        assert!(applied("ssl.crl.location=a", &[]).is_err(), "it still asks for TLS");
     }
 
     #[test]

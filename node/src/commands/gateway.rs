@@ -21,7 +21,7 @@ pub struct GatewayArgs {
     /// Trusted CA certificates for brokers, in PEM.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// A Kafka client's properties: ssl.keystore.* for brokers that require mTLS, ssl.truststore.* instead of --ca.
+    /// A Kafka client's properties: ssl.keystore.* for brokers that require mTLS, ssl.truststore.* instead of --ca, ssl.cipher.suites.
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
     /// Handshake timeout in milliseconds.
@@ -74,9 +74,13 @@ mod with_quic {
     use cli::io::Io;
     use cli::properties::Entry;
     use gateway::{Gateway, Listen, Settings, StartError, Upstream};
+    use protocol::btree::CollectBTree;
+    use security::Keys;
+    use security::tls::config::PROTOCOLS;
+    use std::io::Write;
     use std::net::SocketAddr;
     use std::time::Duration;
-    use transport_quic::tls::{self, Stores, Trusted};
+    use transport_quic::tls::{self, Policy, Stores, Trusted};
 
     pub(super) fn serve(args: &GatewayArgs, io: &mut Io<'_>) -> Outcome {
         let listen: Listen = args.listen.parse().map_err(|error| Failure::usage(format!("--listen: {error}")))?;
@@ -88,7 +92,10 @@ mod with_quic {
             let (_, notices) = client.apply(cli::client::read_file(path)?, &[])?;
             notices.iter().for_each(|notice| io.notice(format!("{}: {notice}", path.display())));
         }
-        let mut stores = stores(&client.tls)?;
+        for Entry { key, .. } in &client.sasl.0 {
+            io.notice(format!("{key} has no effect in a gateway: each client authenticates itself"));
+        }
+        let (mut stores, policy) = read_tls(&client.tls, io.err)?;
         if let Some(path) = &args.ca {
             let trusted = tls::read_store(path).and_then(|text| Trusted::from_store(&text, None));
             stores.trusted = Some(trusted.map_err(|why| Failure::usage(format!("--ca {}: {why}", path.display())))?);
@@ -98,14 +105,9 @@ mod with_quic {
         let signals = Signals::block().map_err(system("block signals"))?;
         // Each client takes one.
         sys::raise_descriptors().map_err(system("read the file descriptor limit"))?;
-        let gateway = Gateway::start(Settings {
-            listen,
-            upstream,
-            stores,
-            congestion: args.congestion.into(),
-            connect_timeout: Duration::from_millis(args.connect_timeout),
-        })
-        .map_err(failure)?;
+        let connect_timeout = Duration::from_millis(args.connect_timeout);
+        let settings = Settings { listen, upstream, stores, congestion: args.congestion.into(), connect_timeout };
+        let gateway = Gateway::start_with(settings, policy).map_err(failure)?;
         if !gateway.address().ip().is_loopback() {
             tracing::warn!(
                 "--listen {}: other machines can connect, without authentication or encryption, and brokers see them with this gateway's identity",
@@ -130,12 +132,9 @@ mod with_quic {
 
     pub(super) fn lend(brokers: &str, client: &cli::client::Settings) -> Result<Box<dyn quic::Gateway>, Failure> {
         let upstream = gateway::parse_list(brokers).map_err(|error| failure(error.into()))?;
-        let settings = Settings {
-            stores: stores(&client.tls)?,
-            connect_timeout: client.connect_timeout,
-            ..Settings::new(upstream)
-        };
-        Ok(Box::new(Lent(Gateway::start_own(settings, quic::is_own).map_err(failure)?)))
+        let (stores, policy) = read_tls(&client.tls, &mut std::io::stderr())?;
+        let settings = Settings { stores, connect_timeout: client.connect_timeout, ..Settings::new(upstream) };
+        Ok(Box::new(Lent(Gateway::start_own_with(settings, policy, quic::is_own).map_err(failure)?)))
     }
 
     struct Lent(Gateway);
@@ -151,7 +150,7 @@ mod with_quic {
     }
 
     /// What a client's properties name; later ones count.
-    fn stores(entries: &[Entry]) -> Result<Stores, Failure> {
+    fn read_tls(entries: &[Entry], notices: &mut dyn Write) -> Result<(Stores, Policy), Failure> {
         let is_of_librdkafka = |entry: &&Entry| {
             ["ssl.ca.", "ssl.certificate.", "ssl.key.location", "ssl.key.pem"]
                 .iter()
@@ -164,8 +163,15 @@ mod with_quic {
             ))
             .hint(hint));
         }
-        let value_of = |key: &str| entries.iter().rfind(|entry| entry.key == key).map(|entry| entry.value.as_str());
-        Stores::read(value_of).map_err(|error| Failure::usage(error.to_string()))
+
+        let values = entries.iter().map(|entry| (entry.key.clone(), entry.value.clone())).collect_map();
+        let keys = Keys::new(&values);
+        // TLS 1.3 protects no less than any older version, so this is no error.
+        if keys.get(PROTOCOLS).is_some() && !keys.list(PROTOCOLS).contains(&"TLSv1.3") {
+            let _ = writeln!(notices, "notice: {PROTOCOLS} has no effect over QUIC, which always uses TLSv1.3");
+        }
+        let stores = Stores::read(|key| keys.raw(key)).map_err(|error| Failure::usage(error.to_string()))?;
+        Ok((stores, Policy::of_client(keys).map_err(|error| Failure::usage(error.to_string()))?))
     }
 
     fn failure(error: StartError) -> Failure {

@@ -13,8 +13,10 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 const KEYSTORE: &str = "ssl.keystore.location";
 const TRUSTSTORE: &str = "ssl.truststore.location";
-pub(crate) const PROTOCOLS: &str = "ssl.enabled.protocols";
-pub(crate) const SUITES: &str = "ssl.cipher.suites";
+/// The key for the TLS versions.
+pub const PROTOCOLS: &str = "ssl.enabled.protocols";
+/// The key for the cipher suites.
+pub const SUITES: &str = "ssl.cipher.suites";
 pub(crate) const NAME_CHECK: &str = "ssl.endpoint.identification.algorithm";
 
 /// A value that another thread may replace. It is looked at once for each connection.
@@ -142,7 +144,7 @@ impl Connector {
         if let Some(shared) = shared {
             verifier = verifier.sharing(shared);
         }
-        verifier.checks_names = keys.raw(NAME_CHECK) != Some("");
+        verifier.checks_names = !verifies_no_host(keys);
         let (provider, versions) = choose(keys, &mut Vec::new())?;
         let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions);
         let builder =
@@ -170,6 +172,11 @@ impl Connector {
 /// Whether hostname verification is requested explicitly. It then covers certificates that are themselves in the truststore too.
 pub fn verifies_every_host(keys: Keys<'_>) -> bool {
     keys.get(NAME_CHECK).is_some()
+}
+
+/// Whether hostname verification is disabled, by an empty value.
+pub fn verifies_no_host(keys: Keys<'_>) -> bool {
+    keys.raw(NAME_CHECK) == Some("")
 }
 
 /// The supported TLS 1.3 suites that `ssl.cipher.suites` names.

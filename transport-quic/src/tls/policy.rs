@@ -11,26 +11,46 @@ use rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::{ServerConfig, SupportedCipherSuite};
-use security::Keys;
-use security::tls::config::{named_tls13_suites, verifies_every_host};
+use security::tls::config::{SUITES, named_tls13_suites, verifies_every_host, verifies_no_host};
+use security::{Keys, SettingError};
 use std::sync::Arc;
 
-/// Restrictions on the handshakes of one listener. The default has none.
+/// Restrictions on the handshakes of one listener or client. The default has none.
 #[derive(Clone, Debug, Default)]
 pub struct Policy {
     /// Empty allows all: a list of TLS 1.2 suites says nothing about QUIC.
     suites: Vec<SupportedCipherSuite>,
     /// A node's certificate must name its host even if it is itself in the truststore.
     pub(super) verifies_every_host: bool,
+    verifies_no_host: bool,
 }
 
 impl Policy {
     /// By `ssl.cipher.suites` and `ssl.endpoint.identification.algorithm`.
     pub fn read(keys: Keys<'_>) -> Policy {
-        Policy { suites: named_tls13_suites(keys), verifies_every_host: verifies_every_host(keys) }
+        Policy {
+            suites: named_tls13_suites(keys),
+            verifies_every_host: verifies_every_host(keys),
+            verifies_no_host: verifies_no_host(keys),
+        }
     }
 
-    pub(super) fn provider(&self) -> Arc<CryptoProvider> {
+    /// The same for a client. Unlike a listener's, its list of suites cannot be meant for TCP, so one that does not apply is an error.
+    pub fn of_client(keys: Keys<'_>) -> Result<Policy, SettingError> {
+        let policy = Policy::read(keys);
+        if policy.suites.is_empty() && !keys.list(SUITES).is_empty() {
+            return Err(keys.error(SUITES, "QUIC needs a TLS 1.3 suite; add one, such as TLS_AES_256_GCM_SHA384"));
+        }
+        Ok(policy)
+    }
+
+    /// Whether hostname verification is disabled.
+    pub fn verifies_no_host(&self) -> bool {
+        self.verifies_no_host
+    }
+
+    /// The suites to offer. A client's configuration must also pass through [`Policy::restrict_client`].
+    pub fn provider(&self) -> Arc<CryptoProvider> {
         let mut provider = Arc::unwrap_or_clone(provider());
         provider.cipher_suites.retain(|suite| self.suites.is_empty() || self.suites.contains(suite));
         provider.cipher_suites.extend(self.excludes_aes_128().then_some(TLS13_AES_128_GCM_SHA256));
@@ -45,7 +65,8 @@ impl Policy {
         }
     }
 
-    pub(super) fn restrict_client(&self, config: Greeting) -> Greeting {
+    /// Rejects a server that selects the suite which [`Policy::provider`] has only for initial packets.
+    pub fn restrict_client(&self, config: Greeting) -> Greeting {
         if self.excludes_aes_128() { Arc::new(WithoutAes128(config)) } else { config }
     }
 

@@ -102,6 +102,58 @@ fn each_listener_has_its_certificate_and_lets_in_its_clients() {
 }
 
 #[test]
+fn clients_use_only_the_suites_that_they_name() {
+    let data = folder();
+    let only = "ssl.cipher.suites=TLS_AES_128_GCM_SHA256,TLS_CHACHA20_POLY1305_SHA256";
+    let broker = Broker::start(data.path(), &["--transport", "quic", "--override", only]);
+    let address = &printed(&broker)[0];
+    for (suites, complaint) in [
+        ("TLS_AES_128_GCM_SHA256", None),
+        ("TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,TLS_CHACHA20_POLY1305_SHA256", None),
+        ("TLS_AES_256_GCM_SHA384", Some("selected TLS_AES_128_GCM_SHA256, which is not in ssl.cipher.suites")),
+        ("TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", Some("ssl.cipher.suites: QUIC needs a TLS 1.3 suite")),
+    ] {
+        match (reach(address, &format!("ssl.cipher.suites={suites}")), complaint) {
+            (Ok(()), None) => {}
+            (Err(said), Some(complaint)) if said.contains(complaint) => {}
+            other => panic!("{suites}: {other:?}"),
+        }
+    }
+
+    let files = folder();
+    let text = "ssl.cipher.suites=TLS_AES_256_GCM_SHA384\nssl.enabled.protocols=TLSv1.2\nsasl.mechanism=PLAIN";
+    let config = write(files.path(), "client.properties", text);
+    let gateway = gateway(address, &["--command-config", &config, "--connect-timeout", "60000"]);
+    gateway.logged("sasl.mechanism has no effect in a gateway");
+    gateway.logged("ssl.enabled.protocols has no effect over QUIC");
+    let _client = std::net::TcpStream::connect(gateway.address).unwrap();
+    gateway.logged("which is not in ssl.cipher.suites");
+}
+
+#[test]
+fn a_client_without_a_suite_in_common_is_told_the_setting() {
+    let data = folder();
+    let only = "ssl.cipher.suites=TLS_AES_256_GCM_SHA384";
+    let broker = Broker::start(data.path(), &["--transport", "quic", "--override", only]);
+    let said = reach(&printed(&broker)[0], "ssl.cipher.suites=TLS_AES_128_GCM_SHA256").unwrap_err();
+    assert!(said.contains("ssl.cipher.suites"), "{said}");
+}
+
+#[test]
+fn a_client_can_disable_hostname_verification() {
+    let (files, data, ours) = (folder(), folder(), Authority::new("ours"));
+    let keystore = format!("ssl.keystore.location={}", write(files.path(), "broker.pem", ours.sign("other", 2200)));
+    let broker = Broker::start(data.path(), &["--transport", "quic", "--override", &keystore]);
+    let trusting = |pem: &str| {
+        let truststore = write(files.path(), "ca.pem", pem);
+        let text = format!("ssl.truststore.location={truststore}\nssl.endpoint.identification.algorithm=");
+        reach(&format!("quic://{}", broker.address), &text)
+    };
+    assert_eq!(trusting(&ours.pem), Ok(()));
+    assert!(trusting(&Authority::new("stranger").pem).unwrap_err().contains("does not come from a trusted authority"));
+}
+
+#[test]
 fn what_cannot_be_followed_stops_the_start() {
     let files = folder();
     let keystore = |name, bytes: &[u8]| format!("ssl.keystore.location={}", write(files.path(), name, bytes));

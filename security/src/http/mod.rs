@@ -112,7 +112,7 @@ mod tests {
     fn endpoint(url: &str, ca: &Authority, options: &[(&str, &str)]) -> Endpoint {
         let trust = [("ssl.truststore.certificates", ca.certificate.as_str())];
         let options = trust.iter().chain(options).map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
-        Endpoint::new(url, TlsConnector::read(crate::Keys::new(&options)).unwrap()).unwrap()
+        Endpoint::new(url, TlsConnector::read(crate::Keys::new(&options), url).unwrap()).unwrap()
     }
 
     #[test]

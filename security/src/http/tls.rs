@@ -22,8 +22,12 @@ pub(crate) struct TlsConnector {
 }
 
 impl TlsConnector {
-    /// By the `ssl.*` among the `options` of a JAAS configuration; blocks.
-    pub(crate) fn read(options: Keys<'_>) -> Result<TlsConnector, SettingError> {
+    /// By the `ssl.*` among the `options` of a JAAS configuration; blocks. As in Kafka, they are read only for an `https:` URL.
+    pub(crate) fn read(options: Keys<'_>, url: &str) -> Result<TlsConnector, SettingError> {
+        if !url.starts_with("https:") {
+            return Ok(TlsConnector::default());
+        }
+
         config::choose(options, &mut Vec::new())?;
         let mut settings = BTreeMap::new();
         for key in [PROTOCOLS, SUITES] {

@@ -37,7 +37,7 @@ impl TokenSource {
             .get(URL)
             .ok_or_else(|| keys.error(URL, "OAUTHBEARER needs it: the provider's address, or file:… with a token"))?;
         let endpoint =
-            Endpoint::new(url, TlsConnector::read(Keys::new(options))?).map_err(|why| keys.error(URL, why))?;
+            Endpoint::new(url, TlsConnector::read(Keys::new(options), url)?).map_err(|why| keys.error(URL, why))?;
         let of = |key, option: &str| keys.get(key).or(options.get(option).map(String::as_str));
         let pair = of(ID, "clientId").zip(of(SECRET, "clientSecret")).or(endpoint.path().map(|_| ("", "")));
         let (id, secret) = pair.ok_or_else(|| keys.error(URL, format!("it also requires {ID} and {SECRET}")))?;

@@ -2,8 +2,8 @@
 //!
 //! A login never waits for the provider. [`Validator::refresh`] fetches its keys, on a thread that may block.
 //!
-//! aws-lc verifies signatures and serde_json parses. The `jsonwebtoken` crate would replace little more than [`verify`], lacks ES512,
-//! which Kafka accepts, and checks expiry by the system clock instead of the caller's.
+//! aws-lc verifies signatures and serde_json parses. The `jsonwebtoken` crate (12.0) would replace little more than [`verify`]: it lacks
+//! ES512, key selection and Kafka's `iat` rules, accepts most duplicate claims and a list as issuer, and reads the system clock.
 
 use crate::http::{Endpoint, TlsConnector};
 use crate::settings::{Keys, SettingError};
@@ -76,7 +76,7 @@ impl Validator {
     ) -> Result<Validator, SettingError> {
         let none = "OAUTHBEARER needs the provider's keys here: unsigned tokens are never accepted";
         let url = keys.get(URL).ok_or_else(|| keys.error(URL, none))?;
-        let endpoint = Endpoint::new(url, TlsConnector::read(options)?).map_err(|why| keys.error(URL, why))?;
+        let endpoint = Endpoint::new(url, TlsConnector::read(options, url)?).map_err(|why| keys.error(URL, why))?;
         let ignored = TlsConnector::ignored(options, url).join(", ");
         if !ignored.is_empty() {
             warnings.push(keys.error(URL, format!("these JAAS options have no effect on it: {ignored}")));
@@ -394,6 +394,19 @@ mod tests {
             (("sasl.oauthbearer.clock.skew.seconds", "10"), None),
         ] {
             assert_eq!(subject_with(&[setting], HEADER, r#""user":"bob""#).as_deref(), expected, "{setting:?}");
+        }
+    }
+
+    #[test]
+    fn tls_options_are_read_only_for_https() {
+        for (key, value) in [("ssl.enabled.protocols", "TLSv1.1"), ("ssl.truststore.location", "/none")] {
+            let options = BTreeMap::from([(key.to_owned(), value.to_owned())]);
+            for (url, is_read) in [("file:/none", false), ("http://localhost", false), ("https://localhost", true)] {
+                let (values, mut warnings) = (BTreeMap::from([(URL.to_owned(), url.to_owned())]), Vec::new());
+                let read = Validator::read(Keys::new(&values), Keys::new(&options), &mut warnings);
+                assert_eq!(read.is_err(), is_read, "{key} for {url}");
+                assert!(is_read || warnings[0].why.ends_with(key), "{warnings:?}");
+            }
         }
     }
 

@@ -1,7 +1,7 @@
 //! Reports settings whose key has an effect in general, but not with this value, under this prefix or on this node. Keys that never
 //! have one are listed in the `broker` crate's table.
 
-use super::listeners::Listener;
+use super::listeners::{self, Listener};
 use super::protection::{AUTHORIZER, Security};
 use super::{Gathered, Level, Notice, console, tls};
 use broker::config::broker::{self as table, Standing};
@@ -9,10 +9,13 @@ use broker::config::topic;
 use broker::config::value::words_of;
 use broker::metadata::region;
 use broker::settings::ClusterSettings;
+use security::ListenerSecurity;
+use security::listener::Certificates;
 use security::sasl::{Mechanism, jaas};
 use std::path::{self, PathBuf};
 
 const JAAS: &str = "as in Kafka, a broker reads it only as listener.name.NAME.MECHANISM.sasl.jaas.config";
+const CLIENT_AUTH: &str = "ssl.client.auth";
 const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 const QUIC_SUITES: [&str; 3] = ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"];
 
@@ -36,7 +39,17 @@ const OF_CLUSTERS: &[&str] = &[
     "replica.lag.",
     "replica.selector.",
     "replica.socket.",
+    "sasl.mechanism.controller.",
+    "sasl.mechanism.inter.broker.",
+    "security.inter.broker.",
 ];
+
+/// Keys that ask for authentication or encryption. The other TLS and SASL keys only say how.
+const PROTECTING: &[&str] = &["sasl.enabled.mechanisms", CLIENT_AUTH, "ssl.keystore.key", "ssl.keystore.location"];
+
+/// Prefixes of the keys by which a listener validates OAuth tokens.
+const OF_VALIDATORS: &[&str] =
+    &["sasl.oauthbearer.clock.", "sasl.oauthbearer.expected.", "sasl.oauthbearer.jwks.", "sasl.oauthbearer.sub."];
 
 /// Prefixes of the keys that only a broker reads. Controllers read the defaults for topics and the bounds of group configurations too.
 const OF_BROKERS: &[&str] = &[
@@ -91,6 +104,7 @@ pub(super) struct Node<'a> {
 impl Node<'_> {
     /// Adds a notice for each such setting.
     pub(super) fn report(&self, notices: &mut Vec<Notice>) {
+        notices.extend(self.unprotected(notices));
         for (key, (value, _)) in &self.from.settings {
             let is_reported = notices.iter().any(|it| it.key == *key && it.level == Level::WithoutEffect);
             if value.is_empty() || is_reported || table::judge(key, value) != Ok(Standing::Used) {
@@ -108,8 +122,32 @@ impl Node<'_> {
         }
     }
 
+    /// One warning for the protection that is configured although every listener is plaintext. Kafka starts with such a file.
+    fn unprotected(&self, notices: &[Notice]) -> Option<Notice> {
+        let is_protecting = |key: &&str| {
+            table::base(key).is_some_and(|base| PROTECTING.contains(&base.name))
+                && self.from.value(key).is_some_and(|value| !value.is_empty() && value != "none")
+        };
+        let ignored = notices.iter().filter(|it| it.level == Level::WithoutEffect).map(|it| it.key.as_str());
+        let keys = Vec::from_iter(ignored.filter(is_protecting)).join(", ");
+        let text = format!("every listener is plaintext, despite {keys}");
+        (!keys.is_empty() && listeners::are_plaintext(self.from)).then(|| self.from.warning("listeners", text))
+    }
+
     /// Why a setting has no effect, where the operator need not act.
     fn harmless(&self, key: &str, value: &str) -> Option<String> {
+        // The same file may be given to nodes with other listeners.
+        if let Some((name, _)) = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) {
+            let (name, base) = (name.to_ascii_uppercase(), table::base(key)?.name);
+            let is_known = self.security.listeners.contains_key(&name) || console::NAMES.contains(&name.as_str());
+            if !is_known && table::is_of_protection(base) {
+                return Some(format!("this node has no listener {name}"));
+            }
+            let is_of_server = [CLIENT_AUTH, "sasl.enabled.mechanisms"].contains(&base);
+            return (is_of_server && self.only_connects_to(&name))
+                .then(|| format!("this node only connects to {name}"));
+        }
+
         let number = value.parse::<u64>().unwrap_or(0);
         let is_among = |prefixes: &[&str]| prefixes.iter().any(|prefix| key.starts_with(prefix));
         let Some(cluster) = self.cluster else {
@@ -141,7 +179,6 @@ impl Node<'_> {
             return is_unknown.then(|| format!("this node has no broker listener {name}"));
         }
 
-        // The same file may be given to nodes with other listeners.
         let Some(listener) = self.security.listeners.get(&name) else {
             let applies = base.starts_with("ssl.") && self.security.certified.iter().any(|it| it.name == name);
             return (console::NAMES.contains(&name.as_str()) && !applies)
@@ -156,6 +193,7 @@ impl Node<'_> {
             "principal.builder.class" => None,
             _ if !listener.protocol.has_sasl() => Some(format!("{name} has no SASL")),
             "sasl.server.max.receive.size" => Some("it is read only without a listener's prefix".to_owned()),
+            _ if lacks_validator(listener, base) => Some(format!("{name} does not enable OAUTHBEARER")),
             jaas::KEY if mechanism.is_none() => Some(JAAS.to_owned()),
             _ => {
                 let word = mechanism?;
@@ -172,7 +210,9 @@ impl Node<'_> {
 
     /// Why a setting without a prefix has no effect.
     fn ignored(&self, key: &str, value: &str) -> Option<String> {
-        let mut listeners = self.security.listeners.iter();
+        let is_of_server = [CLIENT_AUTH, "sasl.enabled.mechanisms"].contains(&key);
+        let mut listeners =
+            self.security.listeners.iter().filter(|(name, _)| !is_of_server || !self.only_connects_to(name));
         let is_default = table::find(key)?.default == Some(value);
         match key {
             jaas::KEY => Some(JAAS.to_owned()),
@@ -181,6 +221,12 @@ impl Node<'_> {
             }
             _ if is_default => None,
             _ if key.starts_with(region::PREFIX) => Some("`ringlog region` sets it for the whole cluster".to_owned()),
+            "ssl.principal.mapping.rules" if !self.from.has_quic_links() => listeners
+                .all(|(_, it)| it.certificates == Certificates::None)
+                .then(|| format!("no listener requests client certificates; see {CLIENT_AUTH}")),
+            _ if listeners.clone().all(|(_, it)| lacks_validator(it, key)) => {
+                Some("no listener enables OAUTHBEARER".to_owned())
+            }
             _ if key.starts_with("ssl.") => {
                 let has_tls = listeners.any(|(name, it)| it.protocol.has_tls() || self.has_quic(name, key));
                 (!has_tls && !console::has_tls(self.from)).then(|| "no listener has TLS".to_owned())
@@ -237,9 +283,20 @@ impl Node<'_> {
         self.cluster.is_some_and(|it| it.inter_broker_listener_name == name || it.controller_listener_name == name)
     }
 
+    /// Whether this is the controllers' listener, and the node is not one of them.
+    fn only_connects_to(&self, name: &str) -> bool {
+        self.cluster.is_some_and(|it| it.controller.is_none() && it.controller_listener_name == name)
+    }
+
     /// Whether the listener has QUIC connections that the `ssl.*` key is about. Links always use mTLS, and leave the TCP port open.
     fn has_quic(&self, name: &str, key: &str) -> bool {
         let for_clients = self.from.transports.quic && self.listeners.iter().any(|it| it.name == name);
-        for_clients || (self.from.has_quic_links() && self.is_link(name) && key != "ssl.client.auth")
+        for_clients || (self.from.has_quic_links() && self.is_link(name) && key != CLIENT_AUTH)
     }
+}
+
+/// Whether the key is about validating OAuth tokens, and the listener validates none.
+fn lacks_validator(listener: &ListenerSecurity, key: &str) -> bool {
+    OF_VALIDATORS.iter().any(|prefix| key.starts_with(prefix))
+        && listener.offers.iter().all(|offer| offer.mechanism() != Mechanism::Bearer)
 }

@@ -220,6 +220,16 @@ fn what_is_left_over_of_protected_listeners_has_no_effect() {
 }
 
 #[test]
+fn one_warning_names_the_protection_that_plaintext_listeners_lack() {
+    const CLOSED: &str = "listeners=PLAINTEXT://127.0.0.1:9092";
+    let text =
+        "ssl.client.auth=required\nssl.keystore.location=a\nssl.keystore.password=b\nsasl.enabled.mechanisms=PLAIN";
+    let [(_, said)] = &warned(&format!("{CLOSED}\n{text}"))[..] else { panic!("one warning") };
+    assert!(said.ends_with("despite sasl.enabled.mechanisms, ssl.client.auth, ssl.keystore.location"), "{said}");
+    assert_eq!(warned(&format!("{CLOSED}\nlistener.name.plaintext.ssl.client.auth=none\nssl.keystore.type=PEM")), []);
+}
+
+#[test]
 fn listen_takes_an_address_with_or_without_its_name() {
     let listen = |address: &str| {
         let start = StartArgs { listen: Some(address.to_owned()), ..StartArgs::default() };
@@ -498,6 +508,10 @@ fn a_setting_without_effect_on_this_node_is_reported() {
     let quic = &*format!("{MEMBER}{stores}listener.security.protocol.map=IN:PLAINTEXT\ninter.broker.transport=quic");
     let mixed = &*format!("{tls}\ninter.broker.transport=quic");
     let sasl = "listeners=SASL_PLAINTEXT://127.0.0.1:1\nsasl.enabled.mechanisms=SCRAM-SHA-512";
+    let tls_to_controllers = &*format!(
+        "{MEMBER}{stores}listener.security.protocol.map=IN:PLAINTEXT,C:SSL\nprocess.roles=broker\nnode.id=3\n\
+         listeners=IN://localhost:1"
+    );
     for (node, setting, why) in [
         (quic, HTTPS, None),
         (quic, &format!("listener.name.c.{HTTPS}"), None),
@@ -517,6 +531,18 @@ fn a_setting_without_effect_on_this_node_is_reported() {
         (sasl, "replica.lag.time.max.ms=5000", Some("single-node")),
         (sasl, "offsets.topic.replication.factor=3", Some("single-node")),
         (sasl, "ssl.client.auth=required", Some("no listener has TLS")),
+        (sasl, "sasl.oauthbearer.expected.issuer=idp", Some("no listener enables OAUTHBEARER")),
+        (sasl, "listener.name.sasl_plaintext.sasl.oauthbearer.expected.issuer=idp", Some("does not enable")),
+        (sasl, "security.inter.broker.protocol=SSL", Some("single-node")),
+        (sasl, "sasl.mechanism.inter.broker.protocol=PLAIN", Some("single-node")),
+        (sasl, "listener.name.typo.connections.max.reauth.ms=5", Some("no listener TYPO")),
+        (&format!("{tls},OUT:SSL"), "listener.name.out.ssl.client.auth=required", Some("no listener OUT")),
+        (tls, "ssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/", Some("no listener requests client certificates")),
+        (&format!("{tls}\nssl.client.auth=requested"), "ssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/", None),
+        (tls, "ssl.client.auth=required", None),
+        (tls_to_controllers, "ssl.client.auth=required", Some("no listener has TLS")),
+        (tls_to_controllers, "listener.name.c.ssl.client.auth=required", Some("only connects to C")),
+        (tls_to_controllers, "ssl.enabled.protocols=TLSv1.3", None),
         (sasl, "log.local.retention.ms=5", Some("tiered storage")),
     ] {
         let config = file(&format!("{node}\n{setting}")).expect(setting);

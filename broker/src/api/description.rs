@@ -1,7 +1,7 @@
 //! The entries of a described configuration, by kind of resource: value, source, synonyms, type, documentation.
 //!
-//! `durability` has the value in force, which flush settings can change. It is shown only where it is set or is not `fsync`, because
-//! tools show every key they are told.
+//! `durability` has the value in force on this broker, which flush settings can change; other brokers' files are unknown here. It is
+//! shown only where it is set, is not `fsync` or is requested by name, because tools show every key they are told.
 
 use crate::config::broker::{self, BrokerKey, Scope};
 use crate::config::client_metrics::{self, ClientMetricsKey};
@@ -13,6 +13,7 @@ use crate::config::{DurabilityClass, TopicSettings};
 use crate::loggers::Loggers;
 use crate::metadata::features::BOOTSTRAP_PREFIX;
 use crate::metadata::{MetadataImage, TopicImage};
+use protocol::Str;
 use protocol::btree::CollectBTree;
 use protocol::messages::describe_configs::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
 use std::collections::BTreeSet;
@@ -71,8 +72,7 @@ pub(crate) struct Describe<'i> {
 
 impl Describe<'_> {
     pub(crate) fn topic(&self, topic: &TopicImage) -> Vec<Entry> {
-        let entries = topic::described(&topic.overrides).map(|key| self.topic_entry(topic, key));
-        entries.filter(is_shown).collect()
+        topic::described(&topic.overrides).map(|key| self.topic_entry(topic, key)).collect()
     }
 
     fn topic_entry(&self, topic: &TopicImage, key: &'static TopicKey) -> Entry {
@@ -125,7 +125,7 @@ impl Describe<'_> {
             (layers.cluster, Source::DynamicDefault),
             (layers.statics, Source::Static),
         ];
-        entries.filter(is_shown).chain(self.others(&layers)).collect()
+        entries.chain(self.others(&layers)).collect()
     }
 
     /// What was set in these layers, strongest first, under names that are no broker's key: for plug-ins, as far as anybody knows,
@@ -280,6 +280,14 @@ impl Describe<'_> {
             is_default: false,
             documentation: self.documentation.then_some(doc.into()),
         }
+    }
+}
+
+/// Whether an entry belongs in the response to a request for these `keys`, or for all.
+pub(crate) fn is_wanted(entry: &Entry, keys: Option<&[Str<'_>]>) -> bool {
+    match keys.filter(|keys| !keys.is_empty()) {
+        Some(keys) => keys.contains(&entry.name) && (entry.name == DURABILITY || is_shown(entry)),
+        None => is_shown(entry),
     }
 }
 

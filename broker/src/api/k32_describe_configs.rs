@@ -9,7 +9,7 @@
 //! of a topic's key name every broker key that somebody set, also one of another unit (`log.retention.hours`), and the source is
 //! that key's; Kafka shows the value and calls it a default. Our own keys are listed too.
 
-use super::description::{Describe, Entry};
+use super::description::{Describe, Entry, is_wanted};
 use crate::access::Access;
 use crate::config::layers::Source;
 use crate::config::resource::ResourceType;
@@ -68,8 +68,7 @@ fn result<'a>(
         Ok(configs) => (configs, None),
         Err(rejection) => (Vec::new(), Some(rejection)),
     };
-    let keys = resource.configuration_keys.as_deref().filter(|keys| !keys.is_empty());
-    let wanted = |entry: &Entry| keys.is_none_or(|keys| keys.contains(&entry.name));
+    let wanted = |entry: &Entry| is_wanted(entry, resource.configuration_keys.as_deref());
     DescribeConfigsResult {
         error_code: rejection.as_ref().map_or(ErrorCode::None, |rejection| rejection.code).code(),
         // Kafka sends an empty text, not none, where all is well.

@@ -1,6 +1,6 @@
 //! Where a value comes from: the layers that may hold it, strongest first, as DescribeConfigs shows them.
 
-use super::topic::TopicKey;
+use super::topic::{self, TopicKey};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
@@ -74,13 +74,13 @@ impl<'a> Layers<'a> {
         if let Some(value) = overrides.get(key.name) {
             return (Cow::Borrowed(value), Source::Topic);
         }
+
+        // A broker key may accept more than the topic key. The default then applies, and is what DescribeConfigs must show.
         let said = self.said(key.synonyms.iter().map(|synonym| synonym.key)).next();
-        match said {
-            Some((name, value, source)) => {
-                let synonym = key.synonyms.iter().find(|synonym| synonym.key == name);
-                (synonym.map_or(Cow::Borrowed(value), |synonym| Cow::Owned(synonym.convert(value))), source)
-            }
-            None => (Cow::Borrowed(key.default), Source::Default),
-        }
+        let inherited = said.and_then(|(name, value, source)| {
+            let value = key.synonyms.iter().find(|synonym| synonym.key == name)?.convert(value);
+            topic::validate(key.name, &value).is_ok().then_some((Cow::Owned(value), source))
+        });
+        inherited.unwrap_or((Cow::Borrowed(key.default), Source::Default))
     }
 }

@@ -193,7 +193,8 @@ pub const KEYS: &[TopicKey] = &[
         "fsync",
         &[same("durability")],
         "When a write is acknowledged: \"fsync\" once the device has it, \"interval\" once written with a flush \
-         every flush.ms, \"none\" once written. Specific to Ringlog.",
+         every flush.ms, \"none\" once written. Without a topic override, each replica follows its own broker's \
+         settings. Specific to Ringlog.",
     ),
     key(
         "file.delete.delay.ms",

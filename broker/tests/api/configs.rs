@@ -745,6 +745,28 @@ fn brokers_are_unregistered_when_they_are_gone() {
 }
 
 #[test]
+fn the_default_durability_is_described_on_request() {
+    let mut cluster = Cluster::started(1, &[]);
+    cluster.topic("t", 1);
+    assert!(cluster.described(TOPIC, "t").iter().all(|config| config.name != "durability"));
+
+    let configuration_keys = Some(vec!["durability".into()]);
+    let resources =
+        vec![DescribeConfigsResource { resource_type: TOPIC, resource_name: "t".into(), configuration_keys }];
+    let request = DescribeConfigsRequest { resources, include_synonyms: false, include_documentation: false };
+    let configs = ask!(cluster, 4, request, DescribeConfigsResponse).results.remove(0).configs;
+    assert_eq!(Vec::from_iter(configs.iter().map(|config| config.value.as_deref())), [Some("fsync")]);
+}
+
+#[test]
+fn a_broker_default_that_topics_cannot_take_is_not_described_as_in_force() {
+    let mut cluster = Cluster::started(1, &[("log.roll.ms", "777")]);
+    cluster.topic("t", 1);
+    assert_eq!(cluster.alter(BROKER, "", &[("log.roll.ms", SET, Some("0"))]), expect(OK));
+    assert_eq!(cluster.value(TOPIC, "t", "segment.ms"), ("604800000".to_owned(), 5));
+}
+
+#[test]
 fn the_durability_in_force_is_described() {
     let interval = ("log.flush.interval.ms", "50");
     for (statics, expect) in [

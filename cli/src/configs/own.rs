@@ -2,7 +2,7 @@
 
 use super::kafka::change;
 use super::resource::{self, Change, Entry, Kind, Resource, Strange};
-use crate::client::{Client, Cluster};
+use crate::client::{Client, Cluster, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
@@ -171,6 +171,9 @@ fn describe(client: &mut Client, resource: &Resource, all: bool, output: Output,
         return Err(failure.did_you_mean(&resource.name, known.iter().map(String::as_str)));
     }
     let entries = resource.read(client, all)?;
+    if all && resource.kind == Kind::Topics {
+        durability_notice(client, resource, &entries).into_iter().for_each(|notice| io.notice(notice));
+    }
     if output == Output::Json {
         let configs: Vec<Value> = entries.iter().map(document).collect();
         let name = &resource.name;
@@ -187,6 +190,25 @@ fn describe(client: &mut Client, resource: &Resource, all: bool, output: Output,
         table.row(vec![entry.name.clone(), shown(entry), entry.source.name().to_owned()]);
     }
     Ok(table.print(io.out)?)
+}
+
+/// Lists each replica's durability if one differs from what is `shown`. A broker knows only its own configuration file.
+fn durability_notice(client: &mut Client, topic: &Resource, shown: &[Entry]) -> Option<String> {
+    let cluster = client.metadata(Topics::Named(&[&topic.name])).ok().filter(|it| it.brokers.len() > 1)?;
+    let partitions = &cluster.topic(&topic.name)?.partitions;
+    let mut levels = Vec::new();
+    for id in cluster.brokers.iter().map(|broker| broker.id) {
+        if partitions.iter().any(|partition| partition.replicas.contains(&id)) {
+            levels.push((id, topic.value_on(client, id, "durability")));
+        }
+    }
+
+    // The responding broker may hold no replica. Kafka reports no durability at all.
+    let shown = shown.iter().find(|entry| entry.name == "durability").map_or(Some("fsync"), |it| it.value.as_deref());
+    let differs = levels.iter().any(|(_, it)| it.is_some()) && levels.iter().any(|(_, it)| it.as_deref() != shown);
+    let levels = levels.iter().map(|(id, it)| format!("{} on broker {id}", it.as_deref().unwrap_or("unknown")));
+    differs
+        .then(|| format!("durability differs between brokers; the replicas use {}", Vec::from_iter(levels).join(", ")))
 }
 
 /// All entities of a kind that have settings, each under its name.

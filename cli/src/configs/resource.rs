@@ -163,6 +163,18 @@ impl Resource {
         Ok(entries)
     }
 
+    /// The value of `key` on one broker, without retries; none if that broker does not report it.
+    pub(crate) fn value_on(&self, client: &mut Client, broker: i32, key: &str) -> Option<String> {
+        let resources = vec![DescribeConfigsResource {
+            resource_type: self.kind.code(),
+            resource_name: self.name.as_str().into(),
+            configuration_keys: Some(vec![key.into()]),
+        }];
+        let request = DescribeConfigsRequest { resources, include_synonyms: false, include_documentation: false };
+        let answer = client.broker_within(broker, &request, client.settings().connect_timeout).ok()?;
+        answer.read().results.first()?.configs.first()?.value.as_deref().map(str::to_owned)
+    }
+
     /// Changes settings, or only asks whether they could be.
     pub(crate) fn change(&self, client: &mut Client, changes: &[Change], validate_only: bool) -> Result<(), Error> {
         let request = IncrementalAlterConfigsRequest {

@@ -91,3 +91,18 @@ def test_a_controller_that_is_an_observer_on_purpose_is_healthy(tmp_path):
         cluster.create("t", 1)
         wait_for(lambda: status(first) == (0, {}))
         assert "node 4 votes" not in first.said()
+
+
+def test_replicas_with_different_durability_are_named(tmp_path):
+    with Cluster([Node(tmp_path, 1)]) as cluster:
+        cluster.add(Node(tmp_path, 2, "broker"), {"log.flush.interval.ms": 1000})
+        cluster.start().create("t", 1, 2)
+        cluster.settled("t")
+
+        def notices(node):
+            return ours("configs", "describe", "topic", "t", "--all", "-b", node.address).err
+
+        for node in cluster.nodes:
+            assert "the replicas use fsync on broker 1, interval on broker 2" in notices(node)
+        ours("configs", "set", "topic", "t", "durability=fsync", "-b", cluster[1].address)
+        wait_for(lambda: notices(cluster[1]) == "")

@@ -167,6 +167,8 @@ impl ConsumerArgs {
             limits: keys::limits(keys, keys::isolation(isolation)?)?,
             max_messages: self.max_messages.and_then(|max| u64::try_from(max).ok()),
             timeout: self.timeout_ms.and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis),
+            // Kafka's tool exits with 0 whatever stopped it from reading.
+            fails_if_stalled: false,
             metadata_max_age: keys.millis("metadata.max.age.ms")?.unwrap_or(Duration::from_secs(300)),
             auto_create: keys.is("allow.auto.create.topics")?.unwrap_or(true),
         })

@@ -274,7 +274,7 @@ pub struct ConsumeArgs {
     /// Stop at the current end offsets; the same as --offset FROM:end.
     #[arg(short, long)]
     exit: bool,
-    /// Stop if no record arrives for this many milliseconds.
+    /// Stop if no record arrives for this many milliseconds. Exits with 1 if a partition cannot be read then.
     #[arg(long, value_name = "MS")]
     timeout: Option<u64>,
     /// Columns before the value: key, partition, offset, timestamp, headers.
@@ -329,6 +329,7 @@ impl ConsumeArgs {
             limits: consumer_keys::limits(keys, consumer_keys::isolation(isolation)?)?,
             max_messages: self.max,
             timeout: self.timeout.map(Duration::from_millis),
+            fails_if_stalled: true,
             metadata_max_age: keys.millis("metadata.max.age.ms")?.unwrap_or(Duration::from_secs(300)),
             auto_create: keys.is("allow.auto.create.topics")?.unwrap_or(false),
         })

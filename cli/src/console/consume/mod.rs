@@ -69,6 +69,8 @@ pub(crate) struct Plan {
     pub(crate) max_messages: Option<u64>,
     /// How long to wait for a record before that is the end.
     pub(crate) timeout: Option<Duration>,
+    /// Whether it is a failure if a partition cannot be read at that timeout.
+    pub(crate) fails_if_stalled: bool,
     pub(crate) metadata_max_age: Duration,
     /// Whether a missing topic is asked for in a way that creates it.
     pub(crate) auto_create: bool,
@@ -185,6 +187,9 @@ impl Consumer<'_> {
             if self.plan.timeout.is_some_and(|timeout| last.elapsed() > timeout) {
                 self.stalls.hurry(Instant::now());
                 self.report_stalls();
+                if self.plan.fails_if_stalled && !self.stalls.is_empty() {
+                    return Err(Failure::failed("the output is incomplete: a partition cannot be read"));
+                }
                 return Ok(());
             }
             let left = self.plan.timeout.map_or(STEP, |timeout| timeout.saturating_sub(last.elapsed()));

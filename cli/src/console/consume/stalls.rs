@@ -31,6 +31,10 @@ impl Stalls {
         (stall.why, stall.last_failed) = (why, now);
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Whether the partition is left out of fetches for now, so that it does not hold up the others.
     pub(super) fn is_backing_off(&self, place: &Place) -> bool {
         self.0.get(place).is_some_and(|it| it.last_failed >= it.began + QUIET && it.last_failed.elapsed() < BACKOFF)

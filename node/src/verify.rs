@@ -5,6 +5,7 @@
 use crate::cluster::join::MEMBER;
 use crate::data_dir;
 use crate::dump::Outcome;
+use crate::log_dirs;
 use crate::metadata_log;
 use crate::stopped::{inspect_member, metadata, missing_folders};
 use crate::sys;
@@ -171,8 +172,13 @@ fn hold(dir: &Path) -> Result<Option<File>, String> {
 
 fn print(dir: &Path, verified: &Verified, seconds: f64) -> io::Result<()> {
     let mut out = io::stdout().lock();
+    // Only a node's first log directory has the marker.
+    let is_member = dir.join(MEMBER).exists() || log_dirs::remembered(dir).iter().any(|it| it.join(MEMBER).exists());
     for finding in &verified.findings {
-        writeln!(out, "{finding}")?;
+        match advice_in_cluster(finding.advice).filter(|_| is_member) {
+            Some(advice) => writeln!(out, "{}", finding.to_string().replace(&finding.advice.to_string(), advice))?,
+            None => writeln!(out, "{finding}")?,
+        }
     }
     let Verified { findings, logs, files, bytes, batches, .. } = verified;
     let rate = *bytes as f64 / 1e6 / seconds.max(1e-6);
@@ -182,4 +188,19 @@ fn print(dir: &Path, verified: &Verified, seconds: f64) -> io::Result<()> {
         dir.display(),
         findings.len(),
     )
+}
+
+/// Replaces the engine's advice where that is for a standalone broker. A backup would claim records and votes that the node lacks.
+fn advice_in_cluster(advice: Advice) -> Option<&'static str> {
+    match advice {
+        Advice::RestoreSegment | Advice::RestoreMissing => Some(
+            "start the node, which fetches these records from another replica. Restore files only if the partition has no \
+             other replica",
+        ),
+        Advice::RestoreFile => Some(
+            "do not restore a backup onto one node of a cluster. Rebuild the node from an empty log directory while the other \
+             replicas are in sync. If this is the only voter's metadata log, replace it by a broker's copy instead",
+        ),
+        Advice::NextStart | Advice::PutBackCopy | Advice::CheckDevice => None,
+    }
 }

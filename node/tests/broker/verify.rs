@@ -89,6 +89,54 @@ fn records_that_rot_are_named_and_never_served() {
 }
 
 #[test]
+fn a_cluster_node_is_advised_to_replicate_instead_of_restoring() {
+    let (data, begins) = written();
+    flip(&data.path().join(SEGMENT), begins[2] + 65);
+    fs::write(data.path().join(".ringlog/member"), "").expect("ours");
+    let (code, text, _) = verify(data.path());
+    assert!(code == 1 && text.contains("offsets 2 to 2") && text.contains("What to do: start the node"), "{text}");
+    assert!(!text.contains("back from a"), "{text}");
+}
+
+#[test]
+fn every_log_directory_of_a_cluster_node_gets_that_advice() {
+    let parent = folder();
+    let dirs = ["a", "b"].map(|name| parent.path().join(name));
+    let mut command = Command::new(binary());
+    command.args(["--listen", "127.0.0.1:0", "--override"]);
+    command.arg(format!("log.dirs={},{}", dirs[0].display(), dirs[1].display()));
+    let broker = Broker::spawn(command);
+    let mut client = broker.client();
+    assert_eq!(client.create_topic("t", 2), 0);
+    (0..2).for_each(|partition| assert_eq!(client.produce("t", partition, &["value"]), (0, 0)));
+    broker.stop();
+
+    fs::write(dirs[0].join(".ringlog/member"), "").expect("ours");
+    let is_segment = |path: &PathBuf| path.to_string_lossy().contains("/b/t-") && path.ends_with(&SEGMENT[4..]);
+    fs::remove_file(files(&dirs[1]).into_iter().find(is_segment).expect("a partition")).expect("ours");
+    let (code, text, _) = verify(&dirs[1]);
+    assert!(code == 1 && text.contains("What to do: start the node") && !text.contains("accept-loss"), "{text}");
+}
+
+#[test]
+fn a_consumer_that_times_out_at_a_corrupt_batch_fails() {
+    let (data, begins) = written();
+    flip(&data.path().join(SEGMENT), begins[2] + 65);
+    let broker = Broker::start(data.path(), &[]);
+    let run = |line: &str| {
+        let address = ["--bootstrap-server".to_owned(), broker.address.to_string()];
+        let run = Command::new(binary()).args(line.split(' ')).args(address).output().expect("it starts");
+        (run.status.code(), String::from_utf8_lossy(&run.stderr).contains("t-0 cannot be read at offset 2"))
+    };
+    assert_eq!(run("consume t --timeout 3000"), (Some(1), true));
+    assert_eq!(run("consume t --offset end --timeout 100"), (Some(0), false));
+    // Kafka's own tool exits with 0 too.
+    let of_kafka = "kafka-console-consumer --topic t --partition 0 --offset earliest --timeout-ms 3000";
+    assert_eq!(run(of_kafka), (Some(0), true));
+    broker.stop();
+}
+
+#[test]
 fn small_files_are_found_and_mended_or_refused() {
     let (data, _) = written();
     let find = |suffix: &str| -> PathBuf {

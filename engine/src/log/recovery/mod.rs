@@ -150,6 +150,8 @@ pub struct RecoveredLog {
     /// Another broker wrote its end in a format that is not written any more, and nothing else keeps it from taking appends.
     pub is_of_old_format: bool,
     missing_start: Option<i64>,
+    /// The log starts at least here, if no checkpoint promises any of its records.
+    pub(super) unpromised_from: Option<i64>,
     /// Kept for a damaged log.
     hints: Option<Box<RecoverHints>>,
     found: Vec<Found>,
@@ -191,6 +193,7 @@ pub async fn recover(io: &Io, name: LogName, hints: RecoverHints) -> Result<Reco
     let start = hints.start.unwrap_or(first).clamp(first, end);
     let is_promised = hints.recovery_point.is_some() && !hints.promises_nothing();
     let missing_start = hints.start.filter(|promised| is_promised && *promised < start);
+    let unpromised_from = (!is_promised).then(|| hints.start.unwrap_or(0));
     let mut epochs = Epochs::default();
     opened.found.iter().for_each(|found| found.index.add_epochs(&mut epochs));
     if epochs.entries().is_empty() {
@@ -231,6 +234,7 @@ pub async fn recover(io: &Io, name: LogName, hints: RecoverHints) -> Result<Reco
         hints: (!opened.damage.is_empty() && !listing.refused).then(|| Box::new(hints)),
         damage: opened.damage,
         missing_start,
+        unpromised_from,
         found: opened.found,
         carry: opened.carry,
         snapshots,
@@ -441,6 +445,7 @@ impl RecoveredLog {
             read_only: true,
             is_of_old_format: false,
             missing_start: None,
+            unpromised_from: None,
             hints: None,
             found: Vec::new(),
             carry: Vec::new(),

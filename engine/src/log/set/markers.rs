@@ -25,8 +25,10 @@ pub(super) struct Marker {
 impl LogSet {
     /// The topic ids and partitions that had a new segment, and whose records this set lacks: the log ends before the segment, or is
     /// not in this set at all. Call it once, after adopting the recovered logs. `is_own` says which partitions belong to this set.
+    ///
+    /// A log that starts after such a segment gets a [missing start](LogSet::missing_start), unless a checkpoint says where it starts.
     pub async fn lost_segments(&mut self, is_own: impl Fn([u8; 16], i32) -> bool) -> io::Result<Vec<([u8; 16], i32)>> {
-        let mut lost = Vec::new();
+        let (mut lost, unpromised) = (Vec::new(), std::mem::take(&mut self.unpromised));
         for (data, dir) in &mut self.dirs {
             for entry in tasks::list(&self.io, &names::private(data)).await? {
                 let Some((uid, partition, base)) = parse(&entry.name).filter(|it| is_own(it.0, it.1)) else { continue };
@@ -41,6 +43,13 @@ impl LogSet {
                     Some((id, _)) => dir.markers.push(Marker { id, base, path }),
                     None => self.orphaned_markers.push(((uid, partition), path)),
                 }
+            }
+        }
+
+        for (id, offsets) in unpromised {
+            let markers = self.dirs.values().flat_map(|dir| &dir.markers);
+            if let Some(base) = markers.filter(|it| it.id == id && offsets.contains(&it.base)).map(|it| it.base).min() {
+                self.set_missing_start(id, Some(base));
             }
         }
         Ok(lost)

@@ -138,6 +138,8 @@ pub struct LogSet {
     short: BTreeSet<LogId>,
     /// The markers that startup found without their logs, by topic id and partition.
     orphaned_markers: Vec<(([u8; 16], i32), PathBuf)>,
+    /// The offsets below an adopted log's start of which no checkpoint says whether the log had them.
+    unpromised: Vec<(LogId, std::ops::Range<i64>)>,
 }
 
 /// What the set knows of a data folder.
@@ -254,6 +256,7 @@ impl LogSet {
             repair_events: Rc::default(),
             short: BTreeSet::new(),
             orphaned_markers: Vec::new(),
+            unpromised: Vec::new(),
         }
     }
 
@@ -276,9 +279,12 @@ impl LogSet {
     /// Takes a recovered log into service.
     pub fn adopt(&mut self, recovered: RecoveredLog, config: LogConfig) -> LogId {
         assert!(self.dirs.contains_key(recovered.name.data_dir()), "a log is adopted where its data folder is");
+        let unpromised_from = recovered.unpromised_from;
         let mut log = recovered.into_log(self.limits.bound(config));
         log.jitter_ms = self.jitter(&log.config);
+        let unpromised = unpromised_from.map(|from| from..log.start).filter(|offsets| !offsets.is_empty());
         let id = self.add(log);
+        self.unpromised.extend(unpromised.map(|offsets| (id, offsets)));
         self.note_checkpoint(id);
         id
     }

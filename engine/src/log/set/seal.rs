@@ -138,7 +138,10 @@ pub(super) async fn complete(
 
     // Startup believes any index that the file is long enough for, also one from an earlier shutdown.
     tasks::unlink(io, path).await?;
-    tasks::sync_dir(io, path.parent().unwrap_or(Path::new("."))).await?;
+    match tasks::sync_dir(io, path.parent().unwrap_or(Path::new("."))).await {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
     // Any other index helps to verify a repair after a restart.
     let opened = OpenFile::open(io, segment, OpenMode::Read).await;
     if opened.map_or_else(|error| error.kind() == io::ErrorKind::NotFound, |file| file.len < index.bytes) {

@@ -44,6 +44,7 @@ pub const MARKS: &[&str] = &[
     "follower: a log lacked its oldest segments",
     "follower: a replica that cannot write asked to leave the ISR",
     "leader: asked for a successor because no follower fetches",
+    "controller: moved a leadership from a broker that is cut off",
     "node: a stranded node sent its clients away",
     "quorum: a damaged metadata log was fetched again",
     "quorum: a node took its leader's snapshot",

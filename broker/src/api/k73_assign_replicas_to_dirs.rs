@@ -22,7 +22,9 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     let (mut plan, mut response) = (planning.controller.plan(), AssignReplicasToDirsResponse::default());
     if body.directories.is_empty() && plan.check_broker_epoch(body.broker_id, body.broker_epoch).is_ok() {
         for report in request.body(|reader, _| report::decode(reader))? {
-            if report.kind == report::Kind::HandOver {
+            // A follower outside the ISR has other reasons not to fetch, so that says too little about the whole broker.
+            let has_followers = || plan.partition(report.key.topic, report.key.index).is_ok_and(|it| it.isr.len() > 1);
+            if report.kind == report::Kind::HandOver && has_followers() {
                 planning.controller.sessions.note_unreachable(body.broker_id, planning.now.mono_ms);
             }
             plan.take_report(&mut planning.controller.logs, body.broker_id, report, planning.now.mono_ms);

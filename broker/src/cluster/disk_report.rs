@@ -1,15 +1,15 @@
-//! What a Ringlog broker tells a Ringlog controller about its disks, in tagged field 7000 of BrokerHeartbeat. Other controllers
-//! ignore the field.
+//! What a Ringlog broker tells a Ringlog controller about its disks and links, in tagged field 7000 of BrokerHeartbeat. Other
+//! controllers ignore the field.
 //!
 //! ```text
-//! is unwritable i8 | is hanging i8 | flush latency in milliseconds i64             big-endian; further bytes are ignored
+//! is unwritable i8 | is hanging i8 | flush latency in milliseconds i64 | is cut off i8     big-endian; further bytes are ignored
 //! ```
 
 use protocol::messages::BrokerHeartbeatRequest;
 use protocol::{DecodeError, EncodeError, Reader, Writer};
 
 const TAG: u32 = 7000;
-const SIZE_BYTES: u8 = 10;
+const SIZE_BYTES: u8 = 11;
 /// In every version, the fields before the count of tagged fields have so many bytes.
 const FIXED_BYTES: usize = 22;
 
@@ -18,11 +18,13 @@ const _: () = assert!(BrokerHeartbeatRequest::VERSIONS.max == 2, "check FIXED_BY
 /// The default stands for a broker that sends none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DiskReport {
-    /// No log directory that takes new partitions is healthy, or the broker is cut off from its peers.
+    /// No log directory that takes new partitions is healthy.
     pub(crate) is_unwritable: bool,
     pub(crate) is_hanging: bool,
     /// See [`Watchdog::latency_ms`](super::health::Watchdog::latency_ms).
     pub(crate) latency_ms: u64,
+    /// See [`neighbours`](super::neighbours).
+    pub(crate) is_cut_off: bool,
 }
 
 impl DiskReport {
@@ -46,6 +48,7 @@ impl DiskReport {
             self.is_hanging.into(),
         ]);
         bytes.extend(self.latency_ms.to_be_bytes());
+        bytes.push(self.is_cut_off.into());
         writer.put_encoded(&bytes);
         Ok(())
     }
@@ -62,6 +65,7 @@ impl DiskReport {
                     is_unwritable: field.bool()?,
                     is_hanging: field.bool()?,
                     latency_ms: field.i64()?.unsigned_abs(),
+                    is_cut_off: field.bool().unwrap_or(false),
                 };
             }
         }
@@ -76,7 +80,7 @@ mod tests {
 
     #[test]
     fn a_report_round_trips_and_leaves_the_heartbeat_as_it_was() {
-        let report = DiskReport { is_unwritable: true, is_hanging: false, latency_ms: 700 };
+        let report = DiskReport { is_unwritable: true, is_hanging: false, latency_ms: 700, is_cut_off: true };
         for version in 0..=2 {
             let request = BrokerHeartbeatRequest {
                 offline_log_dirs: vec![Uuid([7; 16]); version as usize],

@@ -233,10 +233,10 @@ impl Member {
                 && !cordon::is_cordoned(image.layers(), &dir.path)
         };
         let report = DiskReport {
-            is_unwritable: health.is_cut_off
-                || !settings.log_dirs.iter().zip(&health.dirs).enumerate().any(takes_partitions),
+            is_unwritable: !settings.log_dirs.iter().zip(&health.dirs).enumerate().any(takes_partitions),
             is_hanging: health.has(DirHealth::Hanging),
             latency_ms: flush_latency_ms,
+            is_cut_off: health.is_cut_off,
         };
         let encode = move |writer: &mut protocol::Writer, version| {
             request.offline_log_dirs.retain(|_| version >= 1);

@@ -229,6 +229,29 @@ fn replicas_with_full_disks_leave_the_isr_only_down_to_its_minimum() {
 }
 
 #[test]
+fn a_broker_that_is_cut_off_leads_only_where_no_other_can() {
+    let mut cluster = Cluster::new();
+    for id in [2, 1] {
+        cluster.sessions.touch(cluster.plan.image(), id, None, 0).disks.is_cut_off = true;
+    }
+    cluster.plan = cluster.plan.avoiding(&cluster.sessions);
+    cluster.beat(1, |_| {}).unwrap();
+    cluster.expect(3, &[1, 2, 3], &[]);
+    cluster.kill(&[3]);
+    cluster.beat(1, |_| {}).unwrap();
+    cluster.expect(1, &[1, 2], &[]);
+}
+
+#[test]
+fn a_failover_passes_over_an_unreachable_broker() {
+    let mut cluster = Cluster::new();
+    cluster.sessions.note_unreachable(2, 0);
+    cluster.plan = cluster.plan.avoiding(&cluster.sessions);
+    cluster.kill(&[1]);
+    cluster.expect(3, &[2, 3], &[]);
+}
+
+#[test]
 fn at_most_half_of_the_brokers_are_fenced_for_hanging_disks() {
     let mut cluster = Cluster::new();
     (1..=4).for_each(|id| cluster.beat(id, |beat| beat.want_fence = true).unwrap());
@@ -243,7 +266,7 @@ fn a_hanging_disk_is_fenced_only_once_it_is_far_slower_than_the_others() {
     }
     for (latency_ms, is_alive) in [(6_000, true), (16_000, false)] {
         cluster.sessions.touch(cluster.plan.image(), 1, None, 0).disks =
-            DiskReport { is_unwritable: true, is_hanging: true, latency_ms };
+            DiskReport { is_unwritable: true, is_hanging: true, latency_ms, is_cut_off: false };
         cluster.beat(1, |beat| beat.want_fence = true).unwrap();
         assert_eq!(cluster.plan.image().is_alive(1), is_alive);
     }
@@ -271,7 +294,7 @@ fn sick_brokers_get_new_replicas_only_where_they_are_needed_and_never_lead() {
     let mut cluster = Cluster::new();
     cluster.sessions.touch(cluster.plan.image(), 1, None, 0).disks.is_unwritable = true;
     cluster.sessions.note_unreachable(3, 0);
-    cluster.plan = cluster.plan.avoiding(cluster.sessions.sick());
+    cluster.plan = cluster.plan.avoiding(&cluster.sessions);
     for factor in [2, 4] {
         let layout = Layout::Count { partitions: Some(8), replication_factor: Some(factor) };
         let partitions = cluster.create(&format!("t{factor}"), layout);

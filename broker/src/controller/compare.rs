@@ -5,9 +5,10 @@
 //!
 //! | eligible replicas that can lead | decision |
 //! |---|---|
-//! | one that has not restarted since it was in sync | it leads at once |
+//! | one that has not restarted since it was in sync | it leads at once; if its peers cannot reach it, one as complete goes first |
 //! | only restarted ones | the most complete log leads, once all replicas have reported or after [`COMPARE_WAIT_MS`] |
 //! | a single suspect one, while another eligible replica is down | wait |
+//! | several that survived the [recovery](super::recovery) of the quorum | the most complete log of all survivors leads, once they have reported |
 //! | none, while one is down | wait |
 //! | none is left | the most complete log leads, once all replicas have reported |
 //!
@@ -32,6 +33,8 @@ pub(super) struct Round {
     pub(super) logs: BTreeMap<i32, Reported>,
     /// The log has said why the partition stays offline.
     pub(super) has_warned: bool,
+    /// The leader that began this round, because no follower reached it.
+    pub(super) resigned: Option<i32>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -63,6 +66,10 @@ pub(super) struct Replica {
     pub(super) is_eligible: bool,
     /// Its broker is unfenced and not shutting down.
     pub(super) is_active: bool,
+    /// Its broker is cut off from its peers, or it has resigned because no follower reached it.
+    pub(super) is_unreachable: bool,
+    /// The metadata may not know that it has the newest records.
+    pub(super) is_awaited: bool,
     /// It was the last leader, and still has that log directory.
     pub(super) was_leader: bool,
     /// Its report, and how long ago it first came, in milliseconds.
@@ -100,6 +107,8 @@ pub(super) enum Wait {
     Repair(i32),
     /// The most complete log, on this broker, is a partial copy of one that is down.
     Source(i32),
+    /// This replica survived the loss of the quorum, and has not reported since.
+    Survivor(i32),
 }
 
 /// A replica that has reported.
@@ -201,11 +210,26 @@ fn choose_intact(replicas: &[Replica], reported: &[Candidate], policy: Policy) -
     let is_whole = |it: &&Candidate| it.can_lead() && !it.log.lacks_start && it.log.condition != Condition::Suspect;
     let has_whole = eligible().any(|it| is_whole(&it));
     let pool = || reported.iter().filter(|it| it.can_lead() && !(has_whole && it.log.lacks_start));
+    if replicas.iter().any(|it| it.is_awaited) {
+        let longest = most_complete(pool()).ok_or(Wait::Replicas)?;
+        return choice(longest, check_survivors(replicas, reported, longest, policy)?);
+    }
+
     let is_trusted = |it: &&Candidate| {
         it.log.condition == Condition::Verified || marks::planted!("controller: elect without comparing logs")
     };
-    if let Some(verified) = eligible().filter(|it| it.can_lead() && !it.log.lacks_start).find(is_trusted) {
-        return choice(verified, true);
+    let whole = || eligible().filter(|it| it.can_lead() && !it.log.lacks_start);
+    if let Some(verified) = whole().find(is_trusted) {
+        if !verified.replica.is_unreachable {
+            return choice(verified, true);
+        }
+        let is_as_complete = |it: &&Candidate| is_trusted(it) || it.length() == verified.length();
+        let is_late = |it: &Replica| it.is_eligible && it.is_active && it.log.is_none();
+        let may_wait = policy != Policy::Forced && verified.age_ms < COMPARE_WAIT_MS;
+        return match whole().filter(is_as_complete).find(|it| !it.replica.is_unreachable) {
+            None if may_wait && replicas.iter().any(is_late) => Err(Wait::Replicas),
+            reachable => choice(reachable.unwrap_or(verified), true),
+        };
     }
 
     let Some(longest) = most_complete(pool()) else { return Err(Wait::Replicas) };
@@ -251,6 +275,30 @@ fn choose_intact(replicas: &[Replica], reported: &[Candidate], policy: Policy) -
     Err(Wait::Replicas)
 }
 
+/// Whether `longest` may lead after a recovery of the quorum, and if so, whether that is clean. Any survivor may have been in sync
+/// last. The eligible ones only show how much is committed at least.
+fn check_survivors(
+    replicas: &[Replica],
+    reported: &[Candidate],
+    longest: &Candidate,
+    policy: Policy,
+) -> Result<bool, Wait> {
+    let absent = replicas.iter().find(|it| it.is_awaited && it.log.is_none());
+    let mut ahead = reported.iter().filter(|it| it.replica.is_awaited && !it.is_within(longest));
+    let has_all = absent.is_none() && ahead.clone().next().is_none();
+    let is_clean = has_all && reported.iter().any(|it| it.replica.is_eligible && it.is_intact());
+    let may_lead = match policy {
+        Policy::Clean => is_clean || (has_all && replicas.iter().all(|it| !it.is_eligible)),
+        Policy::Unclean => absent.is_none() && !ahead.any(Candidate::is_intact),
+        Policy::Forced => has_all_running(replicas),
+    };
+    match absent {
+        _ if may_lead => Ok(is_clean),
+        Some(absent) if longest.age_ms >= COMPARE_WAIT_MS => Err(Wait::Survivor(absent.id)),
+        _ => Err(Wait::Replicas),
+    }
+}
+
 /// Of equally complete logs, the first.
 fn most_complete<'a>(candidates: impl DoubleEndedIterator<Item = &'a Candidate>) -> Option<&'a Candidate> {
     candidates.rev().max_by_key(|it| (it.length(), !it.log.lacks_start))
@@ -261,7 +309,15 @@ mod tests {
     use super::*;
     use Condition::*;
 
-    const DOWN: Replica = Replica { id: 0, is_eligible: true, is_active: false, was_leader: false, log: None };
+    const DOWN: Replica = Replica {
+        id: 0,
+        is_eligible: true,
+        is_active: false,
+        is_unreachable: false,
+        is_awaited: false,
+        was_leader: false,
+        log: None,
+    };
 
     /// An eligible replica that reported long ago, with a log of epoch 1.
     fn up(condition: Condition, end: i64) -> Replica {
@@ -296,6 +352,32 @@ mod tests {
     fn leader(replicas: [Replica; 3], policy: Policy) -> Option<(i32, bool)> {
         let replicas: Vec<_> = (1..).zip(replicas).map(|(id, replica)| Replica { id, ..replica }).collect();
         choose(&replicas, policy).ok().map(|choice| (choice.leader, choice.is_clean))
+    }
+
+    #[test]
+    fn an_unreachable_replica_yields_only_to_one_that_is_as_complete() {
+        let unreachable = Replica { is_unreachable: true, ..up(Verified, 9) };
+        let late = Replica { is_active: true, ..DOWN };
+        assert_eq!(leader([unreachable, up(Verified, 5), DOWN], Policy::Clean), Some((2, true)));
+        assert_eq!(leader([unreachable, up(Recovered, 8), up(Recovered, 9)], Policy::Clean), Some((3, true)));
+        assert_eq!(leader([unreachable, up(Recovered, 8), stale(up(Recovered, 9))], Policy::Clean), Some((1, true)));
+        assert_eq!(leader([fresh(unreachable), late, DOWN], Policy::Clean), None);
+        assert_eq!(leader([unreachable, late, DOWN], Policy::Clean), Some((1, true)));
+    }
+
+    #[test]
+    fn after_a_recovery_only_an_operator_passes_over_a_survivor() {
+        let elect =
+            |replicas: [Replica; 3], policy| leader(replicas.map(|it| Replica { is_awaited: true, ..it }), policy);
+        let absent = [up(Verified, 5), up(Recovered, 5), stale(DOWN)];
+        assert_eq!([Policy::Clean, Policy::Unclean].map(|policy| elect(absent, policy)), [None; 2]);
+        assert_eq!(elect(absent, Policy::Forced), Some((1, false)));
+
+        let (short, newer) = (stale(up(Recovered, 2)), stale(with(up(Recovered, 9), |log, _| log.last_epoch = 2)));
+        assert_eq!(elect([up(Verified, 5), short, newer], Policy::Clean), Some((3, true)));
+        assert_eq!(elect([up(Damaged, 5), short, short], Policy::Clean), None);
+        assert_eq!(elect([up(Unavailable, 0), short, short], Policy::Clean), None);
+        assert_eq!(elect([stale(up(Recovered, 0)), short, short], Policy::Clean), Some((2, false)));
     }
 
     #[test]

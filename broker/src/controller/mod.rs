@@ -141,7 +141,7 @@ impl Controller {
 
     /// An empty change on top of the newest metadata.
     pub fn plan(&self) -> Plan {
-        Plan::new(MetadataImage::clone(&self.newest)).avoiding(self.sessions.sick())
+        Plan::new(MetadataImage::clone(&self.newest)).avoiding(&self.sessions)
     }
 
     /// The newest change that is not done yet.

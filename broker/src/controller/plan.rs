@@ -26,6 +26,7 @@ pub use takeover::{FoundTopic, TakeOver, first_image, listed};
 use super::limits::PARTITIONS_PER_REQUEST_MAX;
 use super::names;
 use super::random::Random;
+use super::sessions::Sessions;
 use crate::config::resource::ResourceType;
 use crate::config::value::boolean;
 use crate::config::{InvalidValue, Values};
@@ -106,18 +107,28 @@ pub struct Plan {
     records: Vec<Record>,
     new_partitions: usize,
     placer: place::Placer,
+    /// See [`Sessions::is_unreachable`].
+    unreachable: Vec<i32>,
     /// For the operator, if the plan is carried out.
     warnings: Vec<String>,
 }
 
 impl Plan {
     pub(super) fn new(image: MetadataImage) -> Self {
-        Self { image, records: Vec::new(), new_partitions: 0, placer: place::Placer::default(), warnings: Vec::new() }
+        Self {
+            image,
+            records: Vec::new(),
+            new_partitions: 0,
+            placer: place::Placer::default(),
+            unreachable: Vec::new(),
+            warnings: Vec::new(),
+        }
     }
 
-    /// The same plan, whose new partitions keep away from `sick` brokers.
-    pub(super) fn avoiding(mut self, sick: Vec<i32>) -> Self {
-        self.placer.sick = sick;
+    /// The same plan, whose new partitions and leaders keep away from sick brokers.
+    pub(super) fn avoiding(mut self, sessions: &Sessions) -> Self {
+        self.placer.sick = sessions.sick();
+        self.unreachable = self.placer.sick.iter().copied().filter(|id| sessions.is_unreachable(*id)).collect();
         self
     }
 

@@ -98,9 +98,13 @@ impl Sessions {
 
     /// The running brokers that new partitions avoid.
     pub(crate) fn sick(&self) -> Vec<i32> {
-        let is_sick =
-            |it: &Session| it.disks.is_unwritable || it.disks.is_hanging || self.checked_ms < it.unreachable_until_ms;
-        self.by_broker.iter().filter(|(_, session)| is_sick(session)).map(|(id, _)| *id).collect()
+        let is_sick = |id: i32, it: &Session| it.disks.is_unwritable || it.disks.is_hanging || self.is_unreachable(id);
+        self.by_broker.iter().filter(|(id, session)| is_sick(**id, session)).map(|(id, _)| *id).collect()
+    }
+
+    /// Whether a broker is cut off from its peers, or was lately. It leads only where no other replica can.
+    pub(crate) fn is_unreachable(&self, broker: i32) -> bool {
+        self.of(broker).is_some_and(|it| it.disks.is_cut_off || self.checked_ms < it.unreachable_until_ms)
     }
 
     /// Whether most other brokers flush about as slowly as `node`, so that moving its work to them would not help.

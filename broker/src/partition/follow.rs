@@ -23,6 +23,8 @@ pub(crate) struct Follower {
     pub(super) committed: i64,
     /// The same as it was told.
     told: i64,
+    /// The leader has served one of its fetches.
+    pub(super) has_reached_leader: bool,
     /// The leader's start, where that lies within the batch that this empty log is to begin with.
     first_offset: i64,
     /// When it last appended, in monotonic milliseconds, if all of its log has come from this leader without a long pause.
@@ -136,6 +138,7 @@ impl<S: Store> Partitions<S> {
         if is_setback(answer) {
             return;
         }
+        follower.has_reached_leader = true;
         follower.told = follower.told.max(answer.high_watermark);
         follower.committed = follower.committed.max(answer.high_watermark.min(upto).min(partition.offsets.end));
         let start = answer.log_start_offset.min(follower.committed).min(partition.offsets.durable);

@@ -132,6 +132,8 @@ pub(crate) struct Partition<C> {
     pub(crate) stays_out: bool,
     /// The leader epoch in which it last asked for a successor, and when.
     pub(crate) handover: Option<(i32, u64)>,
+    /// The same while it was alone in the ISR.
+    pub(crate) resignation: Option<(i32, u64)>,
     /// Storage dropped records that followers may have: other records must not get their offsets in this epoch.
     pub(crate) is_stepping_down: bool,
     /// Storage is cutting the log, whose end is unknown meanwhile.
@@ -204,6 +206,7 @@ impl<C> Partition<C> {
             is_short: false,
             stays_out: false,
             handover: None,
+            resignation: None,
             is_stepping_down: false,
             is_truncating: false,
             inherited_end: offsets.end,

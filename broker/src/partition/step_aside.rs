@@ -11,6 +11,8 @@ use crate::store::Store;
 /// A replica asks for a successor at most once in so many milliseconds. If no broker can reach any other, leadership must come to
 /// rest, so that the ISR can shrink.
 const HANDOVER_INTERVAL_MS: u64 = 60_000;
+/// The same for a leader that is alone in the ISR. Its resignation interrupts consumers, and may only elect it again.
+const RESIGNATION_INTERVAL_MS: u64 = 600_000;
 
 impl<S: Store> Partitions<S> {
     /// Applies the health of the log directories to their replicas.
@@ -43,6 +45,10 @@ impl<S: Store> Partitions<S> {
             let is_spare = state.isr.len() - usize::from(is_member) >= topic.min_isr(state);
             partition.stays_out = partition.is_disk_full && is_spare && !is_member;
 
+            if let Role::Leader(leader) = &mut partition.role {
+                leader.note_eligible(|id| image.running_eligible(state).any(|it| it == id), self.now_ms);
+            }
+
             let is_intact = super::intact::vouches(&mut self.store, partition, state, me);
             let kind = if state.leader < 0 && image.compares_logs(state) {
                 if partition.health == Health::Fenced && partition.is_repairing() {
@@ -58,7 +64,7 @@ impl<S: Store> Partitions<S> {
             } else if (partition.is_disk_full || partition.is_short) && is_spare && is_member {
                 marks::reached!("follower: a replica that cannot write asked to leave the ISR");
                 Kind::LeaveIsr
-            } else if wants_handover(partition, key.index, self.now_ms, cluster)
+            } else if wants_handover(partition, key.index, is_member, self.now_ms, cluster)
                 || (state.leader == me && state.isr.len() > 1 && yields_to_intact_replica(partition, self.now_ms))
             {
                 Kind::HandOver
@@ -115,24 +121,42 @@ fn yields_to_intact_replica<C>(partition: &mut Partition<C>, now_ms: u64) -> boo
     partition.handover.is_some_and(|(epoch, _)| epoch == partition.leader_epoch)
 }
 
-/// Followers that stay in the ISR without fetching reach the controller but not this leader, so the fault is probably here.
-fn wants_handover<C>(partition: &mut Partition<C>, index: i32, now_ms: u64, cluster: &ClusterSettings) -> bool {
-    let Role::Leader(leader) = &partition.role else { return false };
-    if !leader.is_unheard(cluster.unheard_ms(), now_ms) {
-        // Leadership has come to rest here, so the next fault is a new one.
-        let is_over = leader.was_reached() && !partition.cannot_repair_itself();
-        partition.handover.take_if(|(epoch, _)| is_over && *epoch != partition.leader_epoch);
-        return false;
-    }
-    if partition.handover.is_none_or(|(_, since_ms)| now_ms >= since_ms + HANDOVER_INTERVAL_MS) {
+/// Followers that stay in the ISR or eligible without fetching reach the controller but not this leader, so the fault is probably here.
+fn wants_handover<C>(
+    partition: &mut Partition<C>,
+    index: i32,
+    is_in_sync: bool,
+    now_ms: u64,
+    cluster: &ClusterSettings,
+) -> bool {
+    let (for_ms, epoch) = (cluster.unheard_ms(), partition.leader_epoch);
+    let (last, interval_ms) = match &partition.role {
+        Role::Leader(leader) if leader.is_unheard(for_ms, now_ms) => (&mut partition.handover, HANDOVER_INTERVAL_MS),
+        Role::Leader(leader) if leader.is_deserted(for_ms, now_ms) => {
+            (&mut partition.resignation, RESIGNATION_INTERVAL_MS)
+        }
+        role => {
+            // Once leadership has come to rest, here or at the successor, the next fault is a new one.
+            let is_at_rest = match role {
+                Role::Leader(leader) => leader.was_reached(),
+                Role::Follower(follower) => follower.has_reached_leader && is_in_sync,
+            };
+            let is_over = is_at_rest && !partition.cannot_repair_itself();
+            for last in [&mut partition.handover, &mut partition.resignation] {
+                last.take_if(|(asked_in, _)| is_over && *asked_in != epoch);
+            }
+            return false;
+        }
+    };
+
+    if last.is_none_or(|(_, since_ms)| now_ms >= since_ms + interval_ms) {
         marks::reached!("leader: asked for a successor because no follower fetches");
         tracing::warn!(
-            "{}-{index}: no in-sync follower has fetched for {} ms, so this broker asks to hand over its leadership. Check that \
-             the other brokers can connect to it",
-            partition.name,
-            cluster.unheard_ms()
+            "{}-{index}: no follower that could lead has fetched for {for_ms} ms, so this broker asks to hand over its leadership. \
+             Check that the other brokers can connect to it",
+            partition.name
         );
-        partition.handover = Some((partition.leader_epoch, now_ms));
+        *last = Some((epoch, now_ms));
     }
-    partition.handover.is_some_and(|(epoch, _)| epoch == partition.leader_epoch)
+    last.is_some_and(|(asked_in, _)| asked_in == epoch)
 }

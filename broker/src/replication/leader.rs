@@ -52,6 +52,8 @@ struct Progress {
     fetched_ms: u64,
     /// It has stopped fetching while the others go on.
     is_cut_off: bool,
+    /// Outside the ISR: since when it is eligible to lead, and its broker runs.
+    eligible_since_ms: Option<u64>,
 }
 
 /// The leader's state. The default is that of a partition with one replica.
@@ -157,6 +159,19 @@ impl Leader {
     pub(crate) fn is_unheard(&self, for_ms: u64, now_ms: u64) -> bool {
         let last_ms = self.followers.iter().filter(|it| it.is_in_isr).map(|it| it.fetched_ms).max();
         last_ms.is_some_and(|ms| now_ms >= ms + for_ms)
+    }
+
+    /// Notes which followers could lead although they are outside the ISR.
+    pub(crate) fn note_eligible(&mut self, is_eligible: impl Fn(i32) -> bool, now_ms: u64) {
+        for it in &mut self.followers {
+            it.eligible_since_ms = is_eligible(it.id).then(|| it.eligible_since_ms.unwrap_or(now_ms));
+        }
+    }
+
+    /// Whether it is alone in the ISR, and for so many milliseconds no follower has fetched although an eligible one was running.
+    pub(crate) fn is_deserted(&self, for_ms: u64, now_ms: u64) -> bool {
+        self.followers.iter().all(|it| !it.is_in_isr && now_ms >= it.fetched_ms + for_ms)
+            && self.followers.iter().any(|it| it.eligible_since_ms.is_some_and(|ms| now_ms >= ms + for_ms))
     }
 
     /// Whether a follower in the ISR has fetched in this epoch.

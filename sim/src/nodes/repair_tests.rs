@@ -9,6 +9,7 @@ use super::truth::{Checked, ensure};
 use super::unlinking::{base_of, delete_active_segments, files_of};
 use crate::cluster::process::NEVER;
 use engine::io::sim::SimWorld;
+use engine::log::LogLimits;
 use protocol::Records;
 use protocol::batch::{BatchBuilder, Limits, iter_batches};
 use protocol::messages::create_topics::{
@@ -70,12 +71,17 @@ fn a_replica_whose_active_segment_is_deleted_is_restored() {
 }
 
 pub(super) fn play(script: impl AsyncFnOnce(Actor) -> Checked + 'static) {
+    play_with(|_| {}, script);
+}
+
+pub(super) fn play_with(change: fn(&mut LogLimits), script: impl AsyncFnOnce(Actor) -> Checked + 'static) {
     let plan = Plan { features: BTreeSet::new(), nodes: 3, voters: 3, links: Links::Tcp, ..Plan::draw(1) };
     let scene = Rc::new(Scene::new(&plan));
     for node in scene.nodes.borrow_mut().iter_mut() {
         let limits = &mut node.setup.log_limits;
         (limits.segment_bytes_max, limits.scrub_interval_ms) = (8 << 10, 0);
         limits.clean_backoff_ms = (node.id != 2).then_some(50);
+        change(limits);
     }
     Actor::spawn(&scene, "the test", async move |me| script(me).await);
     super::run::play(&scene).unwrap();
@@ -91,10 +97,11 @@ async fn fill(me: &mut Actor, replicas: &[i32]) -> Checked {
     Ok(())
 }
 
-/// Creates `t0` with one partition and `min.insync.replicas=1`.
+/// Creates `t0` with one partition and, unless `configs` has it, `min.insync.replicas=1`.
 pub(super) async fn create(me: &mut Actor, replicas: &[i32], configs: &[(&'static str, &'static str)]) -> Checked {
     me.until(PATIENCE_MS, Scene::check_whole).await?;
-    let configs = configs.iter().copied().chain([("min.insync.replicas", "1")]);
+    let default = Some(("min.insync.replicas", "1")).filter(|(key, _)| configs.iter().all(|it| it.0 != *key));
+    let configs = configs.iter().copied().chain(default);
     let topic = CreatableTopic {
         name: "t0".into(),
         num_partitions: -1,

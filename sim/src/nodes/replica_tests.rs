@@ -1,13 +1,16 @@
 //! Scripted faults that need exact timing or an operator's steps, which seeds seldom draw. Node 1 leads partition `t0-0`.
 
 use super::actor::{Actor, PATIENCE_MS};
-use super::repair_tests::{create, play, produce, stop};
+use super::disasters::blackout;
+use super::repair_tests::{create, play, play_with, produce, stop};
 use super::scene::Scene;
+use super::sickness::{Sickness, switch, write_everywhere};
 use super::truth::{Checked, ensure};
 use super::unlinking::files_of;
 use crate::cluster::process::NEVER;
 use broker::metadata::PartitionImage;
 use broker::partition::ReplicaState;
+use protocol::messages::ElectLeadersRequest;
 use protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
@@ -163,6 +166,68 @@ fn a_restart_removes_the_markers_of_deleted_logs_but_not_of_lost_ones() {
     });
 }
 
+#[test]
+fn a_log_without_a_checkpoint_gets_its_oldest_segment_back() {
+    play_with(
+        |limits| limits.checkpoint_ms = 600_000,
+        async |mut me| {
+            fill(&mut me, &[1, 2], &[]).await?;
+            blackout(&me).await?;
+            let machine = me.scene.node(1).machine.clone();
+            machine.remove_file(&files_of(&machine, "t0-0")[0])?;
+            me.scene.node(1).note_data_loss();
+            restart_all(&me).await?;
+
+            me.sleep(3_000).await;
+            let starts = [1, 2].map(|id| me.scene.replica(id, me.scene.partitions()[0]).map(|it| it.offsets.start));
+            ensure!(starts == [Some(0); 2], "the logs start at {starts:?}");
+            Ok(())
+        },
+    );
+}
+
+#[test]
+fn an_unreachable_node_that_is_elected_after_a_power_cut_steps_aside() {
+    play(async |mut me| {
+        fill(&mut me, &[1, 2, 3], &[("min.insync.replicas", "2")]).await?;
+        blackout(&me).await?;
+        switch(&me, 1, Sickness::Unreachable, true);
+        (1..=3).for_each(|id| start(&me, id));
+        write_everywhere(&mut me, 1, 15_000, 1_000, "a power cut and a firewall").await
+    });
+}
+
+#[test]
+fn an_unreachable_node_that_is_elected_again_steps_aside_again() {
+    play(async |mut me| {
+        fill(&mut me, &[1, 2, 3], &[("min.insync.replicas", "2")]).await?;
+        switch(&me, 1, Sickness::Unreachable, true);
+        write_everywhere(&mut me, 1, 10_000, 1_000, "a firewall").await?;
+        me.sleep(2_000).await;
+
+        let before = state(&me.scene).leader_epoch;
+        let request = ElectLeadersRequest { topic_partitions: None, timeout_ms: 2_000, ..Default::default() };
+        me.ask(1, 2, &request).await?;
+        ensure!(state(&me.scene).leader_epoch > before, "there was no election");
+        write_everywhere(&mut me, 1, 10_000, 1_000, "a preferred election and a firewall").await
+    });
+}
+
+#[test]
+fn the_active_controller_gives_up_its_partitions_when_it_cannot_connect_to_its_peers() {
+    play(async |mut me| {
+        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        let mute = me.scene.image().controller_id().ok_or("no controller")?;
+        create(&mut me, &[mute, mute % 3 + 1], &[]).await?;
+        switch(&me, mute, Sickness::Mute, true);
+        me.until(10_000, |scene| {
+            ensure!(state(scene).leader == mute % 3 + 1, "node {mute} still leads");
+            Ok(())
+        })
+        .await
+    });
+}
+
 /// Stops both replicas of a topic with unclean elections. Node 2 is intact and out of sync, and startup will find node 1 damaged.
 async fn damage_last_replica_in_sync(me: &mut Actor) -> Checked {
     fill(me, &[1, 2], &[("unclean.leader.election.enable", "true")]).await?;
@@ -174,6 +239,12 @@ async fn damage_last_replica_in_sync(me: &mut Actor) -> Checked {
     machine.remove_file(oldest.with_extension("ridx"))?;
     me.scene.node(1).note_data_loss();
     Ok(())
+}
+
+async fn restart_all(me: &Actor) -> Checked {
+    (1..=3).for_each(|id| start(me, id));
+    me.sleep(1_000).await;
+    me.until(PATIENCE_MS, Scene::check_whole).await
 }
 
 async fn fill(me: &mut Actor, replicas: &[i32], configs: &[(&'static str, &'static str)]) -> Checked {

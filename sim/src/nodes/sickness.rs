@@ -10,7 +10,7 @@ use protocol::sickness::Sickness as Cause;
 
 /// What is wrong with the node. Its process keeps running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Sickness {
+pub(super) enum Sickness {
     DeadDisk,
     FullDisk,
     HangingDisk,
@@ -29,7 +29,7 @@ impl Sickness {
     }
 }
 
-/// Within this time a node with a network fault says so, and no other does.
+/// Within this time a node with a network fault says so and has handed its partitions over, and no other node says so.
 const DIAGNOSIS_MS: u64 = 15_000;
 
 /// A hanging disk stays so for this many milliseconds, which is longer than any deadline.
@@ -56,6 +56,10 @@ pub(super) async fn check_progress(me: &mut Actor) -> Checked {
                 let is_sick = node.image().is_some_and(|image| causes.iter().any(|it| image.health().suffers(*it)));
                 ensure!(is_sick == (node.id == id), "node {} has the wrong diagnosis of {sickness:?}", node.id);
             }
+            let image = scene.image();
+            let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
+            let kept = partitions.find(|it| it.leader == id && it.isr.len() > 1);
+            ensure!(kept.is_none(), "node {id} still leads despite {sickness:?}: {kept:?}");
             Ok(())
         })
         .await?;
@@ -92,7 +96,7 @@ pub(super) async fn write_everywhere(me: &mut Actor, id: i32, within_ms: u64, ti
     Ok(())
 }
 
-fn switch(me: &Actor, id: i32, sickness: Sickness, is_on: bool) {
+pub(super) fn switch(me: &Actor, id: i32, sickness: Sickness, is_on: bool) {
     let machine = me.scene.node(id).machine.clone();
     let others = me.scene.ids().into_iter().filter(|other| *other != id);
     let others: Vec<SimWorld> = others.map(|other| me.scene.node(other).machine.clone()).collect();

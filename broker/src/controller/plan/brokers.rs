@@ -140,6 +140,10 @@ impl Plan {
         } else if is_caught_up && !is_leaving && !self.image.is_alive(id) {
             self.change_broker(id, BrokerRegistrationChangeRecord { fenced: -1, ..Default::default() });
         }
+        if sessions.of(id).is_some_and(|session| session.disks.is_cut_off) {
+            self.move_leaders_from(id);
+        }
+
         let is_fenced = !self.image.is_alive(id);
         if is_leaving && is_fenced {
             sessions.end(id);

@@ -23,9 +23,31 @@ impl Plan {
     /// Plans what comes of `wanted`, if that is a change, and says who leads then.
     pub(super) fn change_partition(&mut self, old: &PartitionImage, wanted: PartitionImage, election: Election) -> i32 {
         let Some(topic) = self.image.topic_by_id(old.topic_id) else { return -1 };
-        let new = elect::elect(&self.image, topic, old, wanted, election);
+        let mut new = elect::elect(&self.image, topic, old, wanted, election);
+        if new.leader != old.leader && election != Election::Preferred && self.unreachable.contains(&new.leader) {
+            new.leader = self.reachable_in_sync(&new).unwrap_or(new.leader);
+        }
         self.push_partition(old, &new);
         new.leader
+    }
+
+    /// The first in-sync replica, other than the leader, that its peers can reach.
+    pub(super) fn reachable_in_sync(&self, partition: &PartitionImage) -> Option<i32> {
+        let can_lead =
+            |id: &i32| *id != partition.leader && partition.isr.contains(id) && self.image.is_usable(partition, *id);
+        partition.replicas.iter().copied().filter(can_lead).find(|id| !self.unreachable.contains(id))
+    }
+
+    /// Moves the leaderships of a broker that is cut off from its peers. Followers may still fetch from it, but it can neither
+    /// verify transactions nor write their markers.
+    pub(super) fn move_leaders_from(&mut self, broker: i32) {
+        let before = self.image.clone();
+        for old in before.topics().flat_map(|topic| &topic.partitions).filter(|it| it.leader == broker) {
+            if let Some(leader) = self.reachable_in_sync(old) {
+                marks::reached!("controller: moved a leadership from a broker that is cut off");
+                self.hand_over(old, leader);
+            }
+        }
     }
 
     /// Plans the record that turns `old` into `new`, if they differ.

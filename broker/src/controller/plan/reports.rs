@@ -31,8 +31,17 @@ impl Plan {
                 self.change_partition(&old, PartitionImage { isr: others, ..old.clone() }, Election::AsNeeded);
             }
             Kind::HandOver if old.leader == broker => {
-                if let Some(&leader) = others.first() {
-                    self.install(&old, &Choice { leader, is_clean: true, behind: Vec::new() });
+                if let Some(leader) = self.reachable_in_sync(&old).or(others.first().copied()) {
+                    self.hand_over(&old, leader);
+                } else if self.image.compares_logs(&old)
+                    && self.image.running_eligible(&old).any(|id| !self.unreachable.contains(&id))
+                {
+                    // Comparing the logs finds a successor with every committed record, or elects this leader again.
+                    self.change_partition(&old, PartitionImage { isr: Vec::new(), ..old.clone() }, Election::AsNeeded);
+                    logs.0.insert(
+                        key,
+                        Round { leader_epoch: leader_epoch + 1, resigned: Some(broker), ..Round::default() },
+                    );
                 }
             }
             Kind::Intact if old.isr.contains(&broker) && !old.removing_replicas.contains(&broker) => {
@@ -75,6 +84,12 @@ impl Plan {
                     topic.name,
                     key.index,
                     old.eligible_leader_replicas.iter().flatten().collect::<Vec<_>>()
+                ),
+                Err(Wait::Survivor(id)) if !std::mem::replace(&mut round.has_warned, true) => tracing::warn!(
+                    "{}-{} stays offline: the quorum was recovered, and broker {id} may have its newest records. Start that broker, \
+                     unregister it if it is lost, or run an unclean leader election",
+                    topic.name,
+                    key.index
                 ),
                 Err(_) => {}
             }
@@ -128,12 +143,21 @@ impl Plan {
             Replica {
                 id,
                 is_eligible: state.eligible_leader_replicas.iter().flatten().any(|eligible| *eligible == id),
+                // Only a recovery lists more than the last leader there.
+                is_awaited: self.image.broker(id).is_some()
+                    && state.last_known_elr.as_ref().is_some_and(|it| it.len() > 1 && it.contains(&id)),
                 is_active: self.image.is_active(id),
+                is_unreachable: sessions.is_unreachable(id) || round.is_some_and(|it| it.resigned == Some(id)),
                 was_leader: state.last_known_elr.as_deref() == Some(&[id]) && self.image.is_usable(state, id),
                 log,
             }
         };
         state.replicas.iter().map(replica).collect()
+    }
+
+    /// Makes an in-sync replica the leader.
+    pub(super) fn hand_over(&mut self, old: &PartitionImage, leader: i32) {
+        self.install(old, &Choice { leader, is_clean: true, behind: Vec::new() });
     }
 
     fn install(&mut self, old: &PartitionImage, choice: &Choice) {

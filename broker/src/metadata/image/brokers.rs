@@ -74,6 +74,11 @@ impl MetadataImage {
         self.has_elr() && self.has_reports(partition)
     }
 
+    /// The eligible leader replicas that could lead now.
+    pub(crate) fn running_eligible(&self, partition: &PartitionImage) -> impl Iterator<Item = i32> {
+        partition.eligible_leader_replicas.iter().flatten().copied().filter(|id| self.is_usable(partition, *id))
+    }
+
     /// Whether a broker's replica may be in sync, and lead.
     pub fn is_usable(&self, partition: &PartitionImage, id: i32) -> bool {
         self.is_active(id) && self.has_directory(partition, id)

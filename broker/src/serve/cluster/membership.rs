@@ -145,8 +145,8 @@ impl<S: Store> Broker<S> {
             seat.member.hurry();
             let direction = if health.unreachable.is_empty() { "from" } else { "to" };
             tracing::error!(
-                "connections {direction} the other brokers fail, so this broker gets no new partitions. Check firewalls, and the \
-                 inter-broker listener in advertised.listeners"
+                "connections {direction} the other brokers fail, so this broker gives up its leaderships and gets no new partitions. \
+                 Check firewalls, and the inter-broker listener in advertised.listeners"
             );
         }
 

@@ -10,6 +10,7 @@ pub mod names;
 pub mod plan;
 pub mod producer_ids;
 pub mod random;
+pub mod recovery;
 pub mod sessions;
 
 use crate::io::ShardId;

@@ -1,6 +1,7 @@
 //! The core of `ringlog cluster recover`, which the simulator runs too. The report and the confirmation belong to the command.
 
 use super::quorum_log::{Inspected, Membership, QuorumLog};
+use broker::controller::recovery;
 use broker::metadata::MetadataImage;
 use broker::metadata::replay::Replay;
 use engine::shard::Io;
@@ -11,7 +12,7 @@ use std::path::Path;
 /// The metadata log of a stopped controller that has outlived its quorum.
 pub struct Survivor {
     inspected: Inspected,
-    image: MetadataImage,
+    replay: Replay,
 }
 
 impl Survivor {
@@ -22,7 +23,7 @@ impl Survivor {
             return Err(io::Error::other(reason));
         }
 
-        let mut replay = Replay::default();
+        let mut replay = Replay::new(recovery::empty_image());
         if let Some((id, bytes)) = inspected.found.snapshot.as_ref().filter(|(id, _)| id.offset > 0) {
             replay.restore(id.offset, bytes).map_err(io::Error::other)?;
         }
@@ -32,12 +33,12 @@ impl Survivor {
         if replay.image().version() == 0 {
             return Err(io::Error::other("the metadata log is empty"));
         }
-        Ok(Survivor { inspected, image: replay.image().clone() })
+        Ok(Survivor { inspected, replay })
     }
 
     /// The metadata at the end of the log, committed or not.
     pub fn image(&self) -> &MetadataImage {
-        &self.image
+        self.replay.image()
     }
 
     /// Of several survivors, the one with the greatest end has the most complete log.
@@ -45,14 +46,21 @@ impl Survivor {
         self.inspected.end()
     }
 
-    /// Whether the log already names only this voter.
-    pub fn is_only_voter(&self, key: ReplicaKey) -> bool {
-        self.image.quorum().voters() == [(key.id, key.directory_id)]
+    /// Whether the log names only this voter, and no interrupted recovery has left its work undone.
+    pub fn is_recovered(&self, key: ReplicaKey) -> bool {
+        self.is_only_voter(key) && !self.inspected.is_half_recovered()
     }
 
-    /// Makes `voter` the only voter, durably. An interruption leaves the old voters or the new one, and the call can be repeated.
-    pub async fn force(self, io: &Io, voter: Voter) -> io::Result<()> {
-        let (end, is_void, is_done) = (self.end(), !self.inspected.meets_snapshot(), self.is_only_voter(voter.key));
+    /// Whether the log already names only this voter.
+    pub fn is_only_voter(&self, key: ReplicaKey) -> bool {
+        self.image().quorum().voters() == [(key.id, key.directory_id)]
+    }
+
+    /// Makes `voter` the only voter, durably, after the nodes `lost` have lost their disks.
+    ///
+    /// An interruption leaves the old voters or the new one, and the call can be repeated.
+    pub async fn force(self, io: &Io, voter: Voter, lost: &[i32]) -> io::Result<()> {
+        let (end, is_void, is_done) = (self.end(), !self.inspected.meets_snapshot(), self.is_recovered(voter.key));
         let voters = VoterSet::new(vec![voter]).map_err(io::Error::other)?;
 
         // Opening flushes what an interrupted run has left in the page cache.
@@ -64,7 +72,11 @@ impl Survivor {
             log.run(DiskOp::Reset(end.offset)).await?;
         }
 
-        let [save_state, append, flush] = raft::force_voters(&found.state, end, &voters, io.wall().0);
+        // The voters come first. Under the old ones, a record of the new epoch could win an election for this stale log.
+        let ([save_state, mut append, flush], end) = raft::force_voters(&found.state, end, &voters, io.wall().0);
+        if let DiskOp::Append(batches) = &mut append {
+            batches.extend(recovery::batches(&self.replay, lost, end));
+        }
         log.run(save_state).await?;
         log.run(append).await?;
         log.note_membership(Membership { kraft_version: 1, is_only_voter: true });

@@ -288,6 +288,7 @@ def test_recover_reports_the_loss_asks_and_restores_the_quorum(tmp_path):
         segment.write_bytes(segment.read_bytes()[:-40] + bytes(40))
         for file, before in marks.items():
             file.write_bytes(before)
+        assert "was interrupted on this node" in ours("start", cluster[3].file, code=1).err
         assert b"is now the only voter" in ours(*recover, "--yes").out
         assert b"already the only voter" in ours(*recover).out
 
@@ -299,6 +300,29 @@ def test_recover_reports_the_loss_asks_and_restores_the_quorum(tmp_path):
         assert cluster.read("t") == {0: VALUES}
         wait_for(lambda: cluster.partitions("gone")[0].leader > 0, seconds=60)
         assert cluster.write("gone", [b"x"]) == []
+
+
+def test_recover_on_a_stale_controller_keeps_what_the_brokers_have(tmp_path):
+    nodes = [*(Node(tmp_path, n, "controller") for n in (7, 8, 9)), *(Node(tmp_path, n, "broker") for n in (1, 2))]
+    with Cluster(nodes, {**LONG_TIMEOUTS, "min.insync.replicas": 1}) as cluster:
+        cluster.start().create("t", 1, -1, replica_assignment=[[1, 2]])
+        for node in nodes[:3]:
+            node.votes()
+        cluster.settled("t")
+        cluster[9].stop()
+        # Node 9 misses a change of the leader and the ISR, and the first block of producer ids.
+        cluster[1].stop()
+        assert cluster.write("t", VALUES) == []
+        power_cut(cluster)
+
+        assert b"brokers [1, 2] have started" in ours("cluster", "recover", cluster[9].file, "--yes").out
+        cluster[9].start()
+        cluster[1].start().ready()
+        cluster[9].says("t-0 stays offline: the quorum was recovered, and broker 2 may have its newest records")
+        cluster[2].start().ready()
+        cluster.settled("t")
+        assert cluster.write("t", [b"new"]) == []
+        assert cluster.read("t") == {0: [*VALUES, b"new"]}
 
 
 def test_the_empty_replacement_of_a_failed_disk_does_not_lead(cluster, tmp_path):

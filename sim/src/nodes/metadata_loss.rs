@@ -177,7 +177,8 @@ async fn recover(me: &Actor, id: i32) -> Checked<bool> {
         (node.machine.clone(), Voter { key, endpoints, kraft_versions: KRAFT_VERSIONS })
     };
 
-    let command = async move |io: Io| Survivor::read(&io, Path::new(DATA[0])).await?.force(&io, voter).await;
+    let lost: Vec<i32> = (1..=me.scene.plan.voters as i32).filter(|other| *other != id).collect();
+    let command = async move |io: Io| Survivor::read(&io, Path::new(DATA[0])).await?.force(&io, voter, &lost).await;
     run_command(me, &machine, command).await
 }
 

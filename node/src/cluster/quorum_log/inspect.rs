@@ -7,9 +7,11 @@ use super::segment::{Segment, batch_ends};
 use super::{FLUSHED, STATE, id_of};
 use crate::metadata_log::{self, FILE_BYTES_MAX, FOLDER};
 use broker::cluster::FoundMetadata;
+use broker::controller::recovery;
 use broker::metadata::snapshot::{self, SnapshotId};
 use engine::log::{self, Advice, Finding};
 use engine::shard::Io;
+use protocol::batch::iter_batches;
 use protocol::btree::CollectBTree;
 use raft::{LogError, OffsetAndEpoch, QuorumState, SnapshotReader};
 use std::collections::BTreeSet;
@@ -81,6 +83,16 @@ impl Inspected {
                 lost.end.offset
             ))
         })
+    }
+
+    /// Whether `ringlog cluster recover` has changed the voters here, and was interrupted before its last record.
+    pub(crate) fn is_half_recovered(&self) -> bool {
+        // A node that has fetched those records knows a later epoch, that of their first leader.
+        let epoch = self.end().epoch;
+        let batches = || iter_batches(&self.found.log).flatten().filter(|it| it.leader_epoch() == epoch);
+        self.found.state.epoch == epoch
+            && batches().next().is_some_and(|first| raft::is_forced(&first))
+            && batches().last().is_some_and(|last| !recovery::is_last(&last))
     }
 
     /// What `ringlog verify` reports.

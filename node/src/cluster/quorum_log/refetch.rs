@@ -27,6 +27,9 @@ impl Inspected {
             (Some(damage), Some(obstacle)) if cluster.controller.is_some() => {
                 Err(io::Error::other(format!("{damage}, and {obstacle}")))
             }
+            (None, _) if self.is_half_recovered() => {
+                Err(io::Error::other("`ringlog cluster recover` was interrupted on this node. Run it again"))
+            }
             _ => Ok(()),
         }
     }

@@ -8,11 +8,13 @@ use crate::cluster::quorum_log::Merged;
 use crate::config::Config;
 use crate::log_dirs::Places;
 use crate::{identity, stopped};
+use broker::controller::recovery;
 use broker::metadata::{MetadataImage, PartitionImage};
 use clap::Args;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
 use cli::progress::counted;
+use protocol::btree::CollectBTree;
 use raft::{Endpoints, KRAFT_VERSIONS, OffsetAndEpoch, ReplicaKey, Voter};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -23,7 +25,7 @@ pub struct RecoverArgs {
     /// The server.properties of the surviving controller.
     #[arg(value_name = "server.properties")]
     file: PathBuf,
-    /// The nodes whose disks are lost, for the report [default: all other voters].
+    /// The nodes whose disks are lost; partitions wait for the others [default: all other voters].
     #[arg(long, value_name = "ID,…", value_delimiter = ',')]
     lost: Vec<i32>,
     /// Instead, rebuild this node's damaged metadata log, and keep the voters. Each DIR holds copies of another node's meta.properties
@@ -81,19 +83,20 @@ impl RecoverArgs {
                 .within(&home)
                 .hint("run this on a controller whose metadata log is intact, or rebuild this one with --merge; nothing was changed")
         })?;
-        if survivor.is_only_voter(key) {
+        if survivor.is_recovered(key) {
             // The run that made it so may have been interrupted before its flush.
             if !self.dry_run {
-                force(survivor, voter, &home)?;
+                force(survivor, voter, Vec::new(), &home)?;
             }
             return Ok(writeln!(io.out, "Node {id} is already the only voter. Start it.")?);
         }
 
         let mut voters: Vec<i32> = survivor.image().quorum().voters().into_iter().map(|(id, _)| id).collect();
-        if voters.is_empty() {
-            voters.extend(cluster.voters.keys());
+        if voters.is_empty() || survivor.is_only_voter(key) {
+            voters = cluster.voters.keys().copied().collect();
         }
-        report(&survivor, id, &voters, &self.lost_nodes(survivor.image(), id, &voters)?, io)?;
+        let lost = self.lost_nodes(survivor.image(), id, &voters)?;
+        report(&survivor, id, &voters, &lost, io)?;
         if self.dry_run {
             return Ok(writeln!(io.out, "Nothing was changed.")?);
         }
@@ -107,7 +110,7 @@ impl RecoverArgs {
             confirm(io)?;
         }
 
-        force(survivor, voter, &home)?;
+        force(survivor, voter, lost, &home)?;
         Ok(writeln!(
             io.out,
             "Node {id} is now the only voter. Start it, then the other nodes: those with empty log directories replicate their \
@@ -193,6 +196,12 @@ fn report(survivor: &Survivor, id: i32, voters: &[i32], lost: &[i32], io: &mut I
     }
     writeln!(io.out, "Later changes to topics, settings and ACLs, if the other voters had any, are lost.")?;
     writeln!(io.out, "This report comes from the metadata. Run `ringlog verify` to check the surviving logs.")?;
+    if image.broker(id).is_some() {
+        writeln!(
+            io.out,
+            "If node {id} stopped before the other nodes, its replicas also lack what was written since."
+        )?;
+    }
     writeln!(io.out, "Without the disks of nodes {lost:?}:")?;
     for (wanted, text) in [
         (Fate::Complete, "with every committed record"),
@@ -208,6 +217,16 @@ fn report(survivor: &Survivor, id: i32, voters: &[i32], lost: &[i32], io: &mut I
             write!(io.out, ": {}", names.join(", "))?;
         }
         writeln!(io.out)?;
+    }
+
+    let partitions = image.topics().flat_map(|topic| &topic.partitions);
+    let awaited = partitions.flat_map(|it| recovery::awaited(image, it, lost)).collect_set();
+    if !awaited.is_empty() {
+        writeln!(
+            io.out,
+            "Partitions stay offline until their replicas on brokers {:?} have started.",
+            Vec::from_iter(awaited)
+        )?;
     }
     Ok(())
 }
@@ -238,8 +257,8 @@ fn confirm(io: &mut Io<'_>) -> Outcome {
     Ok(())
 }
 
-fn force(survivor: Survivor, voter: Voter, home: &Path) -> Outcome {
-    stopped::run(async move |io| survivor.force(io, voter).await)
+fn force(survivor: Survivor, voter: Voter, lost: Vec<i32>, home: &Path) -> Outcome {
+    stopped::run(async move |io| survivor.force(io, voter, &lost).await)
         .map_err(|error| failed(error).within(home).hint("fix the cause, and run this command again"))
 }
 

@@ -1,0 +1,88 @@
+//! The records that `ringlog cluster recover` appends to the survivor's metadata log.
+//!
+//! That log may be older than the brokers' partition logs, by any amount. So nothing that the lost voters may have given out since
+//! is given out again, and no ISR is believed where surviving logs can be compared instead.
+
+use crate::config::Values;
+use crate::metadata::batches::NO_TIMESTAMP;
+use crate::metadata::record::{self, Record};
+use crate::metadata::region::{first_epoch, generation_of};
+use crate::metadata::replay::Replay;
+use crate::metadata::{MetadataImage, PartitionImage};
+use crate::settings::{BrokerSettings, ClusterSettings};
+use protocol::batch::{BatchBuilder, BatchView, Limits};
+use protocol::messages::AbortTransactionRecord;
+use protocol::metadata_record::MetadataRecord;
+use raft::OffsetAndEpoch;
+use std::sync::Arc;
+
+/// Leader elections of one partition that the survivor may have missed. A region's generation has room for a hundred such gaps.
+const LEADER_EPOCH_GAP: i32 = 10_000;
+/// Producer ids that it may have missed: a hundred a second for a year, in whole blocks.
+const PRODUCER_ID_GAP: i64 = 4_000_000 * super::limits::PRODUCER_IDS_PER_BLOCK;
+/// Keeps a batch far below the quorum's limit.
+const BATCH_RECORDS: usize = 1_000;
+
+/// The image to replay a stopped controller's log into. That of a standalone broker would hide the other brokers.
+pub fn empty_image() -> MetadataImage {
+    let cluster = Some(ClusterSettings::new(&Values::new()));
+    MetadataImage::new(Arc::new(BrokerSettings { cluster, ..BrokerSettings::default() }))
+}
+
+/// Whether `batch` is the last of [`batches`].
+pub fn is_last(batch: &BatchView<'_>) -> bool {
+    let is_producer_ids = |value: &[u8]| matches!(MetadataRecord::decode(value), Ok(MetadataRecord::ProducerIds(_)));
+    let Ok(records) = batch.records(&Limits::default()) else { return false };
+    !batch.is_control() && records.iter().flatten().last().and_then(|last| last.value).is_some_and(is_producer_ids)
+}
+
+/// The batches for a log that `replay` has read up to `end`, after the nodes `lost` have lost their disks.
+pub fn batches(replay: &Replay, lost: &[i32], end: OffsetAndEpoch) -> Vec<u8> {
+    let image = replay.image();
+    // The next controller would abort these records together with an open transaction.
+    let mut records = Vec::from_iter(replay.is_in_transaction().then(|| AbortTransactionRecord::default().into()));
+    for old in image.topics().flat_map(|topic| &topic.partitions) {
+        let last_epoch = first_epoch(generation_of(old.leader_epoch) + 1).wrapping_sub(1);
+        let leader_epoch =
+            old.leader_epoch.saturating_add(LEADER_EPOCH_GAP).min(last_epoch - LEADER_EPOCH_GAP).max(old.leader_epoch);
+        let mut new =
+            PartitionImage { leader_epoch, partition_epoch: old.partition_epoch.saturating_add(1), ..old.clone() };
+        let survivors = awaited(image, old, lost);
+        if !survivors.is_empty() {
+            let eligible = survivors.iter().copied().filter(|id| was_in_sync(old, *id)).collect();
+            (new.leader, new.isr) = (-1, Vec::new());
+            (new.eligible_leader_replicas, new.last_known_elr) = (Some(eligible), Some(survivors));
+        }
+        records.push(Record::Partition(new));
+    }
+    records.push(record::producer_ids(image.next_producer_id().saturating_add(PRODUCER_ID_GAP)));
+
+    let mut bytes = Vec::new();
+    for (records, offset) in records.chunks(BATCH_RECORDS).zip((end.offset..).step_by(BATCH_RECORDS)) {
+        let mut builder = BatchBuilder::new().position(offset, end.epoch);
+        for record in records {
+            builder.append(NO_TIMESTAMP, None, Some(&record::encode(record, image.metadata_version())), &[]);
+        }
+        bytes.extend(builder.build());
+    }
+    bytes
+}
+
+/// The surviving replicas whose logs must all be [compared](super::compare) before one leads, in ascending order.
+///
+/// There are none if only one survives. Nor if none of them was in sync: that election is unclean, and waits for all replicas anyway.
+pub fn awaited(image: &MetadataImage, partition: &PartitionImage, lost: &[i32]) -> Vec<i32> {
+    let mut survivors: Vec<i32> = partition.replicas.iter().copied().filter(|id| !lost.contains(id)).collect();
+    survivors.retain(|id| image.broker(*id).is_some());
+    survivors.sort_unstable();
+
+    if image.compares_logs(partition) && survivors.len() > 1 && survivors.iter().any(|id| was_in_sync(partition, *id)) {
+        survivors
+    } else {
+        Vec::new()
+    }
+}
+
+fn was_in_sync(partition: &PartitionImage, id: i32) -> bool {
+    partition.isr.contains(&id) || partition.eligible_leader_replicas.as_ref().is_some_and(|it| it.contains(&id))
+}

@@ -1,9 +1,10 @@
 """`ringlog cluster status` fails for faults that leave every ISR complete. Otherwise a rolling restart would go ahead despite them."""
 import json
 import re
+import shutil
 
 import pytest
-from clusters import Cluster, Node
+from clusters import LONG_TIMEOUTS, Cluster, Node
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
 from ours import ours, wait_for
@@ -70,6 +71,21 @@ def test_controllers_that_recovery_left_as_observers_are_reported(tmp_path):
             line = ("kafka-metadata-quorum", "--bootstrap-server", survivor.address, "--command-config", node.file, "add-controller")
             wait_for(lambda line=line: ours(*line, code=None).code == 0)
         wait_for(lambda: status(survivor) == (0, {}))
+
+
+@pytest.mark.full
+def test_a_voter_that_returns_with_a_replaced_disk_is_named(tmp_path):
+    with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], LONG_TIMEOUTS) as cluster:
+        node = cluster.start()[3]
+        node.votes()
+        node.stop()
+        old = node.data.rename(tmp_path / "old")
+        node.start().votes()
+        node.stop()
+        shutil.rmtree(node.data)
+        old.rename(node.data)
+        node.start().ready()
+        wait_for(lambda: b"it runs with another directory.id" in ours("cluster", "status", "-b", cluster[1].address, code=None).out)
 
 
 def test_a_controller_that_is_an_observer_on_purpose_is_healthy(tmp_path):

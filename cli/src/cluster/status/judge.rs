@@ -34,6 +34,8 @@ pub(super) struct Node {
     /// Records of the metadata log that it lacks.
     pub lag: Option<i64>,
     pub fetched_ms_ago: Option<i64>,
+    /// It is a voter, and has fetched with another `directory.id` since the voter's did.
+    pub has_other_disk: bool,
 }
 
 /// A node's part in the quorum.
@@ -129,7 +131,13 @@ impl Picture {
                 Some(("fenced", "it answers, but is starting, stopping or cut off from the controller".to_owned()))
             }
             None if self.quorum.is_some() && node.seat == Some(Seat::Voter) && node.is_late() => {
-                Some(("silent", "it does not fetch the metadata log from the leader".to_owned()))
+                let cause = if node.has_other_disk {
+                    "it runs with another directory.id than it votes with. If that lasts, replace the voter with \
+                     kafka-metadata-quorum remove-controller and add-controller"
+                } else {
+                    "it does not fetch the metadata log from the leader"
+                };
+                Some(("silent", cause.to_owned()))
             }
             None => None,
         }

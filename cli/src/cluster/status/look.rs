@@ -120,9 +120,11 @@ fn seat(nodes: &mut BTreeMap<i32, Node>, quorum: &Quorum) {
             let node = nodes.entry(replica.replica_id).or_default();
             let listener = quorum.listeners.get(&replica.replica_id).and_then(|listeners| listeners.first());
             node.address = node.address.take().or_else(|| Some(listener?.1.clone()));
-            node.seat = Some(seat);
+            let fetched_ms_ago = quorum.age_ms(replica.last_fetch_timestamp);
+            let is_later = |ms: i64| fetched_ms_ago.is_none_or(|voters_ms| ms < voters_ms);
+            node.has_other_disk = seat == Seat::Voter && node.fetched_ms_ago.is_some_and(is_later);
+            (node.seat, node.fetched_ms_ago) = (Some(seat), fetched_ms_ago);
             node.lag = (replica.log_end_offset >= 0).then(|| quorum.lag(replica));
-            node.fetched_ms_ago = quorum.age_ms(replica.last_fetch_timestamp);
         }
     }
 }

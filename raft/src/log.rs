@@ -183,6 +183,8 @@ impl Log {
         if id.offset > self.snapshots.last().map_or(0, |(newest, _)| newest.offset) {
             assert_eq!(self.floor(id.offset), Some(id), "a snapshot ends where a batch ends");
             self.snapshots.push((id, size_bytes));
+        } else if let Some(known) = self.snapshots.iter_mut().find(|(known, _)| *known == id) {
+            known.1 = size_bytes;
         }
     }
 

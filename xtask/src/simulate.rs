@@ -20,6 +20,7 @@ const QUICK: &[&[&str]] = &[
     &["--nodes", "--seed", "1", "--seconds", "2", "--links", "tcp", "--only", "lost-tail"],
     &["--nodes", "--seed", "1", "--seconds", "2", "--links", "tcp", "--only", "damaged-last-copy"],
     &["--nodes", "--seed", "1", "--seconds", "2", "--links", "tcp", "--only", "damaged-voters"],
+    &["--nodes", "--seed", "1", "--seconds", "2", "--links", "tcp", "--only", "unlinked-metadata"],
     // A full disk, and a hanging one.
     &["--nodes", "--seed", "4", "--seconds", "3", "--links", "tcp", "--only", "sick-node"],
     &["--nodes", "--seed", "6", "--seconds", "3", "--links", "tcp", "--only", "sick-node"],

@@ -37,6 +37,10 @@ pub(crate) struct MetadataReplica {
     bytes_since_snapshot: usize,
     /// The deleted topics that it has.
     deleted: Arc<BTreeSet<Uuid>>,
+    /// A snapshot is due at once, to replace the log before it.
+    wants_replacement: bool,
+    /// That snapshot, while it is being stored.
+    replacement: Option<OffsetAndEpoch>,
 }
 
 impl MetadataReplica {
@@ -68,6 +72,8 @@ impl MetadataReplica {
             snapshot,
             bytes_since_snapshot: 0,
             deleted: Arc::default(),
+            wants_replacement: false,
+            replacement: None,
         };
         replica.keep(&found.log);
         Ok(replica)
@@ -141,13 +147,23 @@ impl MetadataReplica {
         Ok(())
     }
 
+    /// The next snapshot is taken at once, and nothing before it is kept.
+    pub(crate) fn replace_log(&mut self) {
+        self.wants_replacement = true;
+    }
+
     /// A snapshot to be stored, if enough has changed since the last one.
     pub(crate) fn take_snapshot(&mut self, bytes_between: Option<usize>) -> Option<(OffsetAndEpoch, Vec<u8>)> {
         let is_due = self.bytes_since_snapshot >= bytes_between.unwrap_or(self.snapshot.1.max(SNAPSHOT_EVERY_BYTES));
-        if !is_due || self.is_in_transaction() || !self.replay.is_understood() {
+        if !(is_due || self.wants_replacement) || self.is_in_transaction() || !self.replay.is_understood() {
             return None;
         }
-        let (id, _) = self.quorum.snapshot_header(self.image().version(), 0)?;
+        let version = self.image().version();
+        let newest = Some(self.snapshot.0).filter(|id| id.offset == version && version > 0 && self.wants_replacement);
+        let id = newest.or_else(|| Some(self.quorum.snapshot_header(version, 0)?.0))?;
+        if std::mem::take(&mut self.wants_replacement) {
+            self.replacement = Some(id);
+        }
         // A broker that is away needs the ids of deleted topics to remove their folders.
         if self.image().brokers().into_iter().all(|id| self.image().is_alive(id)) {
             self.replay.forget_deleted(&self.deleted);
@@ -161,6 +177,9 @@ impl MetadataReplica {
         self.quorum.handle_snapshot_written(id, size_bytes);
         if id > self.snapshot.0 {
             self.quorum.delete_before(std::mem::replace(&mut self.snapshot, (id, size_bytes as usize)).0);
+        }
+        if self.replacement.take_if(|it| *it == id).is_some() {
+            self.quorum.delete_before(id);
         }
     }
 }

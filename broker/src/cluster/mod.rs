@@ -65,6 +65,8 @@ pub enum ClusterInput<C> {
     SnapshotStored(OffsetAndEpoch, u64),
     /// These high watermarks are durable. `None` if a write has failed.
     HighWatermarksStored(Option<Vec<u8>>),
+    /// A file of the metadata log was deleted or truncated. It is repeated until a snapshot has replaced that file.
+    MetadataFilesLost,
     /// The files of the metadata log cannot be used any more.
     DiskFailed(String),
     /// The process is to end: hand everything over, until [`Broker::may_stop`](crate::Broker::may_stop). On shard 0.

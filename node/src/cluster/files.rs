@@ -44,6 +44,8 @@ pub struct ClusterFiles {
     /// On shard 0, while no task has it. After a failure it never comes back.
     log: Cell<Option<QuorumLog>>,
     work: RefCell<VecDeque<Work>>,
+    /// A file of the log seems to be lost, which the next task looks into.
+    is_suspect: Cell<bool>,
     /// At the end of the quorum's log, as of its last operation.
     pub(crate) membership: Cell<Option<Membership>>,
     high_watermarks: PathBuf,
@@ -77,6 +79,7 @@ impl ClusterFiles {
             io: io.clone(),
             log: Cell::new(log),
             work: RefCell::default(),
+            is_suspect: Cell::default(),
             membership: Cell::default(),
             high_watermarks: private.join(format!("{HIGH_WATERMARKS}{}", me.0)),
             unwritten: Cell::default(),
@@ -89,11 +92,34 @@ impl ClusterFiles {
     /// Does `work` behind what came before it, and tells `inbox`.
     pub fn begin(self: Rc<Self>, work: Work, inbox: Inbox) {
         self.work.borrow_mut().push_back(work);
+        self.resume(inbox);
+    }
+
+    /// Looks for files of the metadata log that were deleted, unless the log is busy. No vote waits for the listing.
+    pub(crate) async fn check_files(self: Rc<Self>, inbox: Inbox) {
+        let Some(log) = self.log.take() else { return };
+        let expected = log.expected_files();
+        self.log.set(Some(log));
+        if !expected.lost(&self.io).await.is_empty() {
+            self.is_suspect.set(true);
+            self.resume(inbox);
+        }
+    }
+
+    fn resume(self: Rc<Self>, inbox: Inbox) {
         let Some(mut log) = self.log.take() else { return };
         self.io.clone().spawn(async move {
             let (next, tell) =
                 (|| self.work.borrow_mut().pop_front(), |input| inbox.borrow_mut().push_back(Input::Cluster(input)));
-            while let Some(work) = next() {
+            loop {
+                if self.is_suspect.take() {
+                    match log.leave_lost_files().await {
+                        Ok(true) => tell(ClusterInput::MetadataFilesLost),
+                        Ok(false) => {}
+                        Err(error) => return tell(ClusterInput::DiskFailed(format!("{}: {error}", log.dir.display()))),
+                    }
+                }
+                let Some(work) = next() else { break };
                 if let Some(membership) = self.membership.get() {
                     log.note_membership(membership);
                 }
@@ -102,7 +128,7 @@ impl ClusterFiles {
                     Work::Snapshot(id, bytes) => {
                         let stored = ClusterInput::SnapshotStored(id, bytes.len() as u64);
                         match log.store_snapshot(id, bytes).await {
-                            // The log has the same records, so the reserve is not spent on a snapshot.
+                            // The log has the same records, or the next check of its files asks for another snapshot.
                             Err(error) if is_out_of_space(&error) => continue,
                             result => result.map(|()| stored),
                         }

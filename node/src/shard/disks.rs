@@ -5,6 +5,7 @@ use crate::cluster::disk_probe;
 use broker::Input;
 use broker::cluster::ClusterInput;
 use broker::log_dirs::DirId;
+use broker::settings::ClusterSettings;
 use std::rc::Rc;
 
 impl Shard {
@@ -16,9 +17,15 @@ impl Shard {
     pub(super) fn probe_dir(&self, dir: DirId) {
         let (io, inbox) = (self.io.clone(), Rc::clone(&self.found));
         let path = self.broker.store().dirs()[usize::from(dir.0)].path.clone();
+        let is_home = |cluster: &ClusterSettings| cluster.metadata_directory == usize::from(dir.0);
+        let has_log = self.broker.image().settings().cluster.as_ref().is_some_and(is_home);
+        let files = self.broker.store().cluster.clone().filter(|_| has_log);
         self.io.spawn(async move {
             let result = disk_probe::probe(&io, &path).await;
             inbox.borrow_mut().push_back(Input::Cluster(ClusterInput::DirProbed(dir, result)));
+            if let Some(files) = files {
+                files.check_files(inbox).await;
+            }
         });
     }
 

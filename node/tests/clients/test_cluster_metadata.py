@@ -205,3 +205,31 @@ def test_a_quorum_with_full_disks_elects_a_leader_and_deletes_a_topic(tmp_path):
         admin.delete_topics(["t"])["t"].result(60)
         wait_for(lambda: not any(node.knows("t") for node in others))
         assert any("is using its reserve" in node.said() for node in others)
+
+
+@pytest.mark.parametrize("damage", [
+    pytest.param(lambda log: remove(log, "*.log"), id="deleted"),
+    pytest.param(lambda log: [file.write_bytes(b"") for file in log.glob("*.log")], id="truncated", marks=pytest.mark.full),
+    pytest.param(shutil.rmtree, id="directory", marks=pytest.mark.full),
+])
+def test_a_log_that_all_running_nodes_lose_is_restored(tmp_path, damage):
+    with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], LONG_SESSIONS) as cluster:
+        fill(cluster)
+        for node in cluster.nodes:
+            node.votes()
+        for node in cluster.nodes:
+            damage(node.data / LOG)
+        # An append gives a truncated file its size back.
+        if damage is not shutil.rmtree:
+            cluster.create("meanwhile", 1)
+        for node in cluster.nodes:
+            node.says("The metadata log is restored from memory")
+            wait_for(lambda log=node.data / LOG: any(not file.name.startswith(f"{0:020}") for file in log.glob("*.checkpoint"))
+                     and not (log / f"{0:020}.log").exists())
+        cluster.create("later", 1)
+        for node in cluster.nodes:
+            node.kill()
+
+        assert cluster.start().read("t") == {0: VALUES}
+        assert cluster.partitions("later")
+        assert all(REFETCHES not in node.said() for node in cluster.nodes)

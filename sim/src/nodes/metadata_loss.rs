@@ -107,6 +107,27 @@ pub(super) async fn damage_all_logs(me: &mut Actor) -> Checked {
     await_registrations(me).await
 }
 
+/// A cleanup job removes the metadata log's segments, or all its files, on every node at once. They must be back before a power cut.
+pub(super) async fn delete_while_running(me: &mut Actor) -> Checked {
+    let (dir, takes_all) = (Path::new(DATA[0]).join(FOLDER), me.rng.coin());
+    let machines: Vec<SimWorld> = me.scene.nodes.borrow().iter().map(|node| node.machine.clone()).collect();
+    for _ in 0..me.pick(&[1, 2]) {
+        for machine in &machines {
+            for (path, _) in machine.fs_list().into_iter().filter(|(path, _)| path.starts_with(&dir)) {
+                let kind = path.extension().unwrap_or_default();
+                if kind == "log" || (takes_all && (kind == "checkpoint" || path.ends_with("quorum-state"))) {
+                    machine.remove_file(&path)?;
+                }
+            }
+        }
+        me.sleep(5_000).await;
+    }
+
+    blackout(me).await?;
+    me.scene.nodes.borrow_mut().iter_mut().for_each(|node| node.down_until = me.now());
+    await_registrations(me).await
+}
+
 /// The file, end position and bytes of each batch in a stopped node's metadata log.
 fn batches(machine: &SimWorld) -> Checked<Vec<(PathBuf, u64, Vec<u8>)>> {
     let (dir, mut found) = (Path::new(DATA[0]).join(FOLDER), Vec::new());

@@ -109,6 +109,8 @@ pub enum Feature {
     DamagedMetadata,
     /// Every voter has another corrupt batch in its metadata log, and `ringlog cluster recover --merge` runs.
     DamagedVoters,
+    /// Files of the metadata log are deleted under all running nodes, which later lose power.
+    UnlinkedMetadata,
     /// A majority of the voters lose their disks, and `ringlog cluster recover` runs on a survivor.
     LostQuorum,
     /// Every flush on every node is slow. No node may be fenced, and a killed controller must be replaced.

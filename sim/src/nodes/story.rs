@@ -217,6 +217,7 @@ async fn strike_healthy_cluster(me: &mut Actor, fault: Feature, after_ms: u64) -
         Feature::UnlinkedSegments => super::unlinking::delete_active_segments(me).await?,
         Feature::DamagedMetadata => metadata_loss::damage_log(me).await?,
         Feature::DamagedVoters => metadata_loss::damage_all_logs(me).await?,
+        Feature::UnlinkedMetadata => metadata_loss::delete_while_running(me).await?,
         Feature::LostQuorum => metadata_loss::lose_quorum(me).await?,
         Feature::SlowFlushes | Feature::SlowDns => slowness::check_progress(me, fault).await?,
         _ => sickness::check_progress(me).await?,

@@ -170,6 +170,7 @@ impl<S: Store> Broker<S> {
             (ClusterInput::Closed(link, error), _) => cluster.links.handle_closed(link, &error, now.mono_ms),
             (ClusterInput::Disk(read), Some(seat)) => seat.replica.quorum.handle_disk(now.into(), read),
             (ClusterInput::SnapshotStored(id, size_bytes), Some(seat)) => seat.replica.snapshot_stored(id, size_bytes),
+            (ClusterInput::MetadataFilesLost, Some(seat)) => seat.replica.replace_log(),
             (ClusterInput::Leave, Some(seat)) => seat.member.leave(now.mono_ms),
             (ClusterInput::DirProbed(dir, result), _) => self.dir_probed(dir, &result),
             (ClusterInput::HighWatermarksStored(bytes), _) => self.high_watermarks_stored(bytes.as_deref()),

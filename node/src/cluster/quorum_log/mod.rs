@@ -3,10 +3,11 @@
 //!
 //! Segments are made and removed one by one, each durably, so a crash leaves no hole. `acknowledged` records how far the log was
 //! flushed, `inspect` checks the files against that, `refetch` replaces a damaged log, `merge` rebuilds it when all voters' are
-//! damaged, and `reserve` keeps it writable on a full disk.
+//! damaged, `lost_files` notices files that disappear at run time, and `reserve` keeps it writable on a full disk.
 
 mod acknowledged;
 mod inspect;
+mod lost_files;
 mod merge;
 mod refetch;
 mod reserve;
@@ -26,6 +27,7 @@ use engine::io::{FileId, Op, OpenMode};
 use engine::log;
 use engine::mem::Buf;
 use engine::shard::{Io, side_by_side};
+use engine::time::Mono;
 use inspect::StateFile;
 use protocol::batch::BatchView;
 use raft::{DiskOp, OffsetAndEpoch, VoterSet};
@@ -60,6 +62,14 @@ pub struct QuorumLog {
     flushed: FileId,
     acknowledged: Acknowledged,
     acknowledged_file: FileId,
+    /// The operator has been told of lost files, and no snapshot has been stored since.
+    has_lost_files: bool,
+    /// Files were lost at any time in this run.
+    has_replaced_files: bool,
+    /// The base offset of the lost segment that was active last, and its descriptor.
+    lost_reader: Option<(i64, FileId)>,
+    /// When a read of a lost file first failed.
+    excused_since: Option<Mono>,
     /// Commands do without one.
     reserve: Option<Reserve>,
 }
@@ -109,6 +119,10 @@ impl QuorumLog {
             flushed: open(io, data.join(FLUSHED), OpenMode::Write).await?,
             acknowledged: Acknowledged { state: found.state, ..acknowledged.unwrap_or_default() },
             acknowledged_file: open(io, data.join(ACKNOWLEDGED), OpenMode::Write).await?,
+            has_lost_files: false,
+            has_replaced_files: false,
+            lost_reader: None,
+            excused_since: None,
             reserve,
         };
 
@@ -173,12 +187,16 @@ impl QuorumLog {
                 self.delete_before(offset).await?;
             }
             DiskOp::DeleteBefore(offset) => self.delete_before(offset).await?,
-            DiskOp::Read { offset, bytes_max } => return self.read_batches(offset, bytes_max).await,
+            DiskOp::Read { offset, bytes_max } => {
+                let read = self.read_batches(offset, bytes_max).await;
+                return self.excuse(read).await;
+            }
             DiskOp::ReadSnapshot { id, position, size_bytes } => {
-                if position == 0 {
-                    self.check_snapshot(id).await?;
-                }
-                return self.read_file(&name_of(id).file_name(), position, size_bytes).await;
+                let read = match if position == 0 { self.check_snapshot(id).await } else { Ok(()) } {
+                    Ok(()) => self.read_file(&name_of(id).file_name(), position, size_bytes).await,
+                    Err(error) => Err(error),
+                };
+                return self.excuse(read).await;
             }
             DiskOp::WriteSnapshot { position, bytes } => {
                 let file = self.create(self.dir.join(INCOMING)).await?;
@@ -197,11 +215,16 @@ impl QuorumLog {
         Ok(Vec::new())
     }
 
-    /// Stores a snapshot of this node's own, durably.
+    /// Stores a snapshot of this node's own, durably. It uses the reserve only if it replaces lost files.
     pub async fn store_snapshot(&mut self, id: OffsetAndEpoch, bytes: Vec<u8>) -> io::Result<()> {
-        log::replace(&self.io, &self.dir.join(name_of(id).file_name()), bytes).await?;
+        let name = name_of(id).file_name();
+        if self.has_lost_files {
+            self.replace(&name, &bytes).await?;
+        } else {
+            log::replace(&self.io, &self.dir.join(name), bytes).await?;
+        }
         self.snapshots.insert(name_of(id));
-        self.rolls = true;
+        (self.rolls, self.has_lost_files) = (true, false);
         Ok(())
     }
 
@@ -209,7 +232,7 @@ impl QuorumLog {
     async fn restore_text_files(&self, state_file: StateFile) -> io::Result<()> {
         let stored = log::read_whole(&self.io, &self.dir.join(TOPIC_ID), FILE_BYTES_MAX).await.unwrap_or_default();
         if log::topic_id_of_text(&String::from_utf8_lossy(&stored)) != Some(raft::TOPIC_ID.0) {
-            self.replace(TOPIC_ID, &format!("version: 0\ntopic_id: {}", raft::TOPIC_ID)).await?;
+            self.replace(TOPIC_ID, format!("version: 0\ntopic_id: {}", raft::TOPIC_ID).as_bytes()).await?;
         }
         if state_file == StateFile::Current {
             return Ok(());
@@ -222,7 +245,7 @@ impl QuorumLog {
         if state_file != StateFile::Behind && !is_refetching {
             tracing::warn!("{} is corrupt or missing, and is restored from {ACKNOWLEDGED}", path.display());
         }
-        self.replace(STATE, &state.text(membership.kraft_version, &VoterSet::default())).await
+        self.replace(STATE, state.text(membership.kraft_version, &VoterSet::default()).as_bytes()).await
     }
 
     /// Writes `quorum-state` and its copy in parallel, so that the copy does not slow elections down.
@@ -230,7 +253,7 @@ impl QuorumLog {
         self.acknowledged.state = text.parse().map_err(io::Error::other)?;
         let log = &*self;
         let write = |name| async move {
-            if name == STATE { log.replace(STATE, text).await } else { log.store_acknowledged().await }
+            if name == STATE { log.replace(STATE, text.as_bytes()).await } else { log.store_acknowledged().await }
         };
         side_by_side(2, [STATE, ACKNOWLEDGED].map(write)).await.into_iter().collect()
     }
@@ -315,6 +338,7 @@ impl QuorumLog {
         for id in self.snapshots.extract_if(.., |id| id.end_offset < offset).collect::<Vec<_>>() {
             self.remove(&id.file_name()).await?;
         }
+        self.forget_lost_files();
         Ok(())
     }
 
@@ -341,8 +365,8 @@ impl QuorumLog {
         let fitting = segment.batches.partition_point(|(_, position)| *position <= from + bytes_max as u64);
         let size_bytes = (segment.batches[fitting.max(first + 1) - 1].1 - from) as usize;
         let name = metadata_log::segment_name(segment.base);
-        let mut bytes = match self.active.filter(|_| self.segments.last().is_some_and(|last| last.base == segment.base))
-        {
+        let active = self.segments.last().zip(self.active).map(|(last, (_, reader))| (last.base, reader));
+        let mut bytes = match active.into_iter().chain(self.lost_reader).find(|(base, _)| *base == segment.base) {
             Some((_, file)) => self.read(file, from, size_bytes).await?,
             None => self.read_file(&name, from, size_bytes).await?,
         };
@@ -434,9 +458,9 @@ impl QuorumLog {
         }
     }
 
-    async fn replace(&self, name: &str, text: &str) -> io::Result<()> {
+    async fn replace(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         loop {
-            match log::replace(&self.io, &self.dir.join(name), text.into()).await {
+            match log::replace(&self.io, &self.dir.join(name), bytes.to_vec()).await {
                 Err(error) if self.make_room(&error).await => {}
                 result => return result,
             }

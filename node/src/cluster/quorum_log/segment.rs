@@ -8,11 +8,13 @@ pub(super) struct Segment {
     pub(super) size_bytes: u64,
     /// The end and end position of each batch.
     pub(super) batches: Vec<(OffsetAndEpoch, u64)>,
+    /// See [`lost_files`](super::lost_files).
+    pub(super) is_lost: bool,
 }
 
 impl Segment {
     pub(super) fn new(base: i64) -> Segment {
-        Segment { base, size_bytes: 0, batches: Vec::new() }
+        Segment { base, size_bytes: 0, batches: Vec::new(), is_lost: false }
     }
 
     pub(super) fn end(&self) -> i64 {

@@ -1,0 +1,119 @@
+//! Files of the metadata log that are deleted or truncated while the node runs, as by a cleanup job for `*.log`.
+//!
+//! Such a job reaches every node, so no copy may be left to fetch. The committed metadata is in memory, though. Appends move to a new
+//! segment, and the broker replaces everything before it by a snapshot.
+
+use super::QuorumLog;
+use super::inspect::StateFile;
+use super::segment::Segment;
+use crate::metadata_log;
+use engine::io::{Op, OpenMode};
+use engine::mem::Buf;
+use engine::shard::Io;
+use std::io;
+use std::path::PathBuf;
+
+/// A batch up to its magic byte.
+const HEAD_BYTES: usize = 17;
+/// For so many milliseconds, followers' reads of lost files may fail.
+const EXCUSE_MS: u64 = 30_000;
+
+/// The files that the log consists of, each with its least size.
+pub(crate) struct Expected {
+    dir: PathBuf,
+    files: Vec<(String, u64)>,
+    /// The active segment, if it has a batch. After a truncation the next append restores its size, with zeros before it.
+    written: Option<String>,
+}
+
+impl Expected {
+    /// The names of those that are missing or too short. An I/O error is no evidence of that.
+    pub(crate) async fn lost(self, io: &Io) -> Vec<String> {
+        let Ok(entries) = metadata_log::list(io, &self.dir).await else { return Vec::new() };
+        let mut zeroed = None;
+        if let Some(name) = &self.written
+            && starts_with_zeros(io, self.dir.join(name)).await
+        {
+            zeroed = Some(name);
+        }
+
+        let is_lost = |(name, size): &(String, u64)| {
+            zeroed == Some(name) || entries.iter().all(|it| it.name != *name || it.len < *size)
+        };
+        self.files.into_iter().filter(is_lost).map(|(name, _)| name).collect()
+    }
+}
+
+impl QuorumLog {
+    /// What [`Expected::lost`] looks for. It can do so without holding up the log, but then sees the log's own removals too.
+    pub(crate) fn expected_files(&self) -> Expected {
+        let segment =
+            |it: &Segment| (metadata_log::segment_name(it.base), if it.is_lost { u64::MAX } else { it.size_bytes });
+        let snapshots = self.snapshots.iter().map(|id| (id.file_name(), 1));
+        let written = self.segments.last().filter(|it| it.size_bytes > 0).map(|it| metadata_log::segment_name(it.base));
+        Expected { dir: self.dir.clone(), files: self.segments.iter().map(segment).chain(snapshots).collect(), written }
+    }
+
+    /// Makes later appends safe if a file is lost. Returns whether one is, and so a snapshot has to replace the log.
+    pub(crate) async fn leave_lost_files(&mut self) -> io::Result<bool> {
+        let lost = self.expected_files().lost(&self.io).await;
+        if lost.is_empty() || marks::planted!("quorum: overlook deleted files") {
+            return Ok(false);
+        }
+        if !std::mem::replace(&mut self.has_lost_files, true) {
+            tracing::error!(
+                "{}: {} deleted or truncated while the node runs. The metadata log is restored from memory. Keep cleanup jobs and log \
+                 rotation out of the log directories",
+                self.dir.display(),
+                lost.join(", ") + if lost.len() == 1 { " was" } else { " were" }
+            );
+        }
+
+        self.has_replaced_files = true;
+        self.segments.iter_mut().for_each(|it| it.is_lost = lost.contains(&metadata_log::segment_name(it.base)));
+        self.call(Op::MakeDir { path: self.dir.clone() }).await?;
+        self.call(Op::SyncDir { path: self.dir.parent().unwrap_or(&self.dir).to_owned() }).await?;
+        self.restore_text_files(StateFile::Behind).await?;
+        if let Some(last) = self.segments.last().filter(|last| last.is_lost) {
+            // Followers may still need its batches to commit them.
+            if let Some((writer, reader)) = self.active.take() {
+                let earlier = self.lost_reader.replace((last.base, reader)).map(|(_, file)| file);
+                earlier.into_iter().chain([writer]).for_each(|file| self.io.detach(Op::Close { file }));
+            }
+            self.segments.pop_if(|last| last.size_bytes == 0);
+            self.segments.push(Segment::new(self.end));
+            self.open_last().await?;
+        }
+        self.sync_dir().await?;
+        Ok(true)
+    }
+
+    /// Turns a read for a follower that failed because of a lost file into an empty one. An exit would lose the copy in memory.
+    pub(super) async fn excuse(&mut self, read: io::Result<Vec<u8>>) -> io::Result<Vec<u8>> {
+        let Err(error) = read else { return read };
+        // The snapshot may have been stored again, with another size, since the read was queued.
+        let is_stale = self.has_replaced_files && error.kind() == io::ErrorKind::UnexpectedEof;
+        if !(self.leave_lost_files().await? || is_stale) {
+            return Err(error);
+        }
+
+        // No snapshot replaces batches that can never be committed.
+        let now = self.io.now();
+        if now > self.excused_since.get_or_insert(now).plus_millis(EXCUSE_MS) { Err(error) } else { Ok(Vec::new()) }
+    }
+
+    /// Call it when the log has been cut at its start.
+    pub(super) fn forget_lost_files(&mut self) {
+        if self.segments.iter().all(|it| !it.is_lost) {
+            self.excused_since = None;
+            self.lost_reader.take().into_iter().for_each(|(_, file)| self.io.detach(Op::Close { file }));
+        }
+    }
+}
+
+async fn starts_with_zeros(io: &Io, path: PathBuf) -> bool {
+    let Ok(file) = super::open(io, path, OpenMode::Read).await else { return false };
+    let done = io.call(Op::Read { file, at: 0, buf: Buf::with_capacity(HEAD_BYTES) }).await;
+    io.detach(Op::Close { file });
+    matches!((done.result, done.op), (Ok(_), Op::Read { buf, .. }) if buf.as_slice().get(..HEAD_BYTES) == Some(&[0; HEAD_BYTES]))
+}

@@ -229,17 +229,16 @@ fn replicas_with_full_disks_leave_the_isr_only_down_to_its_minimum() {
 }
 
 #[test]
-fn a_broker_that_is_cut_off_leads_only_where_no_other_can() {
+fn a_broker_that_is_cut_off_leads_only_where_min_isr_needs_it() {
     let mut cluster = Cluster::new();
-    for id in [2, 1] {
+    for id in [1, 2] {
         cluster.sessions.touch(cluster.plan.image(), id, None, 0).disks.is_cut_off = true;
     }
-    cluster.plan = cluster.plan.avoiding(&cluster.sessions);
     cluster.beat(1, |_| {}).unwrap();
-    cluster.expect(3, &[1, 2, 3], &[]);
-    cluster.kill(&[3]);
+    cluster.expect(1, &[1, 2, 3], &[]);
+    cluster.sessions.touch(cluster.plan.image(), 2, None, 0).disks.is_cut_off = false;
     cluster.beat(1, |_| {}).unwrap();
-    cluster.expect(1, &[1, 2], &[]);
+    cluster.expect(2, &[2, 3], &[]);
 }
 
 #[test]

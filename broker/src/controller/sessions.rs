@@ -102,7 +102,12 @@ impl Sessions {
         self.by_broker.iter().filter(|(id, session)| is_sick(**id, session)).map(|(id, _)| *id).collect()
     }
 
-    /// Whether a broker is cut off from its peers, or was lately. It leads only where no other replica can.
+    /// Whether a broker says that it is cut off from its peers.
+    pub(crate) fn is_cut_off(&self, broker: i32) -> bool {
+        self.of(broker).is_some_and(|it| it.disks.is_cut_off)
+    }
+
+    /// Whether it is, or its followers could not reach it lately. It leads only where no other replica can.
     pub(crate) fn is_unreachable(&self, broker: i32) -> bool {
         self.of(broker).is_some_and(|it| it.disks.is_cut_off || self.checked_ms < it.unreachable_until_ms)
     }

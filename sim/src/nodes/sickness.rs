@@ -57,8 +57,9 @@ pub(super) async fn check_progress(me: &mut Actor) -> Checked {
                 ensure!(is_sick == (node.id == id), "node {} has the wrong diagnosis of {sickness:?}", node.id);
             }
             let image = scene.image();
-            let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
-            let kept = partitions.find(|it| it.leader == id && it.isr.len() > 1);
+            let mut partitions = image.topics().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+            let kept =
+                partitions.find(|(topic, it)| it.leader == id && it.isr.len() > topic.min_isr(it)).map(|(_, it)| it);
             ensure!(kept.is_none(), "node {id} still leads despite {sickness:?}: {kept:?}");
             Ok(())
         })

@@ -140,8 +140,8 @@ impl Plan {
         } else if is_caught_up && !is_leaving && !self.image.is_alive(id) {
             self.change_broker(id, BrokerRegistrationChangeRecord { fenced: -1, ..Default::default() });
         }
-        if sessions.of(id).is_some_and(|session| session.disks.is_cut_off) {
-            self.move_leaders_from(id);
+        if sessions.is_cut_off(id) {
+            self.move_leaders_from(id, sessions);
         }
 
         let is_fenced = !self.image.is_alive(id);

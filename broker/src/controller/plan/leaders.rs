@@ -3,6 +3,7 @@
 use super::Plan;
 use crate::controller::elect::{self, Election};
 use crate::controller::limits::REBALANCED_MAX;
+use crate::controller::sessions::Sessions;
 use crate::metadata::PartitionImage;
 use crate::metadata::image::RECOVERING;
 use protocol::messages::alter_partition::PartitionData;
@@ -38,14 +39,17 @@ impl Plan {
         partition.replicas.iter().copied().filter(can_lead).find(|id| !self.unreachable.contains(id))
     }
 
-    /// Moves the leaderships of a broker that is cut off from its peers. Followers may still fetch from it, but it can neither
-    /// verify transactions nor write their markers.
-    pub(super) fn move_leaders_from(&mut self, broker: i32) {
+    /// Takes a broker that is cut off from its peers out of the ISRs that it leads, as far as min ISR allows. Followers may still fetch
+    /// from it, but it can neither verify transactions nor write their markers.
+    pub(super) fn move_leaders_from(&mut self, broker: i32, sessions: &Sessions) {
         let before = self.image.clone();
-        for old in before.topics().flat_map(|topic| &topic.partitions).filter(|it| it.leader == broker) {
-            if let Some(leader) = self.reachable_in_sync(old) {
-                marks::reached!("controller: moved a leadership from a broker that is cut off");
-                self.hand_over(old, leader);
+        for topic in before.topics() {
+            for old in topic.partitions.iter().filter(|it| it.leader == broker) {
+                if old.isr.iter().filter(|id| !sessions.is_cut_off(**id)).count() >= topic.min_isr(old).max(1) {
+                    marks::reached!("controller: moved a leadership from a broker that is cut off");
+                    let isr = old.isr.iter().copied().filter(|id| !sessions.is_cut_off(*id)).collect();
+                    self.change_partition(old, PartitionImage { isr, ..old.clone() }, Election::AsNeeded);
+                }
             }
         }
     }

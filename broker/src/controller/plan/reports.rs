@@ -32,7 +32,7 @@ impl Plan {
             }
             Kind::HandOver if old.leader == broker => {
                 if let Some(leader) = self.reachable_in_sync(&old).or(others.first().copied()) {
-                    self.hand_over(&old, leader);
+                    self.install(&old, &Choice { leader, is_clean: true, behind: Vec::new() });
                 } else if self.image.compares_logs(&old)
                     && self.image.running_eligible(&old).any(|id| !self.unreachable.contains(&id))
                 {
@@ -153,11 +153,6 @@ impl Plan {
             }
         };
         state.replicas.iter().map(replica).collect()
-    }
-
-    /// Makes an in-sync replica the leader.
-    pub(super) fn hand_over(&mut self, old: &PartitionImage, leader: i32) {
-        self.install(old, &Choice { leader, is_clean: true, behind: Vec::new() });
     }
 
     fn install(&mut self, old: &PartitionImage, choice: &Choice) {

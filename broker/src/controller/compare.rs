@@ -107,7 +107,7 @@ pub(super) enum Wait {
     Repair(i32),
     /// The most complete log, on this broker, is a partial copy of one that is down.
     Source(i32),
-    /// This replica survived the loss of the quorum, and has not reported since.
+    /// This replica survived the loss of the quorum, and its log is not known.
     Survivor(i32),
 }
 
@@ -206,15 +206,14 @@ fn choose_intact(replicas: &[Replica], reported: &[Candidate], policy: Policy) -
         Ok(Choice { leader: leader.replica.id, is_clean, behind: behind.map(|it| it.replica.id).collect() })
     };
 
+    if replicas.iter().any(|it| it.is_awaited) {
+        return choose_survivor(replicas, reported, policy).and_then(|(leader, is_clean)| choice(leader, is_clean));
+    }
+
     // A log without its start is chosen only if no sound, eligible log has the start.
     let is_whole = |it: &&Candidate| it.can_lead() && !it.log.lacks_start && it.log.condition != Condition::Suspect;
     let has_whole = eligible().any(|it| is_whole(&it));
     let pool = || reported.iter().filter(|it| it.can_lead() && !(has_whole && it.log.lacks_start));
-    if replicas.iter().any(|it| it.is_awaited) {
-        let longest = most_complete(pool()).ok_or(Wait::Replicas)?;
-        return choice(longest, check_survivors(replicas, reported, longest, policy)?);
-    }
-
     let is_trusted = |it: &&Candidate| {
         it.log.condition == Condition::Verified || marks::planted!("controller: elect without comparing logs")
     };
@@ -275,26 +274,30 @@ fn choose_intact(replicas: &[Replica], reported: &[Candidate], policy: Policy) -
     Err(Wait::Replicas)
 }
 
-/// Whether `longest` may lead after a recovery of the quorum, and if so, whether that is clean. Any survivor may have been in sync
-/// last. The eligible ones only show how much is committed at least.
-fn check_survivors(
+/// The leader after a recovery of the quorum, and whether that is clean. Any survivor may have been in sync last. The eligible ones
+/// only show how much is committed at least.
+fn choose_survivor<'a>(
     replicas: &[Replica],
-    reported: &[Candidate],
-    longest: &Candidate,
+    reported: &'a [Candidate],
     policy: Policy,
-) -> Result<bool, Wait> {
-    let absent = replicas.iter().find(|it| it.is_awaited && it.log.is_none());
-    let mut ahead = reported.iter().filter(|it| it.replica.is_awaited && !it.is_within(longest));
+) -> Result<(&'a Candidate, bool), Wait> {
+    // A later epoch may be a tail that was never committed.
+    let committed = reported.iter().filter(|it| it.can_lead()).map(|it| it.log.high_watermark.min(it.log.end)).max();
+    let is_current = |it: &&Candidate| Some(it.log.end) >= committed;
+    let leader = most_complete(reported.iter().filter(is_current).filter(|it| it.can_lead())).ok_or(Wait::Replicas)?;
+
+    let is_unknown = |it: &Replica| it.log.is_none_or(|(log, _)| log.condition == Condition::Unavailable);
+    let absent = replicas.iter().find(|it| it.is_awaited && is_unknown(it));
+    let mut ahead = reported.iter().filter(is_current).filter(|it| it.replica.is_awaited && !it.is_within(leader));
     let has_all = absent.is_none() && ahead.clone().next().is_none();
-    let is_clean = has_all && reported.iter().any(|it| it.replica.is_eligible && it.is_intact());
     let may_lead = match policy {
-        Policy::Clean => is_clean || (has_all && replicas.iter().all(|it| !it.is_eligible)),
+        Policy::Clean => has_all,
         Policy::Unclean => absent.is_none() && !ahead.any(Candidate::is_intact),
         Policy::Forced => has_all_running(replicas),
     };
     match absent {
-        _ if may_lead => Ok(is_clean),
-        Some(absent) if longest.age_ms >= COMPARE_WAIT_MS => Err(Wait::Survivor(absent.id)),
+        _ if may_lead => Ok((leader, has_all && replicas.iter().any(|it| it.is_eligible))),
+        Some(absent) if leader.age_ms >= COMPARE_WAIT_MS => Err(Wait::Survivor(absent.id)),
         _ => Err(Wait::Replicas),
     }
 }
@@ -376,7 +379,13 @@ mod tests {
         let (short, newer) = (stale(up(Recovered, 2)), stale(with(up(Recovered, 9), |log, _| log.last_epoch = 2)));
         assert_eq!(elect([up(Verified, 5), short, newer], Policy::Clean), Some((3, true)));
         assert_eq!(elect([up(Damaged, 5), short, short], Policy::Clean), None);
-        assert_eq!(elect([up(Unavailable, 0), short, short], Policy::Clean), None);
+        assert_eq!(elect([up(Recovered, 5), stale(up(Unavailable, 0)), short], Policy::Clean), None);
+        let committed = with(up(Recovered, 10), |log, _| log.high_watermark = 10);
+        assert_eq!(elect([committed, short, newer], Policy::Clean), Some((1, true)));
+        assert_eq!(
+            elect([up(Recovered, 5), short, with(newer, |log, _| log.lacks_start = true)], Policy::Clean),
+            Some((3, true))
+        );
         assert_eq!(elect([stale(up(Recovered, 0)), short, short], Policy::Clean), Some((2, false)));
     }
 

@@ -91,6 +91,8 @@ impl Inspected {
         let epoch = self.end().epoch;
         let batches = || iter_batches(&self.found.log).flatten().filter(|it| it.leader_epoch() == epoch);
         self.found.state.epoch == epoch
+            // After a snapshot, any batch of its epoch can be the first in the files.
+            && self.snapshot_id().epoch < epoch
             && batches().next().is_some_and(|first| raft::is_forced(&first))
             && batches().last().is_some_and(|last| !recovery::is_last(&last))
     }

@@ -95,6 +95,10 @@ impl RecoverArgs {
         if voters.is_empty() || survivor.is_only_voter(key) {
             voters = cluster.voters.keys().copied().collect();
         }
+        if voters.is_empty() && self.lost.is_empty() {
+            return Err(Failure::usage("an interrupted run has replaced the old voters")
+                .hint("name the lost nodes with --lost"));
+        }
         let lost = self.lost_nodes(survivor.image(), id, &voters)?;
         report(&survivor, id, &voters, &lost, io)?;
         if self.dry_run {
@@ -195,6 +199,10 @@ fn report(survivor: &Survivor, id: i32, voters: &[i32], lost: &[i32], io: &mut I
         )?;
     }
     writeln!(io.out, "Later changes to topics, settings and ACLs, if the other voters had any, are lost.")?;
+    writeln!(
+        io.out,
+        "So are later reassignments. Such a partition can restart empty, with its records in a -stray directory."
+    )?;
     writeln!(io.out, "This report comes from the metadata. Run `ringlog verify` to check the surviving logs.")?;
     if image.broker(id).is_some() {
         writeln!(

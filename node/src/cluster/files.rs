@@ -112,13 +112,15 @@ impl ClusterFiles {
             let (next, tell) =
                 (|| self.work.borrow_mut().pop_front(), |input| inbox.borrow_mut().push_back(Input::Cluster(input)));
             loop {
-                if self.is_suspect.take() {
-                    match log.leave_lost_files().await {
-                        Ok(true) => tell(ClusterInput::MetadataFilesLost),
-                        Ok(false) => {}
-                        Err(error) => return tell(ClusterInput::DiskFailed(format!("{}: {error}", log.dir.display()))),
-                    }
+                if self.is_suspect.take()
+                    && let Err(error) = log.leave_lost_files().await
+                {
+                    return tell(ClusterInput::DiskFailed(format!("{}: {error}", log.dir.display())));
                 }
+                if log.take_loss() {
+                    tell(ClusterInput::MetadataFilesLost);
+                }
+
                 let Some(work) = next() else { break };
                 if let Some(membership) = self.membership.get() {
                     log.note_membership(membership);

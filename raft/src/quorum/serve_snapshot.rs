@@ -70,6 +70,10 @@ impl Quorum {
 
     /// Answers with what was read, unless the lead was lost meanwhile.
     pub(super) fn answer_with_piece(&mut self, fetch: &SnapshotFetch, piece: Vec<u8>) {
+        // The host has lost the file, and is replacing it.
+        if piece.is_empty() {
+            return self.answer_snapshot_fetch(fetch, Err(ErrorCode::SnapshotNotFound));
+        }
         assert_eq!(fetch.piece().map(|(_, size_bytes)| size_bytes), Ok(piece.len()), "the host read another piece");
         self.answer_snapshot_fetch(fetch, self.check_leads(fetch.epoch).map(|()| piece));
     }

@@ -17,6 +17,7 @@ use std::path::PathBuf;
 const HEAD_BYTES: usize = 17;
 /// For so many milliseconds, followers' reads of lost files may fail.
 const EXCUSE_MS: u64 = 30_000;
+const EXCUSE_PAUSE_MS: u64 = 50;
 
 /// The files that the log consists of, each with its least size.
 pub(crate) struct Expected {
@@ -54,7 +55,7 @@ impl QuorumLog {
         Expected { dir: self.dir.clone(), files: self.segments.iter().map(segment).chain(snapshots).collect(), written }
     }
 
-    /// Makes later appends safe if a file is lost. Returns whether one is, and so a snapshot has to replace the log.
+    /// Makes later appends safe if a file is lost. Returns whether one is.
     pub(crate) async fn leave_lost_files(&mut self) -> io::Result<bool> {
         let lost = self.expected_files().lost(&self.io).await;
         if lost.is_empty() || marks::planted!("quorum: overlook deleted files") {
@@ -69,7 +70,7 @@ impl QuorumLog {
             );
         }
 
-        self.has_replaced_files = true;
+        (self.has_replaced_files, self.wants_snapshot) = (true, true);
         self.segments.iter_mut().for_each(|it| it.is_lost = lost.contains(&metadata_log::segment_name(it.base)));
         self.call(Op::MakeDir { path: self.dir.clone() }).await?;
         self.call(Op::SyncDir { path: self.dir.parent().unwrap_or(&self.dir).to_owned() }).await?;
@@ -88,6 +89,11 @@ impl QuorumLog {
         Ok(true)
     }
 
+    /// Whether a lost file was found since the last call, so that a snapshot has to replace the log.
+    pub(crate) fn take_loss(&mut self) -> bool {
+        std::mem::take(&mut self.wants_snapshot)
+    }
+
     /// Turns a read for a follower that failed because of a lost file into an empty one. An exit would lose the copy in memory.
     pub(super) async fn excuse(&mut self, read: io::Result<Vec<u8>>) -> io::Result<Vec<u8>> {
         let Err(error) = read else { return read };
@@ -96,6 +102,9 @@ impl QuorumLog {
         if !(self.leave_lost_files().await? || is_stale) {
             return Err(error);
         }
+
+        // The follower asks again at once.
+        self.io.sleep_until(self.io.now().plus_millis(EXCUSE_PAUSE_MS)).await;
 
         // No snapshot replaces batches that can never be committed.
         let now = self.io.now();

@@ -64,6 +64,8 @@ pub struct QuorumLog {
     acknowledged_file: FileId,
     /// The operator has been told of lost files, and no snapshot has been stored since.
     has_lost_files: bool,
+    /// See [`QuorumLog::take_loss`].
+    wants_snapshot: bool,
     /// Files were lost at any time in this run.
     has_replaced_files: bool,
     /// The base offset of the lost segment that was active last, and its descriptor.
@@ -120,6 +122,7 @@ impl QuorumLog {
             acknowledged: Acknowledged { state: found.state, ..acknowledged.unwrap_or_default() },
             acknowledged_file: open(io, data.join(ACKNOWLEDGED), OpenMode::Write).await?,
             has_lost_files: false,
+            wants_snapshot: false,
             has_replaced_files: false,
             lost_reader: None,
             excused_since: None,

@@ -3,7 +3,8 @@
 //! Behaviour: a broker hands on a client's request, and gets the answer to it as bytes. NOT_CONTROLLER is said of the envelope, so
 //! that the broker tries again and the client hears nothing of it.
 //!
-//! KIPs: 590. Deviations: an envelope without a principal is its sender's own; nodes of release 19c43844 send those.
+//! KIPs: 590. Deviations: an envelope without a principal is its sender's own; nodes of release 19c43844 send those. An envelope
+//! on a connection from before this controller's election closes it, and the broker sends it again.
 
 use super::Api;
 use crate::connections::client::Identity;
@@ -21,6 +22,14 @@ const VERSION: [u8; 2] = [0, 0];
 /// Serves the request inside.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(EnvelopeRequest::decode)?;
+    // It may have been delayed, and repeated at another controller since. Applied again, it would undo later changes.
+    let opened_in = broker.connections.by_id.get(&request.origin.conn).and_then(|conn| conn.quorum_epoch);
+    if opened_in.zip(broker.controller_epoch()).is_some_and(|(then, now)| then < now) {
+        return Err(Disconnect::Unanswerable(
+            "this forwarding connection is older than the controller's election".to_owned(),
+        ));
+    }
+
     let Some(client) = client_of(&body, &request.client) else {
         answer(broker, request.origin, &request.header, Err(ErrorCode::PrincipalDeserializationFailure));
         return Ok(());

@@ -45,6 +45,8 @@ pub(crate) struct Conn {
     pub(crate) asked: VecDeque<(u64, ApiKey, u64)>,
     /// When it first sent a request that only a leader or coordinator serves, in microseconds.
     pub(crate) routed_since_us: Option<u64>,
+    /// At a controller: the quorum's epoch when it was opened.
+    pub(crate) quorum_epoch: Option<i32>,
     /// Name and version, as its ApiVersions has said.
     pub(crate) software: Option<Box<(String, String)>>,
     /// Once it has asked which of its metrics are wanted.
@@ -64,6 +66,7 @@ impl Conn {
             throttle: None,
             asked: VecDeque::new(),
             routed_since_us: None,
+            quorum_epoch: None,
             software: None,
             pushes: None,
         }

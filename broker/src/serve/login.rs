@@ -73,7 +73,8 @@ impl<S: Store> Broker<S> {
         }
         let is_of_nodes = client.is_at_controller
             || settings.cluster.as_ref().is_some_and(|it| it.inter_broker_listener_name == name);
-        self.connections.add(conn, Conn { login, ..Conn::new(client) });
+        let quorum_epoch = self.quorum().filter(|_| client.is_at_controller).map(|quorum| quorum.leader().epoch);
+        self.connections.add(conn, Conn { login, quorum_epoch, ..Conn::new(client) });
         match refusal {
             Some(reason) => self.turn_away(conn, 0, reason, None),
             None => self.limit_connection_rate(conn, is_of_nodes),

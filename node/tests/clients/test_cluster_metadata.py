@@ -1,12 +1,15 @@
 """A cluster node's metadata log under faults: damage is fetched again without touching partitions, and a full disk is survived."""
 import contextlib
 import errno
+import json
 import shutil
+import socket
+import struct
 import subprocess
 
 import needs
 import pytest
-from clusters import LONG_SESSIONS, Cluster, KafkaNode, Node
+from clusters import LONG_SESSIONS, LONG_TIMEOUTS, Cluster, KafkaNode, Node
 from confluent_kafka.admin import AdminClient
 from ours import ours, wait_for
 
@@ -207,6 +210,26 @@ def test_a_quorum_with_full_disks_elects_a_leader_and_deletes_a_topic(tmp_path):
         assert any("is using its reserve" in node.said() for node in others)
 
 
+@pytest.mark.full
+def test_a_node_joins_a_leader_whose_snapshots_keep_disappearing(tmp_path):
+    with Cluster([Node(tmp_path, 1)], {**LONG_SESSIONS, **SNAPSHOTS, "min.insync.replicas": 1}) as cluster:
+        log = cluster.start()[1].data / LOG
+        remove(log, "*.log")
+        cluster[1].says("The metadata log is restored from memory")
+        wait_for(lambda: list(log.glob("*.checkpoint")) and not (log / f"{0:020}.log").exists())
+
+        joining = cluster.add(Node(tmp_path, 2, "broker")).start()
+
+        def has_asked():
+            for file in log.glob("*.checkpoint"):
+                file.unlink(missing_ok=True)
+            return cluster[1].said().count("restored from memory") > 5 or joining.READY in joining.said()
+
+        wait_for(has_asked, seconds=60)
+        joining.ready()
+        assert cluster[1].runs
+
+
 @pytest.mark.parametrize("damage", [
     pytest.param(lambda log: remove(log, "*.log"), id="deleted"),
     pytest.param(lambda log: [file.write_bytes(b"") for file in log.glob("*.log")], id="truncated", marks=pytest.mark.full),
@@ -233,3 +256,26 @@ def test_a_log_that_all_running_nodes_lose_is_restored(tmp_path, damage):
         assert cluster.start().read("t") == {0: VALUES}
         assert cluster.partitions("later")
         assert all(REFETCHES not in node.said() for node in cluster.nodes)
+
+
+def test_a_new_controller_takes_no_forwarded_request_from_before_its_election(tmp_path):
+    def is_answered(connection):
+        envelope = struct.pack(">hhihb", 58, 0, 1, -1, 0) + bytes([1, 0, 1, 0])
+        connection.sendall(struct.pack(">i", len(envelope)) + envelope)
+        return connection.recv(1) != b""
+
+    def active(nodes):
+        return next((node for node in nodes if f"node {node.id} is the active controller" in node.said()), None)
+
+    with Cluster([Node(tmp_path, n) for n in (1, 2, 3)], LONG_TIMEOUTS) as cluster, contextlib.ExitStack() as opened:
+        for node in cluster.start().nodes:
+            node.votes()
+        old = {node: opened.enter_context(socket.create_connection(("127.0.0.1", node.controller_port), 60)) for node in cluster.nodes}
+        assert all(map(is_answered, old.values()))
+
+        for node in cluster.nodes:
+            node.log_from = node.log.stat().st_size
+        cluster[json.loads(ours("cluster", "status", "-b", cluster[1].address, "-o", "json", code=None).out)["quorum"]["leader"]].stop()
+        successor = wait_for(lambda: active(node for node in cluster.nodes if node.runs), seconds=60)
+        assert not is_answered(old[successor])
+        cluster.create("t", 1, 2)

@@ -76,7 +76,7 @@ mod with_quic {
     use gateway::{Gateway, Listen, Settings, StartError, Upstream};
     use protocol::btree::CollectBTree;
     use security::Keys;
-    use security::tls::config::PROTOCOLS;
+    use security::tls::config::{PROTOCOLS, SUITES};
     use std::io::Write;
     use std::net::SocketAddr;
     use std::time::Duration;
@@ -166,12 +166,16 @@ mod with_quic {
 
         let values = entries.iter().map(|entry| (entry.key.clone(), entry.value.clone())).collect_map();
         let keys = Keys::new(&values);
-        // TLS 1.3 protects no less than any older version, so this is no error.
+        // TLS 1.3 protects no less than any older version, so these are no errors. The same file may serve for TCP.
         if keys.get(PROTOCOLS).is_some() && !keys.list(PROTOCOLS).contains(&"TLSv1.3") {
             let _ = writeln!(notices, "notice: {PROTOCOLS} has no effect over QUIC, which always uses TLSv1.3");
         }
+        let policy = Policy::read(keys);
+        if !keys.list(SUITES).is_empty() && !policy.restricts_suites() {
+            let _ = writeln!(notices, "notice: {SUITES} has no effect over QUIC, because it names no TLS 1.3 suite");
+        }
         let stores = Stores::read(|key| keys.raw(key)).map_err(|error| Failure::usage(error.to_string()))?;
-        Ok((stores, Policy::of_client(keys).map_err(|error| Failure::usage(error.to_string()))?))
+        Ok((stores, policy))
     }
 
     fn failure(error: StartError) -> Failure {

@@ -11,8 +11,8 @@ use rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::{ServerConfig, SupportedCipherSuite};
-use security::tls::config::{SUITES, named_tls13_suites, verifies_every_host, verifies_no_host};
-use security::{Keys, SettingError};
+use security::Keys;
+use security::tls::config::{named_tls13_suites, verifies_every_host, verifies_no_host};
 use std::sync::Arc;
 
 /// Restrictions on the handshakes of one listener or client. The default has none.
@@ -35,13 +35,9 @@ impl Policy {
         }
     }
 
-    /// The same for a client. Unlike a listener's, its list of suites cannot be meant for TCP, so one that does not apply is an error.
-    pub fn of_client(keys: Keys<'_>) -> Result<Policy, SettingError> {
-        let policy = Policy::read(keys);
-        if policy.suites.is_empty() && !keys.list(SUITES).is_empty() {
-            return Err(keys.error(SUITES, "QUIC needs a TLS 1.3 suite; add one, such as TLS_AES_256_GCM_SHA384"));
-        }
-        Ok(policy)
+    /// Whether `ssl.cipher.suites` names a suite that QUIC has.
+    pub fn restricts_suites(&self) -> bool {
+        !self.suites.is_empty()
     }
 
     /// Whether hostname verification is disabled.

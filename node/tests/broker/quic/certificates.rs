@@ -111,7 +111,7 @@ fn clients_use_only_the_suites_that_they_name() {
         ("TLS_AES_128_GCM_SHA256", None),
         ("TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,TLS_CHACHA20_POLY1305_SHA256", None),
         ("TLS_AES_256_GCM_SHA384", Some("selected TLS_AES_128_GCM_SHA256, which is not in ssl.cipher.suites")),
-        ("TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", Some("ssl.cipher.suites: QUIC needs a TLS 1.3 suite")),
+        ("TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", None),
     ] {
         match (reach(address, &format!("ssl.cipher.suites={suites}")), complaint) {
             (Ok(()), None) => {}
@@ -121,6 +121,9 @@ fn clients_use_only_the_suites_that_they_name() {
     }
 
     let files = folder();
+    let for_tcp = write(files.path(), "tcp.properties", "ssl.cipher.suites=TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384");
+    gateway(address, &["--command-config", &for_tcp]).logged("ssl.cipher.suites has no effect over QUIC");
+
     let text = "ssl.cipher.suites=TLS_AES_256_GCM_SHA384\nssl.enabled.protocols=TLSv1.2\nsasl.mechanism=PLAIN";
     let config = write(files.path(), "client.properties", text);
     let gateway = gateway(address, &["--command-config", &config, "--connect-timeout", "60000"]);

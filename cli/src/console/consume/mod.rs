@@ -184,10 +184,10 @@ impl Consumer<'_> {
             }
             self.refresh_if_old()?;
             self.commit_if_due()?;
-            if self.plan.timeout.is_some_and(|timeout| last.elapsed() > timeout) {
+            if let Some(timeout) = self.plan.timeout.filter(|timeout| last.elapsed() > *timeout) {
                 self.stalls.hurry(Instant::now());
                 self.report_stalls();
-                if self.plan.fails_if_stalled && !self.stalls.is_empty() {
+                if self.plan.fails_if_stalled && self.stalls.has_lasted(timeout) {
                     return Err(Failure::failed("the output is incomplete: a partition cannot be read"));
                 }
                 return Ok(());

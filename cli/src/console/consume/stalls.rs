@@ -31,8 +31,9 @@ impl Stalls {
         (stall.why, stall.last_failed) = (why, now);
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// Whether a partition has been failing for most of a consumer's `timeout`, unlike in a leader change just before its end.
+    pub(super) fn has_lasted(&self, timeout: Duration) -> bool {
+        self.0.values().any(|it| it.began.elapsed() >= QUIET.min(timeout / 2))
     }
 
     /// Whether the partition is left out of fetches for now, so that it does not hold up the others.

@@ -24,6 +24,7 @@ use crate::shards::{ShardSettings, Shards, ShardsError};
 use crate::sys::{self, Signals};
 use crate::zookeeper::{ZooKeeper, ZooKeeperError};
 use broker::BrokerSettings;
+use broker::config::resource::ResourceType;
 use broker::config::{Layers, TopicSettings, Values};
 use broker::metadata::features::BOOTSTRAP_PREFIX;
 use broker::settings::ListenerSettings;
@@ -99,6 +100,11 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     let observed = crate::metrics::start(&config, renewal.clone()).map_err(system("start a thread"))?;
     let past = join::wait_for_cluster(&mut config, args.properties.as_deref())?;
     join::check_levels(&config).map_err(|why| ShardsError::Cluster(format!("nothing was changed; {why}")))?;
+    if let Some(renewal) = &renewal {
+        check_stored_trust(renewal, &config)
+            .map_err(io::Error::other)
+            .map_err(system("apply the dynamic TLS settings"))?;
+    }
     // Blocked before any thread starts, so that only the one that waits for them gets them.
     let signals = Signals::block().map_err(system("block signals"))?;
     let machine = Machine::probe();
@@ -237,6 +243,24 @@ fn directory_ids(places: &Places, identity: &Identity) -> Result<Vec<Uuid>, Iden
         })
     };
     places.paths().into_iter().zip(places.log_dirs()).map(of).collect()
+}
+
+/// Refuses a start for the dynamic TLS settings in the local metadata log, before anything is written.
+///
+/// A node that has been in its cluster before checks only once it has caught up: they may have been corrected while it was down.
+fn check_stored_trust(renewal: &Renewal, config: &Config) -> Result<(), String> {
+    let home = &config.data_dirs[0];
+    let image = match join::Past::of(&config.data_dirs) {
+        join::Past::Unused => crate::stopped::metadata_of_member(home),
+        _ if config.cluster.is_none() => crate::stopped::metadata(home),
+        _ => None,
+    };
+    let (Some(image), Ok(Some(identity))) = (image, identity::stored(home)) else { return Ok(()) };
+
+    let none = Values::new();
+    let of = |name: &str| image.configs(ResourceType::Broker, name).unwrap_or(&none);
+    renewal.follow(Layers { broker: of(&identity.node_id.to_string()), cluster: of(""), statics: &config.statics });
+    renewal.check_trust()
 }
 
 /// Whether Kafka's topics there were taken over with Kafka's settings: the first release gave them limits of their own.

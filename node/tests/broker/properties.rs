@@ -161,8 +161,11 @@ fn a_dynamic_truststore_that_is_gone_stops_the_start() {
     broker.stop();
 
     fs::remove_file(&new).expect("it is there");
-    let said = refused(with_file(&file, &[]));
+    let (data, added) = (temp.path().join("data"), temp.path().join("added"));
+    let before = crate::hand_back::contents(&data);
+    let said = refused(with_file(&file, &["--override", &format!("log.dirs={},{}", data.display(), added.display())]));
     assert!(said.contains("SSL cannot load the truststore that was set at run time"), "{said}");
+    assert!(crate::hand_back::contents(&data) == before && !added.exists(), "the refused start has changed files");
     fs::copy(&old, &new).expect("writable");
     Broker::spawn(with_file(&file, &[])).stop();
 }

@@ -65,7 +65,7 @@ impl Live {
         match change {
             Outside::Configs(image) => {
                 warn_of_durability(image.layers());
-                report_ineffective(image.layers());
+                report_ineffective(image.settings(), image.layers());
                 self.limit_connections(image.layers());
                 self.limit_listeners(image.settings(), image.layers());
                 self.renewal.iter().for_each(|renewal| renewal.follow(image.layers()));
@@ -116,10 +116,16 @@ fn chosen(layers: Layers<'_>, name: &'static str) -> Option<usize> {
 }
 
 /// Names the dynamic settings that are stored and ignored. A successful response to AlterConfigs cannot carry a warning.
-fn report_ineffective(layers: Layers<'_>) {
+fn report_ineffective(settings: &BrokerSettings, layers: Layers<'_>) {
     const NAMED_MAX: usize = 20;
+    let controller = settings.cluster.as_ref().map(|cluster| &cluster.controller_listener_name);
+    let lacks_listener = |key: &str| {
+        let named = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
+        let mut names = settings.listeners.iter().map(|listener| &listener.name).chain(controller);
+        named.is_some_and(|(named, _)| !names.any(|name| name.eq_ignore_ascii_case(named)))
+    };
     let mut ignored = layers.broker.iter().chain(layers.cluster).filter(|(key, value)| {
-        judge(key, value) != Ok(Standing::Used) || topic::validate_inherited(key, value).is_err()
+        judge(key, value) != Ok(Standing::Used) || topic::validate_inherited(key, value).is_err() || lacks_listener(key)
     });
     let mut names = Vec::from_iter(ignored.by_ref().take(NAMED_MAX).map(|(key, _)| security::printable(key)));
     names.extend(ignored.next().map(|_| "and more".to_owned()));

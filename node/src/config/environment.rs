@@ -92,6 +92,13 @@ const OF_TOOLS: &[&str] = &[
     "KAFKA_VOLUME_DIR",
 ];
 
+/// Those of them that change what a Kafka broker does, other than its JVM.
+const WITHOUT_EFFECT: [(&str, &str); 3] = [
+    ("KAFKA_KRAFT_VERSION", "kraft.version is raised automatically"),
+    ("KAFKA_LOG4J_LOGGERS", "set RUST_LOG instead"),
+    ("KAFKA_LOG4J_ROOT_LOGLEVEL", "set RUST_LOG instead"),
+];
+
 /// Settings that say who is served. With one of them the variables describe a broker as a file does.
 const OF_LISTENERS: [&str; 4] = ["listeners", "advertised.listeners", "host.name", "advertised.host.name"];
 
@@ -112,6 +119,8 @@ pub struct Environment {
     /// What `KAFKA_OPTS` gives the JVM with `-D`.
     system_properties: Values,
     is_container: bool,
+    /// The entries of [`WITHOUT_EFFECT`] that are set.
+    unread: Vec<(&'static str, &'static str)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -141,6 +150,7 @@ impl Environment {
         };
         let cluster_id = CLUSTER_ID.into_iter().find_map(named);
         let is_container = named(CONTAINER).is_some();
+        let unread = WITHOUT_EFFECT.into_iter().filter(|(name, _)| named(name).is_some()).collect();
         let options = named("KAFKA_OPTS").map(|(_, value)| value).unwrap_or_default();
         let properties = options.split_whitespace().filter_map(|word| word.strip_prefix("-D"));
         let system_properties = properties
@@ -159,7 +169,7 @@ impl Environment {
             settings.extend(keys.map(|key| Variable { name: name.clone(), key, value: value.clone() }));
         }
         settings.extend(set.into_iter().filter(|(name, _)| bitnami_tls_keys(name).is_empty()).filter_map(setting));
-        Self { settings, cluster_id, system_properties, is_container }
+        Self { settings, cluster_id, system_properties, is_container, unread }
     }
 
     /// Whether the variables count although a file is named.
@@ -226,6 +236,10 @@ impl Gathered {
 
     /// Lets the variables override what is set so far.
     pub(super) fn add_variables(&mut self, environment: &Environment, notices: &mut Vec<Notice>) {
+        for (name, why) in &environment.unread {
+            let (key, text) = ((*name).to_owned(), format!("accepted, without effect: {why}"));
+            notices.push(Notice { level: Level::WithoutEffect, place: Place::Default, key, text });
+        }
         for Variable { name, key, value } in &environment.settings {
             let place = Place::Variable(name.clone());
             if value.is_empty() && !may_be_empty(key) {

@@ -171,6 +171,7 @@ fn messages_name_the_variable() {
             "KAFKA_CFG_AUTHORIZER_CLASS_NAME=a.B",
             "KAFKA_CFG_AUTHORIZER_CLASS_NAME: authorizer.class.name=a.B is refused: ",
         ),
+        ("KAFKA_CFG_AUTHORIZER_CLASS_NAME_FILE=/run/secrets/a", "would leave access unrestricted"),
         ("KAFKA_ADVERTISED_LISTENERS=kafka", "a list of NAME://HOST:PORT"),
         ("KAFKA_LISTENERS=C://:1\nKAFKA_CONTROLLER_LISTENER_NAMES=C", "a dedicated controller"),
     ] {

@@ -116,6 +116,11 @@ impl Node<'_> {
                 notices.push(Notice { level: Level::WithoutEffect, ..notice });
             } else if let Some(why) = self.by_prefix(key).or_else(|| self.ignored(key, value)) {
                 notices.push(self.from.warning(key, format!("no effect: {why}")));
+            } else if ["${dir:", "${env:", "${file:"].iter().any(|start| value.contains(start)) {
+                notices.push(self.from.warning(
+                    key,
+                    "the placeholder is taken literally, because config.providers is not set".to_owned(),
+                ));
             } else if let Some(text) = self.partly_ignored(key, value) {
                 notices.push(self.from.warning(key, text));
             }

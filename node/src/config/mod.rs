@@ -464,6 +464,13 @@ impl Gathered {
                 Ok(Standing::Notice(why)) => tell(Level::WithoutEffect, format!("accepted, without effect: {why}")),
                 Ok(Standing::Historic(_)) if listeners::is_followed(self, key) => {}
                 Ok(Standing::Historic(why)) => tell(Level::WithoutEffect, format!("ignored: {why}")),
+                // Bitnami's image reads the value of a variable that ends in `_FILE` from that file.
+                Ok(Standing::Unknown) if key.strip_suffix(".file") == Some(protection::AUTHORIZER) => {
+                    return Err(self.refused(
+                        key,
+                        "ignoring it would leave access unrestricted; give the value itself, without _FILE",
+                    ));
+                }
                 Ok(Standing::Unknown) if !plaintext && nearest() == Some(protection::AUTHORIZER) => {
                     return Err(self.refused(
                         key,

@@ -543,6 +543,7 @@ fn a_setting_without_effect_on_this_node_is_reported() {
         (tls_to_controllers, "ssl.client.auth=required", Some("no listener has TLS")),
         (tls_to_controllers, "listener.name.c.ssl.client.auth=required", Some("only connects to C")),
         (tls_to_controllers, "ssl.enabled.protocols=TLSv1.3", None),
+        ("listeners=PLAINTEXT://127.0.0.1:1", "broker.rack=${env:RACK}", Some("taken literally")),
         (sasl, "log.local.retention.ms=5", Some("tiered storage")),
     ] {
         let config = file(&format!("{node}\n{setting}")).expect(setting);

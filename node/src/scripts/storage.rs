@@ -81,6 +81,11 @@ fn load(path: &Path) -> Result<Config, Failure> {
 fn format(args: &FormatArgs, io: &mut Io<'_>) -> Outcome {
     let users = args.founding.users()?;
     let config = load(&args.config)?;
+    let ignored = [("--release-version", args.release_version.is_some()), ("--feature", !args.feature.is_empty())];
+    for (option, _) in ignored.into_iter().filter(|(_, is_given)| *is_given) {
+        io.notice(format!("{option} has no effect: change feature levels with kafka-features once the broker runs"));
+    }
+
     let offers = config.security.listeners.values().flat_map(|listener| &listener.offers);
     for (name, salted) in &users {
         let mechanism = security::sasl::Mechanism::Scram(salted.hash);

@@ -52,7 +52,8 @@ def test_the_first_evening_of_a_kafka_user(bin_folder, tmp_path):
     file, port = settings(tmp_path)
     cluster = run(bin_folder / "kafka-storage.sh", "random-uuid").stdout.strip()
     assert len(cluster) == 22
-    run(bin_folder / "kafka-storage.sh", "format", "--standalone", "-t", cluster, "-c", file)
+    formatted = run(bin_folder / "kafka-storage.sh", "format", "--standalone", "-t", cluster, "-c", file, "--feature", "group.version=0")
+    assert "--feature has no effect" in formatted.stderr
     said = run(bin_folder / "kafka-server-start.sh", "-daemon", file, "--override", "num.partitions=3", cwd="/").stdout
     pid = int(re.search(r"process (\d+), log ", said)[1])
     try:

@@ -9,6 +9,7 @@ use crate::cluster::member::check_levels;
 use crate::io::Timer;
 use crate::limits::{CONTROLLER_WAIT_MS, PROPOSAL_RETRY_MS};
 use crate::metadata::MetadataImage;
+use crate::metadata::features::ELR_VERSION;
 use crate::settings::ClusterSettings;
 use crate::{Broker, Effect, ShardId, Store};
 use protocol::messages::{BrokerHeartbeatResponse, BrokerRegistrationResponse};
@@ -194,6 +195,13 @@ impl<S: Store> Broker<S> {
                 seat.replica.quorum.join(self.now.into());
             }
         }
+        if lacks_log_comparison(&image) && (is_first || !lacks_log_comparison(&self.image)) {
+            tracing::warn!(
+                "{ELR_VERSION} is 0, so a replica that has lost records can be elected, as in Kafka, and make the others truncate. \
+                 To compare logs first, raise metadata.version to 4.1 or later, and run: ringlog kafka-features \
+                 --bootstrap-server HOST:PORT upgrade --feature {ELR_VERSION}=1"
+            );
+        }
         tell_members(&self.image, &image);
         self.publish_image(&image);
         self.shard_applied(self.me, image.version());
@@ -245,6 +253,11 @@ fn warn_of_min_isr(image: &MetadataImage) {
             "{KEY}={own} has no effect: the cluster has {all}. To change that: ringlog configs set broker default {KEY}={own}"
         );
     }
+}
+
+/// Whether only the feature level keeps the controller from comparing logs. A cluster keeps Kafka's levels when it is migrated.
+fn lacks_log_comparison(image: &MetadataImage) -> bool {
+    !image.has_elr() && image.brokers().len() > 1 && image.brokers().into_iter().all(|id| image.sends_reports(id))
 }
 
 /// Logs which nodes have come and gone.

@@ -29,6 +29,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no active controller."
           action: "Start a majority of the voters and let them reach each other. `ringlog cluster status` says which are missing."
+      - alert: RinglogNodeSick
+        expr: ringlog_node_sick == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is sick: {{ $labels.cause }}."
+          action: "`ringlog cluster status` and the node's log describe the cause."
       - alert: RinglogBrokerFenced
         expr: max by (job) (ringlog_fenced_brokers) > 0
         for: 5m

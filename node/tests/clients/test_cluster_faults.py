@@ -9,7 +9,7 @@ import pytest
 import servers
 from clusters import LONG_SESSIONS, LONG_TIMEOUTS, Cluster, Node
 from ours import ours, wait_for
-from watched import series
+from watched import series, wait_until_named
 
 pytestmark = pytest.mark.ours
 VALUES = [b"%04d" % n * 50 for n in range(500)]
@@ -224,6 +224,21 @@ def test_lost_records_are_set_aside_although_the_high_watermark_is_old(cluster, 
     assert kept.name == f"{500:020}.log" and b"on one" in kept.read_bytes()
 
 
+@pytest.mark.full
+def test_nodes_warn_while_the_feature_level_disables_log_comparison(cluster):
+    create(cluster)
+    features, feature = ("kafka-features", "--bootstrap-server", cluster[1].address), "eligible.leader.replicas.version"
+    assert f"{feature} is 0" not in cluster[1].said()
+    ours(*features, "downgrade", "--feature", f"{feature}=0")
+    for node in cluster.nodes:
+        node.says(f"{feature} is 0")
+
+    ours(*features, "upgrade", "--feature", f"{feature}=1")
+    cluster[1].stop()
+    cluster[1].start().ready()
+    assert f"{feature} is 0" not in cluster[1].said()
+
+
 def test_a_failed_log_directory_gives_up_idle_replicas_and_gets_no_new_ones(cluster, tmp_path):
     node, second = cluster[1], tmp_path / "second"
     node.stop()
@@ -240,7 +255,8 @@ def test_a_failed_log_directory_gives_up_idle_replicas_and_gets_no_new_ones(clus
     # Each log notices its missing file by itself, which can be before the directory counts as offline.
     wait_for(lambda: get(node, "/readyz") == "a log directory is offline after I/O errors\n", seconds=60)
     wait_for(lambda: f'ringlog_disk_online{{folder="{second}"}} 0' in get(node, "/metrics"))
-    wait_for(lambda: 'ringlog_node_sick{cause="disk_failed"} 1' in get(node, "/metrics"))
+    wait_until_named(node.said(), "disk_failed", "a log directory is offline after I/O errors")
+    wait_for(lambda: b"node 1 is sick: a log directory is offline" in ours("cluster", "status", "-b", cluster[2].address, code=None).out)
     cluster.create("new", 4, -1, replica_assignment=[[1]] * 4)
     assert all(cluster.write("new", [b"x"], partition) == [] for partition in range(4))
 
@@ -252,6 +268,7 @@ def test_a_node_that_hears_nobody_is_not_ready_and_still_serves_reads(cluster):
     for other in others:
         other.process.send_signal(signal.SIGSTOP)
     wait_for(lambda: get(node, "/readyz").startswith("isolated"), seconds=60)
+    wait_until_named(node.said(), "isolated", "isolated: neither the controller nor the other replicas respond")
     assert len(node.batches("t", 0)) > 1
     for other in others:
         other.process.send_signal(signal.SIGCONT)

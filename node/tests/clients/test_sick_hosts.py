@@ -9,7 +9,7 @@ from clusters import LONG_TIMEOUTS, Cluster, Node, over_quic
 from confluent_kafka import Producer
 from conftest import make_topic
 from ours import Running, command, ours, wait_for
-from watched import Watched, commit, create, http, produce
+from watched import Watched, commit, create, http, produce, wait_until_named
 
 pytestmark = pytest.mark.ours
 FULL = "a log directory is nearly full, and refuses producers"
@@ -69,6 +69,7 @@ def test_a_broker_with_a_full_disk_gets_no_new_partitions_and_status_says_why(cl
     (cluster[3].faults / "full").write_text("on")
     wait_for(lambda: [it["why"] for it in status(cluster[1]).get("unhealthy_partitions", [])] == [f"node 3: {FULL}"])
     wait_for(lambda: status(cluster[1]).get("problems") == [f"node 3 is sick: {FULL}"])
+    wait_until_named(cluster[3].said(), "disk_full", FULL)
     cluster.create("new", 6, 2)
     assert {replica for it in cluster.partitions("new") for replica in it.replicas} == {1, 2}
 
@@ -90,7 +91,7 @@ def test_a_broker_that_its_peers_cannot_reach_is_named_and_gets_no_new_partition
     cluster.start()[3].says("connections from the other brokers fail")
     wait_for(lambda: status(cluster[1]).get("problems") == [f"node 3 is sick: {cause}"])
     assert http(f"http://{metrics[3]}/readyz")[:2] == (200, f"ok\nwarning: {cause}\n")
-    assert 'ringlog_node_sick{cause="peers_unreachable"} 1' in http(f"http://{metrics[3]}/metrics")[1]
+    wait_until_named(cluster[3].said(), "peers_unreachable", cause)
     cluster.create("new", 6, 2)
     assert {replica for it in cluster.partitions("new") for replica in it.replicas} == {1, 2}
 
@@ -102,6 +103,7 @@ def test_a_broker_that_its_peers_cannot_reach_is_named_and_gets_no_new_partition
 def test_status_names_a_hanging_disk_and_clients_get_no_outdated_metadata(cluster):
     (cluster.start()[3].faults / "flush-ms").write_text(FOREVER_MS)
     wait_for(lambda: status(cluster[1]).get("problems") == [f"node 3 is fenced: {HANGS}"])
+    wait_until_named(cluster[3].said(), "disk_hanging", HANGS)
 
     def closes_on_metadata():
         with socket.create_connection(("127.0.0.1", cluster[3].port), 60) as client:

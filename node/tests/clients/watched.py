@@ -31,6 +31,14 @@ def address_in(said, name):
     return re.findall(rf"^  {name} +(https?://[^/]+)", said, re.MULTILINE)[-1]
 
 
+def wait_until_named(said, label, cause):
+    """Waits until /readyz, the metric and the console of the node with this log all name a cause of sickness."""
+    metrics, console = address_in(said, "metrics"), address_in(said, "console")
+    wait_for(lambda: f'ringlog_node_sick{{cause="{label}"}} 1' in http(f"{metrics}/metrics").text, seconds=60)
+    wait_for(lambda: cause in http(f"{metrics}/readyz").text)
+    wait_for(lambda: f"this node: {cause}" in http(f"{console}/api/overview").text)
+
+
 def series(text, name, **labels):
     """The values of a family's series that have these labels."""
     lines = (re.fullmatch(rf"{name}(?:\{{(.*)\}})? (\S+)", line) for line in text.splitlines())

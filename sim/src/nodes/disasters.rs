@@ -44,7 +44,7 @@ pub(super) async fn corrupt_tails(me: &mut Actor) -> Checked {
     Ok(())
 }
 
-/// All machines lose power, and the cluster has to elect leaders without one of them.
+/// All machines lose power, and the cluster has to elect leaders and take writes without one of them.
 pub(super) async fn leave_one_down(me: &mut Actor) -> Checked {
     let (absent, before) = (me.any_node(), me.scene.image());
     blackout(me).await?;
@@ -64,6 +64,8 @@ pub(super) async fn leave_one_down(me: &mut Actor) -> Checked {
         Ok(())
     })
     .await?;
+    // New records make any committed ones that the leaders lack a conflict.
+    super::sickness::write_everywhere(me, absent, PATIENCE_MS, 1_000, "the absence").await?;
     me.scene.node(absent).down_until = me.now();
     Ok(())
 }

@@ -175,7 +175,9 @@ fn print(dir: &Path, verified: &Verified, seconds: f64) -> io::Result<()> {
     // Only a node's first log directory has the marker.
     let is_member = dir.join(MEMBER).exists() || log_dirs::remembered(dir).iter().any(|it| it.join(MEMBER).exists());
     for finding in &verified.findings {
-        match advice_in_cluster(finding.advice).filter(|_| is_member) {
+        let is_refetched = finding.advice == Advice::NextStart && finding.file.ends_with(metadata_log::FOLDER);
+        let refetch = is_refetched.then_some("start the node. That succeeds only if another node has an intact copy");
+        match refetch.or(advice_in_cluster(finding.advice)).filter(|_| is_member) {
             Some(advice) => writeln!(out, "{}", finding.to_string().replace(&finding.advice.to_string(), advice))?,
             None => writeln!(out, "{finding}")?,
         }

@@ -184,11 +184,14 @@ impl Picture {
             let eligible = topic.elr.get(&partition.index).map_or(&[][..], |elr| &elr.eligible);
             let heirs = [&partition.isr, eligible].concat();
             let waits = partition.leader.is_none() && !heirs.is_empty();
-            (
-                Harm::Offline,
-                waits
-                    .then(|| format!("only node{} {} can lead without loss", plural(heirs.len()), joined(&heirs, ","))),
-            )
+            let runs = |id: &i32| self.nodes.get(id).is_some_and(|node| node.silence.is_none() && !node.is_fenced);
+            let why = if heirs.iter().all(runs) {
+                "; if this lasts, the active controller's log says why none does"
+            } else {
+                ""
+            };
+            let (nodes, ids) = (plural(heirs.len()), joined(&heirs, ","));
+            (Harm::Offline, waits.then(|| format!("only node{nodes} {ids} can lead without loss{why}")))
         } else if in_sync.len() < needed {
             (Harm::UnderMinIsr, Some(format!("acks=all needs {needed} in sync")))
         } else if in_sync.len() < topic.replica_count(partition) {
@@ -273,6 +276,7 @@ mod tests {
             picture(&[3], None, &[]),
             "offline: node 1 is behind; node 2 is behind; node 3 is down; only node 3 can lead without loss",
         );
+        assert!(picture(&[], None, &[]).findings()[0].why.ends_with("the active controller's log says why none does"));
         check(picture(&[2, 3], Some(2), &[1, 2, 3]), "offline: node 2 is unreachable; node 3 is unreachable");
     }
 

@@ -37,6 +37,13 @@ impl LogSet {
                 if found.is_none_or(|(_, log)| log.end <= base) {
                     lost.push((uid, partition));
                 }
+                if let Some((_, log)) = found.filter(|(_, log)| log.end <= base) {
+                    tracing::warn!(
+                        "{}: the new segment at offset {base} is missing or empty. Unless the crash came before its first \
+                         flush, its records are lost on this replica",
+                        log.name.dir.display()
+                    );
+                }
 
                 let path = names::private(data).join(entry.name);
                 match found {

@@ -262,7 +262,8 @@ def test_a_new_controller_takes_no_forwarded_request_from_before_its_election(tm
     def is_answered(connection):
         envelope = struct.pack(">hhihb", 58, 0, 1, -1, 0) + bytes([1, 0, 1, 0])
         connection.sendall(struct.pack(">i", len(envelope)) + envelope)
-        return connection.recv(1) != b""
+        size = connection.recv(4, socket.MSG_WAITALL)
+        return bool(size and connection.recv(int.from_bytes(size, "big"), socket.MSG_WAITALL))
 
     def active(nodes):
         return next((node for node in nodes if f"node {node.id} is the active controller" in node.said()), None)

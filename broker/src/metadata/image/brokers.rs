@@ -71,7 +71,9 @@ impl MetadataImage {
 
     /// Whether a leader from outside the ISR is elected by [comparing logs](crate::controller::compare).
     pub(crate) fn compares_logs(&self, partition: &PartitionImage) -> bool {
-        self.has_elr() && self.has_reports(partition)
+        self.has_elr()
+            && self.has_reports(partition)
+            && !marks::planted!("controller: elect a last leader that came back empty")
     }
 
     /// The eligible leader replicas that could lead now.

@@ -66,6 +66,13 @@ pub(super) async fn check_progress(me: &mut Actor) -> Checked {
         .await?;
     }
     if sickness == HangingDisk {
+        // Other timeouts can move the leaders too, so progress alone does not show that the node knows.
+        me.until(sickness.deadline_ms().saturating_sub(me.now().since(began).as_millis() as u64), |scene| {
+            let knows = scene.node(id).image().is_some_and(|image| image.health().suffers(Cause::DiskHanging));
+            ensure!(knows, "node {id} does not say that its disk hangs");
+            Ok(())
+        })
+        .await?;
         me.sleep(HANG_MS.saturating_sub(me.now().since(began).as_millis() as u64)).await;
     }
     switch(me, id, sickness, false);

@@ -42,6 +42,8 @@ const REGRESSIONS: &[&[&str]] = &[
     &["--seed", "697781497", "--seeds", "1"],
     // A leader becomes unreachable twice within a minute.
     &["--nodes", "--seed", "950008"],
+    // The metadata log has lost its partition.metadata, and a journal has records of a deleted topic.
+    &["--nodes", "--seed", "1005247"],
     // A pre-vote is rejected, and segments roll during the first commits, at 2 s per flush.
     &["--nodes", "--seed", "37", "--seconds", "2", "--only", "slow-flushes,kill"],
 ];

@@ -207,7 +207,9 @@ pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError
         found.logs.iter().filter_map(|log| Some(((log.uid?, log.partition), log.name.dir.clone()))).collect();
     let unclaimed = checkpoints.entries.iter().filter(|(key, _)| !logs.contains_key(key));
     found.unclaimed = unclaimed.filter_map(|(_, (_, _, entry))| Promised::of(path, entry)).collect();
-    for log in found.logs.iter().filter(|log| log.uid.is_none() && !journals.is_empty()) {
+    let may_be_journaled =
+        |log: &&FoundLog| !journals.is_empty() && !log.name.dir.ends_with(super::moves::KAFKA_METADATA);
+    for log in found.logs.iter().filter(|log| log.uid.is_none()).filter(may_be_journaled) {
         // What a crash has left of a folder that was being made has no segment.
         let is_segment = |entry: &DirEntry| matches!(names::FileKind::of(&entry.name), names::FileKind::Segment(_));
         if list(io, &log.name.dir).await.map_or(true, |entries| entries.iter().any(is_segment)) {

@@ -6,8 +6,8 @@ use crate::shard::Io;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// The folder of a metadata log, which no move of ours concerns.
-const KAFKA_METADATA: &str = "__cluster_metadata-0";
+/// The folder of a metadata log, which no move of ours and no journal concerns.
+pub(super) const KAFKA_METADATA: &str = "__cluster_metadata-0";
 
 /// A log's name across data folders.
 type Key = ([u8; 16], i32);

@@ -65,7 +65,7 @@ pub(super) async fn leave_one_down(me: &mut Actor) -> Checked {
     })
     .await?;
     // New records make any committed ones that the leaders lack a conflict.
-    super::sickness::write_everywhere(me, absent, PATIENCE_MS, 1_000, "the absence").await?;
+    super::sickness::write_where(me, (absent, 2), PATIENCE_MS, 1_000, "the absence").await?;
     me.scene.node(absent).down_until = me.now();
     Ok(())
 }

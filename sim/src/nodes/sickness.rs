@@ -83,13 +83,24 @@ pub(super) async fn check_progress(me: &mut Actor) -> Checked {
 
 /// Writes to every partition that can do without node `id`, as a client that was connected to that node.
 pub(super) async fn write_everywhere(me: &mut Actor, id: i32, within_ms: u64, timeout_ms: i32, fault: &str) -> Checked {
+    write_where(me, (id, 1), within_ms, timeout_ms, fault).await
+}
+
+/// The same, only where at least `others_min` other replicas exist.
+pub(super) async fn write_where(
+    me: &mut Actor,
+    (id, others_min): (i32, usize),
+    within_ms: u64,
+    timeout_ms: i32,
+    fault: &str,
+) -> Checked {
     let (image, plain, mut router) = (me.scene.image(), me.scene.partitions(), Router::new(id));
     let deadline = me.now().plus_millis(within_ms);
     for (topic, state) in image.topics().flat_map(|topic| topic.partitions.iter().map(move |state| (topic, state))) {
         let healthy = state.replicas.iter().filter(|replica| **replica != id).count();
         // Flushes that outlast replica.lag.time.max.ms can shrink the ISR to that node. No other may lead then.
         let has_only_copy = state.leader < 0 && state.eligible_leader_replicas.as_deref() == Some(&[id]);
-        if healthy < topic.min_isr(state) || has_only_copy || !plain.contains(&key_of(state)) {
+        if healthy < topic.min_isr(state).max(others_min) || has_only_copy || !plain.contains(&key_of(state)) {
             continue;
         }
         while !router.write(me, key_of(state), timeout_ms).await? {

@@ -24,6 +24,8 @@ use std::rc::Rc;
 const RESTART_MS: u64 = 5_000;
 /// Turns of a node in a second without clients, at most.
 const IDLE_TURNS_MAX: u64 = 1_500;
+/// A node that is busy for so many seconds in a row without clients is spinning.
+const SECONDS_TO_REST: u32 = 3;
 /// What each end of a line to a controller adds to that over QUIC. A ping is a timer, a send and an answer; so is the other end's.
 const PING_TURNS: u64 = 6 * 1_000 / transport_quic::CONTROLLER_PING_MS;
 
@@ -310,6 +312,16 @@ async fn finish(me: &mut Actor) -> Checked {
         let offsets = transactor::offsets(me).await?;
         ledger::audit(me, &offsets).await?;
     }
+    // A replica that was copied last may still be compacting.
+    for _ in 1..SECONDS_TO_REST {
+        if check_idle(me).await.is_ok() {
+            return Ok(());
+        }
+    }
+    check_idle(me).await
+}
+
+async fn check_idle(me: &Actor) -> Checked {
     let before: Vec<u64> = me.scene.nodes.borrow().iter().map(|node| node.turns).collect();
     me.sleep(1_000).await;
     // The leader has a line from every node, its own too, and one to every voter.

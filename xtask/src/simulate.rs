@@ -44,6 +44,8 @@ const REGRESSIONS: &[&[&str]] = &[
     &["--nodes", "--seed", "950008"],
     // The metadata log has lost its partition.metadata, and a journal has records of a deleted topic.
     &["--nodes", "--seed", "1005247"],
+    // An isolated controller is asked to delete an ACL that its successor has created.
+    &["--nodes", "--seed", "1010005"],
     // A pre-vote is rejected, and segments roll during the first commits, at 2 s per flush.
     &["--nodes", "--seed", "37", "--seconds", "2", "--only", "slow-flushes,kill"],
 ];

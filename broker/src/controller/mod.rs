@@ -19,6 +19,7 @@ use crate::metadata::batches::NO_TIMESTAMP;
 use crate::metadata::record::{self, Record};
 use plan::Plan;
 use protocol::batch::BatchBuilder;
+use protocol::messages::NoOpRecord;
 use protocol::{ErrorCode, Uuid};
 use random::Random;
 use sessions::Sessions;
@@ -170,6 +171,13 @@ impl Controller {
             self.append_next();
         }
         Some(ticket)
+    }
+
+    /// Stages a change without effect, which is done only if this is still the active controller.
+    pub(crate) fn confirm_leadership(&mut self) -> Option<ChangeTicket> {
+        let mut plan = self.plan();
+        plan.push(NoOpRecord {}.into());
+        self.stage(plan)
     }
 
     /// The quorum gets all waiting changes at once, or they would queue without bound on a slow disk. A standalone broker's log gets

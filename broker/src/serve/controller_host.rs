@@ -21,7 +21,7 @@ use crate::request::{Disconnect, Header, Request};
 use crate::serve::effects::Effect;
 use crate::{Broker, Origin, ShardId, Store};
 use protocol::batch::BatchView;
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiKey, ErrorCode, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -266,7 +266,14 @@ impl<S: Store> Broker<S> {
         }
         let Change { plan, answer, timeout_ms } =
             planner(&mut Planning { controller, loggers: &mut loggers, access, now: self.now }, request)?;
-        let ticket = plan.and_then(|plan| controller.stage(plan));
+        let mut ticket = plan.and_then(|plan| controller.stage(plan));
+        // A controller that has been replaced may not know the ACL, and would report that nothing matches. It cannot commit, though.
+        if ticket.is_none()
+            && !newest.is_alone()
+            && matches!(request.header.key, ApiKey::CreateAcls | ApiKey::DeleteAcls)
+        {
+            ticket = controller.confirm_leadership();
+        }
         self.set_loggers(loggers);
         match timeout_ms {
             Some(timeout_ms) => self.answer_after(ticket, timeout_ms, request, answer),

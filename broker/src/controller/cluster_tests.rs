@@ -242,6 +242,19 @@ fn a_broker_that_is_cut_off_leads_only_where_min_isr_needs_it() {
 }
 
 #[test]
+fn a_recovery_does_not_await_the_empty_replacement_of_a_lost_directory() {
+    let mut cluster = Cluster::new();
+    cluster.plan.assign_directory(3, cluster.partition().topic_id, 0, LOST_DIRECTORY).unwrap();
+    cluster.kill(&[3, 2, 1]);
+    cluster.plan.push(PartitionImage { last_known_elr: Some(vec![1, 2, 3]), ..cluster.partition() }.into());
+    (1..=3).for_each(|id| cluster.start(id, disk(id)).unwrap());
+    cluster.compare(Condition::Recovered, &[(1, 9), (2, 9)]);
+    assert_eq!(cluster.partition().leader, -1);
+    cluster.compare(Condition::Recovered, &[(3, 0)]);
+    assert_eq!(cluster.partition().leader, 1);
+}
+
+#[test]
 fn a_failover_passes_over_an_unreachable_broker() {
     let mut cluster = Cluster::new();
     cluster.sessions.note_unreachable(2, 0);

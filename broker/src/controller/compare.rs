@@ -295,8 +295,12 @@ fn choose_survivor<'a>(
         Policy::Unclean => absent.is_none() && !ahead.any(Candidate::is_intact),
         Policy::Forced => has_all_running(replicas),
     };
+    // The logs may have diverged below what the other knows to be committed.
+    let is_doubted =
+        |it: &Candidate| it.can_lead() && !leader.covers(it) && it.log.high_watermark > leader.log.high_watermark;
+    let is_clean = has_all && replicas.iter().any(|it| it.is_eligible) && !reported.iter().any(is_doubted);
     match absent {
-        _ if may_lead => Ok((leader, has_all && replicas.iter().any(|it| it.is_eligible))),
+        _ if may_lead => Ok((leader, is_clean)),
         Some(absent) if leader.age_ms >= COMPARE_WAIT_MS => Err(Wait::Survivor(absent.id)),
         _ => Err(Wait::Replicas),
     }
@@ -382,6 +386,7 @@ mod tests {
         assert_eq!(elect([up(Recovered, 5), stale(up(Unavailable, 0)), short], Policy::Clean), None);
         let committed = with(up(Recovered, 10), |log, _| log.high_watermark = 10);
         assert_eq!(elect([committed, short, newer], Policy::Clean), Some((1, true)));
+        assert_eq!(elect([committed, short, with(newer, |log, _| log.end = 12)], Policy::Clean), Some((3, false)));
         assert_eq!(
             elect([up(Recovered, 5), short, with(newer, |log, _| log.lacks_start = true)], Policy::Clean),
             Some((3, true))

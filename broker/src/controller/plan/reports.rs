@@ -86,7 +86,7 @@ impl Plan {
                     old.eligible_leader_replicas.iter().flatten().collect::<Vec<_>>()
                 ),
                 Err(Wait::Survivor(id)) if !std::mem::replace(&mut round.has_warned, true) => tracing::warn!(
-                    "{}-{} stays offline: the quorum was recovered, and broker {id} may have its newest records. Start that broker, \
+                    "{}-{} stays offline: the quorum was recovered, and broker {id} may have its newest records. Start or repair that broker, \
                      unregister it if it is lost, or run an unclean leader election",
                     topic.name,
                     key.index
@@ -137,6 +137,9 @@ impl Plan {
             let mut log = reported.map(|it| (it.log, now_ms.saturating_sub(it.since_ms)));
             // A replica whose repair has failed reports its directory as lost, and can still be salvaged.
             let is_lost = directory_of(state, id) == LOST_DIRECTORY;
+            // An empty replacement names its directory only once there is a leader.
+            let is_replaced =
+                is_lost && log.is_some_and(|(log, _)| log.end == 0 && log.condition != Condition::Unavailable);
             if let Some((log, _)) = log.as_mut().filter(|(log, _)| is_lost && log.condition != Condition::Damaged) {
                 log.condition = Condition::Unavailable;
             }
@@ -145,6 +148,7 @@ impl Plan {
                 is_eligible: state.eligible_leader_replicas.iter().flatten().any(|eligible| *eligible == id),
                 // Only a recovery lists more than the last leader there.
                 is_awaited: self.image.broker(id).is_some()
+                    && !is_replaced
                     && state.last_known_elr.as_ref().is_some_and(|it| it.len() > 1 && it.contains(&id)),
                 is_active: self.image.is_active(id),
                 is_unreachable: sessions.is_unreachable(id) || round.is_some_and(|it| it.resigned == Some(id)),

@@ -198,8 +198,7 @@ impl<S: Store> Broker<S> {
         if lacks_log_comparison(&image) && (is_first || !lacks_log_comparison(&self.image)) {
             tracing::warn!(
                 "{ELR_VERSION} is 0, so a replica that has lost records can be elected, as in Kafka, and make the others truncate. \
-                 To compare logs first, raise metadata.version to 4.1 or later, and run: ringlog kafka-features \
-                 --bootstrap-server HOST:PORT upgrade --feature {ELR_VERSION}=1"
+                 See \"Enable log comparison\" in the manual's migration page"
             );
         }
         tell_members(&self.image, &image);

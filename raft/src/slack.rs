@@ -51,6 +51,12 @@ impl Slack {
         excess_ms.saturating_mul(OPERATIONS).min(SLACK_MS_MAX).max(self.backoff.at(now_ms))
     }
 
+    /// What a leader adds before it gives up on its followers. They fetch again only after their flush, which may be queued behind a
+    /// snapshot, a roll and the deletion of segments. All of them take their snapshots at about the same offset.
+    pub(crate) fn for_followers_ms(&self, now_ms: u64) -> u64 {
+        self.ms(now_ms) * LONGEST_RATIO / OPERATIONS
+    }
+
     pub(crate) fn disk_started(&mut self, now_ms: u64) {
         self.busy_since_ms = Some(now_ms);
     }

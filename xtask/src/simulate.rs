@@ -46,6 +46,8 @@ const REGRESSIONS: &[&[&str]] = &[
     &["--nodes", "--seed", "1005247"],
     // An isolated controller is asked to delete an ACL that its successor has created.
     &["--nodes", "--seed", "1010005"],
+    // The followers of a new controller all take a snapshot, at 2 s per flush.
+    &["--nodes", "--seed", "1011373"],
     // A pre-vote is rejected, and segments roll during the first commits, at 2 s per flush.
     &["--nodes", "--seed", "37", "--seconds", "2", "--only", "slow-flushes,kill"],
 ];

@@ -101,7 +101,11 @@ impl Quorum {
         let majority_ms =
             of_majority(self.voters(), |voter| if voter.names(local) { Some(u64::MAX) } else { heard_ms(voter) });
         let is_cut_off = !self.is_only_voter()
-            && self.clock.poll(majority_ms.unwrap_or(leader.elected_ms) + timeouts.check_quorum_ms() + self.slack_ms());
+            && self.clock.poll(
+                majority_ms.unwrap_or(leader.elected_ms)
+                    + timeouts.check_quorum_ms()
+                    + self.slack.for_followers_ms(self.clock.now.mono_ms),
+            );
         let is_removed =
             !self.voters().contains(local) && leader.high_watermark >= Some(self.log.membership().since_offset);
         if is_cut_off || is_removed {

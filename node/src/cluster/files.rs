@@ -145,8 +145,13 @@ impl ClusterFiles {
         });
     }
 
-    /// Writes the high watermarks, and tells `inbox`. Of several in a row the last counts.
-    pub fn store_high_watermarks(self: Rc<Self>, bytes: Vec<u8>, inbox: Inbox) {
+    /// Writes the high watermarks; of several in a row the last counts.
+    pub fn store_high_watermarks(self: Rc<Self>, bytes: Vec<u8>) {
+        self.store_high_watermarks_for(bytes, Inbox::default());
+    }
+
+    /// The same, and tells `inbox` how each write has ended. A salvage waits for that.
+    pub fn store_high_watermarks_for(self: Rc<Self>, bytes: Vec<u8>, inbox: Inbox) {
         self.unwritten.set(Some(bytes));
         if self.is_writing.replace(true) {
             return;

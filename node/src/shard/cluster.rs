@@ -111,7 +111,7 @@ impl Shard {
                 files.begin(Work::Op(op), inbox);
             }
             ClusterEffect::StoreSnapshot(id, bytes) => files().begin(Work::Snapshot(id, bytes), inbox),
-            ClusterEffect::StoreHighWatermarks(bytes) => files().store_high_watermarks(bytes, inbox),
+            ClusterEffect::StoreHighWatermarks(bytes) => files().store_high_watermarks_for(bytes, inbox),
             ClusterEffect::ProbeDir(dir) => self.probe_dir(dir),
         }
     }

@@ -11,7 +11,6 @@ The suite runs in several processes. A new `test_*.py` is found automatically. I
 * are marked `full` if they cost more than a few seconds and a cheaper test covers the feature (`tiers.py`).
 """
 import contextlib
-import itertools
 import os
 import pathlib
 import signal
@@ -19,6 +18,7 @@ import subprocess
 import tempfile
 import time
 import traceback
+import zlib
 
 import pytest
 
@@ -155,12 +155,11 @@ def needs_java():
     servers.jvm()
 
 
-_names = itertools.count()
-
-
 @pytest.fixture
-def topic_name():
-    return f"t{os.getpid()}-{next(_names)}-{int(time.time() * 1000) % 100000}"
+def topic_name(request):
+    """Unique to the test, and the same in every run: a name's hash picks its coordinator, and its place in what Kafka's tools print."""
+    number = zlib.crc32(f"{request.path.name}::{request.node.name}".encode())
+    return f"t{number // 100000:05}-{number % 100000:05}"
 
 
 @pytest.fixture

@@ -70,7 +70,7 @@ def both(host, target, tool, *args, code=0, sort=False):
 def topics(target):
     """Topics to look at: many enough for Java's hash order to show."""
     from conftest import make_topic
-    tag = f"g{os.getpid()}"
+    tag = "golden"
     names = [f"{tag}-{word}" for word in ("alpha", "beta", "gamma", "delta", "orders.eu", "orders.us", "x", "y", "z_1")]
     for at, name in enumerate(names):
         make_topic(target, name, at % 3 + 1, {"retention.ms": "3600000", "max.message.bytes": "65536"} if at % 2 else {})

@@ -10,7 +10,7 @@ use super::scene::Scene;
 use super::truth::{Checked, ensure};
 use crate::cluster::process::NEVER;
 use broker::PartitionKey;
-use broker::metadata::PartitionImage;
+use broker::metadata::{MetadataImage, PartitionImage};
 use protocol::batch::layout::MAGIC;
 use protocol::batch::{BatchView, iter_batches};
 use protocol::messages::alter_partition_reassignments::{
@@ -68,8 +68,17 @@ pub(super) async fn lose_newest_segment(me: &mut Actor) -> Checked {
         me.scene.node(victim).machine.remove_file(newest)?;
         me.scene.node(victim).note_data_loss();
     }
+    let before = me.scene.image();
     for id in me.scene.ids() {
         me.scene.node(id).down_until = me.now().plus_millis(if id == witness { ABSENCE_MS } else { 0 });
+    }
+    await_registration(me, &me.scene.ids(), &before).await?;
+
+    // If the victim had the only whole copy of a batch, and the witness a torn one, no node can tell that it was never committed.
+    let end = |id: i32| me.scene.replica(id, key).map(|replica| replica.offsets.end);
+    let is_offline = me.until(ABSENCE_MS, |scene| check_led(scene, key)).await.is_err();
+    if is_offline && end(victim) > end(witness) {
+        elect_unclean(me, key).await?;
     }
     Ok(())
 }
@@ -119,17 +128,7 @@ pub(super) async fn damage_last_copy(me: &mut Actor) -> Checked {
     me.scene.truth.borrow_mut().log(key).given_up.push(offset);
     let running: Vec<i32> = me.scene.ids().into_iter().filter(|id| Some(*id) != absent).collect();
     restart(me, &running).await?;
-
-    let topic = topic_name(&me.scene, key)?;
-    let topic_partitions = Some(vec![TopicPartitions { topic: topic.into(), partitions: vec![key.index] }]);
-    let request = ElectLeadersRequest { election_type: 1, topic_partitions, timeout_ms: 2_000 };
-    let deadline = me.now().plus_millis(PATIENCE_MS);
-    while !replicas.iter().any(|id| me.scene.replica(*id, key).is_some_and(|it| it.leads && it.is_well)) {
-        ensure!(me.now() < deadline, "stuck: no unclean election gives {key:?} a leader");
-        let to = me.any_node();
-        me.ask(to, 2, &request).await?;
-        me.sleep(500).await;
-    }
+    elect_unclean(me, key).await?;
     let Some(id) = absent else { return Ok(()) };
 
     // All replicas must serve the same records, and the one that was given up must stay on some disk.
@@ -191,6 +190,10 @@ async fn stop(me: &Actor, ids: &[i32]) -> Checked {
 async fn restart(me: &Actor, ids: &[i32]) -> Checked {
     let before = me.scene.image();
     ids.iter().for_each(|id| me.scene.node(*id).down_until = me.now());
+    await_registration(me, ids, &before).await
+}
+
+async fn await_registration(me: &Actor, ids: &[i32], before: &MetadataImage) -> Checked {
     me.until(PATIENCE_MS, |scene| {
         let image = scene.image();
         let is_back = |id: &i32| image.broker_epoch(*id) != before.broker_epoch(*id) && image.is_active(*id);
@@ -198,6 +201,27 @@ async fn restart(me: &Actor, ids: &[i32]) -> Checked {
         Ok(())
     })
     .await
+}
+
+fn check_led(scene: &Scene, key: PartitionKey) -> Checked {
+    let leads = |id: &i32| scene.replica(*id, key).is_some_and(|it| it.leads && it.is_well);
+    ensure!(scene.ids().iter().any(leads), "{key:?} has no leader");
+    Ok(())
+}
+
+/// Asks for an unclean election until the partition has a leader. The checks of committed records stay in force.
+async fn elect_unclean(me: &mut Actor, key: PartitionKey) -> Checked {
+    let topic = topic_name(&me.scene, key)?;
+    let topic_partitions = Some(vec![TopicPartitions { topic: topic.into(), partitions: vec![key.index] }]);
+    let request = ElectLeadersRequest { election_type: 1, topic_partitions, timeout_ms: 2_000 };
+    let deadline = me.now().plus_millis(PATIENCE_MS);
+    while check_led(&me.scene, key).is_err() {
+        ensure!(me.now() < deadline, "stuck: no unclean election gives {key:?} a leader");
+        let to = me.any_node();
+        me.ask(to, 2, &request).await?;
+        me.sleep(500).await;
+    }
+    Ok(())
 }
 
 async fn reassign(me: &mut Actor, key: PartitionKey, target: &[i32]) -> Checked {

@@ -281,8 +281,10 @@ fn choose_survivor<'a>(
     reported: &'a [Candidate],
     policy: Policy,
 ) -> Result<(&'a Candidate, bool), Wait> {
+    // A broker reports before it is unfenced. Only an operator passes over it then.
+    let counts = |it: &Candidate| it.is_intact() && (it.replica.is_active || policy != Policy::Forced);
     // A later epoch may be a tail that was never committed.
-    let committed = reported.iter().filter(|it| it.can_lead()).map(|it| it.log.high_watermark.min(it.log.end)).max();
+    let committed = reported.iter().filter(|it| counts(it)).map(|it| it.log.high_watermark.min(it.log.end)).max();
     let is_current = |it: &&Candidate| Some(it.log.end) >= committed;
     let leader = most_complete(reported.iter().filter(is_current).filter(|it| it.can_lead())).ok_or(Wait::Replicas)?;
 
@@ -297,7 +299,7 @@ fn choose_survivor<'a>(
     };
     // The logs may have diverged below what the other knows to be committed.
     let is_doubted =
-        |it: &Candidate| it.can_lead() && !leader.covers(it) && it.log.high_watermark > leader.log.high_watermark;
+        |it: &Candidate| it.is_intact() && !leader.covers(it) && it.log.high_watermark > leader.log.high_watermark;
     let is_clean = has_all && replicas.iter().any(|it| it.is_eligible) && !reported.iter().any(is_doubted);
     match absent {
         _ if may_lead => Ok((leader, is_clean)),
@@ -386,6 +388,9 @@ mod tests {
         assert_eq!(elect([up(Recovered, 5), stale(up(Unavailable, 0)), short], Policy::Clean), None);
         let committed = with(up(Recovered, 10), |log, _| log.high_watermark = 10);
         assert_eq!(elect([committed, short, newer], Policy::Clean), Some((1, true)));
+        let starting = Replica { is_active: false, ..committed };
+        assert_eq!(elect([starting, short, newer], Policy::Clean), None);
+        assert_eq!(elect([starting, short, newer], Policy::Forced), Some((3, false)));
         assert_eq!(elect([committed, short, with(newer, |log, _| log.end = 12)], Policy::Clean), Some((3, false)));
         assert_eq!(
             elect([up(Recovered, 5), short, with(newer, |log, _| log.lacks_start = true)], Policy::Clean),

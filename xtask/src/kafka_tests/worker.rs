@@ -60,6 +60,8 @@ impl Launcher {
         command
             .args(FRUGAL_JVM)
             .args(["-ea", "-Xms128m", "-Xmx2g", "-XX:ReservedCodeCacheSize=128m", "-XX:+ExitOnOutOfMemoryError"])
+            // The default on two cores is a thread per async task, which Kafka's leak check reports if a cluster stops within 10 ms.
+            .arg("-Djava.util.concurrent.ForkJoinPool.common.parallelism=4")
             .args(["-Duser.language=en", "-Duser.country=US"])
             .arg("-Dlog4j2.configurationFile=kafka-tests-log4j2.properties")
             .arg(format!("-javaagent:{}", self.harness.mockito_agent()?.display()))

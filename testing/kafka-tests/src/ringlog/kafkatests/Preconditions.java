@@ -33,6 +33,10 @@ public final class Preconditions implements ExecutionCondition, BeforeEachCallba
     /** Sends CreateTopics, then waits for the topic to be absent. Over a socket the outcome would be random. */
     private static final String RACES_WITH_CREATE_TOPICS = "ProducerFailureHandlingTest#testCannotSendToInternalTopic ";
 
+    /** Expects a request on an open connection to exceed a timeout of 1 ms. The outcome would be random. */
+    private static final String NEEDS_SLOW_RESPONSE =
+        "DescribeConsumerGroupTest#testDescribeGroupMembersWithShortInitializationTimeout ";
+
     private static ApiVersionsResponseData served;
 
     /** Kafka's build leaves {@code @Flaky} tests out of its main suite by a filter. Disabled, they are counted. */
@@ -49,6 +53,9 @@ public final class Preconditions implements ExecutionCondition, BeforeEachCallba
             context.getRequiredTestMethod().getName(), context.getDisplayName());
         if (NodeProcess.BINARY != null && test.startsWith(RACES_WITH_CREATE_TOPICS)) {
             throw new Facade.NeedsBrokerJvm("not started: its reads must finish before a concurrent CreateTopics");
+        }
+        if (NodeProcess.BINARY != null && test.startsWith(NEEDS_SLOW_RESPONSE)) {
+            throw new UnsupportedOperationException("not started: the broker must take more than 1 ms to describe a group");
         }
         for (var entry : TESTS_BY_API.entrySet()) {
             if (entry.getValue().matcher(test).find() && isMissing(entry.getKey())) {

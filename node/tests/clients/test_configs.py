@@ -354,6 +354,25 @@ def test_a_dynamic_setting_without_effect_is_logged(standalone):
     standalone.says("topic t: remote.log.copy.disable has no effect")
     assert re.findall(r"topic t: (\S+) has no effect", standalone.said()) == ["local.retention.ms", "remote.log.copy.disable"]
 
+    ours("configs", "set", "group", "g", "share.record.lock.duration.ms=20000", "-b", standalone.address)
+    standalone.says("group g: share.record.lock.duration.ms has no effect")
+
+    ours("configs", "set", "broker", "default", "listener.name.absent.max.connections=5", "-b", standalone.address)
+    standalone.says("dynamic settings without effect: listener.name.absent.max.connections, log.roll.ms, num.io.threads\n")
+
+
+@pytest.mark.ours
+def test_a_log4j_variable_is_reported_in_the_container(tmp_path, monkeypatch):
+    monkeypatch.setenv("RINGLOG_CONTAINER", "1")
+    monkeypatch.setenv("KAFKA_LOG4J_ROOT_LOGLEVEL", "TRACE")
+    node = Node(tmp_path, 2_000_000)
+    node.configure({})
+    try:
+        node.start().ready()
+        assert re.search("no effect here.*KAFKA_LOG4J_ROOT_LOGLEVEL", node.said()), node.said()
+    finally:
+        node.kill()
+
 
 @pytest.mark.ours
 def test_a_refused_start_does_not_register_a_new_log_directory(standalone, tmp_path):

@@ -126,9 +126,9 @@ pub struct LogLimits {
     pub retention_check_ms: u64,
     /// Between two durable-offset checkpoints while something changes, in milliseconds.
     pub checkpoint_ms: u64,
-    /// Zero-written spares kept a data folder; 0 makes none.
+    /// Has no effect: segments are not zero-filled in advance.
     pub spares_max: usize,
-    /// A log that writes fewer bytes a second gets no spare.
+    /// A log that writes fewer bytes per second does not recycle its deleted segments.
     pub spare_rate_min: u64,
     /// Bytes of the journal that a shard makes in a data folder once many small flushes are asked for there; 0 makes none.
     pub journal_bytes: u64,
@@ -138,7 +138,7 @@ pub struct LogLimits {
     pub synced_writes: bool,
     /// Reads for consumers that lag behind memory, in flight: producers' writes queue behind no more than these.
     pub catch_up_ops: usize,
-    /// Background ops in flight: spares, indexes, snapshots, checkpoints.
+    /// Background ops in flight: indexes, snapshots, checkpoints.
     pub background_ops: usize,
     /// No segment grows past this many bytes, whatever its topic allows.
     pub segment_bytes_max: u64,

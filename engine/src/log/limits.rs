@@ -45,7 +45,7 @@ pub(super) const MISSING_MS_MAX: u64 = 1024;
 /// Logs that make their folders side by side. Each has three files open meanwhile, and thousands may be new.
 pub(super) const BEGIN_AT_ONCE: usize = 32;
 
-/// Bytes of one zero-write that prepares a spare.
+/// Bytes of one zero-write that prepares a journal.
 pub(super) const ZERO_BYTES: usize = 1 << 20;
 
 /// Parts of a journal that are written again one after the other.

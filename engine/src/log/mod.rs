@@ -35,7 +35,6 @@ mod compact;
 mod chunk;
 #[cfg(test)]
 mod chunk_oracle;
-mod headroom;
 mod space;
 mod writer;
 

@@ -90,7 +90,6 @@ impl LogSet {
             }
         }
         self.prepare_next(id, log);
-        self.make_spares(id, log);
     }
 
     /// What the device took before something was missing is flushed all the same.
@@ -121,7 +120,7 @@ impl LogSet {
         }
     }
 
-    /// Gets the writer a file: the prepared one, a recycled one, a spare, or a new one.
+    /// Gets the writer a file: the prepared one, a recycled one, or a new one.
     fn open_writer(&mut self, id: LogId, log: &mut Log, at: usize) {
         // Segments get their names in order, so that a power cut leaves no hole before the first; the oldest one makes the
         // folder. None while an older log is leaving that name.
@@ -176,7 +175,7 @@ impl LogSet {
             return;
         }
         log.writers[at].file = WriterFile::Opening;
-        let ready_made = if needs_zeros { None } else { self.take_ready_made(log) };
+        let ready_made = if needs_zeros { None } else { take_recycled(log) };
         let reserved = new_file_bytes(&log.writers[at], &log.config);
         let (io, uid, partition) = (self.io.clone(), log.uid, log.partition);
         let (dir, has_folder, beginning) = (log.name.dir.clone(), log.has_folder, self.beginning.clone());
@@ -188,10 +187,10 @@ impl LogSet {
             if has_gap {
                 gaps::announce(&io, &dir).await?;
             }
-            if let Some((from, stale)) = ready_made {
+            if let Some(from) = ready_made {
                 let opened = take_over(&io, from, path).await?;
                 markers::create(&io, marker).await;
-                return Ok(Opened { stale, ..opened });
+                return Ok(Opened { stale: true, ..opened });
             }
             let (file, hollow) = match has_folder || has_gap {
                 true => tasks::create(&io, &path, reserved).await?,
@@ -201,18 +200,6 @@ impl LogSet {
             Ok(Opened { file, reserved, stale: false, hollow })
         };
         self.start_on(id, log, async move { Result::Opened { base, result: task.await } });
-    }
-
-    /// A file with space that was written before: the log's own first, whose old batches end below the new base.
-    fn take_ready_made(&mut self, log: &mut Log) -> Option<(PathBuf, bool)> {
-        if let Some(path) = log.recycled.pop() {
-            marks::reached!("engine: a file was recycled");
-            return Some((path, true));
-        }
-        let hot = log.rate.bytes_per_s >= self.limits.spare_rate_min && !log.is_linked;
-        let dir = self.dirs.get_mut(log.name.data_dir())?;
-        let fitting = dir.spares.iter().position(|&(_, len)| hot && len <= log.config.segment_bytes)?;
-        Some((dir.spares.swap_remove(fitting).0, false))
     }
 
     fn reserve(&mut self, id: LogId, log: &mut Log, at: usize, file: crate::io::FileId) {
@@ -323,7 +310,7 @@ impl LogSet {
             return;
         }
         log.preparing = true;
-        let ready_made = self.take_ready_made(log);
+        let ready_made = take_recycled(log);
         let fresh = self.private_path(log, "next");
         let reserved = grow_to(log.rate.bytes_per_s / 4, 0, &log.config);
         let (io, data) = (self.io.clone(), log.name.data_dir().to_owned());
@@ -351,7 +338,7 @@ impl LogSet {
             Ok(_) => {
                 writer.completed(range);
                 let newly = writer.take_newly_written();
-                self.written.set(self.written.get() + (range.end - range.start));
+                self.work.written_bytes += range.end - range.start;
                 self.unwritten -= newly;
                 self.evict_over_budget();
                 self.release_journal(id, base);
@@ -473,6 +460,13 @@ impl LogSet {
     }
 }
 
+/// One of the log's own deleted segments, whose stale batches end below any new base offset.
+fn take_recycled(log: &mut Log) -> Option<PathBuf> {
+    let path = log.recycled.pop()?;
+    marks::reached!("engine: a file was recycled");
+    Some(path)
+}
+
 /// Space that a new segment file begins with. A disk that had no room for more gets what is there to be written.
 fn new_file_bytes(writer: &Writer, config: &LogConfig) -> u64 {
     if writer.no_ahead { writer.appended.next_multiple_of(BLOCK_BYTES) } else { grow_to(0, writer.appended, config) }
@@ -508,9 +502,9 @@ async fn take_over(io: &Io, from: PathBuf, path: PathBuf) -> io::Result<Opened> 
     opened
 }
 
-async fn prepare(io: &Io, ready: Option<(PathBuf, bool)>, fresh: PathBuf, reserved: u64) -> io::Result<Prepared> {
+async fn prepare(io: &Io, ready: Option<PathBuf>, fresh: PathBuf, reserved: u64) -> io::Result<Prepared> {
     match ready {
-        Some((path, stale)) => {
+        Some(path) => {
             let file = match OpenFile::open(io, &path, OpenMode::WriteDirect).await {
                 Ok(file) => file,
                 Err(error) => {
@@ -519,7 +513,7 @@ async fn prepare(io: &Io, ready: Option<(PathBuf, bool)>, fresh: PathBuf, reserv
                     return Err(error);
                 }
             };
-            Ok(Prepared { reserved: file.len - file.len % BLOCK_BYTES, path, file, stale, hollow: false })
+            Ok(Prepared { reserved: file.len - file.len % BLOCK_BYTES, path, file, stale: true, hollow: false })
         }
         None => {
             let (file, hollow) = tasks::create(io, &fresh, reserved).await?;

@@ -113,8 +113,6 @@ pub struct LogSet {
     evict: VecDeque<LogId>,
     /// Appended and not yet written, in bytes.
     unwritten: u64,
-    /// Bytes written to segments, ever. Tasks look at it too.
-    written: Rc<Cell<u64>>,
     /// Bytes of batches that were copied into tails, ever.
     copied: u64,
     /// Bytes of begun blocks that were copied, for the next chunk or for a write of whole blocks, ever.
@@ -155,11 +153,6 @@ struct DirState {
     markers: Vec<markers::Marker>,
     /// Checks for lost segment files take one descriptor at a time, and do not wait for another disk.
     file_check: Class,
-    /// Zero-written spares, ready to take.
-    spares: Vec<(PathBuf, u64)>,
-    sparing: bool,
-    /// No spare is begun before.
-    spare_at: Mono,
     journal: journal::Journal,
 }
 
@@ -239,7 +232,6 @@ impl LogSet {
             held: 0,
             evict: VecDeque::new(),
             unwritten: 0,
-            written: Rc::default(),
             copied: 0,
             edges: 0,
             work: DiskWork::default(),
@@ -367,7 +359,7 @@ impl LogSet {
 
     /// Counts of all its logs.
     pub fn disk_work(&self) -> DiskWork {
-        DiskWork { written_bytes: self.written.get(), unwritten_bytes: self.unwritten, ..self.work }
+        DiskWork { unwritten_bytes: self.unwritten, ..self.work }
     }
 
     /// Bytes of tail memory of all logs.
@@ -517,9 +509,6 @@ impl DirState {
             lock: Class::new(io, 1),
             markers: Vec::new(),
             file_check: Class::new(io, 1),
-            spares: Vec::new(),
-            sparing: false,
-            spare_at: Mono::default(),
             journal: journal::Journal::default(),
         }
     }

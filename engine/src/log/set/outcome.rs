@@ -40,8 +40,6 @@ pub(super) enum Result {
     Probed(io::Result<bool>),
     /// Files of segments out of service were taken away.
     Removed(Removed),
-    /// A zero-written file of this length is ready.
-    Spare(io::Result<(PathBuf, u64)>),
     /// A journal for this data folder is ready.
     Journal { data: PathBuf, made: io::Result<Made> },
     /// A pass of compaction has come so far.
@@ -128,7 +126,6 @@ impl LogSet {
             Result::Emptying { step, result } => self.emptying(id, step, result),
             Result::Probed(enough) => self.probed(id, enough),
             Result::Removed(removed) => self.removed(id, removed),
-            Result::Spare(result) => self.spared(id, result),
             Result::Journal { data, made } => self.journal_made(&data, made),
             Result::Compaction(step) => self.compaction(id, step),
             Result::Snapshot(again) => self.snapshot_written(id, again),

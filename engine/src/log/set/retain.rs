@@ -4,8 +4,7 @@ use super::LogSet;
 use super::outcome::Result;
 use crate::io::Op;
 use crate::log::config::LogId;
-use crate::log::headroom::{Headroom, SAMPLE_MS};
-use crate::log::limits::{SHORT_RETRY_MS, ZERO_BYTES};
+use crate::log::limits::SHORT_RETRY_MS;
 use crate::log::retention::{Candidate, choose};
 use crate::log::shortage::Shortage;
 use crate::log::state::{Health, Log, OldSegment, Rate, Segment};
@@ -29,11 +28,8 @@ const RECYCLED_MAX: usize = 2;
 /// Recycled files kept a shard: with many busy logs they would add up.
 const RECYCLED_IN_ALL_MAX: usize = 8;
 
-/// A spare takes at most this part of the free space: room for records comes first.
+/// A recycled file takes at most this part of the free space: room for records comes first.
 const SPARE_SHARE: u64 = 16;
-
-/// After a spare was given up, in milliseconds.
-const SPARE_PAUSE_MS: u64 = 60_000;
 
 impl Log {
     /// A record with a time that has not come keeps its segment, and those behind it, from getting too old: said once of each.
@@ -205,8 +201,7 @@ impl LogSet {
     /// A data folder is full: files that were kept for later segments go at once.
     pub(super) fn give_back_ready_made(&mut self, data: &Path) {
         let logs = self.logs.iter_mut().flatten().filter(|log| log.name.data_dir() == data);
-        let mut files: Vec<_> = logs.flat_map(|log| log.recycled.drain(..)).collect();
-        files.extend(self.dirs.get_mut(data).into_iter().flat_map(|dir| dir.spares.drain(..)).map(|(path, _)| path));
+        let files = logs.flat_map(|log| log.recycled.drain(..)).collect();
         self.unlink_all(files);
     }
 
@@ -280,59 +275,6 @@ impl LogSet {
         behind.into_iter().for_each(|id| self.mark_dirty(id));
         if look_again {
             self.idle_at = Some(self.now.plus_millis(self.limits.idle_ms.max(1)));
-        }
-    }
-
-    /// Keeps zero-written files ready for hot logs, where the disk has bandwidth that nobody wants.
-    pub(super) fn make_spares(&mut self, id: LogId, log: &mut Log) {
-        let hot = log.rate.bytes_per_s >= self.limits.spare_rate_min;
-        let max = self.limits.spares_max;
-        let may_spare = self.io.caps().direct && !log.is_linked && self.short.is_empty() && !self.closing.get();
-        if !hot || !may_spare || !log.recycled.is_empty() {
-            return;
-        }
-        let Some(dir) = self.dirs.get_mut(log.name.data_dir()) else { return };
-        if dir.sparing || dir.spares.len() >= max || dir.spare_at > self.now {
-            return;
-        }
-        dir.sparing = true;
-        let (path, len) =
-            (self.private_path(log, "spare"), log.config.segment_bytes / ZERO_BYTES as u64 * ZERO_BYTES as u64);
-        let (io, class, data) = (self.io.clone(), self.background.clone(), log.name.data_dir().to_owned());
-        let (closing, written) = (Rc::clone(&self.closing), Rc::clone(&self.written));
-        self.start_on(id, log, async move {
-            let made = async {
-                let _turn = class.acquire().await;
-                let done = io.call(Op::FreeSpace { path: data.clone(), free: 0, total: 0 }).await;
-                done.result?;
-                let Op::FreeSpace { free, .. } = done.op else { unreachable!("a completion returns its op") };
-                if free / SPARE_SHARE < len {
-                    return Err(std::io::ErrorKind::StorageFull.into());
-                }
-                tasks::make_private(&io, &data).await?;
-                let before = (io.now(), written.get());
-                io.sleep_until(before.0.plus_millis(SAMPLE_MS)).await;
-                let mut headroom = Headroom::new(before, (io.now(), written.get()));
-                let goes_on = || !closing.get() && headroom.is_left(io.now(), written.get());
-                tasks::write_zeros(&io, &path, len, 1, goes_on).await
-            };
-            Result::Spare(made.await.map(|()| (path, len)))
-        });
-    }
-
-    pub(super) fn spared(&mut self, id: LogId, result: std::io::Result<(PathBuf, u64)>) {
-        let Some(data) = self.any_log_mut(id).map(|log| log.name.data_dir().to_owned()) else { return };
-        let retry_at = self.now.plus_millis(SPARE_PAUSE_MS);
-        let Some(dir) = self.dirs.get_mut(&data) else { return };
-        dir.sparing = false;
-        match result {
-            Ok(spare) => {
-                dir.spares.push(spare);
-            }
-            Err(error) => {
-                dir.spare_at = retry_at;
-                tracing::debug!(%error, "no spare segment was created; segments reserve their space instead");
-            }
         }
     }
 }

@@ -214,7 +214,6 @@ impl LogSet {
                 ));
             }
         }
-        obsolete.extend(self.dirs.values_mut().flat_map(|dir| dir.spares.drain(..)).map(|(path, _)| path));
         // A log that still has its folder's name is found by the next start, which needs the journal to make it whole.
         let journals = self.dirs.values_mut().filter_map(|dir| dir.journal.take_path());
         obsolete.extend(journals.filter(|_| self.leaving.folders.is_empty()));

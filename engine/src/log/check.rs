@@ -217,16 +217,16 @@ impl Check {
 
 /// How a check of a file goes about: who goes first, how fast, and when it is given up.
 pub(super) trait Pace {
-    /// Before `bytes` are read; false gives up.
-    fn turn(&mut self, io: &Io, bytes: usize) -> impl Future<Output = bool>;
+    /// Waits for the turn of a read, and returns how many of `bytes` it should take; `None` gives up.
+    fn turn(&mut self, io: &Io, bytes_min: usize, bytes: usize) -> impl Future<Output = Option<usize>>;
 }
 
 /// At once and to the end.
 pub(super) struct AtOnce;
 
 impl Pace for AtOnce {
-    async fn turn(&mut self, _: &Io, _: usize) -> bool {
-        true
+    async fn turn(&mut self, _: &Io, _: usize, bytes: usize) -> Option<usize> {
+        Some(bytes)
     }
 }
 
@@ -244,9 +244,7 @@ pub(super) async fn check_segment(
         let least = (skip + wanted).next_multiple_of(BLOCK_BYTES as usize);
         let most = (skip as u64 + check.left()).next_multiple_of(BLOCK_BYTES);
         let len = least.max(READ_BYTES).min(usize::try_from(most).unwrap_or(usize::MAX));
-        if !pace.turn(io, len).await {
-            return Ok(None);
-        }
+        let Some(len) = pace.turn(io, least.min(len), len).await else { return Ok(None) };
         let buf = read_at(io, file, at, len).await?;
         let bytes = buf.as_slice().get(skip..).unwrap_or_default();
         let before = check.position();

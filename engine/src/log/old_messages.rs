@@ -10,6 +10,7 @@ use super::files::{OpenFile, read_mode};
 use super::limits::{BLOCK_BYTES, READ_BYTES, SEGMENT_BYTES_MAX};
 use super::names;
 use super::scan::{Next, judge, read_at};
+use super::scheduler::DiskScheduler;
 use crate::shard::{Class, Io};
 use protocol::batch::layout::HEADER_LEN;
 use protocol::batch::message_set::{Upgrade, front_of_stored};
@@ -139,7 +140,7 @@ pub(super) async fn replace(
     let cleaned = names::cleaned(dir, base);
     // Nobody is served by this shard yet: there is nobody to wait for.
     let (pace, go_on) = (Rc::new(Cell::new(u64::MAX)), Rc::new(Cell::new(false)));
-    let throttle = Throttle::new(io, Class::new(io, 1), pace, Rc::clone(&go_on), go_on);
+    let throttle = Throttle::new(io, Class::new(io, 1), DiskScheduler::default(), pace, Rc::clone(&go_on), go_on);
     let out = Output::create(io, cleaned.clone(), base, interval_bytes).await.map_err(into_io)?;
     let mut out = Some((out, throttle));
     let unconverted = convert(io, &file, base, may_be_torn, for_kafka, &mut out).await;

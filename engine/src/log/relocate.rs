@@ -63,8 +63,8 @@ pub(super) struct CopyJob {
 }
 
 impl CopyJob {
-    /// Copies whole batches, about [`RELOCATE_BYTES`], each of them verified. Returns the check where they end.
-    pub(super) async fn run(self, io: &Io) -> io::Result<Check> {
+    /// Copies whole batches, about `bytes`, each of them verified. Returns the check where they end.
+    pub(super) async fn run(self, io: &Io, bytes: usize) -> io::Result<Check> {
         let CopyJob { from, to, mut check } = self;
         let start = check.position();
         let at = start - start % BLOCK_BYTES;
@@ -73,7 +73,7 @@ impl CopyJob {
         let mut wanted = HEADER_LEN;
         let buf = loop {
             let left = usize::try_from(check.left()).unwrap_or(usize::MAX);
-            let len = (skip + wanted.max(RELOCATE_BYTES).min(left)).next_multiple_of(BLOCK_BYTES as usize);
+            let len = (skip + wanted.max(bytes).min(left)).next_multiple_of(BLOCK_BYTES as usize);
             let buf = read_at(io, &source, at, len).await?;
             let fed = check.feed(buf.as_slice().get(skip..).unwrap_or_default());
             if let Some(damage) = check.damage() {

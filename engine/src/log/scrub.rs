@@ -9,6 +9,7 @@ use super::index::{SegmentIndex, Start};
 use super::limits::{INDEX_BYTES_MAX, SHORT_RETRY_MS, STATE_BYTES_MAX};
 use super::reader::PlanSegment;
 use super::scan::Damage;
+use super::scheduler::{Background, DiskScheduler};
 use super::shortage::Shortage;
 use super::tasks::{persist, read_whole};
 use crate::shard::{Class, Io, Permit};
@@ -58,34 +59,36 @@ pub(super) struct Slowly {
 /// [`Slowly`] for one segment, as long as that is in service.
 struct Turns {
     pace: Slowly,
+    scheduler: DiskScheduler,
     alive: Rc<Cell<bool>>,
     bytes: u64,
     permit: Option<Permit>,
 }
 
 impl Pace for Turns {
-    async fn turn(&mut self, io: &Io, bytes: usize) -> bool {
+    async fn turn(&mut self, io: &Io, bytes_min: usize, bytes: usize) -> Option<usize> {
         drop(self.permit.take());
         let at = self.pace.next.get();
         if at > io.now() {
             io.sleep_until(at).await;
         }
+        let bytes = self.scheduler.admit(io, Background::Maintenance, bytes).await.max(bytes_min);
         let cost_ns = (bytes as u64).saturating_mul(1_000_000_000) / self.pace.bytes_per_s.max(1);
         self.pace.next.set(Mono(io.now().0.saturating_add(cost_ns)));
         self.permit = Some(self.pace.class.acquire().await);
         self.bytes += bytes as u64;
-        self.alive.get() && !self.pace.closing.get()
+        (self.alive.get() && !self.pace.closing.get()).then_some(bytes)
     }
 }
 
 impl Job {
     /// Reads everything and says what is wrong with it; what could not be read is wrong, too.
-    pub(super) async fn run(self, io: &Io, pace: Slowly) -> Outcome {
+    pub(super) async fn run(self, io: &Io, pace: Slowly, scheduler: DiskScheduler) -> Outcome {
         let Job { id, segment, index, snapshots } = self;
-        let mut turns = Turns { pace, alive: Rc::clone(&segment.alive), bytes: 0, permit: None };
+        let mut turns = Turns { pace, scheduler, alive: Rc::clone(&segment.alive), bytes: 0, permit: None };
         let mut others = Vec::new();
         for path in snapshots {
-            let _ = turns.turn(io, FILE_COST_BYTES).await;
+            let _ = turns.turn(io, 0, FILE_COST_BYTES).await;
             if let Err(reason) = check_snapshot(io, &path).await {
                 others.push((path, reason));
             }
@@ -93,7 +96,7 @@ impl Job {
         let check = match &index {
             None => Check::new(known(&segment), segment.base, first(&segment)),
             Some(path) => {
-                let _ = turns.turn(io, FILE_COST_BYTES).await;
+                let _ = turns.turn(io, 0, FILE_COST_BYTES).await;
                 match load(io, path, &segment).await {
                     Ok(index) => Check::whole(&index),
                     Err(reason) => {

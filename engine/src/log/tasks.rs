@@ -4,6 +4,7 @@
 use super::copies::TopicSeal;
 use super::files::{OpenFile, write_mode};
 use super::limits::OPEN_PAUSE_MS;
+use super::scheduler::{Background, DiskScheduler};
 use super::shortage::Shortage;
 use super::{names, place};
 use crate::io::{DirEntry, Op, OpenMode};
@@ -385,10 +386,11 @@ pub(super) async fn make_private(io: &Io, data: &Path) -> io::Result<()> {
     sync_dir(io, data).await
 }
 
-/// Writes zeros over the first `len` bytes of a new file, so that later writes need no new extents. With `at_once` writes
+/// Writes zeros over the first `len` bytes of a new file, so that later writes need no new extents. With at most `at_once` writes
 /// in flight. Gives up and removes the file once `goes_on` says no.
 pub(super) async fn write_zeros(
     io: &Io,
+    scheduler: &DiskScheduler,
     path: &Path,
     len: u64,
     at_once: usize,
@@ -406,7 +408,7 @@ pub(super) async fn write_zeros(
             unlink(io, path).await?;
             return Err(io::ErrorKind::Interrupted.into());
         }
-        let end = len.min(at + (at_once * zeros.len()) as u64);
+        let end = len.min(at + scheduler.admit(io, Background::Maintenance, at_once * zeros.len()).await as u64);
         let write = |at: u64| {
             io.call(Op::WriteV { file: file.id, at, bufs: vec![zeros.slice(0..zeros.len().min((end - at) as usize))] })
         };

@@ -274,6 +274,11 @@ impl Writer {
         self.submitted < self.appended.min(self.direct_upto) || self.cover.submitted >= self.submitted + JOURNAL_FILL
     }
 
+    /// An acknowledgement waits for this file, not only for the journal.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.direct_upto > self.cover.submitted || self.cover.from > self.synced
+    }
+
     /// The durable end: flushed here, or flushed here and from there on in the journal.
     fn flushed(&self) -> u64 {
         if self.cover.from <= self.synced { self.synced.max(self.cover.durable) } else { self.synced }

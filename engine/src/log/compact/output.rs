@@ -103,14 +103,17 @@ impl Output {
     }
 
     async fn write(&mut self, io: &Io, throttle: &mut Throttle, buf: Buf) -> Result<(), CleanError> {
-        let len = buf.len();
-        let turn = throttle.turn(io, len).await?;
-        let op = Op::WriteV { file: self.file.id, at: self.at, bufs: vec![buf.freeze()] };
-        let done = io.call(op).await.result;
-        drop(turn);
-        throttle.rested(io);
-        done.map_err(|error| self.failed(error))?;
-        self.at += len as u64;
+        let mut rest = buf.freeze();
+        while !rest.is_empty() {
+            let (turn, len) = throttle.turn(io, 0, rest.len()).await?;
+            let op = Op::WriteV { file: self.file.id, at: self.at, bufs: vec![rest.slice(0..len)] };
+            let done = io.call(op).await.result;
+            drop(turn);
+            throttle.rested(io);
+            done.map_err(|error| self.failed(error))?;
+            self.at += len as u64;
+            rest = rest.slice(len..rest.len());
+        }
         Ok(())
     }
 

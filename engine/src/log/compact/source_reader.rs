@@ -30,8 +30,10 @@ pub(super) struct SourceReader {
     sealed_chain: Option<u32>,
     buf: Option<Buf>,
     buf_at: u64,
-    /// Bytes to read at a time: room for two of the largest batches so far.
+    /// The fewest bytes to read at a time: room for two of the largest batches so far.
     wanted: usize,
+    /// Where the last read was to end.
+    read_end: u64,
     has_moved: bool,
 }
 
@@ -55,7 +57,8 @@ impl SourceReader {
             end: source.end,
             buf: None,
             buf_at: 0,
-            wanted: READ_BYTES,
+            wanted: 0,
+            read_end: 0,
             has_moved: true,
         })
     }
@@ -69,13 +72,14 @@ impl SourceReader {
             }
             return Ok(false);
         }
-        if !self.has_moved && self.wanted as u64 >= self.limit - self.position + BLOCK_BYTES {
+        if !self.has_moved && self.read_end >= self.limit.min(self.file.len) {
             return Err(self.damaged("the file ends inside a batch"));
         }
         let at = self.position - self.position % BLOCK_BYTES;
         let most = (self.limit - at).next_multiple_of(BLOCK_BYTES);
-        let len = (self.wanted as u64).min(most) as usize;
-        let turn = throttle.turn(io, len).await?;
+        let [len_min, len] = [self.wanted, self.wanted.max(READ_BYTES)].map(|len| (len as u64).min(most) as usize);
+        let (turn, len) = throttle.turn(io, len_min, len).await?;
+        self.read_end = at + len as u64;
         self.buf = None;
         let failed = |error| CleanError::Io { file: self.path.clone(), error };
         self.buf = Some(read_at(io, &self.file, at, len).await.map_err(failed)?);

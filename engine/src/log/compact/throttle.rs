@@ -2,6 +2,7 @@
 
 use super::pass::CleanError;
 use crate::log::limits::{CLEAN_SLICE_BYTES, CLEAN_SLICE_US, CLEAN_WAIT_MS};
+use crate::log::scheduler::{Background, DiskScheduler};
 use crate::shard::{Class, Io, Permit};
 use crate::time::Mono;
 use std::cell::Cell;
@@ -10,6 +11,7 @@ use std::rc::Rc;
 /// See the module.
 pub(in crate::log) struct Throttle {
     class: Class,
+    scheduler: DiskScheduler,
     /// It may change at any time.
     bytes_per_s: Rc<Cell<u64>>,
     closing: Rc<Cell<bool>>,
@@ -25,22 +27,29 @@ impl Throttle {
     pub(in crate::log) fn new(
         io: &Io,
         class: Class,
+        scheduler: DiskScheduler,
         bytes_per_s: Rc<Cell<u64>>,
         closing: Rc<Cell<bool>>,
         stop: Rc<Cell<bool>>,
     ) -> Throttle {
         let now = io.now();
-        Throttle { class, bytes_per_s, closing, stop, last: (now, 0), slice: (now, 0) }
+        Throttle { class, scheduler, bytes_per_s, closing, stop, last: (now, 0), slice: (now, 0) }
     }
 
-    /// Before `bytes` are read or written: the right to do so, once it is time for them.
-    pub(in crate::log) async fn turn(&mut self, io: &Io, bytes: usize) -> Result<Permit, CleanError> {
+    /// Waits for the right to read or write, and returns how many of `bytes` the operation should move.
+    pub(in crate::log) async fn turn(
+        &mut self,
+        io: &Io,
+        bytes_min: usize,
+        bytes: usize,
+    ) -> Result<(Permit, usize), CleanError> {
         while let Some(next) = self.next().filter(|&next| next > io.now() && !self.is_stopped()) {
             io.sleep_until(next.min(io.now().plus_millis(CLEAN_WAIT_MS))).await;
         }
+        let bytes = self.scheduler.admit(io, Background::Maintenance, bytes).await.max(bytes_min);
         self.last = (io.now(), bytes);
         self.check()?;
-        Ok(self.class.acquire().await)
+        Ok((self.class.acquire().await, bytes))
     }
 
     /// When the next bytes may be read or written, as things stand; at once where there is no bound.

@@ -113,7 +113,7 @@ impl Window {
     async fn read(&mut self, mut position: u64) -> Result<(), RepairError> {
         let Some(file) = &self.file else { unreachable!("a missing file has no bytes to read") };
         let (end, mut step) = (file.len.min(position + READ_BYTES as u64), READ_BYTES);
-        let _turn = self.throttle.turn(&self.io, READ_BYTES).await?;
+        let _turn = self.throttle.turn(&self.io, READ_BYTES, READ_BYTES).await?;
         while position < end {
             match read_at(&self.io, file, position, step).await {
                 Ok(read) => self.buffer.extend_from_slice(read.as_slice()),

@@ -190,6 +190,7 @@ impl LogSet {
             throttle: Throttle::new(
                 &io,
                 self.background.clone(),
+                self.scheduler_of(id),
                 bytes_per_s,
                 Rc::clone(&self.closing),
                 Rc::clone(&stop),

@@ -9,6 +9,7 @@ use crate::log::event::LogEvent;
 use crate::log::files::{OpenFile, write_mode};
 use crate::log::limits::{BLOCK_BYTES, OPEN_PATIENCE_MS, OPEN_PAUSE_MS};
 use crate::log::recovery::cut;
+use crate::log::scheduler::Commit;
 use crate::log::shortage::Shortage;
 use crate::log::space::{grow_to, is_short};
 use crate::log::state::{Cut, Health, Log, Prepared};
@@ -220,12 +221,13 @@ impl LogSet {
             true => Op::SetLen { file, len: upto },
             false => Op::Allocate { file, at: from, len: upto - from },
         };
-        self.submit(LogOp::Reserve { id, base: writer.base, upto }, op);
+        self.submit(LogOp::Reserve { id, base: writer.base, upto }, None, op);
     }
 
     fn write(&mut self, id: LogId, log: &mut Log, at: usize, file: crate::io::FileId) {
         let shape = WriteShape { synced: self.limits.synced_writes && log.flushes(), ..self.write_shape() };
         while let Some(plan) = log.writers[at].next_write(&shape) {
+            let commit = self.begin_commit(log, at);
             let base = log.writers[at].base;
             let (bufs, end) = write_bufs(log, base, &plan, shape.direct);
             let range = plan.range.start..end;
@@ -238,7 +240,7 @@ impl LogSet {
                 true => Op::WriteSynced { file, at, bufs },
                 false => Op::WriteV { file, at, bufs },
             };
-            self.submit(LogOp::Write { id, base, range }, op);
+            self.submit(LogOp::Write { id, base, range }, commit, op);
         }
     }
 
@@ -268,7 +270,12 @@ impl LogSet {
         if marks::planted!("engine: skip the data sync") {
             return log.writers[at].end_sync(Some(upto));
         }
-        self.submit(LogOp::Sync { id, base: log.writers[at].base, upto }, Op::SyncData { file });
+        let commit = self.begin_commit(log, at);
+        self.submit(LogOp::Sync { id, base: log.writers[at].base, upto }, commit, Op::SyncData { file });
+    }
+
+    fn begin_commit(&self, log: &Log, at: usize) -> Option<Commit> {
+        log.writers[at].is_awaited().then(|| self.scheduler(log.name.data_dir()).begin_commit(self.now))
     }
 
     fn write_shape(&self) -> WriteShape {

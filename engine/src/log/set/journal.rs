@@ -18,6 +18,7 @@ use crate::log::limits::{
     BLOCK_BYTES, JOURNAL_BLOCK_MAX, JOURNAL_BYPASS, JOURNAL_BYTES_MIN, JOURNAL_DRAINS, JOURNAL_IN_FLIGHT,
     JOURNAL_REGIONS, JOURNAL_RETRY_MS, JOURNAL_ZEROS_AT_ONCE,
 };
+use crate::log::scheduler::DiskScheduler;
 use crate::log::shortage::Shortage;
 use crate::log::state::{Health, Log};
 use crate::log::writer::Writer;
@@ -196,11 +197,11 @@ impl LogSet {
         }
         dir.journal.state = State::Making;
         let data = log.name.data_dir().to_owned();
-        let path = names::journal(&data, self.shard);
+        let (path, scheduler) = (names::journal(&data, self.shard), dir.scheduler.clone());
         let (io, class, closing) = (self.io.clone(), self.background.clone(), Rc::clone(&self.closing));
         self.start_on(id, log, async move {
             let _turn = class.acquire().await;
-            let made = make(&io, &data, path, bytes, &closing).await;
+            let made = make(&io, &scheduler, &data, path, bytes, &closing).await;
             Result::Journal { data, made }
         });
     }
@@ -338,7 +339,8 @@ impl LogSet {
         let bytes = Block { sequence, nonce: open.nonce, needed, durable }.seal(&records);
         ring.begin(at, bytes.len() as u64, stretches, voids);
         let op = Op::WriteSynced { file: open.file.id, at, bufs: vec![bytes] };
-        self.submit(LogOp::Journal { data: data.to_owned(), sequence }, op);
+        let commit = dir.scheduler.begin_commit(self.now);
+        self.submit(LogOp::Journal { data: data.to_owned(), sequence }, Some(commit), op);
         self.press(data);
     }
 
@@ -516,7 +518,14 @@ fn fitting(wanted: u64, free: u64) -> Option<u64> {
 }
 
 /// Makes an empty journal of `bytes`, or fewer where there is little room, every block of it written before, durably.
-async fn make(io: &Io, data: &Path, path: PathBuf, bytes: u64, closing: &Cell<bool>) -> io::Result<Made> {
+async fn make(
+    io: &Io,
+    scheduler: &DiskScheduler,
+    data: &Path,
+    path: PathBuf,
+    bytes: u64,
+    closing: &Cell<bool>,
+) -> io::Result<Made> {
     let done = io.call(Op::FreeSpace { path: data.to_owned(), free: 0, total: 0 }).await;
     done.result?;
     let Op::FreeSpace { free, .. } = done.op else { unreachable!("a completion returns its op") };
@@ -525,7 +534,7 @@ async fn make(io: &Io, data: &Path, path: PathBuf, bytes: u64, closing: &Cell<bo
     let temporary = names::temporary(&path);
     tasks::unlink(io, &temporary).await?;
     // A shutdown does not wait for what it removes.
-    tasks::write_zeros(io, &temporary, bytes, JOURNAL_ZEROS_AT_ONCE, || !closing.get()).await?;
+    tasks::write_zeros(io, scheduler, &temporary, bytes, JOURNAL_ZEROS_AT_ONCE, || !closing.get()).await?;
     tasks::rename(io, &temporary, &path).await?;
     tasks::sync_dir(io, &names::private(data)).await?;
     let file = OpenFile::open(io, &path, write_mode(io)).await?;

@@ -44,6 +44,7 @@ use super::limits::BEGIN_AT_ONCE;
 use super::reader::IndexCache;
 use super::recovery::RecoveredLog;
 use super::repair::{Suspects, exchange};
+use super::scheduler::{Commit, DiskScheduler};
 use super::state::{Health, Log};
 use crate::io::{Done, Op, Owner, Token};
 use crate::mem::Gauge;
@@ -153,6 +154,7 @@ struct DirState {
     markers: Vec<markers::Marker>,
     /// Checks for lost segment files take one descriptor at a time, and do not wait for another disk.
     file_check: Class,
+    scheduler: DiskScheduler,
     journal: journal::Journal,
 }
 
@@ -168,21 +170,21 @@ enum LogOp {
 /// Pending ops by token payload.
 #[derive(Default)]
 struct Ops {
-    slots: Vec<Option<LogOp>>,
+    slots: Vec<Option<(LogOp, Option<Commit>)>>,
     free: Vec<usize>,
 }
 
 impl Ops {
-    fn begin(&mut self, op: LogOp) -> Token {
+    fn begin(&mut self, op: LogOp, commit: Option<Commit>) -> Token {
         let at = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
             self.slots.len() - 1
         });
-        self.slots[at] = Some(op);
+        self.slots[at] = Some((op, commit));
         Token::new(Owner::Log, at as u64)
     }
 
-    fn end(&mut self, token: Token) -> LogOp {
+    fn end(&mut self, token: Token) -> (LogOp, Option<Commit>) {
         let at = token.payload() as usize;
         let Some(op) = self.slots.get_mut(at).and_then(Option::take) else {
             panic!("op {at} of the log set completed twice")
@@ -416,8 +418,18 @@ impl LogSet {
         }
     }
 
-    fn submit(&mut self, what: LogOp, op: Op) {
-        let token = self.ops.begin(what);
+    /// The scheduler of a log directory.
+    fn scheduler(&self, data: &Path) -> DiskScheduler {
+        self.dirs.get(data).map(|dir| dir.scheduler.clone()).unwrap_or_default()
+    }
+
+    fn scheduler_of(&self, id: LogId) -> DiskScheduler {
+        self.data_dir(id).map(|data| self.scheduler(data)).unwrap_or_default()
+    }
+
+    /// `commit` is given if an acknowledgement waits for the op.
+    fn submit(&mut self, what: LogOp, commit: Option<Commit>, op: Op) {
+        let token = self.ops.begin(what, commit);
         self.io.submit(token, op);
     }
 
@@ -441,7 +453,10 @@ impl LogSet {
 
     /// Takes a completion of `Owner::Log`.
     pub fn handle(&mut self, done: Done) {
-        let what = self.ops.end(done.token);
+        let (what, commit) = self.ops.end(done.token);
+        if let Some(commit) = commit {
+            commit.end(self.io.now(), done.result.as_ref().map_or(0, |bytes| *bytes as usize));
+        }
         match (&what, &done.result) {
             (LogOp::Reserve { .. }, _) => {}
             (_, Err(_)) => self.work.failures += 1,
@@ -509,6 +524,7 @@ impl DirState {
             lock: Class::new(io, 1),
             markers: Vec::new(),
             file_check: Class::new(io, 1),
+            scheduler: DiskScheduler::default(),
             journal: journal::Journal::default(),
         }
     }

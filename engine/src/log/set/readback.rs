@@ -49,9 +49,9 @@ impl LogSet {
             self.readbacks.is_reading = true;
             let (class, closing) = (self.background.clone(), Rc::clone(&self.closing));
             let pace = Slowly { class, bytes_per_s: u64::MAX, next: Rc::default(), closing };
-            let (io, outcomes) = (self.io.clone(), Rc::clone(&self.outcomes));
+            let (io, scheduler, outcomes) = (self.io.clone(), self.scheduler_of(id), Rc::clone(&self.outcomes));
             self.io.spawn(async move {
-                let result = Result::ReadBack(Box::new(job.run(&io, pace).await));
+                let result = Result::ReadBack(Box::new(job.run(&io, pace, scheduler).await));
                 outcomes.borrow_mut().push_back(Outcome { id, result });
             });
         }

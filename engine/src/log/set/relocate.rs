@@ -13,6 +13,7 @@ use crate::log::event::LogEvent;
 use crate::log::index::Start;
 use crate::log::limits::{RELOCATE_BYTES, SHORT_RETRY_MS};
 use crate::log::relocate::{self, CopyJob, ReadyJob, SwitchError, SwitchJob};
+use crate::log::scheduler::Background;
 use crate::log::shortage::Shortage;
 use crate::log::state::{Cut, Health, Log, Obsolete, SegmentIndexState};
 use crate::log::writer::{Mark, Writer};
@@ -248,11 +249,18 @@ impl LogSet {
             moving.copies.entry(base).or_insert(Copy { check: None, position: 0, end: base, is_complete: false });
         let mut check = copy.check.take().unwrap_or_else(first);
         check.grow(upto.0, upto.1);
+        // Producers wait for the last step, so it yields to no one.
+        let yields = check.left() > RELOCATE_BYTES as u64;
+        let schedulers = [log.name.data_dir(), &moving.to].map(|data| self.scheduler(data));
         moving.is_busy = true;
         let (io, class) = (self.io.clone(), self.relocations.class.clone());
         self.step(id, async move {
             let _turn = class.acquire().await;
-            Step::Copied { base, copied: CopyJob { from, to, check }.run(&io).await }
+            let mut bytes = RELOCATE_BYTES;
+            for scheduler in schedulers.iter().filter(|_| yields) {
+                bytes = bytes.min(scheduler.admit(&io, Background::Maintenance, bytes).await);
+            }
+            Step::Copied { base, copied: CopyJob { from, to, check }.run(&io, bytes).await }
         });
     }
 

@@ -211,7 +211,14 @@ impl LogSet {
 
         let (outcomes, stop) = (Rc::clone(&self.outcomes), Rc::clone(&job.exchange.is_cancelled));
         let unlimited = Rc::new(Cell::new(u64::MAX));
-        let throttle = Throttle::new(&io, self.background.clone(), unlimited, Rc::clone(&self.closing), stop);
+        let throttle = Throttle::new(
+            &io,
+            self.background.clone(),
+            self.scheduler_of(id),
+            unlimited,
+            Rc::clone(&self.closing),
+            stop,
+        );
         self.io.spawn(async move {
             let report =
                 |progress| outcomes.borrow_mut().push_back(Outcome { id, result: TaskResult::Repairing(progress) });

@@ -85,9 +85,10 @@ impl LogSet {
 
     fn start_scrub(&mut self, job: Job) {
         self.scrub.at = None;
+        let scheduler = self.scheduler_of(job.id);
         let (io, pace, done) = (self.io.clone(), self.scrub.pace.clone(), Rc::clone(&self.scrub.done));
         self.io.spawn(async move {
-            let outcome = job.run(&io, pace).await;
+            let outcome = job.run(&io, pace, scheduler).await;
             done.borrow_mut().push_back(outcome);
         });
     }

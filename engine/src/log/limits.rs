@@ -70,8 +70,19 @@ pub(super) const JOURNAL_BYPASS: u64 = 64 << 10;
 /// A segment that is so many bytes behind the journal is filled.
 pub(super) const JOURNAL_FILL: u64 = 256 << 10;
 
-/// Segments that are filled and flushed side by side to free a part of the journal.
-pub(super) const JOURNAL_DRAINS: usize = 16;
+/// Segments that are filled and flushed side by side to free a part of the journal, by the number of free regions. Commits
+/// queue behind them, so they are few until the journal is about to fill up.
+pub(super) const JOURNAL_DRAINS: [usize; JOURNAL_REGIONS / 2] = [64, 32, 8, 2];
+
+/// Write-backs in flight above which no optional one starts. Evenly loaded logs all reach [`JOURNAL_FILL`] at the same moment.
+pub(super) const WRITE_BACKS_MAX: usize = 2;
+
+/// From this rate on a log is hot, and bypasses the journal. Group commit makes its writes large enough to pay for their flushes,
+/// and a disk's bandwidth bounds the number of such logs.
+pub(super) const HOT_BYTES_PER_S: u64 = 8 << 20;
+
+/// A log can turn hot after this many bytes, which is before its flushes would cause a journal to be created.
+pub(super) const HOT_SAMPLE_BYTES: u64 = 256 << 10;
 
 /// Small flushes are counted for so long before it is decided whether a journal is worth its space, in milliseconds.
 pub(super) const JOURNAL_WINDOW_MS: u64 = 1000;

@@ -6,7 +6,7 @@
 //!
 //! Each shard schedules its own I/O. [`Class`](crate::shard::Class) bounds how many background operations are in flight.
 
-use super::limits::BLOCK_BYTES;
+use super::limits::{BLOCK_BYTES, WRITE_BACKS_MAX};
 use crate::shard::Io;
 use crate::time::Mono;
 use std::cell::RefCell;
@@ -53,6 +53,7 @@ pub(super) struct DiskScheduler(Rc<RefCell<State>>);
 #[derive(Debug, Default)]
 struct State {
     commits_in_flight: usize,
+    write_backs_in_flight: usize,
     /// The end of the last commit, plus [`IDLE_AFTER`].
     idle_at: Mono,
     /// A moving average.
@@ -61,18 +62,30 @@ struct State {
     credit_bytes: [usize; 2],
 }
 
-/// A commit in flight.
+/// A commit or a write-back in flight.
 #[derive(Debug)]
-#[must_use = "background work yields until the commit is ended"]
-pub(super) struct Commit {
+#[must_use = "background work yields until the operation is ended"]
+pub(super) struct InFlight {
     scheduler: DiskScheduler,
-    began: Mono,
+    /// `None` for a write-back.
+    commit_began: Option<Mono>,
 }
 
 impl DiskScheduler {
-    pub(super) fn begin_commit(&self, now: Mono) -> Commit {
+    pub(super) fn begin_commit(&self, now: Mono) -> InFlight {
         self.0.borrow_mut().commits_in_flight += 1;
-        Commit { scheduler: self.clone(), began: now }
+        InFlight { scheduler: self.clone(), commit_began: Some(now) }
+    }
+
+    /// Journaled batches are written or flushed to their segment.
+    pub(super) fn begin_write_back(&self) -> InFlight {
+        self.0.borrow_mut().write_backs_in_flight += 1;
+        InFlight { scheduler: self.clone(), commit_began: None }
+    }
+
+    /// Whether a write-back that could also wait may start.
+    pub(super) fn admits_write_back(&self) -> bool {
+        self.0.borrow().write_backs_in_flight < WRITE_BACKS_MAX
     }
 
     /// Waits for the turn of one operation, and returns how many of `wanted_bytes` it should move: all, or whole blocks.
@@ -85,16 +98,21 @@ impl DiskScheduler {
     }
 }
 
-impl Commit {
-    /// Returns how long the commit of `bytes` took.
-    pub(super) fn end(self, now: Mono, bytes: usize) -> Duration {
-        let (mut state, latency) = (self.scheduler.0.borrow_mut(), now.since(self.began));
+impl InFlight {
+    /// The operation has written `bytes`. Returns the latency of a commit.
+    pub(super) fn end(self, now: Mono, bytes: usize) -> Option<Duration> {
+        let mut state = self.scheduler.0.borrow_mut();
+        let Some(latency) = self.commit_began.map(|began| now.since(began)) else {
+            state.write_backs_in_flight -= 1;
+            return None;
+        };
+
         assert!(state.commits_in_flight > 0, "a commit ends once");
         state.commits_in_flight -= 1;
         state.idle_at = now + IDLE_AFTER;
         state.commit_latency = (state.commit_latency * 7 + latency) / 8;
         state.credit_bytes = state.credit_bytes.map(|credit| (credit + bytes * CREDIT_PER_BYTE).min(CREDIT_BYTES_MAX));
-        latency
+        Some(latency)
     }
 }
 

@@ -7,6 +7,7 @@ use super::epochs::Epochs;
 use super::files::OpenFile;
 use super::index::SegmentIndex;
 use super::kafka_indexes::KafkaIndexes;
+use super::limits::{HOT_BYTES_PER_S, HOT_SAMPLE_BYTES};
 use super::names;
 use super::recovery::RecoverHints;
 use super::scan::Damage;
@@ -258,6 +259,12 @@ pub(super) struct Rate {
 }
 
 impl Rate {
+    /// See [`HOT_BYTES_PER_S`].
+    pub(super) fn is_hot(&self, now: Mono) -> bool {
+        let hot_bytes = (now.since(self.since).as_millis() as u64).saturating_mul(HOT_BYTES_PER_S / 1000);
+        self.bytes_per_s >= HOT_BYTES_PER_S || self.bytes >= hot_bytes.max(HOT_SAMPLE_BYTES)
+    }
+
     pub(super) fn note(&mut self, now: Mono, bytes: u64) {
         self.bytes += bytes;
         let elapsed_ms = now.since(self.since).as_millis() as u64;

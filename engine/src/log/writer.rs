@@ -230,9 +230,19 @@ impl Writer {
         self.direct_upto = self.appended;
     }
 
-    /// Nothing is left to the journal.
-    pub(super) fn is_all_direct(&self) -> bool {
-        self.direct_upto == self.appended
+    /// Something is to be flushed in this file, and is not yet.
+    pub(super) fn has_flush_pending(&self) -> bool {
+        self.synced < self.direct_upto
+    }
+
+    /// The next write would only write journaled batches back, and nothing needs that yet.
+    pub(super) fn is_write_optional(&self) -> bool {
+        self.submitted >= self.direct_upto
+    }
+
+    /// Everything below was given to the driver.
+    pub(super) fn submitted_end(&self) -> u64 {
+        self.submitted
     }
 
     /// What the journal has of the segment is written and flushed here, too.
@@ -286,11 +296,13 @@ impl Writer {
 
     /// The next write, if one may start now. At most one write is in flight a block.
     pub(super) fn next_write(&self, shape: &WriteShape) -> Option<WritePlan> {
-        let end = self.writable_end();
+        // A batch that is queued for the journal stays out of a write-back: it would then need a flush of this file.
+        let end = self.writable_end().min(self.direct_upto.max(self.cover.submitted));
         if !self.wants_write() || end <= self.submitted || self.flights.len() >= shape.in_flight_max {
             return None;
         }
-        let synced = shape.synced && self.submitted < self.direct_upto;
+        // Behind unflushed bytes a flush of the whole file has to follow anyway.
+        let synced = shape.synced && self.submitted < self.direct_upto && (self.synced >= self.written || self.syncing);
         if !shape.direct {
             let range = self.submitted..end.min(self.submitted + shape.bytes_max);
             return Some(WritePlan { range, stopper: false, synced });

@@ -11,7 +11,7 @@
 //! kept at the end of each region.
 
 use crate::log::config::LogId;
-use crate::log::limits::{BLOCK_BYTES, JOURNAL_REGIONS};
+use crate::log::limits::{BLOCK_BYTES, JOURNAL_DRAINS, JOURNAL_REGIONS};
 use std::collections::{BTreeMap, VecDeque};
 
 pub(in crate::log) struct Ring {
@@ -214,6 +214,12 @@ impl Ring {
 
     pub(in crate::log) fn is_unpinned(&self) -> bool {
         self.regions.iter().all(|region| region.pins.is_empty())
+    }
+
+    /// How many of [`Ring::pressing`] to write back at a time.
+    pub(in crate::log) fn drains_max(&self) -> usize {
+        let is_pinned = |free: &usize| !self.regions[(self.current + 1 + free) % JOURNAL_REGIONS].pins.is_empty();
+        (0..JOURNAL_DRAINS.len()).find(is_pinned).map_or(0, |free| JOURNAL_DRAINS[free])
     }
 
     /// Logs whose segments should be filled and flushed so that the ring goes on turning: those of the oldest regions, once

@@ -9,7 +9,7 @@ use crate::log::event::LogEvent;
 use crate::log::files::{OpenFile, write_mode};
 use crate::log::limits::{BLOCK_BYTES, OPEN_PATIENCE_MS, OPEN_PAUSE_MS};
 use crate::log::recovery::cut;
-use crate::log::scheduler::Commit;
+use crate::log::scheduler::{DiskScheduler, InFlight};
 use crate::log::shortage::Shortage;
 use crate::log::space::{grow_to, is_short};
 use crate::log::state::{Cut, Health, Log, Prepared};
@@ -17,6 +17,7 @@ use crate::log::writer::{WritePlan, WriteShape, Writer, WriterFile};
 use crate::log::{gaps, lost_file, names, tasks};
 use crate::mem::{Buf, Slice};
 use crate::shard::Io;
+use crate::time::Mono;
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -227,20 +228,25 @@ impl LogSet {
     fn write(&mut self, id: LogId, log: &mut Log, at: usize, file: crate::io::FileId) {
         let shape = WriteShape { synced: self.limits.synced_writes && log.flushes(), ..self.write_shape() };
         while let Some(plan) = log.writers[at].next_write(&shape) {
-            let commit = self.begin_commit(log, at);
+            let scheduler = self.scheduler(log.name.data_dir());
+            if log.writers[at].is_write_optional() && !scheduler.admits_write_back() {
+                // The log's next append tries again. Without one, a filling journal or idleness forces the write.
+                return;
+            }
+            let in_flight = begin_op(&scheduler, &log.writers[at], self.now);
             let base = log.writers[at].base;
             let (bufs, end) = write_bufs(log, base, &plan, shape.direct);
             let range = plan.range.start..end;
             let plan = WritePlan { stopper: plan.stopper && end == plan.range.end, ..plan };
+            log.rate.note(self.now, end.saturating_sub(log.writers[at].submitted_end()));
             log.writers[at].submitted(&plan, end);
             self.edges += if shape.direct { end % BLOCK_BYTES } else { 0 };
-            log.rate.note(self.now, end - range.start);
             let at = range.start;
             let op = match plan.synced && !marks::planted!("engine: skip the data sync") {
                 true => Op::WriteSynced { file, at, bufs },
                 false => Op::WriteV { file, at, bufs },
             };
-            self.submit(LogOp::Write { id, base, range }, commit, op);
+            self.submit(LogOp::Write { id, base, range }, Some(in_flight), op);
         }
     }
 
@@ -270,12 +276,8 @@ impl LogSet {
         if marks::planted!("engine: skip the data sync") {
             return log.writers[at].end_sync(Some(upto));
         }
-        let commit = self.begin_commit(log, at);
-        self.submit(LogOp::Sync { id, base: log.writers[at].base, upto }, commit, Op::SyncData { file });
-    }
-
-    fn begin_commit(&self, log: &Log, at: usize) -> Option<Commit> {
-        log.writers[at].is_awaited().then(|| self.scheduler(log.name.data_dir()).begin_commit(self.now))
+        let in_flight = begin_op(&self.scheduler(log.name.data_dir()), &log.writers[at], self.now);
+        self.submit(LogOp::Sync { id, base: log.writers[at].base, upto }, Some(in_flight), Op::SyncData { file });
     }
 
     fn write_shape(&self) -> WriteShape {
@@ -465,6 +467,10 @@ impl LogSet {
             outcomes.borrow_mut().push_back(super::Outcome { id, result });
         });
     }
+}
+
+fn begin_op(scheduler: &DiskScheduler, writer: &Writer, now: Mono) -> InFlight {
+    if writer.is_awaited() { scheduler.begin_commit(now) } else { scheduler.begin_write_back() }
 }
 
 /// One of the log's own deleted segments, whose stale batches end below any new base offset.

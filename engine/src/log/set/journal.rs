@@ -1,7 +1,7 @@
 //! Which batches become durable in the journal, and when the segments behind it are filled.
 //!
 //! ```text
-//!  append ─▶ many bytes at once, a file not ready, … ─▶ write + flush of its own ─▶ durable
+//!  append ─▶ a hot log, many bytes, no file ready, … ─▶ write + flush of its own ─▶ durable
 //!        └─▶ few bytes ─▶ queue ─▶ one block for all queued logs ─▶ durable
 //!                                        └─ later: segment filled, flushed when the journal needs the room
 //! ```
@@ -13,10 +13,10 @@ use super::{LogOp, LogSet};
 use crate::io::Op;
 use crate::log::config::LogId;
 use crate::log::files::{OpenFile, write_mode};
-use crate::log::journal::{Block, Demand, Landed, PLACE_LEN, Place, Ring, Room, Stretch, Way, Ways};
+use crate::log::journal::{Block, Demand, Landed, PLACE_LEN, Place, Ring, Room, Stretch};
 use crate::log::limits::{
-    BLOCK_BYTES, JOURNAL_BLOCK_MAX, JOURNAL_BYPASS, JOURNAL_BYTES_MIN, JOURNAL_DRAINS, JOURNAL_IN_FLIGHT,
-    JOURNAL_REGIONS, JOURNAL_RETRY_MS, JOURNAL_ZEROS_AT_ONCE,
+    BLOCK_BYTES, JOURNAL_BLOCK_MAX, JOURNAL_BYPASS, JOURNAL_BYTES_MIN, JOURNAL_IN_FLIGHT, JOURNAL_REGIONS,
+    JOURNAL_RETRY_MS, JOURNAL_ZEROS_AT_ONCE,
 };
 use crate::log::scheduler::DiskScheduler;
 use crate::log::shortage::Shortage;
@@ -71,7 +71,6 @@ struct Open {
     path: PathBuf,
     nonce: u64,
     ring: Ring,
-    ways: Ways,
     /// Its file is being removed.
     leaves: bool,
     /// That is done, durably.
@@ -126,14 +125,6 @@ impl Journal {
         self.voids.retain(|queued| *queued != id);
     }
 
-    /// Whether small batches go into it at present.
-    fn is_better(&mut self, now: Mono) -> bool {
-        match &mut self.state {
-            State::Ready(open) => open.ways.way(now) == Way::Journal,
-            _ => false,
-        }
-    }
-
     /// The file, which a clean stop removes once everything is in its segments.
     pub(super) fn take_path(&mut self) -> Option<PathBuf> {
         let path = self.open().map(|open| open.path.clone());
@@ -146,7 +137,7 @@ impl LogSet {
     /// Decides how what was appended to the active segment becomes durable.
     pub(super) fn route(&mut self, id: LogId, log: &mut Log) {
         let all_directly = self.closing.get() || !matches!(log.health, Health::Good);
-        let flushes = log.flushes() && log.config.may_journal;
+        let flushes = log.flushes() && log.config.may_journal && !log.rate.is_hot(self.now);
         let Some((writer, older)) = log.writers.make_contiguous().split_last_mut() else { return };
         older.iter_mut().for_each(Writer::take_directly);
         let pending = writer.unrouted();
@@ -162,7 +153,7 @@ impl LogSet {
         if is_fit {
             log.journal.waits_since.get_or_insert(self.now);
         }
-        if !is_fit || !dir.journal.is_better(self.now) || writer.is_unrouted_written() {
+        if !is_fit || !matches!(dir.journal.state, State::Ready(_)) || writer.is_unrouted_written() {
             writer.take_directly();
             if is_fit && matches!(dir.journal.state, State::Absent) {
                 self.count_small_flush(id, log);
@@ -179,11 +170,7 @@ impl LogSet {
         if let Some(since) = log.journal.waits_since.take()
             && let Some(dir) = self.dirs.get_mut(log.name.data_dir())
         {
-            let time = self.now.since(since);
-            match &mut dir.journal.state {
-                State::Ready(open) => open.ways.waited(time),
-                _ => dir.journal.demand.waited(time),
-            }
+            dir.journal.demand.waited(self.now.since(since));
         }
     }
 
@@ -211,8 +198,8 @@ impl LogSet {
         let Some(dir) = self.dirs.get_mut(data) else { return };
         dir.journal.state = match made {
             Ok(Made { file, path, bytes }) => {
-                let (ring, ways) = (Ring::new(bytes), Ways::new(self.now));
-                State::Ready(Box::new(Open { file, path, nonce, ring, ways, leaves: false, is_gone: Rc::default() }))
+                let ring = Ring::new(bytes);
+                State::Ready(Box::new(Open { file, path, nonce, ring, leaves: false, is_gone: Rc::default() }))
             }
             Err(error) if Shortage::of(&error).is_some() => {
                 dir.journal.retry_at = self.now.plus_millis(JOURNAL_RETRY_MS);
@@ -444,14 +431,14 @@ impl LogSet {
     /// Has the segments filled and flushed that keep the next regions of the journal, a few at a time.
     fn press(&mut self, data: &Path) {
         let Some(open) = self.dirs.get(data).and_then(|dir| dir.journal.open()) else { return };
-        let pressed: Vec<_> = open.ring.pressing().take(JOURNAL_DRAINS).collect();
+        let pressed: Vec<_> = open.ring.pressing().take(open.ring.drains_max()).collect();
         for (id, base) in pressed {
             let Some(writer) = self.any_log_mut(id).and_then(|log| log.writer_mut(base)) else { continue };
             // One that is under way already needs no second call: the loop would turn without end.
-            if writer.is_all_direct() {
+            if writer.has_flush_pending() || !writer.is_behind_journal() {
                 continue;
             }
-            writer.take_directly();
+            writer.fill();
             self.mark_dirty(id);
         }
     }

@@ -44,7 +44,7 @@ use super::limits::BEGIN_AT_ONCE;
 use super::reader::IndexCache;
 use super::recovery::RecoveredLog;
 use super::repair::{Suspects, exchange};
-use super::scheduler::{Commit, DiskScheduler};
+use super::scheduler::{DiskScheduler, InFlight};
 use super::state::{Health, Log};
 use crate::io::{Done, Op, Owner, Token};
 use crate::mem::Gauge;
@@ -170,21 +170,21 @@ enum LogOp {
 /// Pending ops by token payload.
 #[derive(Default)]
 struct Ops {
-    slots: Vec<Option<(LogOp, Option<Commit>)>>,
+    slots: Vec<Option<(LogOp, Option<InFlight>)>>,
     free: Vec<usize>,
 }
 
 impl Ops {
-    fn begin(&mut self, op: LogOp, commit: Option<Commit>) -> Token {
+    fn begin(&mut self, op: LogOp, in_flight: Option<InFlight>) -> Token {
         let at = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
             self.slots.len() - 1
         });
-        self.slots[at] = Some((op, commit));
+        self.slots[at] = Some((op, in_flight));
         Token::new(Owner::Log, at as u64)
     }
 
-    fn end(&mut self, token: Token) -> (LogOp, Option<Commit>) {
+    fn end(&mut self, token: Token) -> (LogOp, Option<InFlight>) {
         let at = token.payload() as usize;
         let Some(op) = self.slots.get_mut(at).and_then(Option::take) else {
             panic!("op {at} of the log set completed twice")
@@ -427,9 +427,8 @@ impl LogSet {
         self.data_dir(id).map(|data| self.scheduler(data)).unwrap_or_default()
     }
 
-    /// `commit` is given if an acknowledgement waits for the op.
-    fn submit(&mut self, what: LogOp, commit: Option<Commit>, op: Op) {
-        let token = self.ops.begin(what, commit);
+    fn submit(&mut self, what: LogOp, in_flight: Option<InFlight>, op: Op) {
+        let token = self.ops.begin(what, in_flight);
         self.io.submit(token, op);
     }
 
@@ -453,9 +452,9 @@ impl LogSet {
 
     /// Takes a completion of `Owner::Log`.
     pub fn handle(&mut self, done: Done) {
-        let (what, commit) = self.ops.end(done.token);
-        if let Some(commit) = commit {
-            commit.end(self.io.now(), done.result.as_ref().map_or(0, |bytes| *bytes as usize));
+        let (what, in_flight) = self.ops.end(done.token);
+        if let Some(in_flight) = in_flight {
+            in_flight.end(self.io.now(), done.result.as_ref().map_or(0, |bytes| *bytes as usize));
         }
         match (&what, &done.result) {
             (LogOp::Reserve { .. }, _) => {}

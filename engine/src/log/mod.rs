@@ -35,6 +35,7 @@ mod compact;
 mod chunk;
 #[cfg(test)]
 mod chunk_oracle;
+mod group_commit;
 mod scheduler;
 mod space;
 mod writer;

@@ -5,6 +5,7 @@ use super::compact::mark::Mark as CompactionMark;
 use super::config::{Durability, LogConfig, LogName};
 use super::epochs::Epochs;
 use super::files::OpenFile;
+use super::group_commit::GroupCommit;
 use super::index::SegmentIndex;
 use super::kafka_indexes::KafkaIndexes;
 use super::limits::{HOT_BYTES_PER_S, HOT_SAMPLE_BYTES};
@@ -65,6 +66,7 @@ pub(super) struct Log {
     pub(super) is_dirty: bool,
     pub(super) last_used: Mono,
     pub(super) rate: Rate,
+    pub(super) group_commit: GroupCommit,
     /// When the next interval flush is due.
     pub(super) flush_at: Option<Mono>,
     /// Bad batches that recovery found below what was durable.
@@ -304,6 +306,7 @@ impl Log {
             is_dirty: false,
             last_used: Mono(0),
             rate: Rate::default(),
+            group_commit: GroupCommit::default(),
             flush_at: None,
             damaged: false,
             recovered_with: None,

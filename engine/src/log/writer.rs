@@ -240,6 +240,11 @@ impl Writer {
         self.submitted >= self.direct_upto
     }
 
+    /// Batches that are not written yet, in flight or not.
+    pub(super) fn unwritten_batches(&self) -> usize {
+        self.marks.len() - self.marks.partition_point(|mark| mark.position <= self.written)
+    }
+
     /// Everything below was given to the driver.
     pub(super) fn submitted_end(&self) -> u64 {
         self.submitted

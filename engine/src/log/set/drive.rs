@@ -7,6 +7,7 @@ use crate::io::{Op, OpenMode};
 use crate::log::config::{Durability, LogConfig, LogId};
 use crate::log::event::LogEvent;
 use crate::log::files::{OpenFile, write_mode};
+use crate::log::group_commit::GroupCommit;
 use crate::log::limits::{BLOCK_BYTES, OPEN_PATIENCE_MS, OPEN_PAUSE_MS};
 use crate::log::recovery::cut;
 use crate::log::scheduler::{DiskScheduler, InFlight};
@@ -21,6 +22,7 @@ use crate::time::Mono;
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// A log slower than this gets its next segment made when it needs it, in bytes a second.
 const PREPARE_RATE_MIN: u64 = 64 << 10;
@@ -228,6 +230,15 @@ impl LogSet {
     fn write(&mut self, id: LogId, log: &mut Log, at: usize, file: crate::io::FileId) {
         let shape = WriteShape { synced: self.limits.synced_writes && log.flushes(), ..self.write_shape() };
         while let Some(plan) = log.writers[at].next_write(&shape) {
+            let (batches, bytes) = (log.writers[at].unwritten_batches(), plan.range.end - plan.range.start);
+            if let Some(until) = log.group_commit.waits_until(self.now, batches, bytes)
+                && matches!(log.health, Health::Good)
+                && !log.writers[at].closed
+                && !self.closing.get()
+            {
+                self.timers.insert((until, id));
+                return;
+            }
             let scheduler = self.scheduler(log.name.data_dir());
             if log.writers[at].is_write_optional() && !scheduler.admits_write_back() {
                 // The log's next append tries again. Without one, a filling journal or idleness forces the write.
@@ -248,6 +259,13 @@ impl LogSet {
             };
             self.submit(LogOp::Write { id, base, range }, Some(in_flight), op);
         }
+    }
+
+    /// A commit of the log has ended, and its writer does not know yet.
+    pub(super) fn expect_group(&mut self, id: LogId, now: Mono, latency: Duration) {
+        let Some(log) = self.log_mut(id).filter(|log| log.flushes() && log.rate.is_hot(now)) else { return };
+        let outstanding = log.writers.back().map_or(0, Writer::unwritten_batches);
+        log.group_commit = GroupCommit::after_commit(now, latency, outstanding);
     }
 
     fn flush(&mut self, id: LogId, log: &mut Log, at: usize, file: crate::io::FileId) {

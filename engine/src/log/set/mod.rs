@@ -453,8 +453,11 @@ impl LogSet {
     /// Takes a completion of `Owner::Log`.
     pub fn handle(&mut self, done: Done) {
         let (what, in_flight) = self.ops.end(done.token);
-        if let Some(in_flight) = in_flight {
-            in_flight.end(self.io.now(), done.result.as_ref().map_or(0, |bytes| *bytes as usize));
+        let (now, bytes) = (self.io.now(), done.result.as_ref().map_or(0, |bytes| *bytes as usize));
+        if let Some(latency) = in_flight.and_then(|in_flight| in_flight.end(now, bytes))
+            && let LogOp::Write { id, .. } = what
+        {
+            self.expect_group(id, now, latency);
         }
         match (&what, &done.result) {
             (LogOp::Reserve { .. }, _) => {}

@@ -5,6 +5,7 @@ use super::LogSet;
 use crate::log::config::LogId;
 use crate::log::event::{AppendError, AppendInfo, Body, Facts, VerbatimError};
 use crate::log::gaps;
+use crate::log::group_commit::GroupCommit;
 use crate::log::state::Log;
 use crate::log::writer::WriterFile;
 use crate::time::Wall;
@@ -19,7 +20,11 @@ impl LogSet {
         self.has_memory_for(batch.size_bytes())?;
         let facts = log.check_verbatim(batch)?;
         let (gap, body, wall) = (log.end..facts.base_offset, Body::Elsewhere(batch.bytes()), self.wall);
-        self.log_mut(id).into_iter().for_each(|log| log.has_followed = true);
+        if let Some(log) = self.log_mut(id) {
+            log.has_followed = true;
+            // A fetch response is a complete group.
+            log.group_commit = GroupCommit::default();
+        }
         if gap.is_empty() {
             return Ok(self.take(id, &facts, body));
         }

@@ -196,7 +196,7 @@ pub enum Op {
     Rename { from: PathBuf, to: PathBuf },
     /// Renames a file to a name that nothing has yet; `AlreadyExists` otherwise, and then nothing has changed.
     RenameNew { from: PathBuf, to: PathBuf },
-    /// Removes a file.
+    /// Removes a file. The space of a large one may come back gradually, unless the disk is nearly full.
     Unlink { path: PathBuf },
     /// Makes one folder; fine if it exists.
     MakeDir { path: PathBuf },

@@ -1,6 +1,6 @@
 //! Disk ops as blocking system calls: what the helper thread runs.
 
-use super::{check, count, vectors};
+use super::{check, count, reclaim, vectors};
 use crate::io::{DirEntry, Op, OpenMode, flush_failed};
 use crate::mem::{Buf, Slice};
 use std::ffi::CString;
@@ -45,7 +45,7 @@ pub(in crate::io) fn perform(op: &mut Op, fd: RawFd) -> Performed {
         Op::SetLen { len, .. } => again(|| unsafe { libc::ftruncate(fd, *len as i64) }),
         Op::Rename { from, to } => std::fs::rename(from, to).map(|()| 0),
         Op::RenameNew { from, to } => rename_new(from, to),
-        Op::Unlink { path } => std::fs::remove_file(path).map(|()| 0),
+        Op::Unlink { path } => reclaim::unlink(path).map(|()| 0),
         Op::MakeDir { path } => make_dir(path),
         Op::RemoveDir { path } => remove_dir(path).map(|()| 0),
         Op::SyncDir { path } => {
@@ -75,11 +75,16 @@ pub(in crate::io) fn syncs_writes(fd: RawFd) -> bool {
     // SAFETY: a call without pointers.
     let is_direct =
         check(unsafe { libc::fcntl(fd, libc::F_GETFL) }).is_ok_and(|flags| flags as i32 & libc::O_DIRECT != 0);
+    is_direct && is_on_local_disk(fd)
+}
+
+/// Whether `fd` is on one of the well-known disk file systems.
+pub(super) fn is_on_local_disk(fd: RawFd) -> bool {
     // SAFETY: all zeros is a valid statfs.
     let mut stat: libc::statfs = unsafe { std::mem::zeroed() };
     // SAFETY: the kernel fills the struct we own.
     let known = check(unsafe { libc::fstatfs(fd, &raw mut stat) }).is_ok();
-    is_direct && known && SYNCING.contains(&stat.f_type)
+    known && SYNCING.contains(&stat.f_type)
 }
 
 fn done(rc: i32) -> io::Result<u32> {
@@ -282,7 +287,7 @@ fn list(path: &Path) -> io::Result<Vec<DirEntry>> {
 }
 
 /// Usable and all bytes.
-fn free_space(path: &Path) -> io::Result<(u64, u64)> {
+pub(super) fn free_space(path: &Path) -> io::Result<(u64, u64)> {
     let path = c_path(path)?;
     // SAFETY: all zeros is a valid statvfs.
     let mut stat: libc::statvfs = unsafe { std::mem::zeroed() };

@@ -9,6 +9,7 @@ pub(super) mod flight;
 pub(super) mod fs;
 pub(super) mod helper;
 pub(super) mod nic;
+mod reclaim;
 pub(super) mod ring_sockets;
 pub(super) mod rings;
 pub(super) mod shared_datagrams;

@@ -1,0 +1,141 @@
+//! Frees the blocks of large deleted files gradually.
+//!
+//! Unlinking a gigabyte at once can stall every commit on its disk for most of a second, above all with the `discard` mount option.
+//! The name therefore goes at once, while a descriptor keeps the blocks, and one thread per file truncates it in small steps. If the
+//! process ends first, the kernel frees the rest.
+
+use super::fs::free_space;
+use std::fs::{File, OpenOptions};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// A smaller file is freed at once.
+const GRADUAL_BYTES_MIN: u64 = 4 << 20;
+
+/// Each waiting file takes a descriptor; further ones are freed at once.
+const FILES_MAX: usize = 64;
+
+/// With less than this part of the disk free, space matters more than latency.
+const FREE_DIVISOR: u64 = 10;
+
+/// The rate with an empty backlog. It grows by as much for every [`FILES_PER_RATE`] waiting files, to keep up with any producer.
+const BYTES_PER_S: f64 = 200e6;
+const FILES_PER_RATE: f64 = 16.0;
+
+const STEP_PAUSE: Duration = Duration::from_millis(2);
+
+/// Files that are waiting or being freed.
+static BACKLOG: AtomicUsize = AtomicUsize::new(0);
+
+/// One file is freed at a time, for all shards.
+static TURN: Mutex<()> = Mutex::new(());
+
+/// Removes the name of a file. Its space may come back a few seconds later.
+pub(super) fn unlink(path: &Path) -> io::Result<()> {
+    let held = hold(path);
+    std::fs::remove_file(path)?;
+    let Some(file) = held.filter(is_last_reference) else { return Ok(()) };
+
+    BACKLOG.fetch_add(1, Ordering::Relaxed);
+    let reclaim = move || {
+        let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+        // After an error, closing the file frees the rest.
+        let _ = shrink(&file);
+        BACKLOG.fetch_sub(1, Ordering::Relaxed);
+    };
+    if std::thread::Builder::new().name("disk-reclaim".to_owned()).spawn(reclaim).is_err() {
+        BACKLOG.fetch_sub(1, Ordering::Relaxed);
+    }
+    Ok(())
+}
+
+/// Opens a file that is worth freeing gradually.
+fn hold(path: &Path) -> Option<File> {
+    let metadata = path.symlink_metadata().ok()?;
+    let is_worth_it = metadata.is_file()
+        && metadata.len() >= GRADUAL_BYTES_MIN
+        && BACKLOG.load(Ordering::Relaxed) < FILES_MAX
+        && frees_in_place(path)
+        && free_space(path).is_ok_and(|(free, total)| free >= total / FREE_DIVISOR);
+    is_worth_it.then(|| OpenOptions::new().write(true).custom_flags(libc::O_NOFOLLOW).open(path).ok())?
+}
+
+/// NFS and FUSE keep an open file under a hidden name, which would stop the removal of its directory.
+fn frees_in_place(path: &Path) -> bool {
+    File::open(path).is_ok_and(|file| super::fs::is_on_local_disk(file.as_raw_fd()))
+}
+
+/// A backup may have a hard link to the file, or be reading it. The kernel grants a write lease only to a file's sole user.
+fn is_last_reference(file: &File) -> bool {
+    // SAFETY: a call without pointers on a descriptor that `file` holds open.
+    let control = |command: i32, argument: i32| unsafe { libc::fcntl(file.as_raw_fd(), command, argument) } == 0;
+    // An open that races with the lease would send SIGIO, which ends a process. SIGURG is ignored.
+    const F_SETSIG: i32 = 10;
+    file.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
+        && control(F_SETSIG, libc::SIGURG)
+        && control(libc::F_SETLEASE, libc::F_WRLCK)
+        && control(libc::F_SETLEASE, libc::F_UNLCK)
+}
+
+fn shrink(file: &File) -> io::Result<()> {
+    let (mut len, mut last) = (file.metadata()?.len(), Instant::now());
+    while len > 0 {
+        std::thread::sleep(STEP_PAUSE);
+        let elapsed = std::mem::replace(&mut last, Instant::now()).elapsed();
+        len = next_len(len, elapsed, BACKLOG.load(Ordering::Relaxed));
+        file.set_len(len)?;
+    }
+    Ok(())
+}
+
+/// A step covers the time since the last one, so a busy disk gets larger steps rather than a lower rate.
+fn next_len(len: u64, elapsed: Duration, backlog: usize) -> u64 {
+    let step = elapsed.as_secs_f64() * BYTES_PER_S * (1.0 + backlog as f64 / FILES_PER_RATE);
+    let len = len.saturating_sub(step as u64);
+    // Truncating inside a block would write it.
+    len - len % crate::mem::BLOCK as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_with_another_link_or_reader_is_never_truncated() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, link) = (dir.path().join("segment"), dir.path().join("backup"));
+        let file = File::create(&path).unwrap();
+        std::fs::hard_link(&path, &link).unwrap();
+        std::fs::remove_file(&path).unwrap();
+        assert!(!is_last_reference(&file));
+
+        let reader = File::open(&link).unwrap();
+        std::fs::remove_file(&link).unwrap();
+        assert!(!is_last_reference(&file));
+        drop(reader);
+        assert!(is_last_reference(&file) || !super::super::fs::is_on_local_disk(file.as_raw_fd()));
+    }
+
+    #[test]
+    fn the_name_goes_at_once_and_a_symbolic_link_is_not_followed() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, link) = (dir.path().join("segment"), dir.path().join("link"));
+        File::create(&path).unwrap().set_len(GRADUAL_BYTES_MIN).unwrap();
+        std::os::unix::fs::symlink(&path, &link).unwrap();
+        assert!(hold(&link).is_none());
+        unlink(&path).unwrap();
+        assert_eq!(unlink(&path).unwrap_err().kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn steps_are_small_and_grow_with_the_backlog() {
+        let step = |backlog| (1 << 30) - next_len(1 << 30, STEP_PAUSE, backlog);
+        assert_eq!([step(0) >> 10, step(FILES_MAX) >> 10], [392, 1956]);
+        assert_eq!(next_len(5000, STEP_PAUSE, 1), 0);
+    }
+}

@@ -102,8 +102,11 @@ pub(super) const JOURNAL_RETRY_MS: u64 = 60_000;
 /// Largest sealed index that is loaded, in bytes: one entry a block of a segment of 2 GiB, with room to spare.
 pub(super) const INDEX_BYTES_MAX: u64 = 64 << 20;
 
-/// Sealed indexes kept in memory a shard.
-pub(super) const INDEXES_CACHED: usize = 64;
+/// Memory for a shard's sealed indexes. Thinned out, they cover 128 GiB of segments.
+pub(super) const INDEX_CACHE_BYTES: usize = 16 << 20;
+
+/// Bytes between two entries of a thinned index.
+pub(super) const THIN_INDEX_INTERVAL_BYTES: u32 = 128 << 10;
 
 /// Largest producer snapshot or checkpoint that is loaded, in bytes.
 pub(super) const STATE_BYTES_MAX: u64 = 256 << 20;

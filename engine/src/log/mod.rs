@@ -41,6 +41,7 @@ mod space;
 mod writer;
 
 mod files;
+mod index_cache;
 mod place;
 mod reader;
 mod tasks;

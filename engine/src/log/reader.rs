@@ -5,7 +5,8 @@ use super::config::LogId;
 use super::event::ReadError;
 use super::files::{OpenFile, ReadFiles, read_mode};
 use super::index::{HeaderRule, SegmentIndex, Start, epoch_at};
-use super::limits::{BLOCK_BYTES, INDEX_BYTES_MAX, INDEXES_CACHED, MISSING_MS_MAX, OPEN_PAUSE_MS, READ_BYTES};
+use super::index_cache::IndexCache;
+use super::limits::{BLOCK_BYTES, INDEX_BYTES_MAX, MISSING_MS_MAX, OPEN_PAUSE_MS, READ_BYTES};
 use super::names;
 use super::repair::Suspects;
 use super::scan::{Damage, Next, Stop, judge};
@@ -16,7 +17,6 @@ use crate::shard::{Class, Io};
 use protocol::batch::BatchView;
 use protocol::batch::layout::HEADER_LEN;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -77,39 +77,6 @@ pub(super) struct PlanSegment {
     pub(super) damage: Rc<RefCell<Vec<Damage>>>,
     /// The bounds of that damage are exact.
     pub(super) is_surveyed: bool,
-}
-
-/// Sealed indexes in memory, least recently used first out.
-#[derive(Default)]
-pub(super) struct IndexCache {
-    clock: u64,
-    loaded: BTreeMap<(LogId, i64), (u64, Rc<SegmentIndex>)>,
-}
-
-impl IndexCache {
-    pub(super) fn find(&mut self, log: LogId, segment: i64) -> Option<Rc<SegmentIndex>> {
-        self.clock += 1;
-        let (used, index) = self.loaded.get_mut(&(log, segment))?;
-        *used = self.clock;
-        Some(Rc::clone(index))
-    }
-
-    pub(super) fn keep(&mut self, log: LogId, segment: i64, index: Rc<SegmentIndex>) {
-        self.clock += 1;
-        if self.loaded.len() >= INDEXES_CACHED {
-            let oldest = self.loaded.iter().min_by_key(|(_, (used, _))| *used).map(|(key, _)| *key);
-            oldest.and_then(|key| self.loaded.remove(&key));
-        }
-        self.loaded.insert((log, segment), (self.clock, index));
-    }
-
-    pub(super) fn forget(&mut self, log: LogId, segment: i64) {
-        self.loaded.remove(&(log, segment));
-    }
-
-    pub(super) fn forget_log(&mut self, log: LogId) {
-        self.loaded.retain(|&(of, _), _| of != log);
-    }
 }
 
 /// What a cold read works with; it holds no state of the set.

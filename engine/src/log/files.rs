@@ -1,10 +1,13 @@
 //! Open files: closed when the last user lets go, and a bounded cache of those opened for reading.
 
 use super::config::LogId;
+use super::limits::READ_HISTORY_BYTES;
 use crate::io::{FileId, Op, OpenMode};
 use crate::shard::Io;
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::rc::Rc;
 
@@ -14,6 +17,8 @@ pub(super) struct OpenFile {
     pub(super) id: FileId,
     /// Bytes when it was opened.
     pub(super) len: u64,
+    /// One bit for each stretch of [`READ_HISTORY_BYTES`] that consumers have read to its end.
+    read_history: Cell<u128>,
 }
 
 impl std::fmt::Debug for OpenFile {
@@ -27,8 +32,24 @@ impl OpenFile {
         let done = io.call(Op::Open { path: path.to_owned(), mode, len: 0 }).await;
         let id = FileId(done.result?);
         let Op::Open { len, .. } = done.op else { unreachable!("a completion returns its op") };
-        Ok(Rc::new(OpenFile { io: io.clone(), id, len }))
+        Ok(Rc::new(OpenFile { io: io.clone(), id, len, read_history: Cell::new(0) }))
     }
+
+    /// Whether consumers have read the stretch with `position` before.
+    pub(super) fn was_read(&self, position: u64) -> bool {
+        self.read_history.get() & history_bit(position) != 0
+    }
+
+    /// The last stretch of an active segment is never complete, which keeps the page cache away from direct writes.
+    pub(super) fn note_read(&self, range: Range<u64>, sealed_bytes: Option<u64>) {
+        if history_bit(range.start) != history_bit(range.end) || sealed_bytes == Some(range.end) {
+            self.read_history.set(self.read_history.get() | history_bit(range.start));
+        }
+    }
+}
+
+fn history_bit(position: u64) -> u128 {
+    1_u128.unbounded_shl((position / READ_HISTORY_BYTES) as u32)
 }
 
 impl Drop for OpenFile {
@@ -48,11 +69,19 @@ pub(super) fn read_mode(io: &Io) -> OpenMode {
     if io.caps().direct { OpenMode::ReadDirect } else { OpenMode::Read }
 }
 
+/// How a consumer's read reaches a segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Route {
+    /// By [`read_mode`].
+    Direct,
+    PageCache,
+}
+
 /// Segments open for reading, least recently used first out.
 pub(super) struct ReadFiles {
     max: usize,
     clock: u64,
-    open: BTreeMap<(LogId, i64), (u64, Rc<OpenFile>)>,
+    open: BTreeMap<(LogId, i64, Route), (u64, Rc<OpenFile>)>,
 }
 
 impl ReadFiles {
@@ -60,28 +89,29 @@ impl ReadFiles {
         ReadFiles { max, clock: 0, open: BTreeMap::new() }
     }
 
-    pub(super) fn find(&mut self, log: LogId, segment: i64) -> Option<Rc<OpenFile>> {
+    pub(super) fn find(&mut self, log: LogId, segment: i64, route: Route) -> Option<Rc<OpenFile>> {
         self.clock += 1;
-        let (used, file) = self.open.get_mut(&(log, segment))?;
+        let (used, file) = self.open.get_mut(&(log, segment, route))?;
         *used = self.clock;
         Some(Rc::clone(file))
     }
 
-    pub(super) fn keep(&mut self, log: LogId, segment: i64, file: &Rc<OpenFile>) {
+    pub(super) fn keep(&mut self, log: LogId, segment: i64, route: Route, file: &Rc<OpenFile>) {
         self.clock += 1;
         if self.open.len() >= self.max {
             let oldest = self.open.iter().min_by_key(|(_, (used, _))| *used).map(|(key, _)| *key);
             oldest.and_then(|key| self.open.remove(&key));
         }
-        self.open.insert((log, segment), (self.clock, Rc::clone(file)));
+        self.open.insert((log, segment, route), (self.clock, Rc::clone(file)));
     }
 
     pub(super) fn forget(&mut self, log: LogId, segment: i64) {
-        self.open.remove(&(log, segment));
+        self.open.remove(&(log, segment, Route::Direct));
+        self.open.remove(&(log, segment, Route::PageCache));
     }
 
     pub(super) fn forget_log(&mut self, log: LogId) {
-        self.open.retain(|&(of, _), _| of != log);
+        self.open.retain(|&(of, ..), _| of != log);
     }
 
     /// Closes all of them; false when there were none.

@@ -34,6 +34,16 @@ pub(super) const GROW_MAX: u64 = 64 << 20;
 /// Bytes of one read of a recovery scan or a cold read.
 pub(super) const READ_BYTES: usize = 1 << 20;
 
+/// How far reads run ahead of a sequential consumer: so many of its fetches, and at most so many bytes.
+pub(super) const READ_AHEAD_FETCHES: usize = 4;
+pub(super) const READ_AHEAD_BYTES_MAX: usize = 8 << 20;
+
+/// The read cache gets a quarter of what tails may hold, up to this many bytes. Beyond it, the page cache serves.
+pub(super) const READ_CACHE_BYTES_MAX: usize = 48 << 20;
+
+/// The granularity at which a segment's reads are remembered: one bit of a `u128` each.
+pub(super) const READ_HISTORY_BYTES: u64 = (SEGMENT_BYTES_MAX + 1) / u128::BITS as u64;
+
 /// Bytes of a log that are copied in one go when it is moved to another data folder. No more than this is left to be copied when
 /// the log stands still.
 pub(super) const RELOCATE_BYTES: usize = 1 << 20;

@@ -43,6 +43,8 @@ mod writer;
 mod files;
 mod index_cache;
 mod place;
+mod read_ahead;
+mod read_cache;
 mod reader;
 mod tasks;
 

@@ -3,16 +3,20 @@
 
 use super::config::LogId;
 use super::event::ReadError;
-use super::files::{OpenFile, ReadFiles, read_mode};
+use super::files::{OpenFile, ReadFiles, Route, read_mode};
 use super::index::{HeaderRule, SegmentIndex, Start, epoch_at};
 use super::index_cache::IndexCache;
-use super::limits::{BLOCK_BYTES, INDEX_BYTES_MAX, MISSING_MS_MAX, OPEN_PAUSE_MS, READ_BYTES};
+use super::limits::{BLOCK_BYTES, INDEX_BYTES_MAX, MISSING_MS_MAX, OPEN_PAUSE_MS, READ_AHEAD_FETCHES, READ_BYTES};
 use super::names;
+use super::read_ahead::Load;
+use super::read_cache::{Location, ReadCache, Use};
 use super::repair::Suspects;
 use super::scan::{Damage, Next, Stop, judge};
+use super::scheduler::DiskScheduler;
 use super::shortage::Shortage;
 use super::tasks::read_whole;
-use crate::mem::{Buf, Gauge, Slice};
+use crate::io::OpenMode;
+use crate::mem::{Gauge, Slice};
 use crate::shard::{Class, Io};
 use protocol::batch::BatchView;
 use protocol::batch::layout::HEADER_LEN;
@@ -79,12 +83,21 @@ pub(super) struct PlanSegment {
     pub(super) is_surveyed: bool,
 }
 
+impl PlanSegment {
+    /// Its final size, if it is sealed.
+    pub(super) fn sealed_bytes(&self) -> Option<u64> {
+        self.start.is_none().then_some(self.limit)
+    }
+}
+
 /// What a cold read works with; it holds no state of the set.
 #[derive(Clone)]
 pub(super) struct Reader {
     pub(super) io: Io,
     /// Few of these reads are in flight at a time.
     pub(super) class: Class,
+    pub(super) scheduler: DiskScheduler,
+    pub(super) cache: Rc<RefCell<ReadCache>>,
     pub(super) files: Rc<RefCell<ReadFiles>>,
     pub(super) indexes: Rc<RefCell<IndexCache>>,
     /// What reads brought and somebody still has.
@@ -110,11 +123,13 @@ impl Reader {
         }
         if let Err(ReadError::Corrupt { .. }) = read {
             self.suspects.add(id, segment.base);
+            // Cached batches have good checksums, but their offsets and epochs lie outside those.
+            self.cache.borrow_mut().forget(id, segment.base);
         }
         read
     }
 
-    fn failed(&self, id: LogId, segment: &PlanSegment, error: &io::Error) -> ReadError {
+    pub(super) fn failed(&self, id: LogId, segment: &PlanSegment, error: &io::Error) -> ReadError {
         if segment.alive.get() && Shortage::of(error).is_none() {
             self.suspects.add(id, segment.base);
         }
@@ -134,9 +149,15 @@ impl Reader {
         let mut taken = 0;
         let mut full = false;
         let mut reached = false;
+        let mut skip_bytes = 2 * BLOCK_BYTES as usize;
         while !full {
             let room = plan.max_bytes.saturating_sub(taken);
-            let wanted = room.saturating_add(2 * BLOCK_BYTES as usize);
+            if taken > 0 && walk.needed > room {
+                break;
+            }
+            let wanted = room.saturating_add(if reached { 2 * BLOCK_BYTES as usize } else { skip_bytes });
+            // A sparse index may point far before the wanted batch.
+            skip_bytes = skip_bytes.saturating_mul(16);
             let block = match self.next_block(plan.id, &mut walk, wanted).await {
                 Ok(Some(block)) => block,
                 Ok(None) => break,
@@ -161,6 +182,11 @@ impl Reader {
                 Err(_) if !found.is_empty() => break,
                 Err(error) => return Err(error),
             }
+        }
+        // Reading one fetch ahead is a guess. A cache hit confirms that the consumer is sequential.
+        if taken > 0 && walk.position < segment.limit {
+            let fetches = if walk.has_hit_cache { READ_AHEAD_FETCHES } else { 1 };
+            self.read_ahead(plan.id, segment, walk.position, taken * fetches);
         }
         let reached = reached && !(found.is_empty() && marks::planted!("engine: pass over a batch that does not fit"));
         Ok(reached.then_some(found))
@@ -217,34 +243,36 @@ impl Reader {
         if walk.position == walk.segment.limit {
             return walk.check_end().map(|()| None);
         }
-        let file = self.file(id, walk.segment).await?;
-        let at = walk.position - walk.position % BLOCK_BYTES;
-        let left = (walk.readable_end() - at).next_multiple_of(BLOCK_BYTES);
-        let skip = (walk.position - at) as usize;
-        let least = (skip + walk.needed).next_multiple_of(BLOCK_BYTES as usize);
-        let len = wanted.next_multiple_of(BLOCK_BYTES as usize).min(READ_BYTES).max(least) as u64;
-        let open = OpenLen { file: &file, len: walk.segment.limit };
-        let _turn = self.class.acquire().await;
-        let room = Buf::counted(len.min(left) as usize, &self.held);
-        let buf = open.read(&self.io, at, room).await.map_err(|error| self.failed(id, walk.segment, &error))?;
-        if buf.len() <= skip {
+
+        let batch = Location { log: id, segment: walk.segment.base, position: walk.position };
+        let cached = self.cached(batch).await;
+        walk.has_hit_cache |= cached.is_some();
+        let load = Load { batch, batch_bytes: walk.needed, wanted_bytes: wanted, end: walk.readable_end() };
+        let extent = match cached {
+            Some(extent) => extent,
+            None => self.load(walk.segment, load, Use::Served).await?,
+        };
+
+        // A later plan may have read more of an active segment.
+        let end = walk.segment.limit.min(extent.at + extent.bytes.len() as u64);
+        if end < walk.segment.limit.min(walk.position + walk.needed as u64) {
             return Err(walk.corrupt(-1, "the file is shorter than its batches".to_owned()));
         }
-        walk.block_at = at;
-        Ok(Some(buf.freeze()))
+        (walk.block_at, walk.verified_end) = (extent.at, extent.verified_end.min(end));
+        Ok(Some(extent.bytes.slice(0..(end - extent.at) as usize)))
     }
 
-    async fn file(&self, id: LogId, segment: &PlanSegment) -> Result<Rc<OpenFile>, ReadError> {
+    pub(super) async fn file(&self, id: LogId, segment: &PlanSegment, route: Route) -> Result<Rc<OpenFile>, ReadError> {
         if let Some(file) = &segment.open {
             return Ok(Rc::clone(file));
         }
-        if let Some(file) = self.files.borrow_mut().find(id, segment.base) {
+        if let Some(file) = self.files.borrow_mut().find(id, segment.base, route) {
             return Ok(file);
         }
-        match self.open(segment).await {
+        match self.open(segment, route).await {
             Ok(file) => {
                 if segment.alive.get() {
-                    self.files.borrow_mut().keep(id, segment.base, &file);
+                    self.files.borrow_mut().keep(id, segment.base, route, &file);
                 }
                 Ok(file)
             }
@@ -255,10 +283,11 @@ impl Reader {
 
     /// A file that is not there although its segment is in service has perhaps just moved to another folder with its log: the set
     /// says so in a moment.
-    async fn open(&self, segment: &PlanSegment) -> io::Result<Rc<OpenFile>> {
+    async fn open(&self, segment: &PlanSegment, route: Route) -> io::Result<Rc<OpenFile>> {
+        let mode = if route == Route::Direct { read_mode(&self.io) } else { OpenMode::Read };
         let mut pause_ms = 1;
         loop {
-            match OpenFile::open(&self.io, &segment.path, read_mode(&self.io)).await {
+            match OpenFile::open(&self.io, &segment.path, mode).await {
                 Err(error)
                     if error.kind() == io::ErrorKind::NotFound && segment.alive.get() && pause_ms < MISSING_MS_MAX =>
                 {
@@ -308,23 +337,6 @@ impl Reader {
     }
 }
 
-/// A file that may have grown since it was opened.
-struct OpenLen<'a> {
-    file: &'a OpenFile,
-    len: u64,
-}
-
-impl OpenLen<'_> {
-    async fn read(&self, io: &Io, at: u64, buf: Buf) -> std::io::Result<Buf> {
-        use crate::io::Op;
-        let done = io.call(Op::Read { file: self.file.id, at, buf }).await;
-        done.result?;
-        let Op::Read { mut buf, .. } = done.op else { unreachable!("a completion returns its op") };
-        buf.truncate((self.len - at).min(usize::MAX as u64) as usize);
-        Ok(buf)
-    }
-}
-
 /// A position that moves through a segment, batch by batch.
 struct Walk<'a> {
     segment: &'a PlanSegment,
@@ -333,6 +345,9 @@ struct Walk<'a> {
     needed: usize,
     /// Where the last block was read from.
     block_at: u64,
+    /// The checksums of its batches below this position are verified.
+    verified_end: u64,
+    has_hit_cache: bool,
     /// What the batch at `position` must be.
     rule: HeaderRule,
     /// See [`Start::epochs`].
@@ -342,7 +357,7 @@ struct Walk<'a> {
 impl<'a> Walk<'a> {
     fn new(segment: &'a PlanSegment, start: Start) -> Walk<'a> {
         let Start { position, rule, epochs } = start;
-        Walk { segment, position, needed: HEADER_LEN, block_at: 0, rule, epochs }
+        Walk { segment, position, needed: HEADER_LEN, block_at: 0, verified_end: 0, has_hit_cache: false, rule, epochs }
     }
 
     /// A read stops at the next surveyed hole, which may be a bad sector that would fail all of it.
@@ -384,7 +399,10 @@ impl<'a> Walk<'a> {
                 self.needed = HEADER_LEN;
                 return Ok(());
             }
-            match judge_fast(rest, remaining, from, &self.rule) {
+            let verified = BatchView::parse(&rest[..self.verified_end.saturating_sub(self.position) as usize]);
+            let next =
+                verified.map_or_else(|_| judge_fast(rest, remaining, from, &self.rule), |(view, _)| Next::Batch(view));
+            match next {
                 Next::Partial(needed) => {
                     self.needed = needed;
                     return Ok(());

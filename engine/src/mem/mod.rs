@@ -38,3 +38,4 @@ pub use track::scribble;
 pub const fn round_up_to_block(bytes: usize) -> usize {
     bytes.next_multiple_of(BLOCK)
 }
+pub(crate) use region::size_for as allocated_bytes;

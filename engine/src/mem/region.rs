@@ -54,7 +54,8 @@ impl Drop for Region {
     }
 }
 
-fn size_for(bytes: usize) -> usize {
+/// The memory that a buffer of `bytes` takes.
+pub(crate) fn size_for(bytes: usize) -> usize {
     if bytes <= CLASS_MAX { bytes.max(CLASS_MIN).next_power_of_two() } else { bytes.next_multiple_of(BLOCK) }
 }
 

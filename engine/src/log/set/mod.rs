@@ -41,7 +41,8 @@ use super::epochs::Epochs;
 use super::event::{LogEvent, LogOffsets};
 use super::files::ReadFiles;
 use super::index_cache::IndexCache;
-use super::limits::BEGIN_AT_ONCE;
+use super::limits::{BEGIN_AT_ONCE, READ_CACHE_BYTES_MAX};
+use super::read_cache::ReadCache;
 use super::recovery::RecoveredLog;
 use super::repair::{Suspects, exchange};
 use super::scheduler::{DiskScheduler, InFlight};
@@ -100,6 +101,7 @@ pub struct LogSet {
     beginning: Class,
     files: Rc<RefCell<ReadFiles>>,
     indexes: Rc<RefCell<IndexCache>>,
+    read_cache: Rc<RefCell<ReadCache>>,
     /// Counts what was read from disk.
     read_held: Gauge,
     /// Logs that may have something to do.
@@ -205,6 +207,7 @@ impl LogSet {
         let catch_up = Class::new(&io, limits.catch_up_ops);
         let beginning = Class::new(&io, BEGIN_AT_ONCE);
         let files = Rc::new(RefCell::new(ReadFiles::new(limits.read_files_max)));
+        let read_cache = ReadCache::new((limits.tail_cache_bytes / 4).min(READ_CACHE_BYTES_MAX), limits.idle_ms / 2);
         let (now, wall) = (io.now(), io.wall());
         let closing = Rc::new(Cell::new(false));
         let scrub = scrub::Scrub::new(&io, &limits, background.clone(), Rc::clone(&closing));
@@ -226,6 +229,7 @@ impl LogSet {
             beginning,
             files,
             indexes: Rc::default(),
+            read_cache: Rc::new(RefCell::new(read_cache)),
             read_held: Gauge::default(),
             dirty: VecDeque::new(),
             timers: BTreeSet::new(),
@@ -387,7 +391,8 @@ impl LogSet {
         let timer = self.timers.first().map(|&(at, _)| at);
         let checkpoint =
             self.dirs.values().filter(|dir| !dir.checkpointing.get()).filter_map(|dir| dir.checkpoint_at).min();
-        [logs, scrub, compacting, files, timer, checkpoint, self.idle_at].into_iter().flatten().min()
+        let reads = self.read_cache.borrow().deadline();
+        [logs, reads, scrub, compacting, files, timer, checkpoint, self.idle_at].into_iter().flatten().min()
     }
 
     fn log(&self, id: LogId) -> Option<&Log> {
@@ -508,6 +513,9 @@ impl LogSet {
             }
         }
         self.pump_journals();
+        if self.read_cache.borrow_mut().expire(now) {
+            self.idle_at.get_or_insert(now.plus_millis(self.limits.idle_ms));
+        }
         self.give_back_idle();
         self.scrub();
         self.check_files();

@@ -40,7 +40,7 @@ impl LogSet {
     /// Carries a plan out in a task. Every batch's checksum is verified before it is handed out; an empty answer means
     /// that nothing at or past the offset is there any more.
     pub fn read_disk(&mut self, plan: ReadPlan) -> impl Future<Output = Result<Vec<Slice>, ReadError>> + 'static {
-        self.reader().read(plan)
+        self.reader(plan.id).read(plan)
     }
 
     /// The first batch whose largest timestamp is at or past `timestamp`, in milliseconds; which record of it is for
@@ -54,7 +54,7 @@ impl LogSet {
         let start = log.map_or(0, |log| log.start);
         let in_memory = log.and_then(|log| log.time_in_memory(timestamp));
         let on_disk = log.map_or_else(Vec::new, |log| log.time_plan(timestamp));
-        let reader = self.reader();
+        let reader = self.reader(id);
         async move {
             for segment in &on_disk {
                 let hit = reader.find_time(id, segment, start, timestamp).await?;
@@ -66,16 +66,19 @@ impl LogSet {
         }
     }
 
-    /// Memory of what was read from disk and is still held by somebody, on whatever thread, in bytes.
+    /// Memory of what was read from disk and is still held by somebody, on whatever thread, in bytes. The read cache has its
+    /// own bound, and is not counted.
     pub fn read_held_bytes(&self) -> usize {
-        self.read_held.bytes()
+        self.read_held.bytes().saturating_sub(self.read_cache.borrow().held_bytes())
     }
 
-    fn reader(&self) -> Reader {
+    fn reader(&self, id: LogId) -> Reader {
         let (files, indexes) = (Rc::clone(&self.files), Rc::clone(&self.indexes));
         Reader {
             io: self.io.clone(),
             class: self.catch_up.clone(),
+            scheduler: self.scheduler_of(id),
+            cache: Rc::clone(&self.read_cache),
             files,
             indexes,
             held: self.read_held.clone(),

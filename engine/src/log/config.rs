@@ -110,7 +110,7 @@ impl LogConfig {
 /// Bounds of all logs of one shard.
 #[derive(Clone, Debug)]
 pub struct LogLimits {
-    /// Memory of recent batches, in bytes; what is not yet written may exceed it.
+    /// Most memory of recent batches, in bytes; what is not yet written may exceed it. The read cache takes up to a quarter more.
     pub tail_cache_bytes: usize,
     /// Appended and not yet written, in bytes, before appends are refused as busy.
     pub unwritten_bytes_max: usize,

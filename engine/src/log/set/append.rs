@@ -5,7 +5,7 @@ use crate::log::chunk::{Appended, chunk_len};
 use crate::log::config::{LogId, LogLimits};
 use crate::log::event::{Append, AppendError, AppendInfo, Body, Facts, LeasedAppend};
 use crate::log::index::Indexed;
-use crate::log::limits::BLOCK_BYTES;
+use crate::log::limits::{BLOCK_BYTES, TAIL_BYTES_BASE, TAIL_BYTES_PER_LOG};
 use crate::log::space::{RollQuestion, should_roll};
 use crate::log::state::{Cut, Health, Log, Segment, SegmentIndexState};
 use crate::mem::Lease;
@@ -104,11 +104,15 @@ impl LogSet {
         self.idle_at.get_or_insert(self.now.plus_millis(self.limits.idle_ms));
     }
 
+    fn tail_budget(&self) -> usize {
+        self.limits.tail_cache_bytes.min(TAIL_BYTES_BASE + self.logs.len() * TAIL_BYTES_PER_LOG)
+    }
+
     /// Gives back the oldest written chunks while the tails hold more than their budget; a few at a time, so that many
     /// logs that cannot give anything cost an append nothing.
     pub(super) fn evict_over_budget(&mut self) {
         for _ in 0..self.evict.len().min(EVICTIONS_MAX) {
-            if self.held <= self.limits.tail_cache_bytes {
+            if self.held <= self.tail_budget() {
                 return;
             }
             let Some(id) = self.evict.pop_front() else { return };

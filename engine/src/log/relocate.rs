@@ -13,7 +13,7 @@
 use super::check::{Check, Fed};
 use super::files::{OpenFile, read_mode, write_mode};
 use super::index::SegmentIndex;
-use super::limits::{BLOCK_BYTES, INDEX_BYTES_MAX, RELOCATE_BYTES, STATE_BYTES_MAX};
+use super::limits::{BLOCK_BYTES, INDEX_BYTES_MAX, STATE_BYTES_MAX};
 use super::scan::read_at;
 use super::set::remove_folder;
 use super::tasks::{self, CheckpointJob};

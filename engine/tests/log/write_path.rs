@@ -1,0 +1,97 @@
+//! What the write path asks of the disk, by counts. If one of these breaks, produce latency or write amplification has grown.
+
+use crate::recorder::{boot, quiet};
+use crate::rig::Rig;
+use engine::io::sim::SimWorld;
+use engine::log::{LogConfig, LogId, LogLimits};
+use std::time::Duration;
+
+const BATCH: usize = 16_000;
+
+fn config() -> LogConfig {
+    LogConfig { segment_bytes: 16 << 20, preallocate: true, retention_ms: -1, ..LogConfig::default() }
+}
+
+fn world() -> SimWorld {
+    let world = SimWorld::new(1);
+    world.faults(|faults| faults.disk_latency_ns = 400_000..400_001);
+    world
+}
+
+fn create(rig: &mut Rig, logs: i32) -> Vec<LogId> {
+    (0..logs).map(|n| rig.create_partition(&format!("t-{n}"), n, config())).collect()
+}
+
+/// Open loop: a batch for every log, each `interval_us`.
+fn produce(rig: &mut Rig, ids: &[LogId], rounds: usize, interval_us: u64) {
+    for _ in 0..rounds {
+        let next = rig.io.now() + Duration::from_micros(interval_us);
+        ids.iter().for_each(|&id| _ = rig.append(id, 1, BATCH).unwrap());
+        rig.until("the next round", |rig| rig.io.now() >= next);
+    }
+    ids.iter().for_each(|&id| rig.until_durable(id));
+}
+
+#[test]
+fn a_steady_load_is_written_once_in_bounded_memory() {
+    let world = world();
+    world.advance(Duration::from_secs(1));
+    let (mut rig, recording) = boot(&world, &config(), LogLimits { tail_cache_bytes: 256 << 20, ..quiet() });
+    let ids = create(&mut rig, 4);
+    produce(&mut rig, &ids, 1300, 600);
+    let amplification = recording.borrow().written_bytes as f64 / (4 * 1300 * BATCH) as f64;
+    assert!((1.0..1.3).contains(&amplification), "{amplification}");
+    assert!(rig.set().held_bytes() < 66 << 20, "{} bytes of tails", rig.set().held_bytes());
+}
+
+#[test]
+fn a_window_of_five_requests_shares_one_flush() {
+    let (mut rig, _) = boot(&world(), &config(), LogLimits { journal_bytes: 0, ..quiet() });
+    let id = create(&mut rig, 1)[0];
+    // One request arrives per turn, as from a socket.
+    rig.until("500 batches", |rig| {
+        let offsets = rig.set().offsets(id);
+        if offsets.end - offsets.durable < 5 {
+            rig.append(id, 1, BATCH).unwrap();
+        }
+        offsets.durable >= 500
+    });
+    let writes = rig.set().disk_work().writes;
+    assert!(writes < 120, "{writes} writes");
+}
+
+#[test]
+fn evenly_loaded_logs_do_not_write_back_all_at_once() {
+    let limits = LogLimits { journal_bytes: 32 << 20, journal_flushes_min: 2, ..quiet() };
+    let (mut rig, recording) = boot(&world(), &config(), limits);
+    let ids = create(&mut rig, 20);
+    produce(&mut rig, &ids, 4, 100_000);
+    recording.take();
+    let before = rig.set().disk_work();
+    produce(&mut rig, &ids, 30, 10_000);
+    assert!(rig.set().disk_work().journal_bytes - before.journal_bytes >= (20 * 30 * BATCH) as u64);
+    assert_eq!(recording.borrow().unsynced_writes_max, 2);
+}
+
+#[test]
+fn maintenance_reads_are_small_only_while_producers_wait() {
+    let (mut rig, recording) = boot(&world(), &config(), LogLimits { journal_bytes: 0, ..quiet() });
+    let ids = create(&mut rig, 1);
+    produce(&mut rig, &ids, 500, 20);
+    rig.pass(200);
+
+    let mut median_read = |is_producing: bool| {
+        recording.take();
+        rig.set().read_back(ids[0]);
+        rig.until("the read-back", |rig| {
+            if is_producing {
+                rig.append(ids[0], 1, 100).unwrap();
+            }
+            rig.set().is_read_back(ids[0]) == Some(true)
+        });
+        let mut reads = recording.take().direct_reads;
+        reads.sort_unstable();
+        reads[reads.len() / 2]
+    };
+    assert_eq!([median_read(false), median_read(true)], [1 << 20, 256 << 10]);
+}

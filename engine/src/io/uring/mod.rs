@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!  submit ─ sockets, reads, writes, syncs ─▶ queue ─▶ kernel ─▶ reap
+//!         ─ direct writes, while few ─▶ writer threads ───────▶ reap
 //!         ─ paths (open, rename, list, …) ─▶ helper thread ───▶ reap
 //!         ─ timers ─▶ a table here; the wait in park ends in time for the earliest
 //! ```
@@ -14,6 +15,7 @@ mod entry;
 mod kernel;
 mod queue;
 pub(super) mod setup;
+mod writers;
 mod zero_copy;
 
 pub use kernel::Kernel;
@@ -39,6 +41,7 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::os::fd::{AsRawFd, IntoRawFd, RawFd};
 use std::sync::Arc;
 use std::time::Duration;
+use writers::Writers;
 use zero_copy::ZeroCopy;
 
 /// User data of the read that waits for wakers; flights use their slot.
@@ -62,6 +65,7 @@ pub struct UringDriver {
     files: Files,
     sockets: RingSockets,
     helper: Helper,
+    writers: Writers,
     waker: Arc<EventWaker>,
     /// Where the ring reads the waker's counter to.
     wake_count: Box<u64>,
@@ -118,6 +122,7 @@ impl UringDriver {
             files: Files::new(),
             sockets: RingSockets::new(),
             helper: Helper::start(Arc::<EventWaker>::clone(&waker)).map_err(UringRefused::Other)?,
+            writers: Writers::new(Arc::<EventWaker>::clone(&waker)),
             waker,
             wake_count: Box::new(0),
             wake_armed: false,
@@ -211,6 +216,12 @@ impl UringDriver {
 
     fn start_disk(&mut self, token: Token, op: Op) {
         match (self.flies(&op), &op) {
+            (_, &(Op::WriteV { file, .. } | Op::WriteSynced { file, .. }))
+                if self.files.syncs_writes(file) && self.writers.ensure_idle() =>
+            {
+                self.writers.submit(token, op, self.files.share(file));
+            }
+            (_, Op::Close { file }) if self.files.close_if_shared(*file) => self.common.complete(token, Ok(0), op),
             (Some(_), Op::Close { file }) => {
                 let fd = self.files.remove(*file).into_raw_fd();
                 self.fly(token, op, fd);
@@ -332,6 +343,7 @@ impl KernelDriver for UringDriver {
         self.take_completions();
         let Common { caps, ready, .. } = &mut self.common;
         self.helper.reap(&mut self.files, &mut caps.direct, ready);
+        self.writers.reap(&mut caps.direct, ready);
     }
 
     fn wait(&mut self, limit: Option<Duration>) {

@@ -15,7 +15,7 @@ use super::limits::{
     BLOCK_BYTES, CHUNK_MARK_BYTES, CHUNK_MAX, CHUNK_MIN, CHUNK_SIZES, LEASE_PAUSE_APPENDS, WRITE_SLICES_MAX,
 };
 use super::peek::Peek;
-use crate::mem::{Buf, Lease, Slice, Tail};
+use crate::mem::{Buf, Lease, Slice, Tail, allocated_bytes};
 use protocol::batch::layout::HEADER_LEN;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -194,7 +194,7 @@ impl TailMemory {
     ) -> usize {
         let begun = (position % BLOCK_BYTES) as usize;
         let carried = self.begun_block(segment, position, begun);
-        let len = (begun + batch_len).next_multiple_of(BLOCK_BYTES as usize).max(chunk_len);
+        let len = allocated_bytes((begun + batch_len).max(chunk_len));
         let mut tail = Tail::new(len);
         tail.append(&carried);
         tail.publish();

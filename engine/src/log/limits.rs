@@ -20,7 +20,7 @@ pub(super) const CHUNK_SIZES: [usize; 5] = [CHUNK_MIN, 64 << 10, 256 << 10, 1 <<
 
 /// What a shard's tails hold where more is allowed, and what each log adds. They serve consumers and followers that keep up; read-ahead
 /// serves the others.
-pub(super) const TAIL_BYTES_BASE: usize = 64 << 20;
+pub(super) const TAIL_BYTES_BASE: usize = 48 << 20;
 pub(super) const TAIL_BYTES_PER_LOG: usize = 2 * CHUNK_MIN;
 
 /// Appends after a revoked lease before the log lends again: with two producers in turn, every lease would be revoked and
@@ -44,7 +44,7 @@ pub(super) const READ_AHEAD_FETCHES: usize = 4;
 pub(super) const READ_AHEAD_BYTES_MAX: usize = 8 << 20;
 
 /// The read cache gets a quarter of what tails may hold, up to this many bytes. Beyond it, the page cache serves.
-pub(super) const READ_CACHE_BYTES_MAX: usize = 48 << 20;
+pub(super) const READ_CACHE_BYTES_MAX: usize = 32 << 20;
 
 /// The granularity at which a segment's reads are remembered: one bit of a `u128` each.
 pub(super) const READ_HISTORY_BYTES: u64 = (SEGMENT_BYTES_MAX + 1) / u128::BITS as u64;
@@ -91,13 +91,6 @@ pub(super) const JOURNAL_DRAINS: [usize; JOURNAL_REGIONS / 2] = [64, 32, 8, 2];
 
 /// Write-backs in flight above which no optional one starts. Evenly loaded logs all reach [`JOURNAL_FILL`] at the same moment.
 pub(super) const WRITE_BACKS_MAX: usize = 2;
-
-/// From this rate on a log is hot, and bypasses the journal. Group commit makes its writes large enough to pay for their flushes,
-/// and a disk's bandwidth bounds the number of such logs.
-pub(super) const HOT_BYTES_PER_S: u64 = 8 << 20;
-
-/// A log can turn hot after this many bytes, which is before its flushes would cause a journal to be created.
-pub(super) const HOT_SAMPLE_BYTES: u64 = 256 << 10;
 
 /// Small flushes are counted for so long before it is decided whether a journal is worth its space, in milliseconds.
 pub(super) const JOURNAL_WINDOW_MS: u64 = 1000;

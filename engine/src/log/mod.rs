@@ -36,6 +36,7 @@ mod chunk;
 #[cfg(test)]
 mod chunk_oracle;
 mod group_commit;
+mod rate;
 mod scheduler;
 mod space;
 mod writer;

@@ -8,7 +8,8 @@ use super::files::OpenFile;
 use super::group_commit::GroupCommit;
 use super::index::SegmentIndex;
 use super::kafka_indexes::KafkaIndexes;
-use super::limits::{HOT_BYTES_PER_S, HOT_SAMPLE_BYTES};
+use super::limits::CHUNK_MIN;
+use super::rate::Rate;
 use super::names;
 use super::recovery::RecoverHints;
 use super::scan::Damage;
@@ -252,32 +253,6 @@ pub(super) struct Prepared {
     pub(super) hollow: bool,
 }
 
-/// Bytes a second, smoothed over seconds.
-#[derive(Default)]
-pub(super) struct Rate {
-    since: Mono,
-    bytes: u64,
-    pub(super) bytes_per_s: u64,
-}
-
-impl Rate {
-    /// See [`HOT_BYTES_PER_S`].
-    pub(super) fn is_hot(&self, now: Mono) -> bool {
-        let hot_bytes = (now.since(self.since).as_millis() as u64).saturating_mul(HOT_BYTES_PER_S / 1000);
-        self.bytes_per_s >= HOT_BYTES_PER_S || self.bytes >= hot_bytes.max(HOT_SAMPLE_BYTES)
-    }
-
-    pub(super) fn note(&mut self, now: Mono, bytes: u64) {
-        self.bytes += bytes;
-        let elapsed_ms = now.since(self.since).as_millis() as u64;
-        if elapsed_ms >= 500 {
-            self.bytes_per_s = self.bytes.saturating_mul(1000) / elapsed_ms;
-            self.bytes = 0;
-            self.since = now;
-        }
-    }
-}
-
 impl Log {
     pub(super) fn new(name: LogName, uid: [u8; 16], partition: i32, config: LogConfig, start: i64) -> Log {
         Log {
@@ -292,7 +267,7 @@ impl Log {
             segments: VecDeque::new(),
             writers: VecDeque::new(),
             tail: TailMemory::with_carry(Vec::new()),
-            chunk_len: 0,
+            chunk_len: CHUNK_MIN,
             epochs: Epochs::default(),
             prepared: None,
             recycled: Vec::new(),

@@ -245,11 +245,6 @@ impl Writer {
         self.marks.len() - self.marks.partition_point(|mark| mark.position <= self.written)
     }
 
-    /// Everything below was given to the driver.
-    pub(super) fn submitted_end(&self) -> u64 {
-        self.submitted
-    }
-
     /// What the journal has of the segment is written and flushed here, too.
     pub(super) fn fill(&mut self) {
         self.direct_upto = self.direct_upto.max(self.cover.submitted);

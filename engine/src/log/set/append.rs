@@ -1,7 +1,7 @@
 //! Appending in memory, lending room for what is to be appended, and rolling the active segment.
 
 use super::LogSet;
-use crate::log::chunk::{Appended, chunk_len};
+use crate::log::chunk::Appended;
 use crate::log::config::{LogId, LogLimits};
 use crate::log::event::{Append, AppendError, AppendInfo, Body, Facts, LeasedAppend};
 use crate::log::index::Indexed;
@@ -34,7 +34,7 @@ impl LogSet {
     /// Lends the log's next `len` bytes, to receive a batch into. Promises nothing: any other append revokes the lease,
     /// and whoever holds it then appends a copy. None where the log would not take such a batch now, or not there.
     pub fn lease(&mut self, id: LogId, len: usize) -> Option<Lease> {
-        let (wall, now, budget) = (self.wall, self.now, self.limits.tail_cache_bytes);
+        let (wall, now) = (self.wall, self.now);
         if self.unwritten + len as u64 > busy_above(&self.limits, len) {
             return None;
         }
@@ -46,7 +46,6 @@ impl LogSet {
         if log.would_roll(active, len, log.end, active.max_timestamp, wall) {
             return None;
         }
-        log.chunk_len = chunk_len(log.rate.bytes_per_s, log.chunk_len, budget);
         let (lease, grown) = log.tail.lease(segment, position, log.end, len, log.chunk_len)?;
         log.last_used = now;
         self.account_chunk(id, grown, position);
@@ -78,13 +77,14 @@ impl LogSet {
     }
 
     pub(super) fn take(&mut self, id: LogId, batch: &Facts, body: Body<'_>) -> AppendInfo {
-        let (wall, now, budget) = (self.wall, self.now, self.limits.tail_cache_bytes);
+        let (wall, now) = (self.wall, self.now);
         let Some(log) = self.log_mut(id) else { unreachable!("may_append found the log") };
         let rolled = log.make_room(batch, wall);
         let info = log.place(rolled);
         log.last_used = now;
-        log.chunk_len = chunk_len(log.rate.bytes_per_s, log.chunk_len, budget);
         let appended = log.remember(batch, body, &info, log.chunk_len);
+        log.rate.add(batch.len as u64);
+        self.rate.add(batch.len as u64);
         self.unwritten += batch.len as u64;
         self.copied += appended.copied as u64;
         self.account_chunk(id, appended.grown, info.position);

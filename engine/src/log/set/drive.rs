@@ -4,6 +4,7 @@ use super::outcome::{Opened, Result};
 use super::retain::Checkpoints;
 use super::{LogOp, LogSet, health::Trouble, markers};
 use crate::io::{Op, OpenMode};
+use crate::log::chunk::chunk_len;
 use crate::log::config::{Durability, LogConfig, LogId};
 use crate::log::event::LogEvent;
 use crate::log::files::{OpenFile, write_mode};
@@ -81,6 +82,11 @@ impl LogSet {
     }
 
     fn drive_writers(&mut self, id: LogId, log: &mut Log) {
+        if log.writers.back().is_some_and(|writer| writer.unrouted() > 0) {
+            self.rate.update(self.now);
+            log.rate.update(self.now);
+            log.chunk_len = chunk_len(log.rate.bytes_per_s, log.chunk_len, self.limits.tail_cache_bytes);
+        }
         self.route(id, log);
         for at in 0..log.writers.len() {
             if matches!(log.writers[at].file, WriterFile::Closed) && log.writers[at].wants_write() {
@@ -249,7 +255,6 @@ impl LogSet {
             let (bufs, end) = write_bufs(log, base, &plan, shape.direct);
             let range = plan.range.start..end;
             let plan = WritePlan { stopper: plan.stopper && end == plan.range.end, ..plan };
-            log.rate.note(self.now, end.saturating_sub(log.writers[at].submitted_end()));
             log.writers[at].submitted(&plan, end);
             self.edges += if shape.direct { end % BLOCK_BYTES } else { 0 };
             let at = range.start;
@@ -263,7 +268,8 @@ impl LogSet {
 
     /// A commit of the log has ended, and its writer does not know yet.
     pub(super) fn expect_group(&mut self, id: LogId, now: Mono, latency: Duration) {
-        let Some(log) = self.log_mut(id).filter(|log| log.flushes() && log.rate.is_hot(now)) else { return };
+        let log = self.logs.get_mut(id.0 as usize).and_then(Option::as_deref_mut);
+        let Some(log) = log.filter(|log| log.flushes() && log.rate.is_hot(&self.rate)) else { return };
         let outstanding = log.writers.back().map_or(0, Writer::unwritten_batches);
         log.group_commit = GroupCommit::after_commit(now, latency, outstanding);
     }

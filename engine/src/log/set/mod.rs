@@ -42,6 +42,7 @@ use super::event::{LogEvent, LogOffsets};
 use super::files::ReadFiles;
 use super::index_cache::IndexCache;
 use super::limits::{BEGIN_AT_ONCE, READ_CACHE_BYTES_MAX};
+use super::rate::Rate;
 use super::read_cache::ReadCache;
 use super::recovery::RecoveredLog;
 use super::repair::{Suspects, exchange};
@@ -120,6 +121,8 @@ pub struct LogSet {
     copied: u64,
     /// Bytes of begun blocks that were copied, for the next chunk or for a write of whole blocks, ever.
     edges: u64,
+    /// Of all logs together.
+    rate: Rate,
     work: DiskWork,
     serial: u64,
     now: Mono,
@@ -240,6 +243,7 @@ impl LogSet {
             unwritten: 0,
             copied: 0,
             edges: 0,
+            rate: Rate::default(),
             work: DiskWork::default(),
             serial: 0,
             now,

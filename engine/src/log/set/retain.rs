@@ -4,10 +4,11 @@ use super::LogSet;
 use super::outcome::Result;
 use crate::io::Op;
 use crate::log::config::LogId;
-use crate::log::limits::SHORT_RETRY_MS;
+use crate::log::limits::{CHUNK_MIN, SHORT_RETRY_MS};
 use crate::log::retention::{Candidate, choose};
 use crate::log::shortage::Shortage;
-use crate::log::state::{Health, Log, OldSegment, Rate, Segment};
+use crate::log::state::{Health, Log, OldSegment, Segment};
+use crate::log::rate::Rate;
 use crate::log::tasks::SharedCheckpoint;
 use crate::log::writer::{Writer, WriterFile};
 use crate::log::{names, tasks};
@@ -265,7 +266,7 @@ impl LogSet {
                 self.held -= freed;
                 look_again |= freed > 0;
                 log.rest();
-                log.rate = Rate::default();
+                (log.rate, log.chunk_len) = (Rate::default(), CHUNK_MIN);
                 unused.extend(log.recycled.drain(..).chain(log.prepared.take().map(|made| made.path)));
             } else {
                 look_again |= open;

@@ -1,0 +1,70 @@
+//! How fast a log is appended to, and whether that makes it hot.
+//!
+//! A hot log bypasses the journal, which saves flushes but writes every byte twice. With few busy logs there are few flushes to save,
+//! and with very busy ones group commit makes each write large enough to pay for its flush.
+
+use crate::time::Mono;
+
+/// Below this rate no log is hot, and from the second on every log is.
+const HOT_BYTES_PER_S: std::ops::Range<u64> = 8 << 20..32 << 20;
+
+/// In between, a log is hot if it has this part of its shard's traffic.
+const HOT_SHARE_DIVISOR: u64 = 5;
+
+const WINDOW_MS: u64 = 500;
+
+/// A surge counts after this long, which is before its flushes would cause a journal to be created.
+const SURGE_MS: u64 = 10;
+
+#[derive(Default)]
+pub(super) struct Rate {
+    since: Mono,
+    bytes: u64,
+    /// Over the last complete window.
+    settled_bytes_per_s: u64,
+    pub(super) bytes_per_s: u64,
+}
+
+impl Rate {
+    pub(super) fn add(&mut self, bytes: u64) {
+        self.bytes += bytes;
+    }
+
+    /// Brings `bytes_per_s` up to date.
+    pub(super) fn update(&mut self, now: Mono) {
+        let elapsed_ms = now.0.saturating_sub(self.since.0) / 1_000_000;
+        let current = self.bytes.saturating_mul(1000) / elapsed_ms.max(SURGE_MS);
+        if elapsed_ms >= WINDOW_MS {
+            (self.since, self.bytes, self.settled_bytes_per_s) = (now, 0, current);
+        }
+        self.bytes_per_s = if current / 4 > self.settled_bytes_per_s { current } else { self.settled_bytes_per_s };
+    }
+
+    pub(super) fn is_hot(&self, shard: &Rate) -> bool {
+        self.bytes_per_s >= (shard.bytes_per_s / HOT_SHARE_DIVISOR).clamp(HOT_BYTES_PER_S.start, HOT_BYTES_PER_S.end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// For how many of its first 2,000 milliseconds one of `logs` equally busy logs is hot.
+    fn hot_ms(logs: u64, mb_per_s: u64) -> usize {
+        let (mut log, mut shard) = (Rate::default(), Rate::default());
+        let is_hot = |ms: &u64| {
+            for (rate, count) in [(&mut log, 1), (&mut shard, logs)] {
+                rate.add(count * mb_per_s * 1000);
+                rate.update(Mono(0).plus_millis(*ms));
+            }
+            log.is_hot(&shard)
+        };
+        (60_000..62_000).filter(is_hot).count()
+    }
+
+    #[test]
+    fn few_or_very_busy_logs_are_hot_within_milliseconds() {
+        assert!(hot_ms(4, 20) >= 1990 && hot_ms(50, 40) >= 1990);
+        assert_eq!([hot_ms(1, 5), hot_ms(10, 20), hot_ms(100, 2)], [0; 3]);
+    }
+}

@@ -105,7 +105,7 @@ impl LogSet {
     }
 
     fn tail_budget(&self) -> usize {
-        self.limits.tail_cache_bytes.min(TAIL_BYTES_BASE + self.logs.len() * TAIL_BYTES_PER_LOG)
+        self.limits.tail_cache_bytes.min(TAIL_BYTES_BASE + self.log_count * TAIL_BYTES_PER_LOG)
     }
 
     /// Gives back the oldest written chunks while the tails hold more than their budget; a few at a time, so that many

@@ -94,6 +94,8 @@ pub struct LogSet {
     shard: u16,
     dirs: BTreeMap<PathBuf, DirState>,
     logs: Vec<Option<Box<Log>>>,
+    /// Occupied slots of `logs`. Those of deleted logs stay empty.
+    log_count: usize,
     ops: Ops,
     outcomes: Rc<RefCell<VecDeque<Outcome>>>,
     background: Class,
@@ -225,6 +227,7 @@ impl LogSet {
             shard,
             dirs,
             logs: Vec::new(),
+            log_count: 0,
             ops: Ops::default(),
             outcomes: Rc::default(),
             background,
@@ -293,6 +296,7 @@ impl LogSet {
 
     fn add(&mut self, mut log: Log) -> LogId {
         log.last_used = self.now;
+        self.log_count += 1;
         self.logs.push(Some(Box::new(log)));
         LogId(u32::try_from(self.logs.len() - 1).unwrap_or_else(|_| unreachable!("memory ends before 2^32 logs")))
     }
@@ -387,7 +391,7 @@ impl LogSet {
         if !self.dirty.is_empty() || !self.outcomes.borrow().is_empty() {
             return Some(self.now);
         }
-        let logs = self.logs.iter().any(Option::is_some);
+        let logs = self.log_count > 0;
         let scrub = self.scrub.deadline(self.now).filter(|_| logs && !self.closing.get());
         let compacting = self.compacting.deadline().filter(|_| logs && !self.closing.get());
         let files = self.file_check.deadline().filter(|_| logs && !self.closing.get());

@@ -146,8 +146,8 @@ impl LogSet {
     }
 
     pub(super) fn deleted(&mut self, id: LogId) {
-        if let Some(log) = self.logs.get_mut(id.0 as usize) {
-            *log = None;
+        if self.logs.get_mut(id.0 as usize).and_then(Option::take).is_some() {
+            self.log_count -= 1;
         }
         self.events.push_back(LogEvent::Deleted { id });
     }

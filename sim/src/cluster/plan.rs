@@ -267,7 +267,6 @@ impl Plan {
         let mut rng = stream(self.seed, "setup");
         let pick = |rng: &mut Rng, values: &[u64]| values[rng.below(values.len() as u64) as usize];
         let segment_bytes_max = pick(&mut rng, &[8 << 10, 64 << 10, 1 << 20, 1 << 30]);
-        // Spares are written full of zeros, which a simulated disk does not do for nothing.
         let has_spares = segment_bytes_max <= 64 << 10;
         let log_limits = LogLimits {
             tail_cache_bytes: pick(&mut rng, &[64 << 10, 1 << 20, 64 << 20]) as usize,

@@ -49,7 +49,10 @@ impl Files {
 
     pub(in crate::io) fn remove(&mut self, file: FileId) -> OwnedFd {
         #[expect(clippy::expect_used, reason = "a FileId is made by Open only and dies in Close")]
-        self.0.remove(file.0).and_then(|file| Arc::into_inner(file.descriptor)).expect("the file is open and not shared")
+        self.0
+            .remove(file.0)
+            .and_then(|file| Arc::into_inner(file.descriptor))
+            .expect("the file is open and not shared")
     }
 
     fn file(&self, file: FileId) -> &File {

@@ -22,7 +22,10 @@ pub(super) struct Rate {
     bytes: u64,
     /// Over the last complete window.
     settled_bytes_per_s: u64,
+    /// The same, or more if the current window has exceeded it already.
     pub(super) bytes_per_s: u64,
+    /// Extrapolates a surge, so it must not size anything.
+    recent_bytes_per_s: u64,
 }
 
 impl Rate {
@@ -37,11 +40,14 @@ impl Rate {
         if elapsed_ms >= WINDOW_MS {
             (self.since, self.bytes, self.settled_bytes_per_s) = (now, 0, current);
         }
-        self.bytes_per_s = if current / 4 > self.settled_bytes_per_s { current } else { self.settled_bytes_per_s };
+        self.bytes_per_s = self.settled_bytes_per_s.max(self.bytes.saturating_mul(1000 / WINDOW_MS));
+        self.recent_bytes_per_s =
+            if current / 4 > self.settled_bytes_per_s { current } else { self.settled_bytes_per_s };
     }
 
     pub(super) fn is_hot(&self, shard: &Rate) -> bool {
-        self.bytes_per_s >= (shard.bytes_per_s / HOT_SHARE_DIVISOR).clamp(HOT_BYTES_PER_S.start, HOT_BYTES_PER_S.end)
+        self.recent_bytes_per_s
+            >= (shard.recent_bytes_per_s / HOT_SHARE_DIVISOR).clamp(HOT_BYTES_PER_S.start, HOT_BYTES_PER_S.end)
     }
 }
 
@@ -60,6 +66,14 @@ mod tests {
             log.is_hot(&shard)
         };
         (60_000..62_000).filter(is_hot).count()
+    }
+
+    #[test]
+    fn a_burst_is_no_sustained_rate() {
+        let mut rate = Rate::default();
+        rate.add(600_000);
+        rate.update(Mono(0).plus_millis(5));
+        assert_eq!(rate.bytes_per_s, 1_200_000);
     }
 
     #[test]

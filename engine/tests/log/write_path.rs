@@ -3,7 +3,7 @@
 use crate::recorder::{boot, quiet};
 use crate::rig::Rig;
 use engine::io::sim::SimWorld;
-use engine::log::{LogConfig, LogId, LogLimits};
+use engine::log::{LogConfig, LogId, LogLimits, Read};
 use std::time::Duration;
 
 const BATCH: usize = 16_000;
@@ -42,6 +42,16 @@ fn a_steady_load_is_written_once_in_bounded_memory() {
     let amplification = recording.borrow().written_bytes as f64 / (4 * 1300 * BATCH) as f64;
     assert!((1.0..1.3).contains(&amplification), "{amplification}");
     assert!(rig.set().held_bytes() < 50 << 20, "{} bytes of tails", rig.set().held_bytes());
+}
+
+#[test]
+fn a_backlog_of_writes_does_not_evict_what_just_became_durable() {
+    let limits = LogLimits { tail_cache_bytes: 256 << 20, unwritten_bytes_max: 256 << 20, ..quiet() };
+    let (mut rig, _) = boot(&world(), &config(), limits);
+    let id = create(&mut rig, 1)[0];
+    (0..60).for_each(|_| _ = rig.append(id, 1, 1_000_000).unwrap());
+    rig.until("the first commit", |rig| rig.set().offsets(id).durable > 0);
+    assert!(matches!(rig.set().read(id, 0, 1, i64::MAX, true), Read::Bytes(_)));
 }
 
 #[test]

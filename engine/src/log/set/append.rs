@@ -105,7 +105,9 @@ impl LogSet {
     }
 
     fn tail_budget(&self) -> usize {
-        self.limits.tail_cache_bytes.min(TAIL_BYTES_BASE + self.log_count * TAIL_BYTES_PER_LOG)
+        // Unwritten chunks, which may be half empty, must not push out what consumers are about to fetch.
+        let base = TAIL_BYTES_BASE.max(TAIL_BYTES_BASE / 2 + 2 * self.unwritten as usize);
+        self.limits.tail_cache_bytes.min(base + self.log_count * TAIL_BYTES_PER_LOG)
     }
 
     /// Gives back the oldest written chunks while the tails hold more than their budget; a few at a time, so that many

@@ -64,6 +64,19 @@ pub(in crate::io) fn perform(op: &mut Op, fd: RawFd) -> Performed {
     Performed { result, opened, lost_direct }
 }
 
+/// As [`perform`], for a write to a file of which [`syncs_writes`] is known to be true.
+pub(in crate::io) fn perform_direct_write(op: &Op, fd: RawFd) -> Performed {
+    let (Op::WriteV { at, bufs, .. } | Op::WriteSynced { at, bufs, .. }) = op else {
+        unreachable!("{op:?} is no write")
+    };
+    let flags = if matches!(op, Op::WriteSynced { .. }) { libc::RWF_DSYNC } else { 0 };
+    let mut lost_direct = false;
+    let result = write(fd, *at, bufs, flags, &mut lost_direct);
+    // Through the page cache, it may have been the flush that failed.
+    let result = result.map_err(|error| if lost_direct && flags != 0 { flush_failed(error) } else { error });
+    Performed { result, opened: None, lost_direct }
+}
+
 /// File systems of which it is known that a write with RWF_DSYNC reaches the device before it completes, direct or not.
 const SYNCING: [libc::c_long; 4] =
     [libc::EXT4_SUPER_MAGIC, libc::XFS_SUPER_MAGIC, libc::BTRFS_SUPER_MAGIC, libc::F2FS_SUPER_MAGIC];

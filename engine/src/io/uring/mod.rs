@@ -216,8 +216,10 @@ impl UringDriver {
 
     fn start_disk(&mut self, token: Token, op: Op) {
         match (self.flies(&op), &op) {
-            (_, &(Op::WriteV { file, .. } | Op::WriteSynced { file, .. }))
-                if self.files.syncs_writes(file) && self.writers.ensure_idle() =>
+            (_, &(Op::WriteV { file, ref bufs, .. } | Op::WriteSynced { file, ref bufs, .. }))
+                if self.common.caps.direct
+                    && self.files.syncs_writes(file)
+                    && self.writers.ensure_idle(vectors::total(bufs)) =>
             {
                 self.writers.submit(token, op, self.files.share(file));
             }

@@ -15,6 +15,9 @@ use std::thread::JoinHandle;
 /// They start on demand.
 const THREADS_MAX: usize = 16;
 
+/// Larger writes go to the ring. Bandwidth bounds them, and ext4 may lock the file against readers throughout a blocking write.
+const WRITE_BYTES_MAX: usize = 1 << 20;
+
 /// The shortest time slice that Linux grants.
 const SLICE_NS: u64 = 100_000;
 
@@ -42,8 +45,11 @@ impl Writers {
         Writers { waker, threads: Vec::new(), threads_max: THREADS_MAX, idle: Vec::new(), completions: channel() }
     }
 
-    /// Whether a thread can take a write now; starts one if needed.
-    pub(super) fn ensure_idle(&mut self) -> bool {
+    /// Whether a thread can take a write of `bytes` now; starts one if needed.
+    pub(super) fn ensure_idle(&mut self, bytes: usize) -> bool {
+        if bytes > WRITE_BYTES_MAX {
+            return false;
+        }
         if self.idle.is_empty() && self.threads.len() < self.threads_max && self.start_thread().is_err() {
             self.threads_max = self.threads.len();
         }
@@ -72,8 +78,8 @@ impl Writers {
         let (completions, waker, thread) = (self.completions.0.clone(), Arc::clone(&self.waker), self.threads.len());
         let run = move || {
             shorten_time_slice();
-            for Write { token, mut op, file } in inbox {
-                let performed = fs::perform(&mut op, file.as_raw_fd());
+            for Write { token, op, file } in inbox {
+                let performed = fs::perform_direct_write(&op, file.as_raw_fd());
                 drop(file);
                 if completions.send((thread, token, op, performed)).is_ok() {
                     waker.wake();
@@ -97,7 +103,7 @@ impl Drop for Writers {
     }
 }
 
-/// Since Linux 6.12, a thread with a shorter slice preempts a busy shard when it wakes. This needs no privilege.
+/// Since Linux 6.12, a thread with a shorter slice can preempt a busy shard when it wakes. This needs no privilege.
 fn shorten_time_slice() {
     // SAFETY: all zeros is a valid sched_attr.
     let mut attributes: libc::sched_attr = unsafe { std::mem::zeroed() };

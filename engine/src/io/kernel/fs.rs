@@ -300,7 +300,7 @@ fn list(path: &Path) -> io::Result<Vec<DirEntry>> {
 }
 
 /// Usable and all bytes.
-pub(super) fn free_space(path: &Path) -> io::Result<(u64, u64)> {
+fn free_space(path: &Path) -> io::Result<(u64, u64)> {
     let path = c_path(path)?;
     // SAFETY: all zeros is a valid statvfs.
     let mut stat: libc::statvfs = unsafe { std::mem::zeroed() };

@@ -4,14 +4,13 @@
 //! The name therefore goes at once, while a descriptor keeps the blocks, and one thread per file truncates it in small steps. If the
 //! process ends first, the kernel frees the rest.
 
-use super::fs::free_space;
+use super::fs::is_on_local_disk;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// A smaller file is freed at once.
@@ -23,19 +22,16 @@ const FILES_MAX: usize = 64;
 /// With less than this part of the disk free, space matters more than latency.
 const FREE_DIVISOR: u64 = 10;
 
-/// The rate with an empty backlog. It grows by as much for every [`FILES_PER_RATE`] waiting files, to keep up with any producer.
+/// The rate with an empty backlog. It grows by as much for every [`FILES_PER_RATE`] waiting files.
 const BYTES_PER_S: f64 = 200e6;
 const FILES_PER_RATE: f64 = 16.0;
 
 const STEP_PAUSE: Duration = Duration::from_millis(2);
 
-/// Files that are waiting or being freed.
+/// Files that are being freed, by all shards. They share the rate.
 static BACKLOG: AtomicUsize = AtomicUsize::new(0);
 
-/// One file is freed at a time, for all shards.
-static TURN: Mutex<()> = Mutex::new(());
-
-/// Removes the name of a file. Its space may come back a few seconds later.
+/// Removes the name of a file. Its space may come back later: after 5 s for a single gigabyte.
 pub(super) fn unlink(path: &Path) -> io::Result<()> {
     let held = hold(path);
     std::fs::remove_file(path)?;
@@ -43,8 +39,7 @@ pub(super) fn unlink(path: &Path) -> io::Result<()> {
 
     BACKLOG.fetch_add(1, Ordering::Relaxed);
     let reclaim = move || {
-        let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-        // After an error, closing the file frees the rest.
+        // Closing the file frees whatever is left.
         let _ = shrink(&file);
         BACKLOG.fetch_sub(1, Ordering::Relaxed);
     };
@@ -57,17 +52,20 @@ pub(super) fn unlink(path: &Path) -> io::Result<()> {
 /// Opens a file that is worth freeing gradually.
 fn hold(path: &Path) -> Option<File> {
     let metadata = path.symlink_metadata().ok()?;
-    let is_worth_it = metadata.is_file()
-        && metadata.len() >= GRADUAL_BYTES_MIN
-        && BACKLOG.load(Ordering::Relaxed) < FILES_MAX
-        && frees_in_place(path)
-        && free_space(path).is_ok_and(|(free, total)| free >= total / FREE_DIVISOR);
-    is_worth_it.then(|| OpenOptions::new().write(true).custom_flags(libc::O_NOFOLLOW).open(path).ok())?
+    if !metadata.is_file() || metadata.len() < GRADUAL_BYTES_MIN || BACKLOG.load(Ordering::Relaxed) >= FILES_MAX {
+        return None;
+    }
+    let file = OpenOptions::new().write(true).custom_flags(libc::O_NOFOLLOW).open(path).ok()?;
+    // NFS and FUSE keep an open file under a hidden name, which would stop the removal of its directory.
+    (is_on_local_disk(file.as_raw_fd()) && has_free_space(&file)).then_some(file)
 }
 
-/// NFS and FUSE keep an open file under a hidden name, which would stop the removal of its directory.
-fn frees_in_place(path: &Path) -> bool {
-    File::open(path).is_ok_and(|file| super::fs::is_on_local_disk(file.as_raw_fd()))
+fn has_free_space(file: &File) -> bool {
+    // SAFETY: all zeros is a valid statvfs.
+    let mut stat: libc::statvfs = unsafe { std::mem::zeroed() };
+    // SAFETY: the kernel fills a struct that we own.
+    let is_known = unsafe { libc::fstatvfs(file.as_raw_fd(), &raw mut stat) } == 0;
+    is_known && stat.f_bavail >= stat.f_blocks / FREE_DIVISOR
 }
 
 /// A backup may have a hard link to the file, or be reading it. The kernel grants a write lease only to a file's sole user.
@@ -84,10 +82,11 @@ fn is_last_reference(file: &File) -> bool {
 
 fn shrink(file: &File) -> io::Result<()> {
     let (mut len, mut last) = (file.metadata()?.len(), Instant::now());
-    while len > 0 {
-        std::thread::sleep(STEP_PAUSE);
+    while len > 0 && has_free_space(file) {
+        let backlog = BACKLOG.load(Ordering::Relaxed);
+        std::thread::sleep(STEP_PAUSE * backlog as u32);
         let elapsed = std::mem::replace(&mut last, Instant::now()).elapsed();
-        len = next_len(len, elapsed, BACKLOG.load(Ordering::Relaxed));
+        len = next_len(len, elapsed, backlog);
         file.set_len(len)?;
     }
     Ok(())
@@ -95,7 +94,7 @@ fn shrink(file: &File) -> io::Result<()> {
 
 /// A step covers the time since the last one, so a busy disk gets larger steps rather than a lower rate.
 fn next_len(len: u64, elapsed: Duration, backlog: usize) -> u64 {
-    let step = elapsed.as_secs_f64() * BYTES_PER_S * (1.0 + backlog as f64 / FILES_PER_RATE);
+    let step = elapsed.as_secs_f64() * BYTES_PER_S * (1.0 + backlog as f64 / FILES_PER_RATE) / backlog as f64;
     let len = len.saturating_sub(step as u64);
     // Truncating inside a block would write it.
     len - len % crate::mem::BLOCK as u64
@@ -118,7 +117,7 @@ mod tests {
         std::fs::remove_file(&link).unwrap();
         assert!(!is_last_reference(&file));
         drop(reader);
-        assert!(is_last_reference(&file) || !super::super::fs::is_on_local_disk(file.as_raw_fd()));
+        assert!(is_last_reference(&file) || !is_on_local_disk(file.as_raw_fd()));
     }
 
     #[test]
@@ -134,8 +133,8 @@ mod tests {
 
     #[test]
     fn steps_are_small_and_grow_with_the_backlog() {
-        let step = |backlog| (1 << 30) - next_len(1 << 30, STEP_PAUSE, backlog);
-        assert_eq!([step(0) >> 10, step(FILES_MAX) >> 10], [392, 1956]);
+        let step = |backlog: usize| (1 << 30) - next_len(1 << 30, STEP_PAUSE * backlog as u32, backlog);
+        assert_eq!([step(1) >> 10, step(FILES_MAX) >> 10], [416, 1956]);
         assert_eq!(next_len(5000, STEP_PAUSE, 1), 0);
     }
 }

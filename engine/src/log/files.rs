@@ -1,13 +1,10 @@
 //! Open files: closed when the last user lets go, and a bounded cache of those opened for reading.
 
 use super::config::LogId;
-use super::limits::READ_HISTORY_BYTES;
 use crate::io::{FileId, Op, OpenMode};
 use crate::shard::Io;
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io;
-use std::ops::Range;
 use std::path::Path;
 use std::rc::Rc;
 
@@ -17,8 +14,6 @@ pub(super) struct OpenFile {
     pub(super) id: FileId,
     /// Bytes when it was opened.
     pub(super) len: u64,
-    /// One bit for each stretch of [`READ_HISTORY_BYTES`] that consumers have read to its end.
-    read_history: Cell<u128>,
 }
 
 impl std::fmt::Debug for OpenFile {
@@ -32,24 +27,8 @@ impl OpenFile {
         let done = io.call(Op::Open { path: path.to_owned(), mode, len: 0 }).await;
         let id = FileId(done.result?);
         let Op::Open { len, .. } = done.op else { unreachable!("a completion returns its op") };
-        Ok(Rc::new(OpenFile { io: io.clone(), id, len, read_history: Cell::new(0) }))
+        Ok(Rc::new(OpenFile { io: io.clone(), id, len }))
     }
-
-    /// Whether consumers have read the stretch with `position` before.
-    pub(super) fn was_read(&self, position: u64) -> bool {
-        self.read_history.get() & history_bit(position) != 0
-    }
-
-    /// The last stretch of an active segment is never complete, which keeps the page cache away from direct writes.
-    pub(super) fn note_read(&self, range: Range<u64>, sealed_bytes: Option<u64>) {
-        if history_bit(range.start) != history_bit(range.end) || sealed_bytes == Some(range.end) {
-            self.read_history.set(self.read_history.get() | history_bit(range.start));
-        }
-    }
-}
-
-fn history_bit(position: u64) -> u128 {
-    1_u128.unbounded_shl((position / READ_HISTORY_BYTES) as u32)
 }
 
 impl Drop for OpenFile {

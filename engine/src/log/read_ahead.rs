@@ -2,12 +2,12 @@
 //!
 //! The first read of a range is direct, which costs no copy and keeps a one-time catch-up from flushing the page cache. A range that is
 //! read again goes through the page cache, so that the machine's free memory serves further replays. Checksums are verified either
-//! way, and only a direct read can declare a batch corrupt.
+//! way, and a bad one from the page cache is confirmed by a direct read.
 
 use super::config::LogId;
 use super::event::ReadError;
 use super::files::{OpenFile, Route};
-use super::limits::{BLOCK_BYTES, READ_AHEAD_BYTES_MAX, READ_BYTES};
+use super::limits::{BLOCK_BYTES, READ_AHEAD_BYTES_MAX, READ_BYTES, READ_HISTORY_BYTES};
 use super::read_cache::{Extent, Location, ReadCache, Use};
 use super::reader::{PlanSegment, Reader};
 use super::scan::{Next, judge};
@@ -16,8 +16,9 @@ use crate::io::Op;
 use crate::mem::Buf;
 use crate::shard::{Class, Permit};
 use protocol::batch::layout::HEADER_LEN;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io;
+use std::ops::Range;
 use std::rc::Rc;
 
 /// What to read of a segment.
@@ -29,6 +30,28 @@ pub(super) struct Load {
     pub(super) wanted_bytes: usize,
     /// The read stops at this position.
     pub(super) end: u64,
+}
+
+/// One bit for each stretch of a segment, of [`READ_HISTORY_BYTES`], that consumers have read to its end.
+#[derive(Debug, Default)]
+pub(super) struct ReadHistory(Cell<u128>);
+
+impl ReadHistory {
+    /// Whether consumers have read the stretch with `position` before.
+    fn was_read(&self, position: u64) -> bool {
+        self.0.get() & history_bit(position) != 0
+    }
+
+    /// The last stretch of an active segment is never complete, which mostly keeps the page cache away from direct writes.
+    fn note_read(&self, range: Range<u64>, sealed_bytes: Option<u64>) {
+        if history_bit(range.start) != history_bit(range.end) || sealed_bytes == Some(range.end) {
+            self.0.set(self.0.get() | history_bit(range.start));
+        }
+    }
+}
+
+fn history_bit(position: u64) -> u128 {
+    1_u128.unbounded_shl((position / READ_HISTORY_BYTES) as u32)
 }
 
 /// Marks a read as in flight until it ends or its task is dropped.
@@ -54,13 +77,19 @@ impl Reader {
         self.cache.borrow_mut().serve(batch, self.io.now())
     }
 
-    /// Reads `bytes` from `position` on in a task of its own, as far as the cache lacks them and has room.
-    pub(super) fn read_ahead(&self, log: LogId, segment: &PlanSegment, position: u64, bytes: usize) {
+    /// Reads `bytes` from `position` on in a task of its own, as far as the cache lacks them and has room. `batch_bytes` is as in [`Load`].
+    pub(super) fn read_ahead(
+        &self,
+        log: LogId,
+        segment: &PlanSegment,
+        position: u64,
+        mut batch_bytes: usize,
+        bytes: usize,
+    ) {
         let (mut batch, bytes) = (Location { log, segment: segment.base, position }, bytes.min(READ_AHEAD_BYTES_MAX));
         let (reader, segment) = (self.clone(), segment.clone());
         self.io.spawn(async move {
             let (end, wanted_bytes) = (segment.limit.min(position + bytes as u64), bytes.min(READ_BYTES));
-            let mut batch_bytes = HEADER_LEN;
             while batch.position < end && reader.is_sound(log, &segment) {
                 let cached = reader.cache.borrow().peek(batch).map(|(_, extent)| extent.clone());
                 let load = Load { batch, batch_bytes, wanted_bytes, end: segment.limit };
@@ -70,7 +99,9 @@ impl Reader {
                     None if reader.may_read_ahead(load) => reader.load(&segment, load, Use::Ahead).await.ok(),
                     None => None,
                 };
-                let Some(extent) = extent.filter(|extent| extent.verified_end > batch.position) else { return };
+                let advances =
+                    |extent: &Extent| extent.verified_end > batch.position || extent.next_batch_bytes > batch_bytes;
+                let Some(extent) = extent.filter(advances) else { return };
                 (batch.position, batch_bytes) = (extent.verified_end, extent.next_batch_bytes);
             }
         });
@@ -90,25 +121,26 @@ impl Reader {
     pub(super) async fn load(&self, segment: &PlanSegment, mut load: Load, usage: Use) -> Result<Extent, ReadError> {
         let batch = load.batch;
         let _loading = self.begin_load(load, usage).await;
-        let direct = self.file(batch.log, segment, Route::Direct).await?;
-
-        let granted_bytes = self.scheduler.admit(&self.io, Background::CatchUp, load.len(load.wanted_bytes)).await;
         if let Some(cached_from) = self.cache.borrow().next_position(batch) {
             load.end = load.end.min(cached_from.max(batch.position + load.batch_bytes as u64) + HEADER_LEN as u64);
         }
-        let len = load.len(granted_bytes);
 
-        let is_replay = direct.was_read(batch.position) && self.is_sound(batch.log, segment);
+        let is_replay = segment.read_history.was_read(batch.position) && self.is_sound(batch.log, segment);
+        let len = load.len(load.wanted_bytes);
         let replayed = if is_replay { self.read_page_cache(segment, batch, len).await } else { None };
         let (extent, is_intact) = match replayed {
             Some(extent) => (extent, true),
             None => {
+                let direct = self.file(batch.log, segment, Route::Direct).await?;
+                // The pause holds the permit, or many readers would keep the disk busy between them.
+                let _turn = self.class.acquire().await;
+                let len = load.len(self.scheduler.admit(&self.io, Background::CatchUp, len).await);
                 let read = self.read_extent(&direct, segment, batch.position, len).await;
                 read.map_err(|error| self.failed(batch.log, segment, &error))?
             }
         };
 
-        direct.note_read(batch.position..extent.verified_end, segment.sealed_bytes());
+        segment.read_history.note_read(batch.position..extent.verified_end, segment.sealed_bytes());
         if is_intact && extent.verified_end > batch.position && self.is_sound(batch.log, segment) {
             self.cache.borrow_mut().insert(batch, extent.clone(), usage, self.io.now());
         }
@@ -128,6 +160,8 @@ impl Reader {
 
     async fn read_page_cache(&self, segment: &PlanSegment, batch: Location, len: usize) -> Option<Extent> {
         let file = self.file(batch.log, segment, Route::PageCache).await.ok()?;
+        // It usually costs no disk I/O, so it does not pause for commits.
+        let _turn = self.class.acquire().await;
         let (extent, is_intact) = self.read_extent(&file, segment, batch.position, len).await.ok()?;
         is_intact.then_some(extent)
     }
@@ -141,9 +175,7 @@ impl Reader {
         len: usize,
     ) -> io::Result<(Extent, bool)> {
         let at = position - position % BLOCK_BYTES;
-        let turn = self.class.acquire().await;
         let done = self.io.call(Op::Read { file: file.id, at, buf: Buf::counted(len, &self.held) }).await;
-        drop(turn);
         done.result?;
         let Op::Read { mut buf, .. } = done.op else { unreachable!("a completion returns its op") };
         buf.truncate((segment.limit - at) as usize);

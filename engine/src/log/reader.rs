@@ -8,7 +8,7 @@ use super::index::{HeaderRule, SegmentIndex, Start, epoch_at};
 use super::index_cache::IndexCache;
 use super::limits::{BLOCK_BYTES, INDEX_BYTES_MAX, MISSING_MS_MAX, OPEN_PAUSE_MS, READ_AHEAD_FETCHES, READ_BYTES};
 use super::names;
-use super::read_ahead::Load;
+use super::read_ahead::{Load, ReadHistory};
 use super::read_cache::{Location, ReadCache, Use};
 use super::repair::Suspects;
 use super::scan::{Damage, Next, Stop, judge};
@@ -81,6 +81,7 @@ pub(super) struct PlanSegment {
     pub(super) damage: Rc<RefCell<Vec<Damage>>>,
     /// The bounds of that damage are exact.
     pub(super) is_surveyed: bool,
+    pub(super) read_history: Rc<ReadHistory>,
 }
 
 impl PlanSegment {
@@ -186,7 +187,7 @@ impl Reader {
         // Reading one fetch ahead is a guess. A cache hit confirms that the consumer is sequential.
         if taken > 0 && walk.position < segment.limit {
             let fetches = if walk.has_hit_cache { READ_AHEAD_FETCHES } else { 1 };
-            self.read_ahead(plan.id, segment, walk.position, taken * fetches);
+            self.read_ahead(plan.id, segment, walk.position, walk.needed, taken * fetches);
         }
         let reached = reached && !(found.is_empty() && marks::planted!("engine: pass over a batch that does not fit"));
         Ok(reached.then_some(found))
@@ -425,6 +426,7 @@ impl<'a> Walk<'a> {
                         }
                     }
                     self.position += range.len() as u64;
+                    self.needed = HEADER_LEN;
                     self.rule.passed(view.next_offset());
                 }
             }

@@ -11,6 +11,7 @@ use super::kafka_indexes::KafkaIndexes;
 use super::limits::CHUNK_MIN;
 use super::names;
 use super::rate::Rate;
+use super::read_ahead::ReadHistory;
 use super::recovery::RecoverHints;
 use super::scan::Damage;
 use super::set::{LogJournal, Relocation, RepairPass};
@@ -232,6 +233,7 @@ pub(super) struct Segment {
     pub(super) damage: Rc<RefCell<Vec<Damage>>>,
     /// A repair has found the exact bounds of that damage.
     pub(super) is_surveyed: bool,
+    pub(super) read_history: Rc<ReadHistory>,
     /// The file, while its name changes.
     pub(super) unsettled: Option<Rc<OpenFile>>,
 }
@@ -441,6 +443,7 @@ impl Log {
             is_sealed: false,
             damage: Rc::default(),
             is_surveyed: false,
+            read_history: Rc::default(),
             unsettled: None,
         });
         let mut writer = Writer::new(base, Mark { position: 0, offset: base, header_crc: 0 });
@@ -493,6 +496,7 @@ impl Segment {
             is_sealed: true,
             damage: Rc::default(),
             is_surveyed: false,
+            read_history: Rc::default(),
             unsettled: None,
         }
     }

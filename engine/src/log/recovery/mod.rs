@@ -531,6 +531,7 @@ impl RecoveredLog {
                 ours: self.ours,
                 damage: Rc::new(RefCell::new(damage)),
                 is_surveyed: false,
+                read_history: Rc::default(),
                 unsettled: None,
             });
             if at == last {

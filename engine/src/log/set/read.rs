@@ -123,6 +123,7 @@ impl Log {
             open: segment.unsettled.clone(),
             damage: Rc::clone(&segment.damage),
             is_surveyed: segment.is_surveyed,
+            read_history: Rc::clone(&segment.read_history),
             start: match &segment.index {
                 SegmentIndexState::Memory(index) => Some(start(index)),
                 SegmentIndexState::File => None,

@@ -251,14 +251,16 @@ impl LogSet {
         check.grow(upto.0, upto.1);
         // Producers wait for the last step, so it yields to no one.
         let yields = check.left() > RELOCATE_BYTES as u64;
-        let schedulers = [log.name.data_dir(), &moving.to].map(|data| self.scheduler(data));
+        let [source, target] = [log.name.data_dir(), &moving.to].map(|data| self.scheduler(data));
         moving.is_busy = true;
         let (io, class) = (self.io.clone(), self.relocations.class.clone());
         self.step(id, async move {
             let _turn = class.acquire().await;
             let mut bytes = RELOCATE_BYTES;
-            for scheduler in schedulers.iter().filter(|_| yields) {
-                bytes = bytes.min(scheduler.admit(&io, Background::Maintenance, bytes).await);
+            if yields {
+                // The source sets the size: there the log's own commits earn the credit that lets the copy catch up.
+                bytes = source.admit(&io, Background::Maintenance, bytes).await;
+                target.admit(&io, Background::Maintenance, bytes).await;
             }
             Step::Copied { base, copied: CopyJob { from, to, check }.run(&io, bytes).await }
         });

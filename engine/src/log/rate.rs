@@ -13,8 +13,9 @@ const HOT_SHARE_DIVISOR: u64 = 5;
 
 const WINDOW_MS: u64 = 500;
 
-/// A surge counts after this long, which is before its flushes would cause a journal to be created.
+/// A surge counts after this long and this many bytes, which is before its flushes would cause a journal to be created.
 const SURGE_MS: u64 = 10;
+const SURGE_BYTES: u64 = 256 << 10;
 
 #[derive(Default)]
 pub(super) struct Rate {
@@ -41,8 +42,8 @@ impl Rate {
             (self.since, self.bytes, self.settled_bytes_per_s) = (now, 0, current);
         }
         self.bytes_per_s = self.settled_bytes_per_s.max(self.bytes.saturating_mul(1000 / WINDOW_MS));
-        self.recent_bytes_per_s =
-            if current / 4 > self.settled_bytes_per_s { current } else { self.settled_bytes_per_s };
+        let is_surge = self.bytes >= SURGE_BYTES && current / 4 > self.settled_bytes_per_s;
+        self.recent_bytes_per_s = if is_surge { current } else { self.settled_bytes_per_s };
     }
 
     pub(super) fn is_hot(&self, shard: &Rate) -> bool {
@@ -78,7 +79,7 @@ mod tests {
 
     #[test]
     fn few_or_very_busy_logs_are_hot_within_milliseconds() {
-        assert!(hot_ms(4, 20) >= 1990 && hot_ms(50, 40) >= 1990);
+        assert!(hot_ms(4, 20) >= 1980 && hot_ms(50, 40) >= 1980);
         assert_eq!([hot_ms(1, 5), hot_ms(10, 20), hot_ms(100, 2)], [0; 3]);
     }
 }

@@ -4,22 +4,13 @@
 //! a shared machine drifts. Rounds go over all scenarios before the next begins, so that an interrupted comparison has a
 //! little of everything. Never do two things run at once.
 
-use crate::disk::Fio;
-use crate::load::Pace;
-use crate::measure::{self, Context};
-use crate::peers::contender::RINGLOG_NONE;
+use crate::measure::{self, Baseline, Context};
 use crate::peers::{Contender, Peer};
 use crate::results::{Pair, Results};
-use crate::scenario::{ClusterWork, Scenario, Work};
+use crate::scenario::Scenario;
 use crate::{machine, report};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-
-/// Files that fio writes in turn, at most: each wants a whole block, however many there are.
-const FIO_FILES_MAX: usize = 100;
-
-/// Writes that fio keeps under way, at most: no device takes more at once.
-const FIO_DEPTH_MAX: usize = 256;
 
 /// What is compared.
 #[derive(Clone, Debug)]
@@ -48,7 +39,7 @@ impl Plan {
     pub fn expect(&self, scenario: &Scenario) -> Duration {
         let timing = &self.context.timing;
         let runs: Duration = self.contenders(scenario).iter().map(|c| timing.expect(&scenario.work, *c)).sum();
-        runs + Duration::from_secs(yardstick(scenario, timing.fio_s).map_or(0, |fio| fio.seconds + 2))
+        runs + Duration::from_secs(Baseline::expect_s(scenario, timing.fio_s))
     }
 
     /// How long all of it will take.
@@ -114,42 +105,27 @@ pub fn run(plan: &Plan, results: &mut Results) -> std::io::Result<Outcome> {
 /// One pair, in the order that the round asks for.
 fn pair(plan: &Plan, scenario: &Scenario, contenders: &[Contender], round: usize) -> Result<Pair, String> {
     let context = &plan.context;
-    let timing = context.timing;
-    let fio_mb_per_s = yardstick(scenario, timing.fio_s).and_then(|fio| {
-        let mb_per_s = fio.mb_per_s(&context.dir, context.broker_cpu);
-        println!("    fio, same minute: {}", mb_per_s.map_or("not installed".into(), |d| format!("{d:.0} MB/s")));
-        mb_per_s
-    });
+    let baseline = Baseline::measure(context, scenario);
+    let fio_mb_per_s = baseline.mb_per_s;
+    if Baseline::expect_s(scenario, context.timing.fio_s) > 0 {
+        let result = fio_mb_per_s
+            .map(|it| format!("{it:.0} MB/s"))
+            .or(baseline.flush_us.map(|it| format!("{it:.0} µs per flush")));
+        println!("    fio, same minute: {}", result.as_deref().unwrap_or("not installed"));
+    }
+
     let mut order = contenders.to_vec();
     if round % 2 == 1 {
         order.reverse();
     }
     let mut runs = Vec::new();
     for contender in order {
-        let figures = measure::run(context, scenario, contender)
+        let figures = measure::run_against(context, scenario, contender, baseline)
             .map_err(|error| format!("{} failed: {error}", contender.name()))?;
         println!("    {}", report::line(contender, &figures));
         runs.push((contender.id().to_owned(), figures));
     }
     Ok(Pair { scenario: scenario.name.clone(), round, fio_mb_per_s, runs, facts: facts(context) })
-}
-
-/// What a produce load is held against: fio with its durability, block size, depth and files. For others what the disk takes at most.
-/// The faults of a cluster are held against nothing.
-fn yardstick(scenario: &Scenario, seconds: u64) -> Option<Fio> {
-    let any = Fio { block: 1 << 20, depth: 8, files: 1, synced: false, ramp_s: 0, seconds };
-    let load = match &scenario.work {
-        Work::Produce(load) | Work::Cluster(ClusterWork::Produce(load)) => load,
-        Work::Cluster(_) => return None,
-        _ => return Some(any),
-    };
-    let depth = match load.pace {
-        Pace::Closed { depth } => load.connections * depth,
-        Pace::Open { .. } => load.connections,
-    };
-    let files = usize::try_from(load.partitions).unwrap_or(1).min(FIO_FILES_MAX);
-    let synced = scenario.ours != RINGLOG_NONE;
-    Some(Fio { block: load.batch.next_multiple_of(4096), depth: depth.min(FIO_DEPTH_MAX), files, synced, ..any })
 }
 
 /// What a pair was measured on, and when.

@@ -25,28 +25,65 @@ pub struct Fio {
 impl Fio {
     /// Megabytes (10^6) a second in a gigabyte of files under `parent`; `None` without fio.
     pub fn mb_per_s(&self, parent: &Path, cpu: usize) -> Option<f64> {
-        let folder = tempfile::Builder::new().prefix("ringlog-fio-").tempdir_in(parent).ok()?;
-        let output = Command::new("taskset")
-            .args(["-c", &cpu.to_string(), "fio", "--name=w", "--rw=write", "--size=1g", "--ioengine=io_uring"])
-            .args(["--direct=1", "--overwrite=1", "--time_based", "--output-format=json"])
-            .args(self.synced.then_some("--sync=dsync"))
-            .args([format!("--nrfiles={}", self.files), "--file_service_type=roundrobin:1".to_owned()])
-            .arg(format!("--bs={}", self.block))
-            .arg(format!("--iodepth={}", self.depth))
-            .arg(format!("--ramp_time={}", self.ramp_s))
-            .arg(format!("--runtime={}", self.seconds))
-            .arg(format!("--directory={}", folder.path().display()))
-            .output()
-            .ok()?;
-        fio_mb_per_s(&output.stdout)
+        FioFiles::new(parent, cpu)?.write_mb_per_s(self)
     }
 }
 
-/// The write bandwidth in fio's JSON, which notes of fio's may precede.
+/// A gigabyte of files that several runs of fio share, so that it is laid out once. Every result is `None` without fio.
+pub(crate) struct FioFiles {
+    directory: tempfile::TempDir,
+    cpu: usize,
+}
+
+impl FioFiles {
+    pub(crate) fn new(parent: &Path, cpu: usize) -> Option<FioFiles> {
+        Some(FioFiles { directory: tempfile::Builder::new().prefix("ringlog-fio-").tempdir_in(parent).ok()?, cpu })
+    }
+
+    pub(crate) fn write_mb_per_s(&self, fio: &Fio) -> Option<f64> {
+        fio_mb_per_s(&self.run(fio, &["--rw=write"])?)
+    }
+
+    pub(crate) fn read_mb_per_s(&self, fio: &Fio) -> Option<f64> {
+        Some(fio_figure(&self.run(fio, &["--rw=read"])?, "/read/bw_bytes")? / 1e6)
+    }
+
+    pub(crate) fn write_mean_us(&self, fio: &Fio) -> Option<f64> {
+        Some(fio_figure(&self.run(fio, &["--rw=write"])?, "/write/lat_ns/mean")? / 1e3)
+    }
+
+    pub(crate) fn paced_p99_us(&self, fio: &Fio, writes_per_s: f64) -> Option<f64> {
+        let output =
+            self.run(fio, &["--rw=write", "--lat_percentiles=1", &format!("--rate_iops={writes_per_s:.0}")])?;
+        Some(fio_figure(&output, "/write/lat_ns/percentile/99.000000")? / 1e3)
+    }
+
+    fn run(&self, fio: &Fio, options: &[&str]) -> Option<Vec<u8>> {
+        let output = Command::new("taskset")
+            .args(["-c", &self.cpu.to_string(), "fio", "--name=w", "--size=1g", "--ioengine=io_uring"])
+            .args(["--direct=1", "--overwrite=1", "--time_based", "--output-format=json"])
+            .args(options)
+            .args(fio.synced.then_some("--sync=dsync"))
+            .args([format!("--nrfiles={}", fio.files), "--file_service_type=roundrobin:1".to_owned()])
+            .arg(format!("--bs={}", fio.block))
+            .arg(format!("--iodepth={}", fio.depth))
+            .arg(format!("--ramp_time={}", fio.ramp_s))
+            .arg(format!("--runtime={}", fio.seconds))
+            .arg(format!("--directory={}", self.directory.path().display()))
+            .output();
+        Some(output.ok()?.stdout)
+    }
+}
+
 fn fio_mb_per_s(output: &[u8]) -> Option<f64> {
+    Some(fio_figure(output, "/write/bw_bytes")? / 1e6)
+}
+
+/// A figure of the first job in fio's JSON, which its notes may precede.
+fn fio_figure(output: &[u8], pointer: &str) -> Option<f64> {
     let begin = output.iter().position(|b| *b == b'{')?;
     let json: serde_json::Value = serde_json::from_slice(&output[begin..]).ok()?;
-    json["jobs"][0]["write"]["bw_bytes"].as_f64().filter(|b| *b > 0.0).map(|bytes| bytes / 1e6)
+    json["jobs"][0].pointer(pointer)?.as_f64().filter(|value| *value > 0.0)
 }
 
 /// Free bytes of the file system that holds `path`.
@@ -56,11 +93,19 @@ pub fn free_bytes(path: &Path) -> u64 {
 
 /// Bytes that the device below `path` was given to write since the machine started; `None` where there is no such count.
 pub fn written_bytes(path: &Path) -> Option<u64> {
+    sectors_written(&device_stat(path)?).map(|sectors| sectors * 512)
+}
+
+/// Like [`written_bytes`], for reads.
+pub(crate) fn read_bytes(path: &Path) -> Option<u64> {
+    device_stat(path)?.split_whitespace().nth(2)?.parse().ok().map(|sectors: u64| sectors * 512)
+}
+
+fn device_stat(path: &Path) -> Option<String> {
     use std::os::unix::fs::MetadataExt;
     let device = fs::metadata(path).ok()?.dev();
     let (major, minor) = (nix::sys::stat::major(device), nix::sys::stat::minor(device));
-    let stat = fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/stat")).ok()?;
-    sectors_written(&stat).map(|sectors| sectors * 512)
+    fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/stat")).ok()
 }
 
 /// The seventh field of a device's `stat`.

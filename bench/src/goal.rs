@@ -45,6 +45,19 @@ pub const RESIDENT: Metric = Metric { key: "resident_mb", title: "resident", uni
 /// Resident memory for each idle connection.
 pub const PER_CONNECTION: Metric = Metric { key: "kib_per_connection", title: "per connection", unit: "KiB" };
 
+/// The most resident memory since the broker started.
+pub const PEAK_RESIDENT: Metric = Metric { key: "peak_resident_mb", title: "peak resident", unit: "MB" };
+/// The highest p99 of any window, divided by fio's p99 at the same rate.
+pub const WORST_WINDOW: Metric =
+    Metric { key: "worst_window_of_fio", title: "p99 of the worst window", unit: "× fio's" };
+/// Producers' p99 beside a cold read, divided by their p99 without it.
+pub const P99_OF_QUIET: Metric = Metric { key: "p99_of_quiet", title: "produce p99", unit: "× that without the read" };
+/// Mean latency, less one flush by fio for a broker that flushes.
+pub const MEAN_LESS_FLUSH: Metric = Metric { key: "mean_less_flush_us", title: "mean less one flush", unit: "µs" };
+/// CPU time per record beside idle partitions, divided by that without them.
+pub const IDLE_PARTITION_FACTOR: Metric =
+    Metric { key: "idle_partition_factor", title: "CPU per record", unit: "× that without idle partitions" };
+
 /// Making partitions, until all have a leader.
 pub const CREATED: Metric = Metric { key: "created_s", title: "created", unit: "s" };
 /// Until each new partition has a record.

@@ -12,6 +12,7 @@
 pub mod frames;
 
 pub mod stats;
+mod warm_up;
 
 pub mod load;
 

@@ -11,15 +11,24 @@ const LATENCY_MAX_US: u64 = 60_000_000;
 pub const CURVE: &[f64] =
     &[0.0, 10.0, 25.0, 50.0, 75.0, 90.0, 95.0, 97.5, 99.0, 99.5, 99.75, 99.9, 99.95, 99.99, 99.999, 100.0];
 
+/// Length of the windows that each get their own p99, in seconds.
+pub const WINDOW_S: u64 = 4;
+
 /// Microseconds, counted.
 #[derive(Debug)]
-pub struct Latency(Histogram<u64>);
+pub struct Latency {
+    all: Histogram<u64>,
+    /// The current window.
+    window: Histogram<u64>,
+    /// The p99 of each earlier window; 0 if it had no response.
+    window_p99s: Vec<u64>,
+}
 
 impl Default for Latency {
     fn default() -> Self {
         #[expect(clippy::expect_used, reason = "constant bounds that hdrhistogram documents as valid")]
         let histogram = Histogram::new_with_bounds(1, LATENCY_MAX_US, 3).expect("valid bounds");
-        Latency(histogram)
+        Latency { window: histogram.clone(), all: histogram, window_p99s: Vec::new() }
     }
 }
 
@@ -27,12 +36,27 @@ impl Latency {
     /// Counts one.
     pub fn record(&mut self, latency: Duration) {
         let us = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
-        self.0.saturating_record(us.clamp(1, LATENCY_MAX_US));
+        self.all.saturating_record(us.clamp(1, LATENCY_MAX_US));
+        self.window.saturating_record(us.clamp(1, LATENCY_MAX_US));
     }
 
     /// The value below which `percent` of all lie, in microseconds.
     pub fn at(&self, percent: f64) -> u64 {
-        self.0.value_at_quantile(percent / 100.0)
+        self.all.value_at_quantile(percent / 100.0)
+    }
+
+    /// Closes the windows that ended before `at`.
+    fn advance(&mut self, at: Duration) {
+        while (self.window_p99s.len() as u64) < at.as_secs() / WINDOW_S {
+            self.window_p99s.push(self.window.value_at_quantile(0.99));
+            self.window.reset();
+        }
+    }
+
+    /// The p99 of each whole window of a run.
+    fn by_window(&self, elapsed: Duration) -> Vec<u64> {
+        let all = self.window_p99s.iter().copied().chain([self.window.value_at_quantile(0.99)]);
+        all.take((elapsed.as_secs() / WINDOW_S) as usize).collect()
     }
 }
 
@@ -63,6 +87,7 @@ pub struct Side {
 impl Side {
     /// Counts one answer that came `at` after the window began.
     pub fn answered(&mut self, latency: Duration, bytes: usize, records: usize, at: Duration) {
+        self.latency.advance(at);
         self.latency.record(latency);
         self.requests += 1;
         self.bytes += bytes as u64;
@@ -90,6 +115,7 @@ impl Side {
             "p99_us": self.latency.at(99.0),
             "p999_us": self.latency.at(99.9),
             "max_us": self.latency.at(100.0),
+            "window_p99_us": self.latency.by_window(elapsed),
             "curve": CURVE.iter().map(|p| json!([p, self.latency.at(*p)])).collect::<Vec<_>>(),
             "timeline": whole.iter().map(|s| json!([s.bytes as f64 / 1e6, s.slowest_us])).collect::<Vec<_>>(),
         })
@@ -143,6 +169,16 @@ impl std::fmt::Display for Stats {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_whole_window_has_its_own_p99() {
+        let mut side = Side::default();
+        for (at_ms, us) in [(0, 900), (3_999, 10), (4_000, 20), (12_500, 30)] {
+            side.answered(Duration::from_micros(us), 1, 1, Duration::from_millis(at_ms));
+        }
+        assert_eq!(side.latency.by_window(Duration::from_secs(13)), [900, 20, 0]);
+        assert_eq!(side.latency.by_window(Duration::from_secs(16)), [900, 20, 0, 30]);
+    }
 
     #[test]
     fn answers_fall_into_their_second_and_the_begun_one_is_left_out() {

@@ -6,7 +6,7 @@ use bench::measure;
 use bench::peers::Peer;
 use bench::report::manual;
 use bench::results::Results;
-use bench::scenario::{Scenario, Timing, Work, table};
+use bench::scenario::{Scenario, Timing, table};
 use bench::{machine, report};
 use clap::{Args, ValueEnum};
 use std::path::{Path, PathBuf};
@@ -60,6 +60,9 @@ pub(crate) struct Compare {
     /// Least seconds of warm-up of a JVM [default: 20, quick: 6].
     #[arg(long)]
     warm_jvm: Option<u64>,
+    /// Most seconds of warm-up of a JVM that is still getting faster [default: 120, quick: 13].
+    #[arg(long)]
+    warm_jvm_max: Option<u64>,
     /// Gigabytes of logs before a restart [default: 20, quick: 4].
     #[arg(long)]
     restart_gb: Option<f64>,
@@ -162,7 +165,7 @@ impl Compare {
             seconds: self.seconds.unwrap_or(base.seconds),
             warm_s: self.warm.unwrap_or(base.warm_s),
             warm_jvm_s: self.warm_jvm.unwrap_or(base.warm_jvm_s),
-            warm_jvm_max_s: base.warm_jvm_max_s.max(self.warm_jvm.unwrap_or(0)),
+            warm_jvm_max_s: self.warm_jvm_max.unwrap_or(base.warm_jvm_max_s).max(self.warm_jvm.unwrap_or(0)),
             restart_bytes: self.restart_gb.map_or(base.restart_bytes, |gb| (gb * 1e9) as u64),
             busy_s: self.busy_seconds.unwrap_or(base.busy_s),
             kills_s: self.kills_seconds.unwrap_or(base.kills_s),
@@ -184,8 +187,7 @@ impl Compare {
     fn check_programs(&self, plan: &Plan) -> Result<(), String> {
         let tools = &plan.context.tools;
         measure::present(&tools.ringlog, "`cargo build --release -p node` first")?;
-        let needs_jars = plan.peers.contains(&Peer::Kafka)
-            || plan.scenarios.iter().any(|s| s.work == Work::Java || s.is_cluster() || s.has_transactions());
+        let needs_jars = plan.peers.contains(&Peer::Kafka) || plan.scenarios.iter().any(Scenario::needs_java_clients);
         if needs_jars {
             measure::present(&tools.kafka_libs, "`cargo xtask install` fetches Kafka 4.3.1")?;
         }

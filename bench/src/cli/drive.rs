@@ -1,7 +1,8 @@
 //! The load generator's commands.
 
 use bench::append;
-use bench::load::{self, Goes, Pace, Plan, Readers, Sends, Window, Writers, nats};
+use bench::load::{self, Goes, Options, Pace, Plan, Readers, Sends, Window, Writers, nats};
+use bench::peers::tls;
 use bench::stats::Stats;
 use clap::{Args, ValueEnum};
 use std::net::SocketAddr;
@@ -13,6 +14,9 @@ struct Target {
     /// The broker.
     #[arg(long, default_value = "127.0.0.1:9092")]
     bootstrap: SocketAddr,
+    /// Connect with TLS, and trust the CA in this PEM file.
+    #[arg(long, value_name = "FILE")]
+    ca: Option<PathBuf>,
     /// An existing topic.
     #[arg(long, default_value = "bench")]
     topic: String,
@@ -38,6 +42,12 @@ struct Times {
     /// Answers before that, at least.
     #[arg(long, default_value_t = 0)]
     warm_up_requests: u64,
+    /// Also warm up until the rate stops rising.
+    #[arg(long)]
+    warm_up_until_flat: bool,
+    /// And until the JIT compiler of this local JVM is nearly idle; may be repeated.
+    #[arg(long, value_name = "PID", requires = "warm_up_until_flat")]
+    jvm_pid: Vec<u32>,
     /// Seconds after which the warm-up ends whatever was answered.
     #[arg(long, default_value_t = 60)]
     warm_up_max: u64,
@@ -124,6 +134,9 @@ pub(crate) struct Produce {
     /// For `produce` to a cluster: the address of each partition's leader, in order.
     #[arg(long, value_delimiter = ',')]
     leaders: Vec<SocketAddr>,
+    /// Attach a consumer to each partition: the partitions' current end offsets, in order.
+    #[arg(long, value_delimiter = ',', value_name = "OFFSETS")]
+    consume_from: Vec<i64>,
 }
 
 impl Produce {
@@ -133,29 +146,37 @@ impl Produce {
             return Err("--leaders needs one address, and at least one connection, for each partition".into());
         }
         let writers = Writers { leaders: self.leaders.clone(), ..self.records.writers(&self.target) };
-        let window = self.times.window();
-        let json = self.target.json;
-        let stats = match self.protocol {
-            Protocol::Kafka => {
-                let plan = Plan { address: self.target.bootstrap, writers: Some(writers), readers: None, window };
-                load::run(&plan, || begun(json))
+        if self.protocol == Protocol::Nats {
+            if self.target.ca.is_some() || !self.consume_from.is_empty() {
+                return Err("--ca and --consume-from need --protocol kafka".into());
             }
-            Protocol::Nats => nats::run(self.target.bootstrap, &writers, window, || begun(json)),
-        };
-        tell(stats.map_err(|e| e.to_string())?, json)
+            let json = self.target.json;
+            let stats = nats::run(self.target.bootstrap, &writers, self.times.window(), || begun(json));
+            return tell(stats.map_err(|e| e.to_string())?, json);
+        }
+        self.drive(writers, (!self.consume_from.is_empty()).then(|| self.consumers()))
     }
 
     pub(crate) fn end_to_end(&self) -> Result<(), String> {
         self.records.needs_a_rate("end-to-end")?;
-        let writers = self.records.writers(&self.target);
-        let readers = Readers {
+        self.drive(self.records.writers(&self.target), Some(self.consumers()))
+    }
+
+    fn consumers(&self) -> Readers {
+        Readers {
             topic: self.target.topic.clone(),
             partitions: self.target.partitions,
             connections: usize::try_from(self.target.partitions).unwrap_or(1),
             max_bytes: 1 << 20,
             goes: Goes::Follow,
-        };
-        drive(&self.target, Some(writers), Some(readers), self.times.window())
+        }
+    }
+
+    fn drive(&self, writers: Writers, readers: Option<Readers>) -> Result<(), String> {
+        if ![0, self.target.partitions as usize].contains(&self.consume_from.len()) {
+            return Err("--consume-from needs one offset for each partition".into());
+        }
+        drive(&self.target, Some(writers), readers, &self.times, &self.consume_from)
     }
 }
 
@@ -183,7 +204,7 @@ impl Commit {
             acks: -1,
             sends: Sends::Commits,
         };
-        drive(&self.target, Some(writers), None, self.times.window())
+        drive(&self.target, Some(writers), None, &self.times, &[])
     }
 }
 
@@ -196,6 +217,9 @@ pub(crate) struct Fetch {
     /// Most bytes an answer may hold.
     #[arg(long, default_value_t = 1_000_000)]
     max_bytes: i32,
+    /// Stop when every connection has reached the end of its partition.
+    #[arg(long)]
+    once: bool,
 }
 
 impl Fetch {
@@ -205,9 +229,9 @@ impl Fetch {
             partitions: self.target.partitions,
             connections: self.target.connections,
             max_bytes: self.max_bytes,
-            goes: Goes::Round,
+            goes: if self.once { Goes::Once } else { Goes::Round },
         };
-        drive(&self.target, None, Some(readers), self.times.window())
+        drive(&self.target, None, Some(readers), &self.times, &[])
     }
 }
 
@@ -240,7 +264,7 @@ impl CatchUp {
             max_bytes: self.max_bytes,
             goes: Goes::Once,
         };
-        drive(&self.target, Some(self.records.writers(&self.target)), Some(readers), self.times.window())
+        drive(&self.target, Some(self.records.writers(&self.target)), Some(readers), &self.times, &[])
     }
 }
 
@@ -288,9 +312,22 @@ impl Append {
     }
 }
 
-fn drive(target: &Target, writers: Option<Writers>, readers: Option<Readers>, window: Window) -> Result<(), String> {
-    let plan = Plan { address: target.bootstrap, writers, readers, window };
-    tell(load::run(&plan, || begun(target.json)).map_err(|e| e.to_string())?, target.json)
+fn drive(
+    target: &Target,
+    writers: Option<Writers>,
+    readers: Option<Readers>,
+    times: &Times,
+    start_offsets: &[i64],
+) -> Result<(), String> {
+    let trusted = target.ca.as_ref().map(|ca| tls::trusting(ca).map_err(|e| format!("{}: {e}", ca.display())));
+    let options = Options {
+        protection: trusted.transpose()?.unwrap_or_default(),
+        warm_until_flat: times.warm_up_until_flat,
+        jvm_pids: times.jvm_pid.clone(),
+        start_offsets: start_offsets.to_vec(),
+    };
+    let plan = Plan { address: target.bootstrap, writers, readers, window: times.window() };
+    tell(load::run_with(&plan, &options, || begun(target.json), || false).map_err(|e| e.to_string())?, target.json)
 }
 
 /// Tells the comparison that counting begins.

@@ -10,6 +10,7 @@ mod outbox;
 mod plan;
 mod reader;
 mod run;
+mod socket;
 
 pub mod nats;
 
@@ -19,8 +20,9 @@ mod fake;
 mod tests;
 
 pub(crate) use clock::cpu_time;
-pub use plan::{Goes, LoadError, Pace, Plan, Readers, Sends, Window, Writers};
-pub use run::{run, run_until};
+pub use plan::{Goes, LoadError, Options, Pace, Plan, Readers, Sends, Window, Writers};
+pub use run::{run, run_until, run_with};
+pub(crate) use socket::connect;
 
 use protocol::client::Incoming;
 use std::io::{self, Write};

@@ -154,7 +154,7 @@ pub fn run(
         conns.push(made);
     }
     let mut clock = WindowClock::new(window, begin);
-    let (mut busy, mut stats, mut from) = (Busy::new(false), Stats::default(), begin);
+    let (mut busy, mut stats, mut from) = (Busy::new(), Stats::default(), begin);
     let (mut answered, mut bytes, mut last_answer) = (0, 0, begin);
     let mut events = Events::with_capacity(1024);
     loop {
@@ -164,7 +164,7 @@ pub fn run(
         }
         let now = Instant::now();
         if clock.begins(now, answered, bytes) {
-            (busy, stats, from, bytes) = (Busy::new(false), Stats::default(), now, 0);
+            (busy, stats, from, bytes) = (Busy::new(), Stats::default(), now, 0);
             on_begin();
         }
         for event in &events {

@@ -66,7 +66,11 @@ impl Outbox {
             } else if !self.large.is_empty() {
                 self.write_large(socket)
             } else {
-                return Ok(true);
+                // TLS may still hold ciphertext.
+                match socket.flush() {
+                    Ok(()) => return Ok(true),
+                    Err(error) => Err(error),
+                }
             };
             match sent {
                 Ok(n) => self.advance(n),

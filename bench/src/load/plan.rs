@@ -1,6 +1,7 @@
 //! What a run of the load generator does, and why one may end without figures.
 
 use crate::frames::AnswerError;
+use security::client::Protection;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,6 +17,25 @@ pub struct Plan {
     pub readers: Option<Readers>,
     /// What is counted.
     pub window: Window,
+}
+
+/// What few runs need beyond their [`Plan`].
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// TLS for every connection.
+    pub protection: Protection,
+    /// Extends the warm-up, within the window's limits, until the rate stops rising.
+    pub warm_until_flat: bool,
+    /// Local JVMs whose JIT compilers such a warm-up also waits for.
+    pub jvm_pids: Vec<u32>,
+    /// Where readers start, by partition; 0 for the rest. With its end offsets, [`Goes::Follow`] needs no empty topic.
+    pub start_offsets: Vec<i64>,
+}
+
+impl Options {
+    pub(super) fn start_offset(&self, partition: usize) -> i64 {
+        self.start_offsets.get(partition).copied().unwrap_or(0)
+    }
 }
 
 /// Connections that produce to partitions in turn: connection `i` writes to partition `i mod partitions`, or walks over

@@ -2,11 +2,9 @@
 //! are discarded inside the kernel (`MSG_TRUNC`), which costs a consumer's share of neither copies nor cache. So the
 //! consumer is cheaper than any real one, and the broker is what is measured. Whether the bytes are right is for tests.
 
+use super::socket::Socket;
 use crate::frames::{AnswerError, FetchHead, FetchTemplate, fetch_head};
-use nix::errno::Errno;
-use nix::sys::socket::{MsgFlags, recv};
-use std::io;
-use std::os::fd::{AsRawFd, RawFd};
+use std::io::{self, Read};
 
 /// Room for the fields in front of an answer's records and one batch header. What else is read here belongs to the next
 /// answer.
@@ -75,21 +73,16 @@ impl Reader {
     }
 
     /// Receives; a whole answer, or nothing when the socket has no more.
-    pub(super) fn receive(
-        &mut self,
-        socket: &impl AsRawFd,
-        scratch: &mut Scratch,
-    ) -> Result<Option<Fetched>, ReadError> {
-        let fd = socket.as_raw_fd();
+    pub(super) fn receive(&mut self, socket: &mut Socket, scratch: &mut Scratch) -> Result<Option<Fetched>, ReadError> {
         loop {
             if let Some(whole) = self.whole() {
                 return Ok(Some(whole));
             }
             let received = match &mut self.state {
-                State::Head => take(fd, &mut self.head[self.filled..], MsgFlags::empty())?,
+                State::Head => take(|| socket.read(&mut self.head[self.filled..]))?,
                 State::Body { left, .. } => {
                     let len = (*left).min(DISCARD_MAX);
-                    take(fd, &mut scratch.0[..len], MsgFlags::MSG_TRUNC)?
+                    take(|| socket.discard(&mut scratch.0[..len]))?
                 }
             };
             let Some(received) = received else { return Ok(None) };
@@ -140,14 +133,14 @@ impl Reader {
 }
 
 /// `None` when there is nothing now.
-fn take(fd: RawFd, room: &mut [u8], flags: MsgFlags) -> io::Result<Option<usize>> {
+fn take(mut read: impl FnMut() -> io::Result<usize>) -> io::Result<Option<usize>> {
     loop {
-        match recv(fd, room, flags) {
+        match read() {
             Ok(0) => return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the broker closed the connection")),
             Ok(n) => return Ok(Some(n)),
-            Err(Errno::EAGAIN) => return Ok(None),
-            Err(Errno::EINTR) => {}
-            Err(error) => return Err(error.into()),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(None),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
         }
     }
 }
@@ -156,22 +149,23 @@ fn take(fd: RawFd, room: &mut [u8], flags: MsgFlags) -> io::Result<Option<usize>
 mod tests {
     use super::*;
     use crate::frames::{self, testing::fetch_answer};
+    use nix::sys::socket::MsgFlags;
     use std::io::Write;
-    use std::net::{TcpListener, TcpStream};
+    use std::net::TcpListener;
+    use std::os::fd::AsRawFd;
 
     /// What a reader makes of an answer that comes in pieces of `step` bytes.
     fn received(answer: &[u8], offset: i64, step: usize) -> Result<Fetched, ReadError> {
         let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
-        let mut far = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        let (near, _) = listener.accept().unwrap();
-        near.set_nonblocking(true).unwrap();
+        let mut near = Socket::connect(listener.local_addr().unwrap(), &Default::default()).unwrap();
+        let (mut far, _) = listener.accept().unwrap();
         let mut reader = Reader::new(frames::FetchTemplate::new("t", 0, 1 << 20, 100).unwrap());
         reader.offset = offset;
         let mut scratch = Scratch::new();
         for piece in answer.chunks(step) {
             far.write_all(piece).unwrap();
             loop {
-                match reader.receive(&near, &mut scratch)? {
+                match reader.receive(&mut near, &mut scratch)? {
                     Some(whole) => return Ok(whole),
                     None if nix::sys::socket::recv(near.as_raw_fd(), &mut [0], MsgFlags::MSG_PEEK).is_err() => break,
                     None => {}
@@ -180,7 +174,7 @@ mod tests {
         }
         // The kernel may still be carrying the last bytes.
         loop {
-            if let Some(whole) = reader.receive(&near, &mut scratch)? {
+            if let Some(whole) = reader.receive(&mut near, &mut scratch)? {
                 return Ok(whole);
             }
         }

@@ -3,13 +3,12 @@
 use super::STALL_S;
 use super::clock::{Busy, Schedule, WindowClock};
 use super::outbox::{Frame, Outbox};
-use super::plan::{Goes, LoadError, Pace, Plan, Readers, Sends, Writers};
+use super::plan::{Goes, LoadError, Options, Pace, Plan, Readers, Sends, Writers};
 use super::reader::{ReadError, Reader, Scratch};
+use super::socket::Socket;
 use crate::frames::{self, FetchTemplate};
 use crate::stats::Stats;
-use mio::net::TcpStream;
-use mio::{Events, Interest, Poll, Token};
-use nix::sys::socket::{setsockopt, sockopt};
+use mio::{Events, Poll, Token};
 use std::collections::VecDeque;
 use std::io::{self, Read};
 use std::time::{Duration, Instant};
@@ -17,8 +16,8 @@ use std::time::{Duration, Instant};
 /// Room for answers to Produce, read at once.
 const ANSWERS_ROOM: usize = 64 * 1024;
 
-/// Asked for a socket's buffers, in bytes; the system may give less.
-const SOCKET_BUFFER: usize = 4 << 20;
+/// How late the end of a warm-up or a run may be noticed.
+const SLEEP_MAX: Duration = Duration::from_millis(20);
 
 /// What one connection does.
 enum Role {
@@ -39,7 +38,7 @@ enum Role {
 }
 
 struct Conn {
-    socket: TcpStream,
+    socket: Socket,
     writable: bool,
     outbox: Outbox,
     role: Role,
@@ -78,17 +77,34 @@ pub fn run(plan: &Plan, on_begin: impl FnMut()) -> Result<Stats, LoadError> {
 }
 
 /// The same, which also ends once somebody has seen `enough`.
-pub fn run_until(plan: &Plan, mut on_begin: impl FnMut(), enough: impl Fn() -> bool) -> Result<Stats, LoadError> {
+pub fn run_until(plan: &Plan, on_begin: impl FnMut(), enough: impl Fn() -> bool) -> Result<Stats, LoadError> {
+    run_with(plan, &Options::default(), on_begin, enough)
+}
+
+/// [`run_until`] with options.
+pub fn run_with(
+    plan: &Plan,
+    options: &Options,
+    mut on_begin: impl FnMut(),
+    enough: impl Fn() -> bool,
+) -> Result<Stats, LoadError> {
     let mut poll = Poll::new()?;
-    let mut run = Run::start(plan, &poll)?;
+    let mut run = Run::start(plan, options, &poll)?;
     let begin = Instant::now();
     let mut schedule = Schedule::new(plan, begin);
     run.first_requests(begin)?;
-    let mut clock = WindowClock::new(plan.window, begin);
-    let mut busy = Busy::new(schedule.is_some());
+    let mut clock = if options.warm_until_flat {
+        WindowClock::until_flat(plan.window, begin, &options.jvm_pids)
+    } else {
+        WindowClock::new(plan.window, begin)
+    };
+    let mut busy = Busy::new();
     let mut events = Events::with_capacity(1024);
     loop {
-        let wait = if schedule.is_some() { Duration::ZERO } else { Duration::from_millis(20) };
+        let wait = match &schedule {
+            Some(schedule) => schedule.sleep(&poll, SLEEP_MAX).map(|()| Duration::ZERO)?,
+            None => SLEEP_MAX,
+        };
         match poll.poll(&mut events, Some(wait)) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             other => other?,
@@ -96,19 +112,16 @@ pub fn run_until(plan: &Plan, mut on_begin: impl FnMut(), enough: impl Fn() -> b
         let now = Instant::now();
         if clock.begins(now, run.answered, run.bytes) {
             (run.stats, run.window_from, run.bytes) = (Stats::default(), now, 0);
-            busy = Busy::new(schedule.is_some());
+            busy = Busy::new();
             on_begin();
         }
         for event in &events {
             run.ready(event.token().0, event.is_writable())?;
         }
-        let mut sent = false;
         while let Some((conn, due)) = schedule.as_mut().and_then(|s| s.next_due(now)) {
             run.send_due(conn, due)?;
-            sent = true;
         }
         let after = Instant::now();
-        busy.turned(!events.is_empty() || sent, after - now);
         if clock.ends(after, run.bytes) || run.readers_are_done() || enough() {
             run.stats.elapsed = after.saturating_duration_since(run.window_from);
             run.stats.generator_busy = busy.share(run.stats.elapsed);
@@ -121,7 +134,7 @@ pub fn run_until(plan: &Plan, mut on_begin: impl FnMut(), enough: impl Fn() -> b
 }
 
 impl<'a> Run<'a> {
-    fn start(plan: &'a Plan, poll: &Poll) -> Result<Run<'a>, LoadError> {
+    fn start(plan: &'a Plan, options: &Options, poll: &Poll) -> Result<Run<'a>, LoadError> {
         let now = Instant::now();
         let mut roles = Vec::new();
         let mut batch = (0, 0);
@@ -135,12 +148,13 @@ impl<'a> Run<'a> {
         }
         let writing = roles.len();
         if let Some(readers) = &plan.readers {
-            roles.extend(reader_roles(readers, now)?);
+            roles.extend(reader_roles(readers, options, now)?);
         }
         let readers_left = roles.len() - writing;
         let mut conns = Vec::with_capacity(roles.len());
         for (conn, role) in roles.into_iter().enumerate() {
-            let socket = connect(plan, conn, poll).map_err(|error| LoadError::Socket { conn, error })?;
+            let socket =
+                connect(plan, options, conn, &role, poll).map_err(|error| LoadError::Socket { conn, error })?;
             conns.push(Conn { socket, writable: true, outbox: Outbox::default(), role });
         }
         let partitions = plan.writers.as_ref().map_or(0, |w| usize::try_from(w.partitions).unwrap_or(0));
@@ -156,7 +170,9 @@ impl<'a> Run<'a> {
             answered: 0,
             bytes: 0,
             last_answer: now,
-            undelivered: (0..partitions).map(|_| Undelivered::default()).collect(),
+            undelivered: (0..partitions)
+                .map(|p| Undelivered { below: options.start_offset(p), ..Undelivered::default() })
+                .collect(),
             answers: vec![0; ANSWERS_ROOM].into(),
             scratch: Scratch::new(),
         })
@@ -227,7 +243,7 @@ impl<'a> Run<'a> {
                 Ok(n) => {
                     self.answers_in(conn, &room[..n])?;
                     // The socket tells again when more comes; less than was asked for is all there was.
-                    if n < room.len() {
+                    if n < room.len() && !self.conns[conn].socket.is_tls() {
                         break;
                     }
                 }
@@ -293,7 +309,7 @@ impl<'a> Run<'a> {
         loop {
             let c = &mut self.conns[conn];
             let Role::Reader { reader, partition, since } = &mut c.role else { return Ok(()) };
-            let got = reader.receive(&c.socket, &mut self.scratch).map_err(|error| match error {
+            let got = reader.receive(&mut c.socket, &mut self.scratch).map_err(|error| match error {
                 ReadError::Socket(error) => LoadError::Socket { conn, error },
                 ReadError::Answer(error) => LoadError::Answer { conn, error },
             })?;
@@ -382,26 +398,27 @@ fn committer_roles(writers: &Writers) -> Result<(Vec<Role>, (usize, usize)), Loa
     Ok((roles, (1, 0)))
 }
 
-fn reader_roles(readers: &Readers, now: Instant) -> Result<Vec<Role>, LoadError> {
+fn reader_roles(readers: &Readers, options: &Options, now: Instant) -> Result<Vec<Role>, LoadError> {
     let partitions = usize::try_from(readers.partitions).unwrap_or(1).max(1);
     let role = |conn: usize| -> Result<Role, LoadError> {
         let partition = conn % partitions;
         let index = i32::try_from(partition).unwrap_or(0);
         let template = FetchTemplate::new(&readers.topic, index, readers.max_bytes, 500)?;
-        Ok(Role::Reader { reader: Box::new(Reader::new(template)), partition, since: now })
+        let mut reader = Box::new(Reader::new(template));
+        reader.offset = options.start_offset(partition);
+        Ok(Role::Reader { reader, partition, since: now })
     };
     (0..readers.connections).map(role).collect()
 }
 
-fn connect(plan: &Plan, token: usize, poll: &Poll) -> io::Result<TcpStream> {
-    let writers = plan.writers.as_ref().filter(|w| token < w.connections && !w.leaders.is_empty());
-    let socket = std::net::TcpStream::connect(writers.map_or(plan.address, |w| w.leaders[token % w.leaders.len()]))?;
-    socket.set_nodelay(true)?;
-    socket.set_nonblocking(true)?;
-    // Refused sizes are no reason to stop: the system's own serve.
-    let _ = setsockopt(&socket, sockopt::SndBuf, &SOCKET_BUFFER);
-    let _ = setsockopt(&socket, sockopt::RcvBuf, &SOCKET_BUFFER);
-    let mut socket = TcpStream::from_std(socket);
-    poll.registry().register(&mut socket, Token(token), Interest::READABLE | Interest::WRITABLE)?;
+fn connect(plan: &Plan, options: &Options, token: usize, role: &Role, poll: &Poll) -> io::Result<Socket> {
+    let leaders = plan.writers.as_ref().map_or(&[][..], |w| &w.leaders);
+    let follows = plan.readers.as_ref().is_some_and(|r| r.goes == Goes::Follow);
+    let leader = match role {
+        Role::Writer { .. } => leaders.get(token % leaders.len().max(1)),
+        Role::Reader { partition, .. } => leaders.get(*partition).filter(|_| follows),
+    };
+    let socket = Socket::connect(*leader.unwrap_or(&plan.address), &options.protection)?;
+    socket.register(poll, Token(token))?;
     Ok(socket)
 }

@@ -1,7 +1,7 @@
 //! The generator against a broker that knows what it should have been sent.
 
 use super::fake::Fake;
-use super::{Goes, LoadError, Pace, Plan, Readers, Sends, Window, Writers, run, run_until};
+use super::{Goes, LoadError, Options, Pace, Plan, Readers, Sends, Window, Writers, run, run_until, run_with};
 use crate::frames;
 use crate::stats::Stats;
 use std::time::Duration;
@@ -107,6 +107,21 @@ fn catching_up_reads_everything_once_and_ends() {
             .unwrap();
     assert_eq!(stats.reads.bytes, 80 * batch.len() as u64);
     assert!(stats.elapsed < HANG, "it ends when all is read");
+}
+
+#[test]
+fn readers_begin_at_their_start_offsets() {
+    let fake = Fake::start();
+    let (batch, records) = frames::batch(3_000, 100, 0);
+    (0..2).for_each(|p| fake.fill("t", p, &batch, 10));
+    let plan = Plan {
+        address: fake.address,
+        writers: None,
+        readers: Some(readers("t", 2, 2, Goes::Once)),
+        window: window(u64::MAX),
+    };
+    let options = Options { start_offsets: vec![7 * records as i64], ..Options::default() };
+    assert_eq!(run_with(&plan, &options, || (), || false).unwrap().reads.bytes, 13 * batch.len() as u64);
 }
 
 #[test]

@@ -9,9 +9,9 @@ use crate::disk;
 use crate::peers::ControlGroup;
 use serde_json::{Value, json};
 
-const COLD: &str = "cold";
-const HOT: &str = "hot";
-const PARTITIONS: i32 = 4;
+pub(super) const COLD: &str = "cold";
+pub(super) const HOT: &str = "hot";
+pub(super) const PARTITIONS: i32 = 4;
 
 /// Kafka's heap in that bound: it leaves half of it to the page cache, which Kafka lives on.
 const KAFKA_HEAP_MIB: u64 = 384;
@@ -30,8 +30,8 @@ pub(super) fn run(job: &Job<'_>) -> Result<Value, MeasureError> {
     quiet.extend(job.window(u64::MAX, u64::MAX));
     let quiet = of_side(job.drive(&broker, &quiet)?, "writes");
     // Once to warm up the code that reads, once to measure.
-    catch_up(job, &broker)?;
-    let measured = catch_up(job, &broker)?;
+    catch_up(job, &broker, PARTITIONS)?;
+    let measured = catch_up(job, &broker, PARTITIONS)?;
     let (reads, writes) = (measured["reads"].clone(), measured["writes"].clone());
     let mut figures = of_side(measured, "reads");
     for key in ["p50_us", "p99_us", "p999_us", "max_us", "curve"] {
@@ -46,13 +46,13 @@ pub(super) fn run(job: &Job<'_>) -> Result<Value, MeasureError> {
     Ok(figures)
 }
 
-fn catch_up(job: &Job<'_>, broker: &crate::peers::Broker) -> Result<Value, MeasureError> {
+pub(super) fn catch_up(job: &Job<'_>, broker: &crate::peers::Broker, partitions: i32) -> Result<Value, MeasureError> {
     disk::evict(broker.folder());
     let mut words = vec!["catch-up".to_owned()];
     words.extend(producers());
     words.extend(flags(&[
         ("--cold-topic", COLD.to_owned()),
-        ("--cold-partitions", PARTITIONS.to_string()),
+        ("--cold-partitions", partitions.to_string()),
         ("--max-bytes", "1000000".to_owned()),
         ("--warm-up", "0".to_owned()),
         ("--seconds", "300".to_owned()),
@@ -60,7 +60,7 @@ fn catch_up(job: &Job<'_>, broker: &crate::peers::Broker) -> Result<Value, Measu
     job.drive(broker, &words)
 }
 
-fn producers() -> Vec<String> {
+pub(super) fn producers() -> Vec<String> {
     flags(&[
         ("--topic", HOT.to_owned()),
         ("--partitions", PARTITIONS.to_string()),

@@ -1,20 +1,26 @@
 //! The load generator as a process of its own on its core, and what the broker and the machine did while it measured.
 
 use super::{Job, MeasureError};
-use crate::disk;
 use crate::machine::Ticks;
 use crate::peers::{Broker, Peer, Usage};
+use crate::{disk, warm_up};
 use serde_json::{Value, json};
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 
 /// What the generator prints when its warm-up is over.
 pub const BEGIN: &str = "begin";
 
+const UNTIL_FLAT: &str = "--warm-up-until-flat";
+
 /// Broker and machine at one time.
-struct Sample {
+pub(super) struct Sample {
+    /// Of the largest broker.
+    peak_resident: u64,
+    compiler_cpu_s: f64,
     usage: Usage,
     ticks: Ticks,
     /// By the whole machine, to the disk that is measured.
@@ -22,10 +28,12 @@ struct Sample {
 }
 
 impl Sample {
-    fn now(brokers: &[Broker], dir: &Path) -> Sample {
+    pub(super) fn now(brokers: &[Broker], dir: &Path) -> Sample {
         let sum = |a: Usage, b: Usage| Usage { cpu_s: a.cpu_s + b.cpu_s, resident: a.resident + b.resident, ..a };
         let usage = brokers.iter().map(Broker::usage).reduce(sum).unwrap_or_default();
-        Sample { usage, ticks: Ticks::now(), disk_bytes: disk::written_bytes(dir) }
+        let peak_resident = brokers.iter().map(Broker::peak_resident).max().unwrap_or(0);
+        let compiler_cpu_s = brokers.iter().map(|broker| warm_up::compiler_cpu_s(broker.pid())).sum();
+        Sample { peak_resident, compiler_cpu_s, usage, ticks: Ticks::now(), disk_bytes: disk::written_bytes(dir) }
     }
 }
 
@@ -39,7 +47,37 @@ impl Job<'_> {
     pub(super) fn drive_all(&self, brokers: &[Broker], words: &[String]) -> Result<Value, MeasureError> {
         let mut generator = self.on_load_cpu(std::env::current_exe().map_err(|e| failed(e.to_string()))?);
         generator.args(words).args(["--bootstrap", &brokers[0].address.to_string(), "--json"]);
-        self.watch(brokers, generator)
+        if let Some(tls) = &self.tls {
+            generator.arg("--ca").arg(tls.ca_file());
+        }
+        let until_flat = words.iter().any(|word| word == UNTIL_FLAT);
+        if until_flat {
+            generator.args(brokers.iter().map(|broker| format!("--jvm-pid={}", broker.pid())));
+        }
+
+        let figures = self.watch(brokers, generator)?;
+        if until_flat {
+            self.warm_up_ran_out(Duration::from_secs_f64(figures["warm_up_s"].as_f64().unwrap_or(0.0)));
+        }
+        Ok(figures)
+    }
+
+    /// Runs only the warm-up of a produce load.
+    pub(super) fn warm_up(&self, brokers: &[Broker], mut words: Vec<String>) -> Result<(), MeasureError> {
+        words.extend(self.window(disk::free_bytes(&self.context.dir) / 6 / brokers.len() as u64, 0));
+        self.drive_all(brokers, &words).map(drop)
+    }
+
+    /// One of Kafka's Java tools on the load's core. The locale fixes the decimal point in its output.
+    pub(super) fn kafka_tool(&self, class: &str, broker: &Broker) -> Command {
+        let mut command = self.on_load_cpu("java");
+        command
+            .args(["-Xms512m", "-Xmx512m", "-XX:+UseG1GC", "-Duser.language=en", "-Duser.country=US", "-cp"])
+            .arg(format!("{}/*", self.context.tools.kafka_libs.display()))
+            .arg(format!("org.apache.kafka.tools.{class}"))
+            .args(["--bootstrap-server", &broker.address.to_string()])
+            .stdin(Stdio::null());
+        command
     }
 
     /// A command for `program` that stays on the load's core, and ends with this process.
@@ -51,6 +89,7 @@ impl Job<'_> {
 
     /// Runs a generator that prints [`BEGIN`], and at its end a line of JSON.
     pub(super) fn watch(&self, brokers: &[Broker], mut generator: Command) -> Result<Value, MeasureError> {
+        let (started, mut warm_up) = (Instant::now(), Duration::ZERO);
         let mut child = generator
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -63,6 +102,7 @@ impl Job<'_> {
         for line in BufReader::new(stdout).lines() {
             let line = line.map_err(|e| failed(e.to_string()))?;
             if line == BEGIN {
+                warm_up = started.elapsed();
                 before = Sample::now(brokers, &self.context.dir);
             } else {
                 last = line;
@@ -77,7 +117,8 @@ impl Job<'_> {
         if !status.success() {
             return Err(failed(complaint.trim().to_owned()));
         }
-        let figures = serde_json::from_str(&last).map_err(|e| failed(format!("{e} in '{last}'")))?;
+        let mut figures: Value = serde_json::from_str(&last).map_err(|e| failed(format!("{e} in '{last}'")))?;
+        figures["warm_up_s"] = json!(warm_up.as_secs_f64());
         Ok(with_usage(figures, &before, &after))
     }
 
@@ -85,14 +126,16 @@ impl Job<'_> {
     pub(super) fn window(&self, warm_bytes_max: u64, bytes_max: u64) -> Vec<String> {
         let t = self.timing();
         let (warm, requests) = if self.is_jvm() { (t.warm_jvm_s, t.warm_jvm_requests) } else { (t.warm_s, 0) };
-        flags(&[
+        let mut words = flags(&[
             ("--seconds", t.seconds.to_string()),
             ("--warm-up", warm.to_string()),
             ("--warm-up-requests", requests.to_string()),
             ("--warm-up-max", t.warm_jvm_max_s.to_string()),
             ("--warm-up-bytes-max", warm_bytes_max.to_string()),
             ("--bytes-max", bytes_max.to_string()),
-        ])
+        ]);
+        words.extend(self.is_jvm().then(|| UNTIL_FLAT.to_owned()));
+        words
     }
 
     /// The flags of a run that writes so many bytes and measures nothing.
@@ -128,14 +171,16 @@ pub(super) fn flags(pairs: &[(&str, String)]) -> Vec<String> {
     pairs.iter().flat_map(|(flag, value)| [(*flag).to_owned(), value.clone()]).collect()
 }
 
-fn with_usage(mut figures: Value, before: &Sample, after: &Sample) -> Value {
+pub(super) fn with_usage(mut figures: Value, before: &Sample, after: &Sample) -> Value {
     let (busy, steal) = after.ticks.shares_since(&before.ticks);
     let seconds = figures["seconds"].as_f64().unwrap_or(f64::NAN);
     let cpu_s = after.usage.cpu_s - before.usage.cpu_s;
     figures["cpu_s"] = json!(cpu_s);
     figures["gateway_cpu_s"] = json!(after.usage.gateway_cpu_s.zip(before.usage.gateway_cpu_s).map(|(a, b)| a - b));
     figures["cpu_share"] = json!(cpu_s / seconds);
+    figures["jit_cpu_share"] = json!((after.compiler_cpu_s - before.compiler_cpu_s) / seconds);
     figures["resident_mb"] = json!(after.usage.resident as f64 / 1e6);
+    figures["peak_resident_mb"] = json!(after.peak_resident as f64 / 1e6);
     figures["disk_bytes"] = json!(after.disk_bytes.zip(before.disk_bytes).map(|(after, before)| after - before));
     figures["machine_busy"] = json!(busy);
     figures["steal"] = json!(steal);

@@ -68,16 +68,12 @@ fn under_java(job: &Job<'_>, broker: &Broker) -> Result<Vec<(&'static str, f64)>
 }
 
 fn start(job: &Job<'_>, broker: &Broker, payload: &std::path::Path) -> std::io::Result<Child> {
-    job.on_load_cpu("java")
-        .args(["-Xms512m", "-Xmx512m", "-XX:+UseG1GC", "-cp"])
-        .arg(format!("{}/*", job.context.tools.kafka_libs.display()))
-        .args(["org.apache.kafka.tools.ProducerPerformance", "--topic", TOPIC, "--reporting-interval", "1000"])
-        .args(["--bootstrap-server", &broker.address.to_string()])
+    job.kafka_tool("ProducerPerformance", broker)
+        .args(["--topic", TOPIC, "--reporting-interval", "1000"])
         .args(["--num-records", "2000000000", "--throughput", &RECORDS_PER_S.to_string()])
         .arg("--payload-file")
         .arg(payload)
         .args(["--command-property", "acks=all"])
-        .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()

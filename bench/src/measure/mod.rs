@@ -2,6 +2,7 @@
 //! work have in common is here, each kind has a file of its own.
 
 mod append;
+mod baseline;
 mod cluster;
 mod cold;
 mod commits;
@@ -9,21 +10,28 @@ mod drive;
 mod groups;
 mod idle;
 mod java;
+mod kafka_tools;
 mod produce;
+mod replay;
 mod restart;
+mod steady;
+mod sweep;
 mod transactions;
 
+pub(crate) use baseline::Baseline;
 pub use drive::BEGIN;
 
 use crate::disk;
 use crate::frames::{self, AnswerError};
 use crate::load::{self, nats};
+use crate::peers::tls::Certificates;
 use crate::peers::{Broker, BrokerError, Contender, ControlGroup, Peer, Setup, Tools};
-use crate::scenario::{Scenario, Timing, Work};
+use crate::scenario::{Scenario, Sweep, Timing, Work};
 use crate::streams;
+use protocol::client::Incoming;
 use serde_json::Value;
-use std::net::TcpStream;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// Where and how it is measured.
@@ -104,10 +112,27 @@ pub enum MeasureError {
 
 /// The figures of one run.
 pub fn run(context: &Context, scenario: &Scenario, contender: Contender) -> Result<Value, MeasureError> {
+    // Only these use fio's results themselves.
+    let needs_baseline = matches!(scenario.work, Work::Steady(_) | Work::EndToEndLatency);
+    let baseline = if needs_baseline { Baseline::measure(context, scenario) } else { Baseline::default() };
+    run_against(context, scenario, contender, baseline)
+}
+
+/// [`run`] with a baseline that several runs share.
+pub(crate) fn run_against(
+    context: &Context,
+    scenario: &Scenario,
+    contender: Contender,
+    baseline: Baseline,
+) -> Result<Value, MeasureError> {
     // What the run before left in the page cache is written first.
     disk::settle();
-    let job = Job { context, contender };
-    match &scenario.work {
+    let tls = matches!(scenario.work, Work::Sweep(Sweep { tls: true, .. })).then(Certificates::issue).transpose();
+    let tls =
+        tls.map_err(|error| MeasureError::Load { program: "issuing certificates".into(), reason: error.to_string() })?;
+    let job = Job { context, contender, baseline, tls, warm_up_was_cut: AtomicBool::new(false) };
+
+    let mut figures = match &scenario.work {
         Work::Produce(work) => produce::produce(&job, work),
         Work::Fetch { max_bytes, consumers } => produce::fetch(&job, *max_bytes, *consumers),
         Work::Commits { connections, depth } => commits::run(&job, *connections, *depth),
@@ -135,13 +160,27 @@ pub fn run(context: &Context, scenario: &Scenario, contender: Contender) -> Resu
         Work::Idle => idle::resident(&job),
         Work::Connections(count) => idle::connections(&job, *count),
         Work::Append { block, depth } => append::run(&job, *block, *depth),
+        Work::Steady(segments) => steady::run(&job, *segments),
+        Work::Replay { consumers } => replay::fresh(&job, *consumers),
+        Work::ColdRead => replay::from_disk(&job),
+        Work::ProducerPerformance => kafka_tools::producer_performance(&job),
+        Work::EndToEndLatency => kafka_tools::end_to_end_latency(&job),
+        Work::Sweep(sweep) => sweep::run(&job, *sweep),
+    }?;
+
+    if job.warm_up_was_cut.into_inner() {
+        figures["warm_up_limit_s"] = context.timing.warm_jvm_max_s.into();
     }
+    Ok(figures)
 }
 
 /// One run.
 struct Job<'a> {
     context: &'a Context,
     contender: Contender,
+    baseline: Baseline,
+    tls: Option<Certificates>,
+    warm_up_was_cut: AtomicBool,
 }
 
 impl Job<'_> {
@@ -153,15 +192,31 @@ impl Job<'_> {
         self.contender.peer == Peer::Kafka
     }
 
+    /// Whether a JVM's warm-up has reached its time limit. The run's results then say so.
+    fn warm_up_ran_out(&self, lasted: Duration) -> bool {
+        let ran_out = lasted.as_secs() >= self.timing().warm_jvm_max_s;
+        self.warm_up_was_cut.fetch_or(ran_out, Ordering::Relaxed);
+        ran_out
+    }
+
+    fn tls_properties(&self) -> Vec<(String, String)> {
+        self.tls.as_ref().map(Certificates::broker_properties).unwrap_or_default()
+    }
+
+    fn protection(&self) -> security::client::Protection {
+        self.tls.as_ref().map(|tls| tls.client.clone()).unwrap_or_default()
+    }
+
     fn start(&self) -> Result<Broker, MeasureError> {
         self.start_with(None, self.context.tools.kafka.heap_mib)
     }
 
     fn start_with(&self, group: Option<&ControlGroup>, kafka_heap_mib: u64) -> Result<Broker, MeasureError> {
-        let properties = [
+        let mut properties = vec![
             ("log.retention.check.interval.ms".to_owned(), "1000".to_owned()),
             ("log.initial.task.delay.ms".to_owned(), "1000".to_owned()),
         ];
+        properties.extend(self.tls_properties());
         let setup = Setup {
             contender: self.contender,
             tools: &self.context.tools,
@@ -172,6 +227,7 @@ impl Job<'_> {
             kafka_heap_mib,
         };
         let mut broker = Broker::start(&setup)?;
+        broker.protection = self.protection();
         if self.contender.peer == Peer::Gateway {
             broker.start_gateway(&self.context.tools, self.context.load_cpu)?;
         }
@@ -186,15 +242,26 @@ impl Job<'_> {
             let made = nats::create_streams(broker.address, partitions, bytes_max);
             return made.map_err(|error| MeasureError::Ask { what: "making streams".into(), error });
         }
+        let retention = retain.map(|bytes| {
+            vec![("segment.bytes", bytes / 4), ("retention.bytes", bytes), ("file.delete.delay.ms", 1_000)]
+        });
+        self.topic_with(broker, name, partitions, &retention.unwrap_or_default())
+    }
+
+    /// [`Job::topic`] with any numeric topic settings.
+    fn topic_with(
+        &self,
+        broker: &Broker,
+        name: &str,
+        partitions: i32,
+        settings: &[(&str, u64)],
+    ) -> Result<(), MeasureError> {
         let mut configs: Vec<(String, String)> =
             self.contender.topic_settings().map(|(k, v)| (k.to_owned(), v.to_owned())).into_iter().collect();
-        if let Some(bytes) = retain {
-            configs.push(("segment.bytes".to_owned(), (bytes / 4).to_string()));
-            configs.push(("retention.bytes".to_owned(), bytes.to_string()));
-            configs.push(("file.delete.delay.ms".to_owned(), "1000".to_owned()));
-        }
+        configs.extend(settings.iter().map(|(key, value)| ((*key).to_owned(), value.to_string())));
         let what = || format!("making topic '{name}' with {partitions} partitions");
-        let answer = load::ask(broker.address, &frames::create_topic(name, partitions, 1, &configs)?)
+        let answer = broker
+            .request(&frames::create_topic(name, partitions, 1, &configs)?)
             .map_err(|error| MeasureError::Ask { what: what(), error })?;
         match frames::created(&answer) {
             // Kafka says so when many partitions take longer than a request may; it goes on.
@@ -210,7 +277,7 @@ fn wait_for_leaders(broker: &Broker, topic: &str, partitions: i32, within: Durat
     let begin = Instant::now();
     let mut served = 0;
     while begin.elapsed() < within {
-        let led = load::ask(broker.address, &request).ok().and_then(|answer| frames::leaders(&answer).ok());
+        let led = broker.request(&request).ok().and_then(|answer| frames::leaders(&answer).ok());
         if led == usize::try_from(partitions).ok() {
             served = serving(broker, topic, served, partitions)?;
             if served == partitions {
@@ -225,11 +292,11 @@ fn wait_for_leaders(broker: &Broker, topic: &str, partitions: i32, within: Durat
 
 /// The first partition from `from` on that does not answer a fetch of its start.
 fn serving(broker: &Broker, topic: &str, from: i32, partitions: i32) -> Result<i32, MeasureError> {
-    let Ok(mut socket) = TcpStream::connect(broker.address) else { return Ok(from) };
+    let Ok(mut socket) = load::connect(broker.address, &broker.protection) else { return Ok(from) };
     for partition in from..partitions {
         let mut fetch = frames::FetchTemplate::new(topic, partition, 1, 0)?;
         let serves = |answer: Vec<u8>| matches!(frames::fetch_head(&answer, answer.len()), Ok(Some(_)));
-        if !load::ask_on(&mut socket, fetch.at(0)).is_ok_and(serves) {
+        if !socket.send(fetch.at(0).to_vec()).and_then(|()| Incoming::default().read(&mut socket)).is_ok_and(serves) {
             return Ok(partition);
         }
     }

@@ -20,6 +20,19 @@ pub fn start(
     parent: &Path,
     disks: &[Disk],
 ) -> Result<Vec<Broker>, BrokerError> {
+    start_with(contender, tools, cpus, parent, disks, &[])
+}
+
+/// [`start`] with more broker settings.
+pub(crate) fn start_with(
+    contender: Contender,
+    tools: &Tools,
+    cpus: &str,
+    parent: &Path,
+    disks: &[Disk],
+    properties: &[(String, String)],
+) -> Result<Vec<Broker>, BrokerError> {
+    let properties: String = properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
     let addresses = free_addresses().map_err(|e| BrokerError::file(Path::new("free ports on 127.0.0.1"), e))?;
     let (brokers, controllers) = addresses.split_at(NODES);
     let voters: Vec<String> = controllers.iter().enumerate().map(|(id, address)| format!("{id}@{address}")).collect();
@@ -30,7 +43,7 @@ pub fn start(
         let text = format!(
             "node.id={id}\nprocess.roles=broker,controller\ncontroller.quorum.voters={}\n\
              listeners=PLAINTEXT://{address},CONTROLLER://{controller}\ncontroller.listener.names=CONTROLLER\n\
-             log.dirs={}\nmin.insync.replicas=2\n",
+             log.dirs={}\nmin.insync.replicas=2\n{properties}",
             voters.join(","),
             disks.get(id).map_or(folder.path(), Disk::path).join("data").display(),
         );

@@ -10,6 +10,7 @@ pub mod nats;
 pub mod process;
 pub mod regions;
 pub mod ringlog;
+pub mod tls;
 
 pub use contender::{Class, Contender, Peer};
 pub use group::ControlGroup;

@@ -4,6 +4,8 @@
 use super::{Contender, ControlGroup, Peer, kafka, nats, ringlog};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use protocol::client::Incoming;
+use security::client::Protection;
 use std::fs;
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -117,6 +119,8 @@ pub struct Broker {
     what: &'static str,
     /// Where it listens.
     pub address: SocketAddr,
+    /// What its listener requires of a client.
+    pub(crate) protection: Protection,
     /// Its data; removed on drop.
     folder: tempfile::TempDir,
 }
@@ -157,7 +161,7 @@ impl Broker {
         folder: tempfile::TempDir,
     ) -> Result<Broker, BrokerError> {
         let child = spawn(&words, &folder.path().join("output.log"), what)?;
-        Ok(Broker { child, gateway: None, words, what, address, folder })
+        Ok(Broker { child, gateway: None, words, what, address, protection: Protection::default(), folder })
     }
 
     /// Puts a gateway on `cpu` in front of it, whose address is the broker's from now on.
@@ -195,6 +199,10 @@ impl Broker {
         Err(BrokerError::NotListening { what: self.what.into(), seconds, log: kept.display().to_string() })
     }
 
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Whether the process has not ended.
     pub fn runs(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
@@ -225,24 +233,39 @@ impl Broker {
 
     /// CPU time and memory up to now. Zero once the process is gone.
     pub fn usage(&self) -> Usage {
-        let base = PathBuf::from(format!("/proc/{}", self.child.id()));
-        let status = fs::read_to_string(base.join("status")).unwrap_or_default();
-        let resident_kib = status
-            .lines()
-            .find_map(|line| line.strip_prefix("VmRSS:"))
-            .and_then(|v| v.split_whitespace().next())
-            .and_then(|v| v.parse::<u64>().ok())
-            .unwrap_or(0);
         Usage {
             cpu_s: cpu_s(&self.child),
             gateway_cpu_s: self.gateway.as_ref().map(cpu_s),
-            resident: resident_kib * 1024,
+            resident: self.status_bytes("VmRSS:"),
         }
+    }
+
+    /// The most resident memory since the process started, in bytes.
+    pub fn peak_resident(&self) -> u64 {
+        self.status_bytes("VmHWM:")
+    }
+
+    /// Sends one request on a new connection, and returns the response without its length prefix.
+    pub(crate) fn request(&self, request: &[u8]) -> io::Result<Vec<u8>> {
+        let mut stream = crate::load::connect(self.address, &self.protection)?;
+        stream.send(request.to_vec())?;
+        Incoming::default().read(&mut stream)
+    }
+
+    fn status_bytes(&self, field: &str) -> u64 {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap_or_default();
+        let kib =
+            status.lines().find_map(|line| line.strip_prefix(field)?.split_whitespace().next()?.parse::<u64>().ok());
+        kib.unwrap_or(0) * 1024
     }
 }
 
-fn cpu_s(process: &Child) -> f64 {
-    let stat = fs::read_to_string(format!("/proc/{}/stat", process.id())).unwrap_or_default();
+pub(crate) fn cpu_s(process: &Child) -> f64 {
+    stat_cpu_s(&fs::read_to_string(format!("/proc/{}/stat", process.id())).unwrap_or_default())
+}
+
+/// User and system seconds in the `stat` of a process or thread.
+pub(crate) fn stat_cpu_s(stat: &str) -> f64 {
     // The command in parentheses may hold blanks; utime and stime are the 12th and 13th field after it.
     let after: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
     let ticks = |i: usize| after.get(i).and_then(|t| t.parse::<f64>().ok()).unwrap_or(0.0);

@@ -31,7 +31,7 @@ svg text.title { font-weight: 600; } .grid { stroke: var(--edge); } .axis { stro
 const METHOD: &str = "The broker has one core, the load the other (three nodes share both); \
     one thing runs at a time. A pair is every contender once, right \
     after each other on fresh folders; from round to round the order turns. Ratios are taken pair by pair; given are their median and the \
-    95 % bootstrap interval. A goal is met when the whole interval meets it. JVMs are warmed up by work. Loopback costs no \
+    95 % bootstrap interval. A goal is met when the whole interval meets it. JVMs are warmed up until their rate is flat. Loopback costs no \
     network card and its figures are ratios on this machine, not capacities. Latency of a closed loop is what its own \
     connections saw; of an open loop it counts from the time at which a request was due.";
 
@@ -123,13 +123,21 @@ fn section(out: &mut String, row: &Row<'_>) {
     }
     out.push_str("<div class=\"plots\">");
     let (key, title) = columns(&row.scenario.work)[0];
-    let drawings = [plots::bars(row, key, title), plots::latency(row), plots::timeline(row), plots::slowest(row)];
+    let drawings = [
+        plots::sweep(row, "p99", |step| step.p99_key),
+        plots::sweep(row, "median", |step| step.p50_key),
+        plots::windows(row),
+        plots::bars(row, key, title),
+        plots::latency(row),
+        plots::timeline(row),
+        plots::slowest(row),
+    ];
     drawings.into_iter().flatten().for_each(|svg| out.push_str(&svg));
     out.push_str("</div>");
 }
 
 fn figures(out: &mut String, row: &Row<'_>) {
-    let columns = columns(&row.scenario.work);
+    let columns = row.columns();
     out.push_str("<div class=\"wide\"><table><tr><th></th>");
     for (_, title) in &columns {
         let _ = write!(out, "<th>{}</th>", escape(title));
@@ -204,7 +212,8 @@ mod tests {
     fn figures(mb: f64, busy: f64) -> Value {
         json!({"mb_per_s": mb, "cpu_s_per_gb": 400.0 / mb, "requests_per_s": mb * 62.0, "p50_us": 900, "p99_us": 4_000,
             "curve": [[0.0, 50], [50.0, 900], [99.0, 4_000], [100.0, 90_000]], "generator_busy": busy,
-            "timeline": [[mb, 5_000], [mb * 1.1, 90_000], [mb, 6_000]], "ready_s": 1.0})
+            "timeline": [[mb, 5_000], [mb * 1.1, 90_000], [mb, 6_000]], "ready_s": 1.0,
+            "p99_at_5_us": 900, "p99_at_10_us": 2_000, "window_p99_us": [9_000, 4_000], "fio_p99_us": 3_000})
     }
 
     /// Every scenario with three pairs, names that would be markup among them.
@@ -262,6 +271,8 @@ mod tests {
         {
             assert!(html.contains(needed), "{needed} is missing");
         }
+        assert_eq!(html.matches(">end-to-end p99, µs<").count(), 4, "one plot per sweep");
+        assert_eq!(html.matches(">p99 of each 4 s, µs<").count(), 2, "one plot per steady load");
         assert!(html.matches("<svg").count() > scenarios.len());
     }
 

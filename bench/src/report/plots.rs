@@ -4,6 +4,8 @@ use super::summary::Row;
 use super::svg::{Anchor, Scale, Svg};
 use super::{number, table::interval};
 use crate::goal::{Bound, Goal, Verdict};
+use crate::scenario::{SWEEP_STEPS, SweepStep, Work};
+use crate::stats::WINDOW_S;
 use serde_json::Value;
 
 const WIDTH: f64 = 460.0;
@@ -140,6 +142,65 @@ fn over_time(row: &Row<'_>, column: usize, title: &str) -> Option<String> {
         svg.polyline(&format!("line c{n}"), &line);
     }
     Some(svg.finish())
+}
+
+/// Latency against offered load, as medians over the pairs. A line ends at the last rate that its system sustained.
+pub(super) fn sweep(row: &Row<'_>, statistic: &str, key: fn(&SweepStep) -> &'static str) -> Option<String> {
+    let Work::Sweep(_) = row.scenario.work else { return None };
+    let line =
+        |c| SWEEP_STEPS.iter().filter_map(|step| Some((step.mb_per_s, row.estimate(c, key(step))?.median))).collect();
+    let lines: Vec<Line<'_>> = row.contenders.iter().map(|c| (c.name(), line(*c))).collect();
+    against_load(&format!("end-to-end {statistic}, µs"), &lines).map(Svg::finish)
+}
+
+/// Latencies at the rates of a sweep.
+pub(super) fn against_load(title: &str, lines: &[Line<'_>]) -> Option<Svg> {
+    let highest = lines.iter().flat_map(|(_, points)| points).map(|(rate, _)| *rate).reduce(f64::max)?;
+    let x = Scale::log(SWEEP_STEPS[0].mb_per_s / 1.2, highest * 1.2, MARGINS.0, WIDTH - MARGINS.1);
+    let ticks: Vec<f64> = SWEEP_STEPS.iter().map(|step| step.mb_per_s).filter(|rate| *rate <= highest).collect();
+    latency_lines(title, "offered load, MB/s", &x, &ticks, lines)
+}
+
+/// The p99 of each window of a typical steady load, beside fio's.
+pub(super) fn windows(row: &Row<'_>) -> Option<String> {
+    let Work::Steady(_) = row.scenario.work else { return None };
+    let pair = row.typical()?;
+    let line = |id| {
+        let p99s = pair.of(id).and_then(|it| it["window_p99_us"].as_array()).into_iter().flatten();
+        p99s.zip(1..).filter_map(|(us, n)| Some(((n * WINDOW_S) as f64, us.as_f64().filter(|us| *us > 0.0)?))).collect()
+    };
+    let mut lines: Vec<Line<'_>> = row.contenders.iter().map(|c| (c.name(), line(c.id()))).collect();
+
+    let end = lines.first()?.1.last()?.0;
+    lines.extend(pair.figure(row.scenario.ours.id(), "fio_p99_us").map(|us| ("fio", vec![(0.0, us), (end, us)])));
+    let x = Scale::linear(0.0, end, MARGINS.0, WIDTH - MARGINS.1);
+    latency_lines(&format!("p99 of each {WINDOW_S} s, µs"), "end of the window, s", &x, &x.ticks(), &lines)
+        .map(Svg::finish)
+}
+
+/// A name and its points.
+pub(super) type Line<'a> = (&'a str, Vec<(f64, f64)>);
+
+fn latency_lines(title: &str, x_title: &str, x: &Scale, ticks: &[f64], lines: &[Line<'_>]) -> Option<Svg> {
+    let (_, right, top, bottom) = MARGINS;
+    let values = || lines.iter().flat_map(|(_, points)| points).map(|(_, us)| *us);
+    let y = Scale::log(values().reduce(f64::min)? / 1.6, values().reduce(f64::max)? * 1.6, HEIGHT - bottom, top);
+
+    let mut svg = Svg::new(WIDTH, HEIGHT, &format!("{title} by {x_title}"));
+    vertical(&mut svg, &y, title);
+    svg.text("tick", (WIDTH - right, HEIGHT - 4.0), Anchor::End, x_title);
+    for tick in ticks {
+        svg.text("tick", (x.at(*tick), HEIGHT - bottom + 14.0), Anchor::Middle, &super::figure(*tick));
+    }
+
+    for (n, (name, points)) in lines.iter().enumerate() {
+        let points: Vec<(f64, f64)> = points.iter().map(|(at, us)| (x.at(*at), y.at(*us))).collect();
+        svg.polyline(&format!("line c{n}"), &points);
+        let legend = (WIDTH - 85.0 * (lines.len() - n) as f64, 10.0);
+        points.iter().chain([&legend]).for_each(|point| svg.circle(&format!("bar c{n}"), *point, 3.0));
+        svg.text("label", (legend.0 + 7.0, 14.0), Anchor::Start, name);
+    }
+    Some(svg)
 }
 
 fn vertical(svg: &mut Svg, y: &Scale, title: &str) {

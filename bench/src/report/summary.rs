@@ -6,7 +6,8 @@ use crate::goal::{Bound, DOUBLED, ERRORS, FENCED, Goal, LOST, Metric, REORDERED,
 use crate::load::Pace;
 use crate::peers::Contender;
 use crate::results::{Pair, Results, estimate, measured, usable};
-use crate::scenario::{ClusterWork, Produce, Scenario, TransactionWork, Work};
+use crate::scenario::{ClusterWork, Produce, SWEEP_STEPS, Scenario, TransactionWork, Work};
+use crate::warm_up::COMPILER_SHARE_MAX;
 
 /// How far from its rate an open loop may end, as a part of it: a backlog of the warm-up that is worked off counts, too.
 const RATE_TOLERANCE: f64 = 0.02;
@@ -63,7 +64,36 @@ pub(super) fn columns(work: &Work) -> Vec<(&'static str, &'static str)> {
         ("resident_mb", "resident MB"),
         ("generator_busy", "generator busy"),
     ];
+    let (peak, busy) = (("peak_resident_mb", "peak MB"), ("generator_busy", "generator busy"));
+    let (rate, cpu, read) = (("mb_per_s", "MB/s"), ("cpu_s_per_gb", "CPU s/GB"), ("disk_read_mb", "MB from disk"));
     match work {
+        Work::Steady(_) => vec![
+            ("worst_window_p99_us", "worst window p99 µs"),
+            ("median_window_p99_us", "median window p99 µs"),
+            ("fio_p99_us", "fio p99 µs"),
+            ("p50_us", "p50 µs"),
+            rate,
+            ("disk_bytes_per_byte", "write amplification"),
+            cpu,
+            peak,
+        ],
+        Work::Replay { .. } => vec![rate, ("third_pass_mb_per_s", "third pass MB/s"), cpu, read, peak, busy],
+        Work::ColdRead => {
+            vec![rate, cpu, read, ("produce_p99_us", "produce p99 µs"), ("quiet_p99_us", "p99 µs without reader"), peak]
+        }
+        Work::ProducerPerformance => vec![rate, ("mean_us", "mean µs"), cpu, peak, busy],
+        Work::EndToEndLatency => vec![("mean_us", "mean µs"), ("fio_flush_us", "fio flush µs"), peak],
+        Work::Sweep(_) => {
+            let steps = SWEEP_STEPS.iter().map(|step| (step.p99_key, step.column));
+            [("mb_per_s", "highest MB/s")].into_iter().chain(steps).chain([peak]).collect()
+        }
+        Work::Cluster(ClusterWork::IdlePartitions(_)) => vec![
+            ("cpu_us_beside_idle", "CPU µs/record"),
+            ("cpu_us_alone", "without idle partitions"),
+            ("rest_cpu_share", "cores at rest"),
+            ("requests_per_s", "records/s"),
+            peak,
+        ],
         Work::Produce(_) | Work::SlowDisk { .. } => produce.to_vec(),
         Work::Streams => vec![("mb_per_s", "MB/s"), ("cpu_s_per_gb", "CPU s/GB"), ("generator_busy", "generator busy")],
         Work::Commits { .. } => {
@@ -190,6 +220,12 @@ fn row<'a>(scenario: &'a Scenario, all: Vec<&'a Pair>) -> Option<Row<'a>> {
                 .push(format!("the generator was {share:.0} % busy against {}: its figure is a lower bound", c.name()));
         }
         warnings.extend(off_rate(scenario, &pairs, *c));
+        if let Some(limit) = pairs.iter().find_map(|p| p.figure(c.id(), "warm_up_limit_s")) {
+            warnings.push(format!("{}: a JVM was not warm after the limit of {limit} s", c.name()));
+        }
+        if let Some(jit) = estimate(&pairs, c.id(), "jit_cpu_share").filter(|it| it.median > COMPILER_SHARE_MAX) {
+            warnings.push(format!("{}: the JIT compiler still used {:.0} % of a core", c.name(), jit.median * 100.0));
+        }
         if let Some(how) = pairs.iter().find_map(|p| p.of(c.id())?["memory_bound"].as_str()) {
             warnings.push(format!("{}: memory bound: {how}", c.name()));
         }
@@ -203,7 +239,10 @@ fn row<'a>(scenario: &'a Scenario, all: Vec<&'a Pair>) -> Option<Row<'a>> {
 
 /// An open loop whose rate was not held tells how long a queue got, not how fast answers are.
 fn off_rate(scenario: &Scenario, pairs: &[&Pair], contender: Contender) -> Option<String> {
-    let Work::Produce(Produce { pace: Pace::Open { per_s }, .. }) = scenario.work else { return None };
+    let per_s = match scenario.work {
+        Work::Produce(Produce { pace: Pace::Open { per_s }, .. }) => per_s,
+        _ => estimate(pairs, contender.id(), "offered_per_s")?.median,
+    };
     let got = estimate(pairs, contender.id(), "requests_per_s")?.median;
     let off = (got / per_s - 1.0).abs() > RATE_TOLERANCE;
     off.then(|| format!("{} did not hold the rate: {got:.0} of {per_s:.0} requests a second", contender.name()))
@@ -245,7 +284,19 @@ fn judged(scenario: &Scenario, all: &[&Pair], goal: Goal) -> Judged {
 impl Row<'_> {
     /// A contender's figure.
     pub fn estimate(&self, contender: Contender, key: &str) -> Option<Estimate> {
-        estimate(&self.pairs, contender.id(), key)
+        // A rate that saturated the system in half of the runs has no median latency; the other runs alone would flatter it.
+        let is_sweep = matches!(self.scenario.work, Work::Sweep(_));
+        let runs = self.pairs.iter().filter(|pair| pair.of(contender.id()).is_some()).count();
+        estimate(&self.pairs, contender.id(), key).filter(|it| !is_sweep || 2 * it.count > runs)
+    }
+
+    /// The columns of its table. A sweep omits the rates that no system sustained.
+    pub(super) fn columns(&self) -> Vec<(&'static str, &'static str)> {
+        let mut columns = columns(&self.scenario.work);
+        if matches!(self.scenario.work, Work::Sweep(_)) {
+            columns.retain(|(key, _)| self.contenders.iter().any(|c| self.estimate(*c, key).is_some()));
+        }
+        columns
     }
 
     /// Ours divided by the rival's.

@@ -1,6 +1,6 @@
 //! The results as text.
 
-use super::summary::{Row, columns};
+use super::summary::Row;
 use super::{GENERATOR_BUSY_MAX, number};
 use crate::estimate::Estimate;
 use crate::peers::Contender;
@@ -16,6 +16,7 @@ pub fn line(contender: Contender, figures: &Value) -> String {
         ("p50_us", "p50 µs"),
         ("p99_us", "p99 µs"),
         ("p999_us", "p99.9 µs"),
+        ("mean_us", "mean µs"),
         ("gap_ms", "ms gap"),
         ("serving_ms", "ms until serving"),
         ("fenced", "fenced"),
@@ -33,6 +34,9 @@ pub fn line(contender: Contender, figures: &Value) -> String {
     if let Some(busy) = figures["generator_busy"].as_f64() {
         let warning = if busy >= GENERATOR_BUSY_MAX { " (SATURATED)" } else { "" };
         let _ = write!(out, "; generator {:.0} % busy{warning}", busy * 100.0);
+    }
+    if figures["worst_window_p99_us"].is_number() {
+        let _ = write!(out, "; p99 µs by window: {}", figures["window_p99_us"]);
     }
     out
 }
@@ -60,7 +64,7 @@ pub fn table(rows: &[Row<'_>]) -> String {
 }
 
 fn figures(out: &mut String, row: &Row<'_>) {
-    let columns = columns(&row.scenario.work);
+    let columns = row.columns();
     let mut cells = vec![std::iter::once(String::new()).chain(columns.iter().map(|c| c.1.to_owned())).collect()];
     for c in &row.contenders {
         let who = format!("{} ({})", c.name(), c.durability());
@@ -83,6 +87,9 @@ fn figures(out: &mut String, row: &Row<'_>) {
 }
 
 fn fio(row: &Row<'_>) -> String {
+    if let Some(flush) = row.estimate(row.scenario.ours, "fio_flush_us") {
+        return format!("; fio, same minutes: {} µs per flush", number(flush.median));
+    }
     row.fio.map_or("; without fio".into(), |e| format!("; fio, same minutes: {} MB/s", number(e.median)))
 }
 

@@ -7,6 +7,7 @@ use crate::goal::Goal;
 use crate::load::Pace;
 use crate::members::Protocol;
 use crate::peers::Contender;
+use crate::stats::WINDOW_S;
 use std::time::Duration;
 
 /// One scenario.
@@ -38,9 +39,18 @@ impl Scenario {
         matches!(self.work, Work::Transactions(_))
     }
 
+    /// Whether it runs Kafka's Java clients, even against Ringlog.
+    pub fn needs_java_clients(&self) -> bool {
+        match self.work {
+            Work::Cluster(ClusterWork::IdlePartitions(_)) => false,
+            Work::Java | Work::ProducerPerformance | Work::EndToEndLatency | Work::Cluster(_) => true,
+            _ => self.has_transactions(),
+        }
+    }
+
     /// Whether it takes three nodes.
     pub fn is_cluster(&self) -> bool {
-        matches!(self.work, Work::Cluster(_))
+        matches!(self.work, Work::Cluster(_) | Work::Sweep(Sweep { replicated: true, .. }))
     }
 }
 
@@ -108,7 +118,67 @@ pub enum Work {
     Cluster(ClusterWork),
     /// Transactions, by Kafka's Java clients.
     Transactions(TransactionWork),
+    /// Open loop at a quarter of the disk's bandwidth, through segment rolls and retention.
+    Steady(Segments),
+    /// Each consumer reads the same freshly produced gigabyte once.
+    Replay {
+        /// How many.
+        consumers: usize,
+    },
+    /// One consumer reads a gigabyte from disk.
+    ColdRead,
+    /// Kafka's `kafka-producer-perf-test` with its defaults, unthrottled.
+    ProducerPerformance,
+    /// Kafka's `kafka-e2e-latency`.
+    EndToEndLatency,
+    /// End-to-end latency at rising rates.
+    Sweep(Sweep),
 }
+
+/// The segment size under a steady load.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Segments {
+    /// A quarter of what a partition receives in the run.
+    Scaled,
+    /// 1 GiB. The run lasts until the first segments are deleted.
+    Default,
+}
+
+/// The deployment under a load sweep.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sweep {
+    /// Three nodes with replication factor 3, instead of one.
+    pub replicated: bool,
+    /// Clients and replication use TLS.
+    pub tls: bool,
+}
+
+/// One offered load of a sweep, and the names of its results.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SweepStep {
+    pub(crate) mb_per_s: f64,
+    pub(crate) p50_key: &'static str,
+    pub(crate) p99_key: &'static str,
+    /// Heads the p99 in reports.
+    pub(crate) column: &'static str,
+    /// Names the p99 in the manual.
+    pub(crate) label: &'static str,
+}
+
+macro_rules! sweep_steps {
+    ($($rate:literal),*) => {
+        &[$(SweepStep {
+            mb_per_s: $rate as f64,
+            p50_key: concat!("p50_at_", $rate, "_us"),
+            p99_key: concat!("p99_at_", $rate, "_us"),
+            column: concat!("p99 µs at ", $rate),
+            label: concat!("p99 at ", $rate, " MB/s, ms"),
+        }),*]
+    };
+}
+
+/// Fixed rates, so that systems, pairs and machines can be compared point by point.
+pub(crate) const SWEEP_STEPS: &[SweepStep] = sweep_steps![5, 10, 20, 40, 80, 160, 320, 640, 1280];
 
 /// What is done in transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,6 +210,8 @@ pub enum ClusterWork {
     Partitions,
     /// Nothing.
     Idle,
+    /// Single records to one partition, beside none and then this many idle partitions.
+    IdlePartitions(i32),
 }
 
 /// What happens to a node.
@@ -171,6 +243,13 @@ pub struct Produce {
     pub record: usize,
     /// Small segments and retention by size, so that files are recycled during the run; else the log grows.
     pub steady: bool,
+}
+
+impl Produce {
+    /// A batch holds whole records, so it is a little smaller than `batch`.
+    pub(crate) fn encoded_batch_bytes(&self) -> usize {
+        crate::frames::batch(self.batch, self.record, 0).0.len()
+    }
 }
 
 /// How long things take.
@@ -211,7 +290,7 @@ impl Timing {
         warm_s: 5,
         warm_jvm_s: 20,
         warm_jvm_requests: 200_000,
-        warm_jvm_max_s: 60,
+        warm_jvm_max_s: 120,
         fio_s: 4,
         restart_bytes: 20_000_000_000,
         cold_bytes: 2_684_354_560,
@@ -228,7 +307,7 @@ impl Timing {
         warm_s: 2,
         warm_jvm_s: 6,
         warm_jvm_requests: 20_000,
-        warm_jvm_max_s: 10,
+        warm_jvm_max_s: 13,
         fio_s: 2,
         restart_bytes: 4_000_000_000,
         cold_bytes: 2_684_354_560,
@@ -238,6 +317,16 @@ impl Timing {
         power_cuts: 5,
         cluster_partitions: 10_000,
     };
+
+    /// Seconds of a steady load: whole windows, and at least two.
+    pub(crate) fn steady_s(&self) -> u64 {
+        self.seconds.next_multiple_of(WINDOW_S).max(2 * WINDOW_S)
+    }
+
+    /// Seconds at each rate of a sweep.
+    pub(crate) fn sweep_step_s(&self) -> u64 {
+        self.seconds.div_ceil(4).max(1)
+    }
 
     /// How long one run of `work` will take, roughly: for the plan, never for a figure.
     pub fn expect(&self, work: &Work, contender: Contender) -> Duration {
@@ -269,9 +358,18 @@ impl Timing {
                         }
                         ClusterWork::PowerCuts => 7 + 3 * self.power_cuts,
                         ClusterWork::Idle => 6,
+                        ClusterWork::IdlePartitions(count) => 2 * (4 + warm + self.seconds) + *count as u64 / 1_000,
                     }
             }
             Work::Transactions(_) => start + 8 + self.warm_jvm_s + self.seconds,
+            Work::Steady(Segments::Scaled) => start + warm + self.steady_s(),
+            Work::Steady(Segments::Default) => start + warm + self.steady_s().max(50),
+            Work::Replay { .. } => start + warm + 11,
+            Work::ColdRead => start + warm + 15,
+            Work::ProducerPerformance => start + (self.warm_jvm_s + self.warm_jvm_max_s) / 2 + self.seconds,
+            Work::EndToEndLatency => start + warm + 3 + self.seconds,
+            Work::Sweep(Sweep { replicated: false, .. }) => start + warm + 7 * self.sweep_step_s(),
+            Work::Sweep(Sweep { replicated: true, .. }) => 3 * start + warm + 5 * self.sweep_step_s(),
             Work::Cold => start + fill(self.cold_bytes) + warm + 3 * self.seconds,
             Work::Java => start + 2 * (warm + self.seconds) + 4,
             Work::RestartLogs => start + fill(self.restart_bytes) * 3 / 2 + if jvm { 12 } else { 2 },

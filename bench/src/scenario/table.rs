@@ -1,10 +1,11 @@
 //! Every scenario, in the order of the table of goals. Thresholds stand here and nowhere else.
 
-use super::{ClusterWork, Fault, Produce, Scenario, TransactionWork, Work};
+use super::{ClusterWork, Fault, Produce, Scenario, Segments, Sweep, TransactionWork, Work};
 use crate::goal::{
     Bound, CPU_PER_GB, CPU_PER_REQUEST, CPU_SHARE, CREATED, DISK_PER_BYTE, DOUBLED, ERRORS, FENCED, FIRST_RECORDS, GAP,
-    GATEWAY_CPU_PER_GB, Goal, LOST, MB_PER_CPU_S, MB_PER_S, Metric, NEW_LEADER, P50, P99, P999, PER_CONNECTION,
-    PER_PARTITION, READY, RECORDS_PER_S, REORDERED, REQUESTS_PER_S, RESIDENT, SERVING, SETTLES, TRANSACTIONS_PER_S,
+    GATEWAY_CPU_PER_GB, Goal, IDLE_PARTITION_FACTOR, LOST, MB_PER_CPU_S, MB_PER_S, MEAN_LESS_FLUSH, Metric, NEW_LEADER,
+    P50, P99, P99_OF_QUIET, P999, PEAK_RESIDENT, PER_CONNECTION, PER_PARTITION, READY, RECORDS_PER_S, REORDERED,
+    REQUESTS_PER_S, RESIDENT, SERVING, SETTLES, TRANSACTIONS_PER_S, WORST_WINDOW,
 };
 use crate::load::Pace;
 use crate::members::Protocol;
@@ -15,6 +16,9 @@ const OF_DISK: f64 = 0.9;
 
 /// A Java producer keeps this many requests in flight.
 const PIPELINE: usize = 5;
+
+/// One shard's memory under load.
+const PEAK_MEMORY: Goal = Goal { metric: PEAK_RESIDENT, bound: Bound::AtMost(200.0) };
 
 fn goal(metric: Metric, bound: Bound) -> Goal {
     Goal { metric, bound }
@@ -53,9 +57,13 @@ pub fn all() -> Vec<Scenario> {
     all.extend(durable());
     all.extend(small_and_synced());
     all.extend(open_loop());
+    all.extend(steady());
+    all.extend(sweeps());
     all.push(java());
+    all.extend(kafka_tools());
     all.extend(fetch());
-    all.push(cold());
+    all.push(replay());
+    all.extend([cold(), cold_read()]);
     all.extend(restart());
     all.extend(memory());
     all.extend(append());
@@ -64,6 +72,7 @@ pub fn all() -> Vec<Scenario> {
     all.extend(groups());
     all.extend(quic());
     all.extend(cluster());
+    all.extend(idle_partitions());
     all.extend(transactions());
     all
 }
@@ -99,7 +108,7 @@ fn produce_large() -> Vec<Scenario> {
         both(2, "64k-64", "produce 64 KB, 64 connections", Produce { batch: kb64, ..CLOSED }, &[throughput(2.2)]);
     let title = "produce 1 MB, 1 connection, one at a time, growing log";
     let alone = scenario(0, "1m-1-serial", title, Work::Produce(serial), Vec::new());
-    vec![quick(a), b, alone, quick(c), d, quick(e), f, quick(g), h]
+    vec![quick(a), b, alone, c, d, quick(e), f, g, h]
 }
 
 /// Row 3.
@@ -113,9 +122,13 @@ fn produce_16k() -> Vec<Scenario> {
         work(4),
         &[throughput(4.0), goal(DISK_PER_BYTE, Bound::AtMost(1.1)), goal(RESIDENT, Bound::AtMost(100.0))],
     );
-    let [c, _] = both(3, "16k-100p", &title(100), work(100), &[throughput(3.0)]);
+    let [c, _] = both(3, "16k-100p", &title(100), work(100), &[throughput(3.0), PEAK_MEMORY]);
     let [d, _] = both(3, "16k-1000p", &title(1_000), work(1_000), &[throughput(2.0)]);
-    vec![quick(a), b, quick(c), d]
+    let one =
+        Work::Produce(Produce { partitions: 1, connections: 1, pace: Pace::Closed { depth: PIPELINE }, ..CLOSED });
+    let goals = vec![goal(MB_PER_S, Bound::RatioMin(1.0)), PEAK_MEMORY];
+    let e = scenario(3, "16k-one", "produce 16 KB, 1 connection, 5 in flight, growing log", one, goals);
+    vec![a, b, quick(c), d, quick(e)]
 }
 
 /// Our durable writes by active partitions.
@@ -133,7 +146,8 @@ fn durable() -> Vec<Scenario> {
 fn small_and_synced() -> Vec<Scenario> {
     let small = Work::Produce(Produce { pace: Pace::Closed { depth: 16 }, batch: 1, record: 100, ..CLOSED });
     let title = "produce one 100-byte record a request, 64 connections, 16 in flight";
-    let goals = vec![goal(REQUESTS_PER_S, Bound::RatioMin(8.0)), goal(CPU_PER_REQUEST, Bound::AtMost(2.0))];
+    let goals =
+        vec![goal(REQUESTS_PER_S, Bound::RatioMin(8.0)), goal(CPU_PER_REQUEST, Bound::AtMost(2.0)), PEAK_MEMORY];
     let small = quick(beside_nats(scenario(4, "100b", title, small, goals)));
     let synced = Work::Produce(Produce { partitions: 100, ..CLOSED });
     let title = "produce 16 KB, 64 connections, 100 partitions, both synced";
@@ -157,17 +171,60 @@ fn open_loop() -> Vec<Scenario> {
     let title = "produce 16 KB at 12,000 a second, open loop, 16 connections";
     let synced =
         vec![goal(P50, Bound::RatioMax(1.8)), goal(P99, Bound::RatioMax(0.05)), goal(P999, Bound::RatioMax(0.1))];
-    let synced = quick(scenario(6, "open-16k", title, work.clone(), synced));
+    let synced = scenario(6, "open-16k", title, work.clone(), synced);
     let title = format!("{title}, ours not synced either");
-    let none = quick(scenario(6, "open-16k-none", title, work, vec![goal(P50, Bound::RatioMax(1.2))]));
+    let none = scenario(6, "open-16k-none", title, work, vec![goal(P50, Bound::RatioMax(1.2))]);
     vec![synced, Scenario { ours: RINGLOG_NONE, ..none }]
+}
+
+/// Row 6.
+fn steady() -> [Scenario; 2] {
+    let one = |name, size: &str, segments| {
+        let title = format!("produce 16 KB at a quarter of fio's bandwidth, open loop, {size} segments with retention");
+        let goals = vec![goal(WORST_WINDOW, Bound::AtMost(3.0)), goal(DISK_PER_BYTE, Bound::AtMost(1.3)), PEAK_MEMORY];
+        scenario(6, name, title, Work::Steady(segments), goals)
+    };
+    [quick(one("steady", "small", Segments::Scaled)), one("steady-1g", "1 GiB", Segments::Default)]
+}
+
+/// Row 6.
+fn sweeps() -> [Scenario; 4] {
+    [
+        ("sweep-1n", "one node", Sweep { replicated: false, tls: false }),
+        ("sweep-1n-tls", "one node, TLS", Sweep { replicated: false, tls: true }),
+        ("sweep-3n", "three nodes", Sweep { replicated: true, tls: false }),
+        ("sweep-3n-tls", "three nodes, TLS", Sweep { replicated: true, tls: true }),
+    ]
+    .map(|(name, deployment, sweep)| {
+        let title = format!("end-to-end latency against offered load in MB/s, {deployment}");
+        quick(scenario(6, name, title, Work::Sweep(sweep), vec![PEAK_MEMORY]))
+    })
 }
 
 /// Row 7.
 fn java() -> Scenario {
     let title = "1 KB records from Kafka's Java producer at 50 MB/s, acks=all; end to end at the same rate";
     let goals = vec![goal(CPU_SHARE, Bound::RatioMax(0.25)), goal(P99, Bound::RatioMax(0.5))];
-    quick(scenario(7, "java-50mb", title, Work::Java, goals))
+    scenario(7, "java-50mb", title, Work::Java, goals)
+}
+
+/// Row 7.
+fn kafka_tools() -> [Scenario; 2] {
+    let one = |name, title, work, goal| quick(scenario(7, name, title, work, vec![goal, PEAK_MEMORY]));
+    [
+        one(
+            "producer-perf-test",
+            "Kafka's kafka-producer-perf-test with its defaults, 1 KB records, 6 partitions",
+            Work::ProducerPerformance,
+            goal(MB_PER_S, Bound::RatioMin(1.0)),
+        ),
+        one(
+            "e2e-latency",
+            "Kafka's kafka-e2e-latency, 1 KB records, acks=all",
+            Work::EndToEndLatency,
+            goal(MEAN_LESS_FLUSH, Bound::RatioMax(1.0)),
+        ),
+    ]
 }
 
 /// Row 8.
@@ -178,19 +235,32 @@ fn fetch() -> Vec<Scenario> {
     };
     let cpu = |max| vec![goal(CPU_PER_GB, Bound::RatioMax(max))];
     vec![
-        quick(one("fetch-64k", "64 KB", 64_000, 1, cpu(0.35))),
-        quick(one("fetch-1m", "1 MB", 1_000_000, 1, cpu(0.6))),
+        one("fetch-64k", "64 KB", 64_000, 1, cpu(0.35)),
+        one("fetch-1m", "1 MB", 1_000_000, 1, cpu(0.6)),
         one("fetch-8m", "8 MB", 8_000_000, 1, cpu(1.4)),
         one("fetch-1m-8c", "1 MB", 1_000_000, 8, Vec::new()),
-        quick(one("fetch-1m-32c", "1 MB", 1_000_000, 32, vec![goal(MB_PER_S, Bound::RatioMin(1.5))])),
+        one("fetch-1m-32c", "1 MB", 1_000_000, 32, vec![goal(MB_PER_S, Bound::RatioMin(1.5))]),
     ]
+}
+
+/// Row 8.
+fn replay() -> Scenario {
+    let title = "four consumers each read the same freshly produced 1 GB once";
+    let goals = vec![goal(MB_PER_S, Bound::RatioMin(1.0)), PEAK_MEMORY];
+    quick(scenario(8, "replay", title, Work::Replay { consumers: 4 }, goals))
 }
 
 /// Row 9.
 fn cold() -> Scenario {
     let title = "fetch 2.5 GiB from disk, 1 GiB of memory in all, while 20 MB/s are produced";
     let goals = vec![goal(MB_PER_S, Bound::RatioMin(1.5)), goal(P99, Bound::RatioMax(0.2))];
-    quick(scenario(9, "cold", title, Work::Cold, goals))
+    scenario(9, "cold", title, Work::Cold, goals)
+}
+
+/// Row 9.
+fn cold_read() -> Scenario {
+    let goals = vec![throughput(1.5), goal(P99_OF_QUIET, Bound::AtMost(2.0)), PEAK_MEMORY];
+    quick(scenario(9, "cold-one", "one consumer reads 1 GB from disk", Work::ColdRead, goals))
 }
 
 /// Row 10.
@@ -233,13 +303,7 @@ fn memory() -> Vec<Scenario> {
     let each = vec![goal(PER_CONNECTION, Bound::AtMost(8.0))];
     vec![
         quick(scenario(11, "idle", "resident memory, idle, no topics", Work::Idle, idle)),
-        quick(scenario(
-            11,
-            "idle-10k",
-            "resident memory with 10,000 idle connections",
-            Work::Connections(10_000),
-            each,
-        )),
+        scenario(11, "idle-10k", "resident memory with 10,000 idle connections", Work::Connections(10_000), each),
     ]
 }
 
@@ -369,6 +433,17 @@ fn cluster() -> Vec<Scenario> {
         ),
         one("idle", "resident memory of the largest of three idle nodes", Idle, &[at_most(RESIDENT, 50.0)]),
     ]
+}
+
+/// Row 18. Ringlog is compared with itself.
+fn idle_partitions() -> [Scenario; 3] {
+    [3, 9, 30].map(|thousands| {
+        let title =
+            format!("CPU per acks=all record on three nodes, beside {thousands},000 idle partitions and beside none");
+        let work = Work::Cluster(ClusterWork::IdlePartitions(thousands * 1_000));
+        let goals = vec![goal(IDLE_PARTITION_FACTOR, Bound::AtMost(1.3))];
+        Scenario { rival: None, ..scenario(18, format!("cluster-beside-{thousands}k"), title, work, goals) }
+    })
 }
 
 /// Row 19.

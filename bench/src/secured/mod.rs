@@ -6,14 +6,12 @@ mod storm;
 use crate::frames;
 use crate::load::Pace;
 use crate::measure::Context;
+use crate::peers::tls::Certificates;
 use crate::peers::{Broker, Contender, Peer, Setup};
 use crate::wan::Failure;
-use client::{Client, Counted, HOST, Load};
+use client::{Client, Counted, Load};
 use security::client::Protection;
-use security::tls::authority::Authority;
-use security::{Keys, Protocol};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -51,24 +49,9 @@ struct Turn {
 
 /// All figures of a contender, each from so many `turns`. For those that a disk's changing pace would drown, the data is in `ram`.
 pub fn measure(contender: Contender, context: &Context, ram: &Path, turns: usize) -> Result<Value, Failure> {
-    let authority = Authority::new("bench")?;
-    let own = authority.issue("broker", &[HOST.to_owned(), "127.0.0.1".to_owned()])?;
-    let folder = tempfile::tempdir()?;
-    let store = folder.path().join("broker.pem");
-    std::fs::write(&store, own + &authority.certificate)?;
-    let store = store.display().to_string();
-    let trust = BTreeMap::from([("ssl.truststore.certificates".to_owned(), authority.certificate)]);
-    let secure = Protection::of_client(Keys::new(&trust), Protocol::Ssl)?;
-    let with_tls = [
-        ("listener.security.protocol.map", "PLAINTEXT:SSL,CONTROLLER:PLAINTEXT"),
-        ("inter.broker.listener.name", "PLAINTEXT"),
-        ("ssl.keystore.type", "PEM"),
-        ("ssl.keystore.location", &store),
-        ("ssl.truststore.type", "PEM"),
-        ("ssl.truststore.location", &store),
-        ("ssl.enabled.protocols", "TLSv1.3"),
-        ("ssl.cipher.suites", "TLS_AES_256_GCM_SHA384"),
-    ];
+    let certificates = Certificates::issue()?;
+    let (secure, with_tls) = (certificates.client.clone(), certificates.broker_properties());
+    let with_tls: Vec<(&str, &str)> = with_tls.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
     let with_rules = [
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("allow.everyone.if.no.acl.found", "true"),

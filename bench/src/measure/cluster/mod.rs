@@ -1,5 +1,6 @@
 //! Three nodes under load and under faults. [`nodes`] looks at the cluster, [`producer`] is the client that suffers the faults.
 
+mod idle_partitions;
 mod nodes;
 mod producer;
 
@@ -8,6 +9,7 @@ use super::produce::{TOPIC, load_flags};
 use super::{Job, MeasureError, restart};
 use crate::disk;
 use crate::machine::Ticks;
+use crate::peers::Broker;
 use crate::peers::cluster::NODES;
 use crate::scenario::{ClusterWork, Fault, Produce, Timing};
 use nix::sched::{CpuSet, sched_setaffinity};
@@ -51,6 +53,7 @@ pub(super) fn run(job: &Job<'_>, work: &ClusterWork) -> Result<Value, MeasureErr
         ClusterWork::PowerCuts => power_cuts(job, cluster, &disks),
         ClusterWork::Partitions => partitions(job, cluster),
         ClusterWork::Idle => idle(cluster),
+        ClusterWork::IdlePartitions(count) => idle_partitions::run(job, cluster, *count),
     };
     let figures = figures.and_then(|figures| cluster.check_alive().map(|()| figures));
     let is_clean = |figures: &Value| {
@@ -65,6 +68,14 @@ pub(super) fn run(job: &Job<'_>, work: &ClusterWork) -> Result<Value, MeasureErr
         }
     }
     figures
+}
+
+/// Starts a cluster with one topic. Returns the nodes and the leader of each partition.
+pub(super) fn with_topic(job: &Job<'_>, partitions: i32) -> Result<(Vec<Broker>, Vec<usize>), MeasureError> {
+    let mut cluster = Cluster::start(job, &[])?;
+    cluster.create((TOPIC.to_owned(), partitions))?;
+    let leaders = cluster.settle(&ALL)?.iter().map(|led| led.leader).collect();
+    Ok((cluster.nodes, leaders))
 }
 
 fn produce(job: &Job<'_>, cluster: &mut Cluster, load: &Produce) -> Result<Value, MeasureError> {

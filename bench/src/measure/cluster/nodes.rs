@@ -1,7 +1,6 @@
 //! A running cluster as its clients and its logs show it, and waiting for what it should come to.
 
 use crate::frames::{self, AnswerError, Led};
-use crate::load::ask;
 use crate::measure::restart::Topic;
 use crate::measure::{Job, MeasureError};
 use crate::peers::Broker;
@@ -29,7 +28,15 @@ pub(super) struct Cluster {
 impl Cluster {
     pub(super) fn start(job: &Job<'_>, disks: &[Disk]) -> Result<Cluster, MeasureError> {
         let (context, tools) = (job.context, &job.context.tools);
-        let nodes = cluster::start(job.contender, tools, &context.both_cpus(), &context.dir, disks)?;
+        let mut nodes = cluster::start_with(
+            job.contender,
+            tools,
+            &context.both_cpus(),
+            &context.dir,
+            disks,
+            &job.tls_properties(),
+        )?;
+        nodes.iter_mut().for_each(|node| node.protection = job.protection());
         Ok(Cluster {
             nodes,
             away: None,
@@ -40,19 +47,24 @@ impl Cluster {
 
     /// Makes a topic with a replica on every node, and writes a record to each partition.
     pub(super) fn create(&mut self, topic: Topic) -> Result<(), MeasureError> {
+        self.create_empty(topic.clone())?;
+        self.write_to((0..topic.1).map(|partition| (topic.0.clone(), partition)).collect())
+    }
+
+    /// Creates a topic with a replica on every node, without waiting for its leaders.
+    pub(super) fn create_empty(&mut self, topic: Topic) -> Result<(), MeasureError> {
         // Partitions that are placed while a node is still fenced get their leaders among the others.
         let request = frames::metadata(&topic.0)?;
-        let knows_all =
-            |node: &Broker| frames::brokers(&ask(node.address, &request).ok()?).ok().filter(|n| *n == NODES);
+        let knows_all = |node: &Broker| frames::brokers(&node.request(&request).ok()?).ok().filter(|n| *n == NODES);
         self.until("three live brokers", |c| c.nodes.iter().try_for_each(|node| knows_all(node).map(drop)))?;
         let request = frames::create_topic(&topic.0, topic.1, NODES as i16, &[])?;
         self.until("making a topic", |c| {
-            let created = frames::created(&ask(c.nodes[0].address, &request).ok()?);
+            let created = frames::created(&c.nodes[0].request(&request).ok()?);
             // It exists when an earlier try timed out and went on.
             matches!(created, Ok(()) | Err(AnswerError::Code(36))).then_some(())
         })?;
-        self.topics.push(topic.clone());
-        self.write_to((0..topic.1).map(|partition| (topic.0.clone(), partition)).collect())
+        self.topics.push(topic);
+        Ok(())
     }
 
     /// Waits until all replicas are in sync and each of `leaders` leads a partition.
@@ -63,7 +75,7 @@ impl Cluster {
             if leaders.iter().all(|node| all.iter().any(|led| led.leader == *node)) {
                 return Some(all);
             }
-            let _ = ask(c.nodes[0].address, &elect);
+            let _ = c.nodes[0].request(&elect);
             None
         })
     }
@@ -80,14 +92,13 @@ impl Cluster {
         self.until("a record in each partition", |c| {
             let mut all = c.view(c.present().next()?.1, |_| true)?;
             all.retain(|led| left.contains(&(led.topic.clone(), led.partition)));
-            let write = &|id: usize, address| {
+            let write = &|id: usize, node: &Broker| {
                 let its: Vec<&Led> = all.iter().filter(|led| led.leader == id).collect();
                 its.first()?;
-                frames::acknowledged(&ask(address, &frames::produce_to_each(&its, &batch).ok()?).ok()?).ok()
+                frames::acknowledged(&node.request(&frames::produce_to_each(&its, &batch).ok()?).ok()?).ok()
             };
             thread::scope(|scope| {
-                let asked: Vec<_> =
-                    c.present().map(|(id, node)| scope.spawn(move || write(id, node.address))).collect();
+                let asked: Vec<_> = c.present().map(|(id, node)| scope.spawn(move || write(id, node))).collect();
                 for taken in asked.into_iter().filter_map(|thread| thread.join().ok()?).flatten() {
                     left.remove(&taken);
                 }
@@ -152,7 +163,7 @@ impl Cluster {
     fn view(&self, node: &Broker, good: impl Fn(&Led) -> bool) -> Option<Vec<Led>> {
         let mut all = Vec::new();
         for (topic, partitions) in &self.topics {
-            let led = frames::led(&ask(node.address, &frames::metadata(topic).ok()?).ok()?).ok()?;
+            let led = frames::led(&node.request(&frames::metadata(topic).ok()?).ok()?).ok()?;
             if led.len() != *partitions as usize || !led.iter().all(&good) {
                 return None;
             }

@@ -65,7 +65,8 @@ fn record(row: &Row<'_>) -> Value {
 fn section(row: &Row<'_>) -> &'static str {
     match row.scenario.work {
         _ if labels::is_quic(row.scenario) => QUIC,
-        Work::Cluster(ClusterWork::Produce(_) | ClusterWork::Idle) => CLUSTER,
+        Work::Cluster(ClusterWork::Produce(_) | ClusterWork::Idle | ClusterWork::IdlePartitions(_)) => CLUSTER,
+        Work::Sweep(sweep) if sweep.replicated => CLUSTER,
         Work::Cluster(ClusterWork::InTurn(_) | ClusterWork::Partitions) => FAILOVER,
         Work::Cluster(_) => FAULTS,
         Work::Transactions(_) => TRANSACTIONS,
@@ -75,6 +76,8 @@ fn section(row: &Row<'_>) -> &'static str {
         Work::SlowDisk { .. } | Work::Append { .. } | Work::Streams => DISK,
         Work::Produce(_) if row.contenders.len() == 1 => DISK,
         Work::Produce(_) | Work::Fetch { .. } | Work::Java | Work::Cold => BROKER,
+        Work::Steady(_) | Work::Replay { .. } | Work::ColdRead | Work::Sweep(_) => BROKER,
+        Work::ProducerPerformance | Work::EndToEndLatency => BROKER,
     }
 }
 

@@ -4,7 +4,7 @@ use crate::load::Pace;
 use crate::peers::Contender;
 use crate::peers::contender::{GATEWAY, KAFKA_FSYNC, RINGLOG, RINGLOG_NONE, TRANSPORT};
 use crate::report::number;
-use crate::scenario::{ClusterWork, Fault, Produce, Scenario, TransactionWork, Work};
+use crate::scenario::{ClusterWork, Fault, Produce, SWEEP_STEPS, Scenario, Segments, TransactionWork, Work};
 use serde_json::Value;
 use std::cmp::Ordering;
 
@@ -46,6 +46,10 @@ const CPU_PER_REQUEST: Metric = lower("cpu_us_per_request", "CPU, µs/request");
 const GATEWAY_CPU: Metric = lower("gateway_cpu_s_per_gb", "Gateway CPU, s/GB");
 const CORES: Metric = lower("cpu_share", "CPU, cores");
 const MEMORY: Metric = lower("resident_mb", "Memory, MB");
+const PEAK_MEMORY: Metric = lower("peak_resident_mb", "Peak memory, MB");
+const MEAN: Metric = lower("mean_us", "Mean latency, ms");
+/// Kafka's writes may still be in the page cache when a run ends, so they do not rank.
+const AMPLIFICATION: Metric = neutral("disk_bytes_per_byte", "Write amplification");
 const OF_FIO: Metric = neutral("of_fio", "Fraction of fio");
 const READY: Metric = lower("ready_s", "Startup time, s");
 
@@ -53,14 +57,42 @@ const READY: Metric = lower("ready_s", "Startup time, s");
 pub(super) fn metrics(work: &Work) -> Vec<Metric> {
     match work {
         Work::Produce(load) if load.batch > load.record => {
-            // Kafka's writes may still be in the page cache when a run ends, so they do not rank.
-            let amplification = neutral("disk_bytes_per_byte", "Write amplification");
-            vec![THROUGHPUT, P99, CPU_PER_GB, GATEWAY_CPU, OF_FIO, amplification, MEMORY]
+            vec![THROUGHPUT, P99, CPU_PER_GB, GATEWAY_CPU, OF_FIO, AMPLIFICATION, MEMORY]
         }
         Work::Produce(_) | Work::SlowDisk { .. } | Work::Commits { .. } => vec![REQUESTS, P99, CPU_PER_REQUEST],
         Work::Fetch { max_bytes: ..=1_000, .. } => vec![REQUESTS, P99],
         Work::Fetch { .. } | Work::Streams | Work::Append { .. } => vec![THROUGHPUT, P99, CPU_PER_GB, GATEWAY_CPU],
         Work::Cold => vec![THROUGHPUT, lower("p99_us", "Produce p99 latency, ms"), CPU_PER_GB],
+        Work::Steady(_) => vec![
+            lower("worst_window_p99_us", "p99 of the worst 4 s, ms"),
+            lower("median_window_p99_us", "p99 of the median 4 s, ms"),
+            neutral("fio_p99_us", "fio's p99 at that rate, ms"),
+            neutral("mb_per_s", "Rate, MB/s"),
+            AMPLIFICATION,
+            PEAK_MEMORY,
+        ],
+        Work::Replay { .. } => {
+            vec![THROUGHPUT, higher("third_pass_mb_per_s", "Third pass, MB/s"), CPU_PER_GB, PEAK_MEMORY]
+        }
+        Work::ColdRead => vec![
+            THROUGHPUT,
+            OF_FIO,
+            lower("produce_p99_us", "Produce p99 during the read, ms"),
+            lower("quiet_p99_us", "Produce p99 without it, ms"),
+            PEAK_MEMORY,
+        ],
+        Work::ProducerPerformance => vec![THROUGHPUT, MEAN, CPU_PER_GB, PEAK_MEMORY],
+        Work::EndToEndLatency => vec![MEAN, neutral("fio_flush_us", "One flush by fio, ms"), PEAK_MEMORY],
+        Work::Sweep(_) => {
+            let steps = SWEEP_STEPS.iter().map(|step| lower(step.p99_key, step.label));
+            [higher("mb_per_s", "Highest throughput, MB/s")].into_iter().chain(steps).collect()
+        }
+        Work::Cluster(ClusterWork::IdlePartitions(_)) => vec![
+            lower("cpu_us_beside_idle", "CPU, µs/record"),
+            lower("cpu_us_alone", "Without them, µs/record"),
+            lower("rest_cpu_share", "CPU at rest, cores"),
+            PEAK_MEMORY,
+        ],
         Work::Java => vec![lower("p99_us", "End-to-end p99 latency, ms"), CORES],
         Work::Settle { .. } => vec![
             lower("join_ms", "After a join, ms"),
@@ -123,6 +155,16 @@ pub(super) fn workload(scenario: &Scenario) -> String {
             format!("Fetch {} from cache, {}", size(*max_bytes as f64), count(*consumers as f64, "consumer"))
         }
         Work::Cold => "Fetch from disk while producing".into(),
+        Work::Steady(Segments::Scaled) => "Steady load, 16 KB, 4 partitions, small segments".into(),
+        Work::Steady(Segments::Default) => "Steady load, 16 KB, 4 partitions, 1 GiB segments".into(),
+        Work::Replay { consumers } => format!("Replay 1 GB, {}", count(*consumers as f64, "consumer")),
+        Work::ColdRead => "Read 1 GB from disk, 1 consumer".into(),
+        Work::ProducerPerformance => "Kafka's `kafka-producer-perf-test`, 1 KB records, 6 partitions".into(),
+        Work::EndToEndLatency => "Kafka's `kafka-e2e-latency`, 1 KB records".into(),
+        Work::Sweep(sweep) => format!("End to end by offered load, {}", if sweep.tls { "TLS" } else { "plaintext" }),
+        Work::Cluster(ClusterWork::IdlePartitions(n)) => {
+            format!("Single records beside {}", count(*n as f64, "idle partition"))
+        }
         Work::Java => "Java producer at 50 MB/s".into(),
         Work::Streams => "Transport only, 1 MB frames on one stream".into(),
         Work::Append { block, depth } => format!("Storage engine only, {} KiB, queue depth {depth}", block >> 10),

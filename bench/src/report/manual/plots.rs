@@ -1,9 +1,12 @@
-//! Dot plots of Ringlog against Kafka. The values span orders of magnitude, and bars would mislead on a logarithmic axis.
+//! Dot plots of Ringlog against Kafka, and their load sweeps.
+//! The values span orders of magnitude, and bars would mislead on a logarithmic axis.
 
 use super::figure;
 use super::labels::{Metric, P99, PAUSE, THROUGHPUT};
 use crate::peers::contender::{KAFKA, KAFKA_FSYNC, RINGLOG};
+use crate::report::plots::against_load;
 use crate::report::svg::{Anchor, Scale, Svg};
+use crate::scenario::{SWEEP_STEPS, SweepStep};
 use serde_json::Value;
 
 const WIDTH: f64 = 580.0;
@@ -27,6 +30,12 @@ const FAULTS: &[(&str, &str)] = &[
     ("cluster-freeze", "Hang (SIGSTOP)"),
     ("cluster-restart", "Rolling restart"),
 ];
+const SWEEPS: &[(&str, &str)] = &[
+    ("sweep-1n", "One node"),
+    ("sweep-1n-tls", "One node, TLS"),
+    ("sweep-3n", "Three nodes"),
+    ("sweep-3n-tls", "Three nodes, TLS"),
+];
 
 /// The plots that `records` have values for, by name.
 pub(super) fn draw(records: &[Value]) -> Vec<(&'static str, String)> {
@@ -43,7 +52,20 @@ pub(super) fn draw(records: &[Value]) -> Vec<(&'static str, String)> {
             drawn.push((name, dot_plot(title, &rows)));
         }
     }
+    drawn.extend(SWEEPS.iter().filter_map(|&(name, label)| Some((name, sweep(records, name, label)?))));
     drawn
+}
+
+fn sweep(records: &[Value], scenario: &str, label: &str) -> Option<String> {
+    let figures = &records.iter().find(|record| record["name"] == scenario)?["figures"];
+    let lines = [RINGLOG, KAFKA].map(|it| {
+        let point = |step: &SweepStep| Some((step.mb_per_s, figures[it.id()][step.p99_key].as_f64()? / 1e3));
+        (it.name(), SWEEP_STEPS.iter().filter_map(point).collect())
+    });
+    Some(against_load(&format!("{label}: p99, ms"), &lines)?.into_file(
+        "text{font-size:12px}.c0{color:#0969da}.c1{color:#bc4c00}.bar{fill:currentColor}.line{fill:none;stroke:currentColor;stroke-width:2}\
+         @media(prefers-color-scheme:dark){.c0{color:#6cb2ff}.c1{color:#ff9a63}}",
+))
 }
 
 /// Ringlog's value and Kafka's.

@@ -73,6 +73,20 @@ fn committed_pages_and_plots_match_the_stored_results() {
 }
 
 #[test]
+fn a_sweep_shows_only_the_rates_that_most_runs_sustained() {
+    let manual = Manual::new();
+    let low = json!({"mb_per_s": 7, "p99_at_5_us": 1_234});
+    let high = json!({"mb_per_s": 12, "p99_at_5_us": 1_234, "p99_at_10_us": 9_000});
+    let pairs = [&low, &low, &high].map(|ours| [ours.clone(), high.clone()]);
+    let page = manual.publish(PAGES[0], compared("sweep-1n", &pairs)).unwrap();
+    assert_contains(&page, &["| p99 at 5 MB/s, ms | 1.23 | 1.23 |"]);
+
+    // The legend has one more dot for each system.
+    let plot = manual.read("performance.sweep-1n.svg");
+    assert_eq!(["bar c0", "bar c1"].map(|class| plot.matches(class).count()), [2, 3]);
+}
+
+#[test]
 fn a_merged_page_is_still_accepted() {
     let manual = Manual::new();
     publish(&manual.0.path().join("performance-disk.md"), Vec::new()).unwrap();

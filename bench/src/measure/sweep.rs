@@ -1,0 +1,96 @@
+//! End-to-end latency against offered load: the rate doubles until the broker falls behind. Each partition has one producer and one consumer.
+
+use super::drive::{flags, of_side};
+use super::produce::{TOPIC, load_flags};
+use super::{Job, MeasureError, cluster};
+use crate::load::{Pace, STALL_S};
+use crate::peers::Broker;
+use crate::scenario::{Produce, SWEEP_STEPS, Sweep};
+use crate::{disk, frames};
+use serde_json::{Value, json};
+use std::time::{Duration, Instant};
+
+const LOAD: Produce = Produce {
+    partitions: 6,
+    connections: 6,
+    pace: Pace::Closed { depth: 1 },
+    batch: 16_000,
+    record: 1_000,
+    steady: false,
+};
+
+/// A step that delivers less of its offered load is saturated: its latency would only measure the step's length.
+const DELIVERED_MIN: f64 = 0.9;
+
+pub(super) fn run(job: &Job<'_>, sweep: Sweep) -> Result<Value, MeasureError> {
+    let (nodes, leaders) = if sweep.replicated {
+        cluster::with_topic(job, LOAD.partitions)?
+    } else {
+        let broker = job.start()?;
+        job.topic(&broker, TOPIC, LOAD.partitions, None)?;
+        (vec![broker], vec![0; LOAD.partitions as usize])
+    };
+    let leaders: Vec<&Broker> = leaders.iter().map(|id| &nodes[*id]).collect();
+
+    job.warm_up(&nodes, command(&leaders, LOAD.pace)?)?;
+    disk::settle();
+
+    let batch_bytes = LOAD.encoded_batch_bytes() as f64;
+    let mut figures = json!({"mb_per_s": 0.0});
+    let (mut steps, mut steal) = (Vec::new(), 0.0);
+    for step in SWEEP_STEPS {
+        let mut words = command(&leaders, Pace::Open { per_s: step.mb_per_s * 1e6 / batch_bytes })?;
+        words.extend(flags(&[
+            ("--warm-up", "0".into()),
+            // Leaves out each connection's first requests.
+            ("--warm-up-requests", "200".into()),
+            ("--seconds", job.timing().sweep_step_s().to_string()),
+            ("--bytes-max", (disk::free_bytes(&job.context.dir) / 3 / nodes.len() as u64).to_string()),
+        ]));
+        let result = of_side(job.drive_all(&nodes, &words)?, "delivered");
+        let delivered = result["mb_per_s"].as_f64().unwrap_or(0.0);
+
+        steal += result["steal"].as_f64().unwrap_or(0.0);
+        steps.push(json!({"offered_mb_per_s": step.mb_per_s, "mb_per_s": delivered, "p50_us": result["p50_us"],
+            "p99_us": result["p99_us"], "produce_p99_us": result["writes"]["p99_us"], "cpu_share": result["cpu_share"]}));
+        figures["mb_per_s"] = json!(figures["mb_per_s"].as_f64().map(|best| best.max(delivered)));
+        for key in ["generator_busy", "peak_resident_mb"] {
+            figures[key] = result[key].clone();
+        }
+
+        if delivered < step.mb_per_s * DELIVERED_MIN {
+            break;
+        }
+        figures[step.p50_key] = result["p50_us"].clone();
+        figures[step.p99_key] = result["p99_us"].clone();
+    }
+
+    figures["steal"] = json!(steal / steps.len() as f64);
+    figures["steps"] = json!(steps);
+    Ok(figures)
+}
+
+fn command(leaders: &[&Broker], pace: Pace) -> Result<Vec<String>, MeasureError> {
+    let addresses: Vec<String> = leaders.iter().map(|leader| leader.address.to_string()).collect();
+    let offsets: Vec<String> = end_offsets(leaders)?.iter().map(i64::to_string).collect();
+    let consumers = flags(&[("--leaders", addresses.join(",")), ("--consume-from", offsets.join(","))]);
+    Ok([vec!["produce".into()], load_flags(&Produce { pace, ..LOAD }), consumers].concat())
+}
+
+/// The high watermarks once they stand still. A late batch of the previous step would be mistaken for one of the next.
+fn end_offsets(leaders: &[&Broker]) -> Result<Vec<i64>, MeasureError> {
+    let high_watermark = |(leader, partition): (&&Broker, i32)| {
+        let response = leader.request(frames::FetchTemplate::new(TOPIC, partition, 1, 0).ok()?.at(0)).ok()?;
+        Some(frames::fetch_head(&response, response.len()).ok()??.high_watermark)
+    };
+
+    let (begin, mut previous) = (Instant::now(), None);
+    while begin.elapsed().as_secs() < STALL_S {
+        match leaders.iter().zip(0..).map(high_watermark).collect::<Option<Vec<i64>>>() {
+            Some(offsets) if previous.as_ref() == Some(&offsets) => return Ok(offsets),
+            offsets => previous = offsets,
+        }
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    Err(MeasureError::Late { what: "the end of the previous step's writes".into(), seconds: STALL_S })
+}

@@ -65,6 +65,15 @@ pub enum Applet {
     /// Move replicas between brokers and log directories, as Kafka's tool does.
     #[command(name = "kafka-reassign-partitions", arg_required_else_help = true)]
     ReassignPartitions(cluster::reassign::ReassignArgs),
+    /// Measure a producer's throughput and latency, as Kafka's tool does.
+    #[command(name = "kafka-producer-perf-test", arg_required_else_help = true)]
+    ProducerPerfTest(console::perf::producer::ProducerPerfArgs),
+    /// Measure a consumer's throughput, as Kafka's tool does.
+    #[command(name = "kafka-consumer-perf-test", arg_required_else_help = true)]
+    ConsumerPerfTest(console::perf::consumer::ConsumerPerfArgs),
+    /// Measure the latency from producer to consumer, as Kafka's tool does.
+    #[command(name = "kafka-e2e-latency", arg_required_else_help = true)]
+    EndToEndLatency(console::perf::end_to_end::EndToEndArgs),
 }
 
 impl Applet {
@@ -87,6 +96,9 @@ impl Applet {
             Applet::Features(args) => cluster::features::run(&args, io),
             Applet::LeaderElection(args) => cluster::election::run(&args, io),
             Applet::ReassignPartitions(args) => cluster::reassign::run(&args, io),
+            Applet::ProducerPerfTest(args) => console::perf::producer::run(&args, io),
+            Applet::ConsumerPerfTest(args) => console::perf::consumer::run(&args, io),
+            Applet::EndToEndLatency(args) => console::perf::end_to_end::run(&args, io),
         }
     }
 }

@@ -150,7 +150,7 @@ impl KafkaArgs {
         self.as_ours().settings(io, also_known)
     }
 
-    fn refuse_zookeeper(&self) -> Result<(), Failure> {
+    pub(crate) fn refuse_zookeeper(&self) -> Result<(), Failure> {
         match &self.zookeeper {
             None => Ok(()),
             Some(_) => {
@@ -160,7 +160,7 @@ impl KafkaArgs {
         }
     }
 
-    fn as_ours(&self) -> ClusterArgs {
+    pub(crate) fn as_ours(&self) -> ClusterArgs {
         ClusterArgs {
             bootstrap_server: self.bootstrap_server.clone(),
             command_config: self.command_config.clone(),

@@ -33,6 +33,9 @@ const GROUPS: &[(&str, &[&str])] = &[
             "kafka-features",
             "kafka-leader-election",
             "kafka-reassign-partitions",
+            "kafka-producer-perf-test",
+            "kafka-consumer-perf-test",
+            "kafka-e2e-latency",
         ],
     ),
     (

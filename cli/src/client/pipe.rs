@@ -83,6 +83,11 @@ impl<Q: Api> Pipe<Q> {
         })
     }
 
+    /// The same, sending no version above `max`.
+    pub(crate) fn up_to_version(self, max: i16) -> Self {
+        Pipe { version: self.version.min(max), ..self }
+    }
+
     /// Puts a request on its way; its number comes back with the answer, which must come within a time.
     /// `R` is `Q` with a life of its own.
     pub fn send<R: Api>(&mut self, request: &R, within: Duration) -> Result<i32, Error> {

@@ -92,7 +92,7 @@ pub struct ProducerArgs {
 }
 
 /// The keys that have an effect here, besides those of every client.
-const KNOWN: &[&str] = &[
+pub(super) const KNOWN: &[&str] = &[
     "acks",
     "batch.size",
     "buffer.memory",
@@ -168,7 +168,7 @@ impl ProducerArgs {
     }
 
     /// An option counts more than a property, a property more than the option's default.
-    fn settings(&self, topic: String, keys: &Keys) -> Result<ProducerSettings, Failure> {
+    pub(super) fn settings(&self, topic: String, keys: &Keys) -> Result<ProducerSettings, Failure> {
         let ms = |option: Option<u64>, key: &str, default: u64| -> Result<Duration, Failure> {
             let option = option.map(Duration::from_millis);
             Ok(option.map_or_else(|| keys.millis(key), |it| Ok(Some(it)))?.unwrap_or(Duration::from_millis(default)))
@@ -202,6 +202,7 @@ impl ProducerArgs {
             idempotent: is_idempotent(keys.is("enable.idempotence")?, acks, retries)?,
             in_flight_max: in_flight_max(keys)?,
             sync: self.sync,
+            transaction: None,
         })
     }
 }

@@ -30,6 +30,15 @@ impl Keys {
         Ok(Keys { values: file.into_iter().chain(rest).map(|entry| (entry.key, entry.value)).collect_map() })
     }
 
+    /// The same with values for keys that have none.
+    pub(super) fn with_defaults(&self, defaults: &[(&str, &str)]) -> Keys {
+        let mut values = self.values.clone();
+        for (key, value) in defaults.iter().filter(|(key, _)| self.text(key).is_none()) {
+            values.insert((*key).to_owned(), (*value).to_owned());
+        }
+        Keys { values }
+    }
+
     pub(super) fn text(&self, key: &str) -> Option<&str> {
         self.values.get(key).map(String::as_str)
     }

@@ -1,5 +1,5 @@
 //! Producing and consuming from a terminal: `ringlog produce`, `ringlog consume`, `kafka-console-producer`,
-//! `kafka-console-consumer`.
+//! `kafka-console-consumer`, and the performance tools in [`perf`].
 
 mod assign;
 mod classic;
@@ -22,6 +22,7 @@ mod member;
 mod numbers;
 mod own;
 mod partition;
+pub mod perf;
 mod producer;
 mod reader;
 mod record;

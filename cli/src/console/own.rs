@@ -144,6 +144,7 @@ impl ProduceArgs {
             in_flight_max: kafka_producer::IN_FLIGHT_MAX,
             idempotent: acks == -1,
             sync: false,
+            transaction: None,
         })
     }
 

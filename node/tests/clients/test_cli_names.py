@@ -154,8 +154,7 @@ def test_dump_log_finds_the_first_bad_batch(dumped_segment, tmp_path):
 def test_every_other_tool_has_a_sentence(bin_folder):
     """Every name that Kafka 4.3.1 has in its `bin` is known."""
     elsewhere = """connect-distributed connect-mirror-maker connect-plugin-path connect-standalone
-        kafka-client-metrics kafka-console-share-consumer kafka-consumer-perf-test kafka-delegation-tokens kafka-e2e-latency
-        kafka-groups kafka-jmx kafka-metadata-shell kafka-producer-perf-test
+        kafka-client-metrics kafka-console-share-consumer kafka-delegation-tokens kafka-groups kafka-jmx kafka-metadata-shell
         kafka-replica-verification kafka-run-class kafka-share-consumer-perf-test kafka-share-groups
         kafka-streams-application-reset kafka-streams-groups kafka-verifiable-consumer kafka-verifiable-producer
         kafka-verifiable-share-consumer trogdor""".split()

@@ -129,6 +129,13 @@ def test_a_refusal_is_in_the_audit_log_once(secured):
     assert b"foreign" not in secured.admin("topics", "list").out
 
 
+def test_the_performance_tools_with_tls_and_sasl(secured):
+    way, records = secured.way("SASLOLD", "SCRAM-SHA-256"), ("--topic", "secure", "--num-records", 3)
+    assert b"3 records sent" in secured.ours(way, "kafka-producer-perf-test", *records, "--record-size", 9, "--throughput", -1).out
+    assert b"Avg latency" in secured.ours(way, "kafka-e2e-latency", *records, "--record-size", 9, "--producer-acks", "all").out
+    assert b"WARNING" not in secured.admin("kafka-consumer-perf-test", *records, "--timeout", 60000).out
+
+
 def log_in(secured, mechanism, *messages):
     """The socket, and code and message of each answer."""
     sock, answers = socket.create_connection(("127.0.0.1", secured.ports["CLEAR"]), 30), []

@@ -72,6 +72,7 @@ impl Consumer<'_> {
         self.is_settled = false;
         if let Some(member) = &self.member {
             self.waits_since = Some(Instant::now());
+            self.sink.rebalance_started();
             member.join(self.subscribed.clone(), owned);
         }
     }
@@ -83,6 +84,7 @@ impl Consumer<'_> {
     }
 
     pub(super) fn assign(&mut self, places: Vec<Place>) -> Result<(), Failure> {
+        self.sink.rebalance_ended();
         let wanted: BTreeSet<Place> = places.iter().cloned().collect_set();
         let given_up: Vec<Place> = self.positions.keys().filter(|place| !wanted.contains(*place)).cloned().collect();
         if !given_up.is_empty() {

@@ -84,6 +84,10 @@ pub(crate) trait Sink {
     fn flush(&mut self) -> Result<bool, Failure>;
     /// Something the user should know.
     fn notice(&mut self, text: String);
+    /// The consumer joins or rejoins its group.
+    fn rebalance_started(&mut self) {}
+    /// The group has assigned its partitions.
+    fn rebalance_ended(&mut self) {}
 }
 
 /// How far a partition is read.

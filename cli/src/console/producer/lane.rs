@@ -48,6 +48,8 @@ pub(super) struct Lane {
     held_until: Option<Instant>,
     /// The last thing that went wrong.
     why: Option<Failure>,
+    /// Records written since [`take_written`](Self::take_written).
+    written: u64,
 }
 
 impl Lane {
@@ -61,6 +63,7 @@ impl Lane {
             is_stale: false,
             held_until: None,
             why: None,
+            written: 0,
         }
     }
 
@@ -94,9 +97,10 @@ impl Lane {
         if was_full {
             self.complete();
         }
-        let growing = self.growing.get_or_insert_with(|| Growing {
-            builder: BatchBuilder::new().compression(settings.codec, None),
-            since: Instant::now(),
+        let growing = self.growing.get_or_insert_with(|| {
+            let builder = BatchBuilder::new().compression(settings.codec, None);
+            let builder = if settings.transaction.is_some() { builder.transactional() } else { builder };
+            Growing { builder, since: Instant::now() }
         });
         growing.builder.append(timestamp_ms, record.key.as_deref(), record.value.as_deref(), &record.headers());
         let is_full = growing.builder.plain_size_bytes() >= settings.batch_size;
@@ -120,7 +124,7 @@ impl Lane {
 
     /// Ends the batch that grows if its first record has waited long enough, which is true then.
     pub(super) fn complete_if_due(&mut self, now: Instant, settings: &ProducerSettings) -> bool {
-        let is_due = self.growing.as_ref().is_some_and(|growing| growing.since + settings.linger <= now);
+        let is_due = self.linger_end(settings).is_some_and(|end| end <= now);
         if is_due {
             self.complete();
         }
@@ -153,6 +157,7 @@ impl Lane {
     pub(super) fn sent_unanswered(&mut self, tally: &mut Tally) {
         if let Some(batch) = self.queue.pop_front() {
             tally.written += batch.count();
+            self.written += batch.count();
         }
     }
 
@@ -175,7 +180,11 @@ impl Lane {
                 continue;
             }
             match outcome {
-                Ok(()) => tally.written += self.queue.remove(at).map_or(0, |batch| batch.count()),
+                Ok(()) => {
+                    let count = self.queue.remove(at).map_or(0, |batch| batch.count());
+                    tally.written += count;
+                    self.written += count;
+                }
                 Err(trouble) => {
                     self.queue[at].state = State::Failed(trouble.clone());
                     self.is_settling = true;
@@ -232,11 +241,34 @@ impl Lane {
 
     /// When something is to be done here without anything having come.
     pub(super) fn deadline(&self, settings: &ProducerSettings) -> Option<Instant> {
-        let growing = self.growing.as_ref().map(|growing| growing.since + settings.linger);
+        let growing = self.linger_end(settings);
         let waiting = self.queue.iter().find(|batch| matches!(batch.state, State::Waiting));
         let held = waiting.and(self.held_until);
         let expiry = waiting.map(|batch| batch.since + settings.delivery_timeout);
         [growing, held, expiry].into_iter().flatten().min()
+    }
+
+    pub(super) fn take_written(&mut self) -> u64 {
+        std::mem::take(&mut self.written)
+    }
+
+    /// Drops every record, which counts as lost to the last error.
+    pub(super) fn abandon(&mut self, tally: &mut Tally) {
+        if !self.is_empty() {
+            let why = self.why.clone().unwrap_or_else(|| Failure::failed("an earlier batch failed"));
+            tally.lost.push((self.waiting(), why));
+            self.growing = None;
+            self.queue.clear();
+        }
+    }
+
+    /// Whether a complete batch is still unsent. Ending the next one early would then only make it smaller.
+    pub(super) fn is_backlogged(&self) -> bool {
+        self.queue.back().is_some_and(|batch| matches!(batch.state, State::Waiting))
+    }
+
+    fn linger_end(&self, settings: &ProducerSettings) -> Option<Instant> {
+        self.growing.as_ref().filter(|_| !self.is_backlogged()).map(|growing| growing.since + settings.linger)
     }
 
     fn take_sequence(&mut self, records: i32) -> i32 {

@@ -13,10 +13,14 @@ mod batch;
 mod lane;
 #[cfg(test)]
 mod tests;
+mod transaction;
 mod trouble;
 mod wire;
 
+pub(crate) use self::transaction::{Decision, TransactionSettings};
+
 use self::lane::{Identity, Lane};
+use self::transaction::Transactions;
 use self::wire::Wire;
 use super::partition::{self, Sticky};
 use super::reader::Typed;
@@ -58,6 +62,8 @@ pub(crate) struct ProducerSettings {
     pub(crate) idempotent: bool,
     /// Each record by itself, acknowledged before the next is read.
     pub(crate) sync: bool,
+    /// Requires `idempotent`, and calls of [`Producer::end_transaction`].
+    pub(crate) transaction: Option<TransactionSettings>,
 }
 
 /// How long a broker may take to create a topic that is asked for.
@@ -88,6 +94,7 @@ pub(crate) struct Producer {
     sticky: Sticky,
     /// What lanes begin with, if they are idempotent.
     identity: Option<Identity>,
+    transactions: Option<Transactions>,
     /// About how many bytes wait here.
     held: usize,
     tally: Tally,
@@ -118,6 +125,7 @@ impl Producer {
             lanes: BTreeMap::new(),
             sticky: Sticky::new(seed),
             identity: None,
+            transactions: None,
             held: 0,
             tally: Tally::default(),
             notices: Vec::new(),
@@ -151,7 +159,11 @@ impl Producer {
             return Err(Failure::not_found(text).hint(format!("it has {}", topic.partitions.len())));
         }
         self.notices.extend(meant.map(|meant| format!("topic `{}` was created; did you mean `{meant}`?", topic.name)));
-        if self.settings.idempotent && self.client.home()?.served().has(ApiKey::InitProducerId) {
+        if let Some(settings) = &self.settings.transaction {
+            let transactions = self.transactions.insert(Transactions::init(&mut self.client, settings)?);
+            self.identity = Some(transactions.identity);
+            self.wire.version_max = transactions.produce_version_max();
+        } else if self.settings.idempotent && self.client.home()?.served().has(ApiKey::InitProducerId) {
             self.identity = Some(identify(&mut self.client)?);
         }
         (self.available, self.topic, self.looked) = (available(&topic), topic, Instant::now());
@@ -161,6 +173,11 @@ impl Producer {
     /// Records that were acknowledged; with `acks=0`, sent.
     pub(crate) fn written(&self) -> u64 {
         self.tally.written
+    }
+
+    /// How many records each partition has written since the last call.
+    pub(crate) fn take_written(&mut self) -> impl Iterator<Item = (i32, u64)> {
+        self.lanes.iter_mut().map(|(partition, lane)| (*partition, lane.take_written()))
     }
 
     /// What was not written since this was last asked, in words.
@@ -209,11 +226,24 @@ impl Producer {
 
     /// Takes a record, which goes with others. One that is too large is lost, with those behind it unharmed.
     pub(crate) fn send(&mut self, record: &Typed<'_>, timestamp_ms: Option<i64>) {
+        self.place(record, timestamp_ms);
+    }
+
+    /// [`send`](Self::send), which returns the record's partition unless the record is lost at once.
+    pub(crate) fn place(&mut self, record: &Typed<'_>, timestamp_ms: Option<i64>) -> Option<i32> {
         let size = record.size_bytes();
         if size > self.settings.max_request_size {
-            return self.too_large(size as u64, None);
+            self.too_large(size as u64, None);
+            return None;
         }
         let partition = self.settings.partition.unwrap_or_else(|| self.choose(record));
+        if let Some(transactions) = &mut self.transactions
+            && let Err(error) = transactions.add(&mut self.client, &self.settings.topic, partition)
+        {
+            self.tally.lost.push((1, error.into()));
+            return None;
+        }
+
         let identity = self.identity;
         let lane = self.lanes.entry(partition).or_insert_with(|| Lane::new(identity));
         self.held += size;
@@ -221,9 +251,26 @@ impl Producer {
             self.sticky.full();
             self.pump();
         }
-        if self.settings.sync || !self.has_room() {
+        if self.settings.sync {
             self.complete();
+        } else if !self.has_room() {
+            self.lanes.values_mut().filter(|lane| !lane.is_backlogged()).for_each(Lane::complete);
+            self.pump();
         }
+        Some(partition)
+    }
+
+    /// Ends the open transaction, if any. A commit must wait until the producer is idle and has lost nothing.
+    pub(crate) fn end_transaction(&mut self, decision: Decision) -> Result<(), Failure> {
+        assert!(decision == Decision::Abort || self.is_idle(), "a commit with unacknowledged records");
+        let Some(transactions) = &mut self.transactions else { return Ok(()) };
+        transactions.end(&mut self.client, decision)?;
+
+        // Sequences restart with each epoch.
+        if self.identity.replace(transactions.identity) != self.identity {
+            self.lanes.clear();
+        }
+        Ok(())
     }
 
     /// Notes a record that is larger than a request may be, with its line if it has one.
@@ -281,6 +328,11 @@ impl Producer {
     /// New ids for the lanes that cannot go on with theirs.
     fn renew(&mut self) {
         for lane in self.lanes.values_mut().filter(|lane| lane.needs_identity()) {
+            // A new producer id would put the records outside the transaction.
+            if self.transactions.is_some() {
+                lane.abandon(&mut self.tally);
+                continue;
+            }
             // If this fails the lane stays where it is, and its batches run out of time.
             if let Ok(identity) = identify(&mut self.client) {
                 lane.renew(identity, &self.settings);

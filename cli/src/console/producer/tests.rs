@@ -39,6 +39,7 @@ fn settings() -> ProducerSettings {
         in_flight_max: 5,
         idempotent: true,
         sync: false,
+        transaction: None,
     }
 }
 
@@ -109,6 +110,16 @@ impl Told {
     fn lost(&self) -> u64 {
         self.tally.lost.iter().map(|(records, _)| records).sum()
     }
+}
+
+#[test]
+fn a_batch_grows_past_its_linger_while_an_earlier_one_is_unsent() {
+    let mut told = Told::with(&["a"]);
+    told.lane.append(&typed("b"), 1, 5, &told.settings);
+    let late = Instant::now() + told.settings.linger;
+    assert!(!told.lane.complete_if_due(late, &told.settings));
+    assert_eq!(told.fly(), ["7:0 a"]);
+    assert!(told.lane.complete_if_due(late, &told.settings));
 }
 
 #[test]

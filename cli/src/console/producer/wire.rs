@@ -25,6 +25,8 @@ type ProducePipe = Pipe<ProduceRequest<'static>>;
 pub(super) struct Wire {
     /// Within which an answer must come.
     answer_within: Duration,
+    /// Of Produce requests, on connections that are opened from now on.
+    pub(super) version_max: i16,
     /// By leader.
     pipes: BTreeMap<i32, ProducePipe>,
     /// Whether the user was told that a leader cannot be reached.
@@ -34,7 +36,7 @@ pub(super) struct Wire {
 
 impl Wire {
     pub(super) fn new(answer_within: Duration) -> Self {
-        Wire { answer_within, pipes: BTreeMap::new(), is_troubled: false, notice: None }
+        Wire { answer_within, version_max: i16::MAX, pipes: BTreeMap::new(), is_troubled: false, notice: None }
     }
 
     /// Whether the kernel has taken everything.
@@ -115,7 +117,7 @@ impl Wire {
         let pipe = match self.pipes.entry(leader) {
             Entry::Occupied(there) => there.into_mut(),
             Entry::Vacant(place) => {
-                let pipe = place.insert(client.pipe(leader)?);
+                let pipe = place.insert(client.pipe(leader)?.up_to_version(self.version_max));
                 if std::mem::take(&mut self.is_troubled) {
                     self.notice = Some("the cluster is back".to_owned());
                 }
@@ -195,7 +197,8 @@ fn fill(
             return Ok(());
         }
         let sent: Vec<i32> = batches.iter().map(|to| to.partition).collect();
-        let request = produce_request(settings.acks, settings.request_timeout, &batches);
+        let mut request = produce_request(settings.acks, settings.request_timeout, &batches);
+        request.transactional_id = settings.transaction.as_ref().map(|it| it.id.as_str().into());
         let number = match settings.acks {
             0 => pipe.send_only(&request)?,
             _ => pipe.send(&request, within)?,

@@ -31,7 +31,7 @@ svg text.title { font-weight: 600; } .grid { stroke: var(--edge); } .axis { stro
 const METHOD: &str = "The broker has one core, the load the other (three nodes share both); \
     one thing runs at a time. A pair is every contender once, right \
     after each other on fresh folders; from round to round the order turns. Ratios are taken pair by pair; given are their median and the \
-    95 % bootstrap interval. A goal is met when the whole interval meets it. JVMs are warmed up until their rate is flat. Loopback costs no \
+    95 % bootstrap interval. A goal is met when the whole interval meets it. JVMs are warmed up until their rate is flat, or are flagged. Loopback costs no \
     network card and its figures are ratios on this machine, not capacities. Latency of a closed loop is what its own \
     connections saw; of an open loop it counts from the time at which a request was due.";
 

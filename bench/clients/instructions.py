@@ -1,0 +1,161 @@
+"""User-space instructions per produce request, counted by callgrind over all threads of a one-shard broker.
+
+usage: python3 bench/clients/instructions.py [--idempotent] [--partitions N] [--profile FILE]
+
+Needs valgrind and `cargo build --release -p node -p bench`. Every batch has one 100-byte record. By default `bench produce`
+sends one partition per request, on 16 connections with 32 requests in flight each. The count excludes startup and a warm-up.
+It includes the work per turn, so it varies a little with the number of requests in a turn.
+"""
+import argparse
+import base64
+import contextlib
+import pathlib
+import re
+import shutil
+import socket
+import struct
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "node" / "tests" / "clients"))
+import ports  # noqa: E402
+import raw  # noqa: E402
+
+TOPIC = "bench"
+CONNECTIONS = 16
+#: The most that an idempotent producer may have in flight.
+IDEMPOTENT_DEPTH = 5
+PRODUCE, INIT_PRODUCER_ID = 0, 22
+
+
+def run(*command: object) -> None:
+    done = subprocess.run([str(word) for word in command], capture_output=True, text=True, timeout=300)
+    if done.returncode:
+        sys.exit(f"{command[0]} failed: {done.stdout}{done.stderr}")
+
+
+@contextlib.contextmanager
+def broker(options: argparse.Namespace, home: pathlib.Path, address: str) -> Iterator[int]:
+    """Runs a broker under callgrind and creates the topic. Yields the process id."""
+    # Valgrind does not see what io_uring does to memory, hence the posix driver.
+    command = ["valgrind", "--tool=callgrind", f"--callgrind-out-file={home}/profile", options.ringlog, "start",
+               "--io", "posix", "--shards", "1", "--listen", address, "--data-dir", home / "data"]
+    with open(home / "log", "w") as log, subprocess.Popen(command, stdout=log, stderr=log) as process:
+        try:
+            deadline = time.monotonic() + 60
+            while True:
+                with contextlib.suppress(ConnectionRefusedError):
+                    [(_, code, message)] = raw.create(address, [(TOPIC, options.partitions, 1, [])])
+                    assert code == 0, message
+                    break
+                if process.poll() is not None or time.monotonic() > deadline:
+                    sys.exit(f"the broker did not start:\n{(home / 'log').read_text()}")
+                time.sleep(0.2)
+            yield process.pid
+        finally:
+            process.terminate()
+
+
+def crc_table_entry(crc: int) -> int:
+    for _ in range(8):
+        crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+    return crc
+
+
+CRC_TABLE = [crc_table_entry(byte) for byte in range(256)]
+
+
+def batch(producer_id: int, sequence: int) -> bytes:
+    """A batch of one record without a key."""
+    now_ms = int(time.time() * 1000)
+    record = b"\xd6\x01\0\0\0\x01\xc8\x01" + bytes(100) + b"\0"
+    body = struct.pack(">hiqqqhii", 0, 0, now_ms, now_ms, producer_id, 0, sequence, 1) + record
+    crc = 0xFFFFFFFF
+    for byte in body:
+        crc = crc >> 8 ^ CRC_TABLE[(crc ^ byte) & 0xFF]
+    return struct.pack(">qiibI", 0, len(body) + 9, -1, 2, crc ^ 0xFFFFFFFF) + body
+
+
+def varint(value: int) -> bytes:
+    return bytes([value]) if value < 0x80 else bytes([value & 0x7F | 0x80]) + varint(value >> 7)
+
+
+def produce_frame(topic_id: bytes, partitions: int, records: bytes) -> bytes:
+    """Produce v13 with acks=all and the same batch for every partition."""
+    header = struct.pack(">hhi", PRODUCE, 13, 7) + raw.string("producer-1") + b"\0"
+    data = b"".join(struct.pack(">i", index) + varint(len(records) + 1) + records + b"\0" for index in range(partitions))
+    body = b"\0" + struct.pack(">hi", -1, 30_000) + varint(2) + topic_id + varint(partitions + 1) + data + b"\0\0"
+    return struct.pack(">i", len(header) + len(body)) + header + body
+
+
+def produce_idempotently(options: argparse.Namespace, home: pathlib.Path, address: str, seconds: int) -> None:
+    metadata = (home / "data" / f"{TOPIC}-0" / "partition.metadata").read_text()
+    topic_id = base64.urlsafe_b64decode(metadata.split()[-1] + "==")
+    host, port = address.rsplit(":", 1)
+    with contextlib.ExitStack() as stack:
+        producers = {}
+        for _ in range(CONNECTIONS):
+            response = raw.ask(address, INIT_PRODUCER_ID, 1, raw.string(None) + struct.pack(">i", 60_000))
+            code, producer_id, _epoch = struct.unpack(">hqh", response.data[-12:])
+            assert code == 0, f"InitProducerId failed with error {code}"
+            producers[producer_id] = stack.enter_context(socket.create_connection((host, int(port)), 60))
+
+        first, deadline = 0, time.monotonic() + seconds
+        while time.monotonic() < deadline:
+            sequences = range(first, first + IDEMPOTENT_DEPTH)
+            rounds = [b"".join(produce_frame(topic_id, options.partitions, batch(producer_id, sequence)) for sequence in sequences)
+                      for producer_id in producers]
+            for connection, frames in zip(producers.values(), rounds, strict=True):
+                connection.sendall(frames)
+            for connection in producers.values():
+                for _ in sequences:
+                    raw.response(connection)
+            first = sequences.stop
+
+
+def produce(options: argparse.Namespace, address: str, seconds: int) -> None:
+    run(options.bench, "produce", "--bootstrap", address, "--topic", TOPIC, "--partitions", options.partitions,
+        "--connections", CONNECTIONS, "--depth", 32, "--batch", 1, "--record", 100, "--warm-up", 0, "--seconds", seconds)
+
+
+def record_count(options: argparse.Namespace, address: str) -> int:
+    # The load generator leaves with requests in flight.
+    time.sleep(1)
+    return sum(raw.latest_offset(address, TOPIC, index) for index in range(options.partitions))
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter, usage=argparse.SUPPRESS)
+    parser.add_argument("--ringlog", default=ROOT / "target/release/ringlog", help="the broker to measure")
+    parser.add_argument("--bench", default=ROOT / "target/release/bench", help="the load generator")
+    parser.add_argument("--seconds", type=int, default=10, help="the measured time")
+    parser.add_argument("--partitions", type=int, default=1, help="partitions of the topic")
+    parser.add_argument("--idempotent", action="store_true",
+                        help="send as Java does: Produce v13, idempotent, 5 in flight, every partition in each request")
+    parser.add_argument("--profile", help="keep the profile in this file, for callgrind_annotate")
+    options = parser.parse_args()
+
+    address = f"127.0.0.1:{ports.free_port()}"
+    with tempfile.TemporaryDirectory() as directory, broker(options, home := pathlib.Path(directory), address) as pid:
+        produce(options, address, seconds=2)
+        before = record_count(options, address)
+        run("callgrind_control", "--zero", pid)
+        if options.idempotent:
+            produce_idempotently(options, home, address, options.seconds)
+        else:
+            produce(options, address, options.seconds)
+        requests = (record_count(options, address) - before) // (options.partitions if options.idempotent else 1)
+        run("callgrind_control", "--dump", pid)
+
+        [instructions] = re.findall(r"^totals: (\d+)", (home / "profile.1").read_text(), re.MULTILINE)
+        if options.profile:
+            shutil.copy(home / "profile.1", options.profile)
+    print(f"{int(instructions) / requests:.0f} instructions per request ({requests} requests)")
+
+
+if __name__ == "__main__":
+    main()

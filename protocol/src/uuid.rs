@@ -2,13 +2,29 @@
 //!
 //! Making random ids is the business of whoever owns randomness; nothing here does.
 
+use std::cmp::Ordering;
 use std::fmt;
 
 /// A topic or directory id: 16 bytes, most significant first, as on the wire.
 ///
 /// Its text is URL-safe base64 without padding, 22 characters (`org.apache.kafka.common.Uuid`).
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Uuid(pub [u8; 16]);
+
+/// The order of the bytes, as one integer comparison: ids are keys of B-trees on the request path.
+impl Ord for Uuid {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        u128::from_be_bytes(self.0).cmp(&u128::from_be_bytes(other.0))
+    }
+}
+
+impl PartialOrd for Uuid {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 /// Why a text is not a [`Uuid`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

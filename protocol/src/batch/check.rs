@@ -25,10 +25,7 @@ pub(super) fn each_record(
 ) -> Result<(), BatchError> {
     match batch.codec() {
         Codec::None => walk_plain(batch, visit),
-        codec => {
-            let decoder = Decoder::for_consumers(codec, batch.body(), limits.decompressed_bytes_max)?;
-            walk(batch, Cursor::new(BufReader::with_capacity(BUFFER_BYTES, decoder)), visit)
-        }
+        _ => walk_compressed(batch, limits, visit),
     }
 }
 
@@ -101,12 +98,16 @@ fn walk_plain(
     }
 }
 
-fn walk<R: BufRead>(
+/// Not inlined, so that plain batches do not pay for the decoders' stack frame.
+#[inline(never)]
+fn walk_compressed(
     batch: &BatchView<'_>,
-    mut cursor: Cursor<R>,
+    limits: &Limits,
     mut visit: impl FnMut(i32, &Fields<()>) -> Result<(), BatchError>,
 ) -> Result<(), BatchError> {
     let codec = batch.codec();
+    let decoder = Decoder::for_consumers(codec, batch.body(), limits.decompressed_bytes_max)?;
+    let mut cursor = Cursor::new(BufReader::with_capacity(BUFFER_BYTES, decoder));
     for index in 0..batch.record_count() {
         let fields = record(&mut cursor).map_err(|flaw| flaw.at(index, codec))?;
         if fields.offset_delta != index {

@@ -9,6 +9,7 @@ use super::layout::{self, HEADER_LEN};
 ///
 /// # Panics
 /// If `batch` is shorter than a header, which a parsed batch never is.
+#[inline]
 pub fn patch(batch: &mut [u8], base_offset: i64, leader_epoch: i32) {
     assert!(batch.len() >= HEADER_LEN, "{} bytes are no batch", batch.len());
     put(batch, layout::BASE_OFFSET, base_offset.to_be_bytes());

@@ -32,6 +32,7 @@ impl Attributes {
     pub const DELETE_HORIZON: i16 = 0x40;
 
     /// The codec, or its number where there is no such codec.
+    #[inline]
     pub fn codec(self) -> Result<Codec, u8> {
         let id = (self.0 & Self::CODEC_MASK) as u8;
         Codec::from_id(id).ok_or(id)
@@ -90,6 +91,7 @@ pub struct BatchHeader {
 impl BatchHeader {
     /// Reads the fields; every value of every byte has a reading.
     #[must_use]
+    #[inline]
     pub fn decode(bytes: &[u8; HEADER_LEN]) -> Self {
         BatchHeader {
             base_offset: i64::from_be_bytes(field(bytes, layout::BASE_OFFSET)),

@@ -25,6 +25,7 @@ impl Limits {
     /// For a topic that allows batches of `batch_bytes_max` (`max.message.bytes`): what a batch expands to costs time, during
     /// which its shard does nothing else.
     #[must_use]
+    #[inline]
     pub fn for_batches_of(batch_bytes_max: usize) -> Limits {
         let in_proportion = batch_bytes_max.saturating_mul(DECOMPRESSED_PER_BYTE);
         Limits { decompressed_bytes_max: in_proportion.min(DECOMPRESSED_BYTES_MAX) }

@@ -40,6 +40,7 @@ pub struct TimestampWindow {
 impl TimestampWindow {
     /// The window of `message.timestamp.before.max.ms` and `message.timestamp.after.max.ms` around `now_ms`.
     #[must_use]
+    #[inline]
     pub fn around(now_ms: i64, before_max_ms: i64, after_max_ms: i64) -> Self {
         TimestampWindow {
             earliest_ms: now_ms.saturating_sub(before_max_ms),
@@ -76,6 +77,7 @@ pub struct ProduceRules {
 impl ProduceRules {
     /// Rules with a size and nothing else to forbid, checked to `depth`.
     #[must_use]
+    #[inline]
     pub fn new(batch_bytes_max: usize, depth: Depth) -> Self {
         ProduceRules {
             batch_bytes_max,
@@ -102,7 +104,7 @@ pub fn validate_produce<'a>(bytes: &'a [u8], rules: &ProduceRules) -> Result<Val
     if bytes.is_empty() {
         return Err(BatchError::Empty);
     }
-    let (batch, rest) = BatchView::parse(bytes)?;
+    let (batch, rest) = BatchView::parse_inline(bytes)?;
     if !rest.is_empty() {
         return Err(BatchError::NotOneBatch { extra_bytes: rest.len() });
     }

@@ -25,9 +25,16 @@ impl<'a> BatchView<'a> {
     ///
     /// Batches that compaction thinned or emptied are fine here: fewer records than offsets, even none.
     pub fn parse(bytes: &'a [u8]) -> Result<(Self, &'a [u8]), BatchError> {
+        Self::parse_inline(bytes)
+    }
+
+    /// For the produce path, where returning the view through memory costs as much as parsing it.
+    #[inline(always)]
+    pub(super) fn parse_inline(bytes: &'a [u8]) -> Result<(Self, &'a [u8]), BatchError> {
         let size = size_of_first(bytes)?;
-        let truncated = BatchError::Truncated { needed: size, got: bytes.len() };
-        let (batch, rest) = bytes.split_at_checked(size).ok_or(truncated)?;
+        let Some((batch, rest)) = bytes.split_at_checked(size) else {
+            return Err(BatchError::Truncated { needed: size, got: bytes.len() });
+        };
         let Some(head) = batch.first_chunk::<HEADER_LEN>() else {
             return Err(BatchError::Length { got: (size - layout::LENGTH_PREFIX_LEN) as i32 });
         };
@@ -39,6 +46,7 @@ impl<'a> BatchView<'a> {
     }
 
     /// Compares the checksum with the bytes.
+    #[inline]
     pub fn check_crc(&self) -> Result<(), BatchError> {
         let computed = crc32c(&self.bytes[layout::ATTRIBUTES..]);
         if computed == self.header.crc { Ok(()) } else { Err(BatchError::Crc { stored: self.header.crc, computed }) }
@@ -83,6 +91,7 @@ impl<'a> BatchView<'a> {
         reaches && read.is_ok()
     }
 
+    #[inline]
     fn check_counts(&self) -> Result<(), BatchError> {
         let BatchHeader { base_offset, last_offset_delta, record_count, .. } = self.header;
         let fits = base_offset >= 0
@@ -105,6 +114,7 @@ impl<'a> BatchView<'a> {
 
     /// The records as they travel, compressed or not.
     #[must_use]
+    #[inline]
     pub fn body(&self) -> &'a [u8] {
         &self.bytes[HEADER_LEN..]
     }
@@ -225,6 +235,7 @@ impl<'a> BatchView<'a> {
 
     /// Sequence of the last record. Sequences wrap to 0 behind `i32::MAX` (Kafka's `DefaultRecordBatch.incrementSequence`).
     #[must_use]
+    #[inline]
     pub fn last_sequence(&self) -> i32 {
         match self.header.base_sequence {
             sequence if sequence < 0 => sequence,
@@ -246,6 +257,7 @@ impl<'a> BatchView<'a> {
 }
 
 /// Bytes that the batch at the front of `bytes` takes; checks the magic first, since older formats are shorter.
+#[inline]
 fn size_of_first(bytes: &[u8]) -> Result<usize, BatchError> {
     let Some(prefix) = bytes.first_chunk::<{ layout::CRC }>() else {
         return Err(BatchError::Truncated { needed: HEADER_LEN, got: bytes.len() });

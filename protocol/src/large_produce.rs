@@ -1,6 +1,7 @@
 //! A look at the front of a large Produce request that is still arriving: where its one record set will lie. What does not
 //! look exactly like that is left to the ordinary decoder; errors are its to report.
 
+use crate::flat_produce::TOPIC_IDS_SINCE;
 use crate::header::RequestHeader;
 use crate::messages::keys::{ApiKey, supported};
 use crate::reader::Reader;
@@ -10,9 +11,6 @@ use std::ops::Range;
 
 /// First version whose encoding is flexible (KIP-482).
 const FLEXIBLE_FROM: i16 = 9;
-
-/// First version that names topics by id (KIP-516).
-const IDS_FROM: i16 = 13;
 
 /// Most bytes behind the record set: tagged fields of partition, topic and request, of which Kafka has none.
 const REST_MAX: usize = 64;
@@ -62,7 +60,7 @@ impl<'a> LargeProduce<'a> {
         if transactional_id.is_some() || !is_one(&mut reader, is_flexible)? {
             return None;
         }
-        let topic = if version >= IDS_FROM {
+        let topic = if version >= TOPIC_IDS_SINCE {
             TopicRef::Id(reader.uuid().ok()?)
         } else {
             TopicRef::Name(reader.string(is_flexible).ok()?)

@@ -20,6 +20,7 @@ pub mod crc;
 pub mod error;
 pub mod error_code;
 mod field_reader;
+pub mod flat_produce;
 pub mod header;
 pub mod large_produce;
 pub mod limits;

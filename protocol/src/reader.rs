@@ -33,12 +33,14 @@ impl<'a> Reader<'a> {
 
     /// Bytes not yet read.
     #[must_use]
+    #[inline]
     pub fn remaining(&self) -> usize {
         self.frame.len() - self.position
     }
 
     /// Bytes read so far.
     #[must_use]
+    #[inline]
     pub fn position(&self) -> usize {
         self.position
     }
@@ -132,6 +134,15 @@ impl<'a> Reader<'a> {
     /// An unsigned varint: seven bits a byte, lowest first (KIP-482).
     #[inline]
     pub fn varint(&mut self) -> Result<u32, DecodeError> {
+        if let Some(&byte @ ..0x80) = self.frame.get(self.position) {
+            self.position += 1;
+            return Ok(byte.into());
+        }
+        self.long_varint()
+    }
+
+    #[inline(never)]
+    fn long_varint(&mut self) -> Result<u32, DecodeError> {
         let at = self.position;
         let mut value = 0u64;
         for i in 0..VARINT_BYTES_MAX {
@@ -145,7 +156,7 @@ impl<'a> Reader<'a> {
     }
 
     /// A length or count: `None` for null. Flexible versions send it plus one as a varint, classic ones as it is.
-    #[inline]
+    #[inline(always)]
     fn length(&mut self, flexible: bool, classic: impl Fn(&mut Self) -> Result<i32, DecodeError>) -> LengthResult {
         let at = self.position;
         let len = if flexible { i64::from(self.varint()?) - 1 } else { i64::from(classic(self)?) };
@@ -159,10 +170,15 @@ impl<'a> Reader<'a> {
     /// A string or null.
     #[inline(never)]
     pub fn string_opt(&mut self, flexible: bool) -> Result<Option<Str<'a>>, DecodeError> {
+        Ok(self.str_opt(flexible)?.map(Cow::Borrowed))
+    }
+
+    #[inline(always)]
+    pub(crate) fn str_opt(&mut self, flexible: bool) -> Result<Option<&'a str>, DecodeError> {
         let Some(len) = self.length(flexible, |r| r.i16().map(i32::from))? else { return Ok(None) };
         let at = self.position;
         let text = std::str::from_utf8(self.take(len)?).map_err(|_| DecodeError::Utf8 { at })?;
-        Ok(Some(Cow::Borrowed(text)))
+        Ok(Some(text))
     }
 
     /// A string.
@@ -187,7 +203,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The record batches of one partition, in place.
-    #[inline]
+    #[inline(always)]
     pub fn records(&mut self, flexible: bool) -> Result<Records<'a>, DecodeError> {
         match self.length(flexible, Self::i32)? {
             None => Ok(Records::Null),
@@ -230,6 +246,20 @@ impl<'a> Reader<'a> {
         let Some(count) = self.length(flexible, Self::i32)? else { return Ok(None) };
         self.charge(at, count, item_bytes, item_size)?;
         Ok(Some(count))
+    }
+
+    /// As [`Reader::count`] for a list that cannot be null, inlined for the produce path.
+    #[inline(always)]
+    pub(crate) fn required_count(
+        &mut self,
+        flexible: bool,
+        item_bytes: usize,
+        item_size: usize,
+    ) -> Result<usize, DecodeError> {
+        let at = self.position;
+        let count = self.length(flexible, Self::i32)?.ok_or(DecodeError::Null { at })?;
+        self.charge(at, count, item_bytes, item_size)?;
+        Ok(count)
     }
 
     /// Holds `count` items against the bytes that remain and takes their memory from the budget.

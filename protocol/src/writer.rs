@@ -4,7 +4,7 @@
 //! and then into the [`Writer`], which reserves once. A message that fails leaves the writer as it was.
 
 use crate::error::EncodeError;
-use crate::limits::{CLASSIC_STRING_BYTES_MAX, LENGTH_MAX, VARINT_BYTES_MAX};
+use crate::limits::{CLASSIC_STRING_BYTES_MAX, LENGTH_MAX};
 use crate::types::Records;
 use crate::uuid::Uuid;
 
@@ -74,12 +74,14 @@ impl Writer {
     }
 
     /// The answers that are written from now on tell of at least this `ThrottleTimeMs`, where their version has that.
+    #[inline]
     pub fn throttle(&mut self, ms: i32) {
         self.throttle_ms = Some(ms);
     }
 
     /// Bytes written, external ones included.
     #[must_use]
+    #[inline]
     pub fn len(&self) -> usize {
         self.bytes.len() + self.external_bytes
     }
@@ -88,6 +90,20 @@ impl Writer {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// The bytes written so far, without external pieces.
+    #[must_use]
+    #[inline]
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// Discards what was written, and keeps at most `capacity_max` bytes of memory for reuse.
+    pub fn clear(&mut self, capacity_max: usize) {
+        self.bytes.clear();
+        self.bytes.shrink_to(capacity_max);
+        *self = Writer::from_vec(std::mem::take(&mut self.bytes));
     }
 
     /// The scatter list. Where external pieces were written, the own bytes around them are copied into one piece each.
@@ -223,15 +239,11 @@ pub(crate) trait Sink {
 
     #[inline]
     fn varint(&mut self, mut value: u32) {
-        let mut bytes = [0; VARINT_BYTES_MAX];
-        let mut len = 0;
         while value >= 0x80 {
-            bytes[len] = value as u8 | 0x80;
+            self.put(&[value as u8 | 0x80]);
             value >>= 7;
-            len += 1;
         }
-        bytes[len] = value as u8;
-        self.put(&bytes[..=len]);
+        self.put(&[value as u8]);
     }
 
     /// A length of at most `max`: plus one as a varint, or as 32 classic bits.

@@ -8,6 +8,7 @@
 mod bounded;
 mod codec;
 mod counting;
+mod flat_produce;
 mod message_sets;
 mod oracle;
 mod round_trip;

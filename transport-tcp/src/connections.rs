@@ -17,9 +17,11 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
 use transport::inbound::Whole;
 use transport::replies::Answer;
+use transport::wire::Wire;
 use transport::{Admission, Budget, CloseReason, ConnId, Control, Event, Limits, Tally, Transport};
 
 /// What an op was for; the upper part of its token's payload.
@@ -210,22 +212,24 @@ impl Transport for TcpTransport {
         self.next_handshake(now);
     }
 
+    #[inline]
     fn poll_event(&mut self) -> Option<Event> {
         self.events.pop_front()
     }
 
     fn answer(&mut self, id: ConnId, seq: u64, answer: Answer) {
-        let Some(slot) = self.slot_of(id) else { return };
-        let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return };
-        let before = conn.wire.cost_bytes();
-        self.tally.answers += u64::from(matches!(answer, Answer::Send(_)));
-        let close = conn.wire.answer(seq, answer);
-        self.budget.answered(1);
-        self.budget.account(before, conn.wire.cost_bytes());
-        if let Some(reason) = close {
-            self.report_end(slot, CloseReason::Requested(reason), Phase::LastWords);
-        }
-        self.mark(slot);
+        self.complete(id, 1, |wire, tally| {
+            tally.answers += u64::from(matches!(answer, Answer::Send(_)));
+            wire.answer(seq, answer)
+        });
+    }
+
+    fn reply_copied(&mut self, id: ConnId, seqs: Range<u64>, frames: &[u8]) {
+        let count = seqs.end - seqs.start;
+        self.complete(id, count as usize, |wire, tally| {
+            tally.answers += count;
+            wire.reply_copied(seqs, frames)
+        });
     }
 
     fn control(&mut self, id: ConnId, control: Control) {
@@ -307,6 +311,20 @@ impl Transport for TcpTransport {
 }
 
 impl TcpTransport {
+    /// Lets `respond` complete `count` requests of a connection, unless it has ended. It returns a reason to close the connection.
+    fn complete(&mut self, id: ConnId, count: usize, respond: impl FnOnce(&mut Wire, &mut Tally) -> Option<String>) {
+        let Some(slot) = self.slot_of(id) else { return };
+        let Some(conn) = self.conns[slot].as_mut().filter(|conn| conn.phase == Phase::Open) else { return };
+        let before = conn.wire.cost_bytes();
+        let close = respond(&mut conn.wire, &mut self.tally);
+        self.budget.answered(count);
+        self.budget.account(before, conn.wire.cost_bytes());
+        if let Some(reason) = close {
+            self.report_end(slot, CloseReason::Requested(reason), Phase::LastWords);
+        }
+        self.mark(slot);
+    }
+
     fn accept(&mut self, index: usize) {
         if self.is_stopping {
             return;

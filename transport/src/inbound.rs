@@ -57,6 +57,7 @@ pub enum Whole {
 impl Whole {
     /// Its bytes, without the length prefix.
     #[expect(clippy::len_without_is_empty, reason = "a frame has at least one byte")]
+    #[inline]
     pub fn len(&self) -> usize {
         match self {
             Whole::Frame(frame) => frame.len(),
@@ -370,12 +371,17 @@ impl Inbound {
         frames: &mut Vec<Whole>,
     ) -> Result<(), CloseReason> {
         loop {
-            let take = (PREFIX - have).min(whole.len() - at);
-            prefix[have..have + take].copy_from_slice(&whole[at..at + take]);
-            (have, at) = (have + take, at + take);
-            if have < PREFIX {
-                self.state = State::Prefix { bytes: prefix, have };
-                return Ok(());
+            // A copy of constant size is one load; the general one is a call.
+            if let (0, Some(all)) = (have, whole[at..].first_chunk()) {
+                (prefix, at) = (*all, at + PREFIX);
+            } else {
+                let take = (PREFIX - have).min(whole.len() - at);
+                prefix[have..have + take].copy_from_slice(&whole[at..at + take]);
+                (have, at) = (have + take, at + take);
+                if have < PREFIX {
+                    self.state = State::Prefix { bytes: prefix, have };
+                    return Ok(());
+                }
             }
             let len = self.checked_len(prefix)?;
             if whole.len() - at < len {
@@ -402,6 +408,7 @@ impl Inbound {
         };
     }
 
+    #[inline]
     fn checked_len(&self, prefix: [u8; PREFIX]) -> Result<usize, CloseReason> {
         let len = i32::from_be_bytes(prefix);
         match usize::try_from(len) {

@@ -22,6 +22,9 @@ pub const HEAD_MAX: usize = 512;
 /// limit would look idle.
 pub const FILL_MAX: usize = 4 << 20;
 
+/// Small responses are coalesced into pieces of up to this many bytes, so that a slow peer's backlog is not one huge send.
+pub(crate) const COALESCED_BYTES_SOFT: usize = 64 << 10;
+
 /// While the budget is spent, a peer that finished taking no part of its answers for this long is let go, in milliseconds:
 /// shorter than clients wait for an answer, long enough for 4 MiB at 3 Mbit/s.
 pub const STALLED_MS: u64 = 10_000;

@@ -2,6 +2,7 @@
 
 use engine::mem::Slice;
 use std::collections::VecDeque;
+use std::ops::Range;
 
 /// What became of one request.
 #[derive(Debug)]
@@ -18,6 +19,8 @@ pub enum Answer {
 enum Slot {
     Waiting,
     Known(Answer),
+    /// Small responses that are ahead of their turn. The first slot of a run has the bytes of all.
+    Copied(Vec<u8>),
 }
 
 /// The requests of one connection that are not answered in order yet.
@@ -37,6 +40,7 @@ pub struct Replies {
 
 impl Replies {
     /// Takes a request of `bytes` bytes in; its position is the answer.
+    #[inline]
     pub fn expect(&mut self, bytes: usize) -> u64 {
         self.slots.push_back((Slot::Waiting, bytes));
         self.waiting_bytes += bytes;
@@ -46,11 +50,36 @@ impl Replies {
 
     /// Notes the answer to request `seq` and returns the bytes that it no longer holds.
     pub fn answer(&mut self, seq: u64, answer: Answer) -> usize {
+        self.fill(seq, Slot::Known(answer))
+    }
+
+    /// Completes the consecutive requests `seqs`. Returns true if it is their turn, and the caller sends `frames`; otherwise it
+    /// keeps a copy for [`Replies::pop_copied`].
+    pub(crate) fn pass_or_copy(&mut self, seqs: Range<u64>, mut frames: &[u8]) -> bool {
+        if seqs.start != self.first {
+            for seq in seqs {
+                self.fill(seq, Slot::Copied(std::mem::take(&mut frames).to_vec()));
+            }
+            return false;
+        }
+
+        for seq in seqs {
+            let Some((Slot::Waiting, bytes)) = self.slots.pop_front() else {
+                panic!("request {seq} is answered exactly once")
+            };
+            self.first += 1;
+            self.waiting_bytes -= bytes;
+            self.waiting -= 1;
+        }
+        true
+    }
+
+    fn fill(&mut self, seq: u64, known: Slot) -> usize {
         let index = usize::try_from(seq.wrapping_sub(self.first)).unwrap_or(usize::MAX);
         let slot = self.slots.get_mut(index);
         assert!(matches!(slot, Some((Slot::Waiting, _))), "request {seq} is answered exactly once");
         let Some((slot, bytes)) = slot else { return 0 };
-        *slot = Slot::Known(answer);
+        *slot = known;
         self.waiting_bytes -= *bytes;
         self.waiting -= 1;
         *bytes
@@ -58,17 +87,20 @@ impl Replies {
 
     /// The next answer in order, if it is known.
     pub fn pop(&mut self) -> Option<Answer> {
-        let (slot, bytes) = self.slots.pop_front()?;
-        match slot {
-            Slot::Known(answer) => {
-                self.first += 1;
-                Some(answer)
-            }
-            Slot::Waiting => {
-                self.slots.push_front((slot, bytes));
-                None
-            }
-        }
+        let (Slot::Known(answer), _) = self.slots.pop_front_if(|(slot, _)| matches!(slot, Slot::Known(_)))? else {
+            return None;
+        };
+        self.first += 1;
+        Some(answer)
+    }
+
+    /// The same for what [`Replies::pass_or_copy`] has kept.
+    pub(crate) fn pop_copied(&mut self) -> Option<Vec<u8>> {
+        let (Slot::Copied(frames), _) = self.slots.pop_front_if(|(slot, _)| matches!(slot, Slot::Copied(_)))? else {
+            return None;
+        };
+        self.first += 1;
+        Some(frames)
     }
 
     /// Whether the answer to request `seq` was sent on.

@@ -6,6 +6,7 @@ use crate::tally::Tally;
 use engine::io::{Done, Op, Token};
 use engine::mem::{Buf, Slice};
 use engine::time::Mono;
+use std::ops::Range;
 
 /// What a wire is told apart from any request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,6 +44,17 @@ pub trait Transport {
     /// Answers a request; `parts` start with the frame's length prefix.
     fn reply(&mut self, conn: ConnId, seq: u64, parts: Vec<Slice>) {
         self.answer(conn, seq, Answer::Send(parts));
+    }
+
+    /// Responds to the consecutive requests `seqs` with a copy of `frames`, which has one length-prefixed frame for each. For small
+    /// responses the copy is cheaper than a buffer each.
+    fn reply_copied(&mut self, conn: ConnId, mut seqs: Range<u64>, frames: &[u8]) {
+        if let Some(first) = seqs.next() {
+            self.reply(conn, first, vec![Slice::from(frames.to_vec())]);
+        }
+        for seq in seqs {
+            self.reply(conn, seq, Vec::new());
+        }
     }
 
     /// The request gets no answer; later ones need not wait for it.

@@ -7,7 +7,7 @@
 
 use crate::event::CloseReason;
 use crate::inbound::{Inbound, Whole};
-use crate::limits::{EARNED_AT, Limits, STALLED_MS};
+use crate::limits::{COALESCED_BYTES_SOFT, EARNED_AT, Limits, STALLED_MS};
 use crate::pace::Pace;
 use crate::replies::{Answer, Replies};
 use crate::tally::Tally;
@@ -15,6 +15,7 @@ use crate::transport::Control;
 use engine::mem::Slice;
 use engine::time::Mono;
 use std::collections::VecDeque;
+use std::ops::Range;
 
 /// The one large answer of a wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +41,9 @@ pub struct Wire {
     large: Large,
     /// Answers in order that wait to be sent.
     outbox: VecDeque<Slice>,
-    /// Bytes in `outbox` and in the send under way.
+    /// Small responses that follow `outbox`, and leave as one piece.
+    coalesced: Vec<u8>,
+    /// Bytes in `outbox`, `coalesced` and the send under way.
     unsent_bytes: usize,
     /// Bytes of answers whose turn has not come.
     held_back_bytes: usize,
@@ -59,6 +62,7 @@ impl Wire {
             held: VecDeque::new(),
             large: Large::Free,
             outbox: VecDeque::new(),
+            coalesced: Vec::new(),
             unsent_bytes: 0,
             held_back_bytes: 0,
             stalled_since: None,
@@ -184,11 +188,38 @@ impl Wire {
         }
         self.held_back_bytes += bytes_of(&answer);
         self.replies.answer(seq, answer);
-        while let Some(answer) = self.replies.pop() {
+        self.release_in_order()
+    }
+
+    /// As [`Wire::answer`], for [`Transport::reply_copied`](crate::Transport::reply_copied).
+    pub fn reply_copied(&mut self, seqs: Range<u64>, frames: &[u8]) -> Option<String> {
+        assert!(!seqs.is_empty(), "a response needs a request");
+        if let Large::Asked(seq) = self.large
+            && seqs.contains(&seq)
+        {
+            self.large = Large::Known(seq);
+        }
+        if !self.replies.pass_or_copy(seqs, frames) {
+            self.held_back_bytes += frames.len();
+            return None;
+        }
+        self.coalesce(frames);
+        self.release_in_order()
+    }
+
+    fn release_in_order(&mut self) -> Option<String> {
+        loop {
+            while let Some(frames) = self.replies.pop_copied() {
+                self.held_back_bytes -= frames.len();
+                self.coalesce(&frames);
+            }
+
+            let answer = self.replies.pop()?;
             let bytes = bytes_of(&answer);
             self.held_back_bytes -= bytes;
             match answer {
                 Answer::Send(parts) => {
+                    self.seal_coalesced();
                     self.unsent_bytes += bytes;
                     self.outbox.extend(parts.into_iter().filter(|part| !part.is_empty()));
                 }
@@ -196,11 +227,25 @@ impl Wire {
                 Answer::Close(reason) => return Some(reason),
             }
         }
-        None
+    }
+
+    fn coalesce(&mut self, frames: &[u8]) {
+        if self.coalesced.len() + frames.len() > COALESCED_BYTES_SOFT {
+            self.seal_coalesced();
+        }
+        self.coalesced.extend_from_slice(frames);
+        self.unsent_bytes += frames.len();
+    }
+
+    fn seal_coalesced(&mut self) {
+        if !self.coalesced.is_empty() {
+            self.outbox.push_back(Slice::from(std::mem::take(&mut self.coalesced)));
+        }
     }
 
     /// What leaves next, in at most `pieces_max` pieces, of which none begins behind `bytes_soft` bytes; empty when nothing is due.
     pub fn next_send(&mut self, pieces_max: usize, bytes_soft: usize) -> Vec<Slice> {
+        self.seal_coalesced();
         let mut bytes = 0;
         let fits = |part: &&Slice| {
             let fits = bytes < bytes_soft;
@@ -238,12 +283,13 @@ impl Wire {
 
     /// [`Wire::next_send`] has nothing.
     pub fn is_flushed(&self) -> bool {
-        self.outbox.is_empty()
+        self.outbox.is_empty() && self.coalesced.is_empty()
     }
 
     /// Forgets everything that will not be sent any more.
     pub fn drop_answers(&mut self) {
         self.outbox.clear();
+        self.coalesced = Vec::new();
         self.held.clear();
         self.replies = Replies::default();
         self.held_back_bytes = 0;

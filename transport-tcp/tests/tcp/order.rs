@@ -66,3 +66,27 @@ fn more_pieces_than_the_kernel_takes_leave_in_several_sends() {
     assert_eq!(world.peer(a).incoming, (0..2500).map(|i| i as u8).collect::<Vec<_>>());
     assert_eq!(world.peer(a).sends, 3);
 }
+
+#[test]
+fn copied_responses_keep_their_place_among_the_others() {
+    let orders = (0..256).map(|n| [n & 3, n >> 2 & 3, n >> 4 & 3, n >> 6]);
+    for order in orders.filter(|order| (0..4).all(|step| order.contains(&step))) {
+        let mut world = World::new(Limits::default());
+        let a = world.connect();
+        world.send(a, &framed(b"request").repeat(6));
+        let (conn, responses) = (world.conn(a), [b"a0", b"a1", b"a2", b"a3", b"a4"].map(|it| framed(it)));
+        for step in order {
+            match step {
+                0 => world.transport.reply_copied(conn, 0..2, &responses[..2].concat()),
+                1 => world.reply(a, 2, b"a2"),
+                2 => world.transport.reply_copied(conn, 3..5, &responses[3..].concat()),
+                _ => world.transport.close(conn, 5, "done".into()),
+            }
+        }
+        world.run();
+
+        assert_eq!(world.peer(a).incoming, responses.concat(), "{order:?}");
+        assert_eq!(world.transport.tally().answers, 5);
+        assert_eq!((world.transport.connection_count(), world.transport.spent_bytes()), (0, 0));
+    }
+}

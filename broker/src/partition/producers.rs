@@ -6,6 +6,7 @@
 use super::transactions::Transactions;
 use crate::limits::{PRODUCER_BATCHES_MAX, PRODUCERS_PER_PARTITION_MAX};
 use protocol::batch::{BatchHeader, NO_PRODUCER_ID, ProducerBatch};
+use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The producer fields of one batch.
@@ -118,11 +119,12 @@ pub(super) struct LastMarker {
 }
 
 /// All producers of one partition.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, Eq)]
 pub struct Producers {
     by_id: BTreeMap<i64, Producer>,
-    /// Who was silent longest: (`seen_ms`, producer id), one for every entry of `by_id`.
-    by_age: BTreeSet<(i64, i64)>,
+    /// The eviction order: (`seen_ms`, producer id) for every entry of `by_id`. It would change with nearly every batch, so it is
+    /// built only when the table is full.
+    by_age: Option<BTreeSet<(i64, i64)>>,
     /// Producers of which storage dropped everything that was remembered: when they were seen, their epoch, and the sequence
     /// of the first batch dropped. What comes behind it must not be taken before it.
     dropped: BTreeMap<i64, (i64, i16, i32)>,
@@ -130,6 +132,13 @@ pub struct Producers {
     doubted: BTreeMap<i64, (i16, i32, bool)>,
     /// What they have begun and ended.
     pub transactions: Transactions,
+}
+
+impl PartialEq for Producers {
+    fn eq(&self, other: &Self) -> bool {
+        let Producers { by_id, by_age: _, dropped, doubted, transactions } = self;
+        (by_id, dropped, doubted, transactions) == (&other.by_id, &other.dropped, &other.doubted, &other.transactions)
+    }
 }
 
 /// The sequence after `last`.
@@ -246,12 +255,24 @@ impl Producers {
             last_offset: base_offset + i64::from(distance(batch.first, batch.last)),
             timestamp,
         };
-        let mut producer = self.take_in_epoch(batch.producer_id, batch.epoch, now_ms);
-        if producer.batches.len() == PRODUCER_BATCHES_MAX {
-            producer.batches.pop_front();
+        let id = batch.producer_id;
+        let Some(known) = self.by_id.get_mut(&id).filter(|it| it.epoch == batch.epoch && !it.batches.is_empty()) else {
+            let mut producer = self.take_in_epoch(id, batch.epoch, now_ms);
+            producer.batches.push_back(remembered);
+            return self.put(id, producer);
+        };
+
+        // A producer with batches is neither dropped nor doubted, and needs no room, so it is updated in place.
+        debug_assert!(!self.dropped.contains_key(&id) && !self.doubted.contains_key(&id));
+        if known.batches.len() == PRODUCER_BATCHES_MAX {
+            known.batches.pop_front();
         }
-        producer.batches.push_back(remembered);
-        self.put(batch.producer_id, producer);
+        known.batches.push_back(remembered);
+        if let Some(by_age) = &mut self.by_age {
+            by_age.remove(&(known.seen_ms, id));
+            by_age.insert((now_ms, id));
+        }
+        known.seen_ms = now_ms;
     }
 
     /// Takes in the log's next batch, of whatever kind.
@@ -293,15 +314,15 @@ impl Producers {
             }
         }
         self.by_id.retain(|_, producer| !producer.batches.is_empty() || producer.marker.is_some());
-        self.by_age.retain(|(_, id)| self.by_id.contains_key(id));
+        self.by_age = None;
     }
 
     /// Forgets producers whose last append was `expiration_ms` ago or earlier, unless they have a transaction open.
     pub fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
-        let silent = self.by_age.iter().take_while(|(seen_ms, _)| now_ms.saturating_sub(*seen_ms) >= expiration_ms);
-        for id in silent.map(|(_, id)| *id).filter(|id| self.transactions.open_of(*id).is_none()).collect::<Vec<_>>() {
-            self.take(id);
-        }
+        self.by_id.retain(|id, it| {
+            now_ms.saturating_sub(it.seen_ms) < expiration_ms || self.transactions.open_of(*id).is_some()
+        });
+        self.by_age = None;
         self.doubted.clear();
         self.dropped.retain(|_, (seen_ms, ..)| now_ms.saturating_sub(*seen_ms) < expiration_ms);
     }
@@ -349,20 +370,31 @@ impl Producers {
     pub(super) fn put(&mut self, id: i64, producer: Producer) {
         self.take(id);
         while self.by_id.len() >= PRODUCERS_PER_PARTITION_MAX
-            && let Some(&(_, oldest)) =
-                self.by_age.iter().find(|(_, id)| self.transactions.open_of(*id).is_none()).or(self.by_age.first())
+            && let Some(oldest) = self.next_to_evict()
         {
             self.take(oldest);
         }
         self.dropped.remove(&id);
         self.doubted.remove(&id);
-        self.by_age.insert((producer.seen_ms, id));
+        if let Some(by_age) = &mut self.by_age {
+            by_age.insert((producer.seen_ms, id));
+        }
         self.by_id.insert(id, producer);
+    }
+
+    /// The producer that has been idle longest, if possible one without an open transaction.
+    fn next_to_evict(&mut self) -> Option<i64> {
+        let by_age =
+            self.by_age.get_or_insert_with(|| self.by_id.iter().map(|(id, it)| (it.seen_ms, *id)).collect_set());
+        assert_eq!(by_age.len(), self.by_id.len(), "the index follows every change");
+        by_age.iter().find(|(_, id)| self.transactions.open_of(*id).is_none()).or(by_age.first()).map(|(_, id)| *id)
     }
 
     fn take(&mut self, id: i64) -> Option<Producer> {
         let producer = self.by_id.remove(&id)?;
-        self.by_age.remove(&(producer.seen_ms, id));
+        if let Some(by_age) = &mut self.by_age {
+            by_age.remove(&(producer.seen_ms, id));
+        }
         Some(producer)
     }
 }
@@ -408,6 +440,16 @@ mod tests {
             producers.record(&batch, i64::from(10 * i), 5, 1000);
         }
         producers
+    }
+
+    #[test]
+    fn a_full_table_evicts_the_producer_that_was_idle_longest() {
+        let (mut producers, max) = (Producers::default(), PRODUCERS_PER_PARTITION_MAX as i64);
+        // Producer 0 writes again before the eviction index is built, and producer 2 after.
+        for (now_ms, producer_id) in (0..).zip((0..max).chain([0, max, 2, max + 1])) {
+            producers.record(&Sequenced { producer_id, ..seq(0, 0, 0) }, now_ms, 5, now_ms);
+        }
+        assert_eq!(Vec::from_iter((0..max + 2).filter(|id| !producers.has_batches(*id))), [1, 3]);
     }
 
     #[test]
@@ -463,7 +505,7 @@ mod tests {
         assert_eq!(producers.check(&seq(0, 20, 29)), Ok(None));
         assert_eq!(producers.check(&seq(0, 10, 19)).unwrap().unwrap().base_offset, 10);
         producers.forget_from(0);
-        assert!(producers.is_empty() && producers.by_age.is_empty());
+        assert!(producers.is_empty() && producers.by_age.is_none());
     }
 
     #[test]
@@ -487,6 +529,6 @@ mod tests {
         producers.expire(2500, 1500);
         assert_eq!(producers.iter().map(|(id, _)| id).collect::<Vec<_>>(), [9]);
         producers.expire(3500, 1500);
-        assert!(producers.is_empty() && producers.by_age.is_empty());
+        assert!(producers.is_empty() && producers.by_age.is_none());
     }
 }

@@ -114,13 +114,13 @@ impl TopicCounts {
 }
 
 impl Counters {
-    pub(crate) fn answered(&mut self, key: ApiKey, took_us: u64) {
+    pub(crate) fn answered(&mut self, key: ApiKey, took_us: u64, count: u64) {
         if self.latencies.len() <= key as usize {
             self.latencies.resize(key as usize + 1, Latency::default());
         }
         let latency = &mut self.latencies[key as usize];
-        latency.counts[BOUNDS_US.iter().take_while(|bound| **bound < took_us).count()] += 1;
-        latency.sum_us += took_us;
+        latency.counts[BOUNDS_US.iter().take_while(|bound| **bound < took_us).count()] += count;
+        latency.sum_us += took_us * count;
     }
 
     /// Those of a topic; none for a name or an id that a client has made up.

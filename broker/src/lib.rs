@@ -43,5 +43,6 @@ pub use request::{Disconnect, Header, Request};
 pub use serve::broker::Broker;
 pub use serve::effects::{Control, Effect, Input};
 pub use serve::message::Message;
+pub use serve::response_buffer::Responses;
 pub use settings::BrokerSettings;
 pub use store::{Chunk, LogId, Store};

@@ -38,6 +38,18 @@ pub const PARKED_RETRY_MS: u64 = 2;
 /// waits for nothing, so that clients get away with a timeout shorter than a flush.
 pub const PRODUCE_WAIT_MIN_MS: u64 = 5_000;
 
+/// Finished Produce entries that a shard keeps for reuse. A typical one takes 500 bytes.
+pub(crate) const SPARE_PRODUCES_MAX: usize = 2048;
+
+/// An entry whose decoded request is larger, from about 32 partitions, is freed. Its results take as much again.
+pub(crate) const SPARE_PRODUCE_BYTES_MAX: usize = 2 << 10;
+
+/// Memory that a shard's response buffer keeps between turns: enough for thousands of Produce responses.
+pub(crate) const SPARE_RESPONSE_BYTES_MAX: usize = 256 << 10;
+
+/// The largest request header that a connection caches.
+pub(crate) const CACHED_HEADER_BYTES_MAX: usize = 256;
+
 /// Records of a refused batch that the answer names one by one.
 pub const REFUSED_RECORDS_MAX: usize = 1_000;
 

@@ -75,10 +75,10 @@ pub enum Disconnect {
     Unanswerable(String),
 }
 
-impl<C: Chunk> Request<C> {
-    /// Reads the header of `frame`. Whether key and version are served is not asked here.
-    pub fn decode(origin: Origin, client: Client, frame: C) -> Result<Self, Disconnect> {
-        let mut reader = Reader::new(&frame);
+impl Header {
+    /// The header of `frame`, without a throttle time, and its size in bytes.
+    pub(crate) fn decode(frame: &[u8]) -> Result<(Header, usize), Disconnect> {
+        let mut reader = Reader::new(frame);
         let undecodable = |error| Disconnect::Decode { what: "request header", error };
         let wire = RequestHeader::decode(&mut reader).map_err(undecodable)?;
         let key = ApiKey::try_from(wire.api_key).map_err(|_| Disconnect::Key { key: wire.api_key })?;
@@ -87,9 +87,17 @@ impl<C: Chunk> Request<C> {
             version: wire.api_version,
             correlation_id: wire.correlation_id,
             client_id: wire.client_id.as_deref().map(Arc::from),
-            throttle_ms: client.throttle_ms,
+            throttle_ms: 0,
         };
-        let body = reader.position();
+        Ok((header, reader.position()))
+    }
+}
+
+impl<C: Chunk> Request<C> {
+    /// Reads the header of `frame`. Whether key and version are served is not asked here.
+    pub fn decode(origin: Origin, client: Client, frame: C) -> Result<Self, Disconnect> {
+        let (mut header, body) = Header::decode(&frame)?;
+        header.throttle_ms = client.throttle_ms;
         Ok(Request { origin, header, frame, body, client })
     }
 

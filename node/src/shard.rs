@@ -33,7 +33,7 @@ use crate::store::{self, EngineStore, Mem};
 use broker::controller::plan::TakeOver;
 use broker::io::ReplyPart;
 use broker::store::LogId;
-use broker::{Broker, Effect, Input, Now};
+use broker::{Broker, Effect, Input, Now, Responses};
 use engine::io::{Done, ListenerId, Owner};
 use engine::log::{LogEvent, ShutdownError};
 use engine::mailbox::Parking;
@@ -355,8 +355,10 @@ impl Shard {
     fn settle(&mut self, mono: Mono) {
         let now = self.clock(mono);
         loop {
+            self.send_responses();
             while let Some(effect) = self.broker.poll_effect() {
                 self.act(effect);
+                self.send_responses();
             }
             let logs = &mut self.broker.store_mut().logs;
             logs.pump(mono, engine::time::Wall(now.wall_ms));
@@ -377,6 +379,13 @@ impl Shard {
             if quiet {
                 return;
             }
+        }
+    }
+
+    fn send_responses(&mut self) {
+        while let Some(Responses { conn, seqs, frames }) = self.broker.poll_responses() {
+            let (transport, conn) = cluster::wire(&mut self.transports, &mut self.controller, conn);
+            transport.reply_copied(conn, seqs, frames);
         }
     }
 

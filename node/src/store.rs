@@ -35,6 +35,7 @@ pub enum Mem {
 impl Deref for Mem {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
         match self {
             Mem::Slice(slice) => slice,
@@ -44,6 +45,7 @@ impl Deref for Mem {
 }
 
 impl Chunk for Mem {
+    #[inline]
     fn slice(&self, range: Range<usize>) -> Mem {
         match self {
             Mem::Slice(slice) => Mem::Slice(slice.slice(range)),
@@ -360,9 +362,13 @@ impl Store for EngineStore {
         self.logs.append(engine_id(log), append).map(drop).map_err(refused)
     }
 
+    #[inline(always)]
     fn append_chunk(&mut self, log: LogId, records: &mut Mem, facts: BatchFacts) -> Result<(), AppendRefused> {
         let bytes = records.len() as u64;
-        let appended = self.append_or_take(log, records, facts);
+        let appended = match records {
+            Mem::Slice(slice) => self.append(log, facts.with(slice)),
+            Mem::Leased(..) => self.append_or_take(log, records, facts),
+        };
         self.produced_bytes += if appended.is_ok() { bytes } else { 0 };
         appended
     }

@@ -73,6 +73,7 @@ impl<'a> Access<'a> {
         Access { rights: Some(&OF_NODES), granted: None, ..self }
     }
 
+    #[inline]
     fn authorizer(&self) -> Option<&'a Authorizer> {
         self.image.settings().security.authorizer.as_ref()
     }
@@ -113,17 +114,24 @@ impl<'a> Access<'a> {
     }
 
     /// What the request needs of the cluster, if anything.
+    #[inline]
     pub(crate) fn cluster(&self) -> Result<(), ErrorCode> {
-        let Some((last, others)) = self.authorizer().and(self.rights().cluster.split_last()) else { return Ok(()) };
+        if self.authorizer().is_none() { Ok(()) } else { self.authorize_cluster() }
+    }
+
+    fn authorize_cluster(&self) -> Result<(), ErrorCode> {
+        let Some((last, others)) = self.rights().cluster.split_last() else { return Ok(()) };
         let may = others.iter().any(|it| self.quietly().may_on_cluster(*it)) || self.may_on_cluster(*last);
         if may { Ok(()) } else { Err(ErrorCode::ClusterAuthorizationFailed) }
     }
 
     /// What it needs of a topic, be there one of that name or not: a stranger does not learn which there are.
+    #[inline]
     pub(crate) fn topic_name(&self, name: &str) -> Result<(), ErrorCode> {
-        if self.authorizer().is_none() {
-            return Ok(());
-        }
+        if self.authorizer().is_none() { Ok(()) } else { self.authorize_topic(name) }
+    }
+
+    fn authorize_topic(&self, name: &str) -> Result<(), ErrorCode> {
         let decide = || {
             self.rights().instead.iter().any(|it| self.quietly().may_on_cluster(*it))
                 || self.rights().topic.is_some_and(|it| self.may(it, Resource::Topic, name))
@@ -139,14 +147,26 @@ impl<'a> Access<'a> {
 
     /// The topic of that name.
     pub(crate) fn topic(&self, name: &str) -> Result<Arc<TopicImage>, ErrorCode> {
+        self.topic_ref(name).cloned()
+    }
+
+    /// The same without touching the reference count, which all cores share.
+    #[inline]
+    pub(crate) fn topic_ref(&self, name: &str) -> Result<&'a Arc<TopicImage>, ErrorCode> {
         self.topic_name(name)?;
-        self.image.topic(name).cloned().ok_or(ErrorCode::UnknownTopicOrPartition)
+        self.image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition)
     }
 
     /// The topic of that id. Ids cannot be guessed, so everybody is told that there is none.
     pub(crate) fn topic_by_id(&self, id: Uuid) -> Result<Arc<TopicImage>, ErrorCode> {
+        self.topic_ref_by_id(id).cloned()
+    }
+
+    /// The same without touching the reference count.
+    #[inline]
+    pub(crate) fn topic_ref_by_id(&self, id: Uuid) -> Result<&'a Arc<TopicImage>, ErrorCode> {
         let topic = self.image.topic_by_id(id).ok_or(ErrorCode::UnknownTopicId)?;
-        self.topic_name(&topic.name).map(|()| Arc::clone(topic))
+        self.topic_name(&topic.name).map(|()| topic)
     }
 
     /// What it needs of a group.

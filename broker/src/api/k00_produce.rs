@@ -31,31 +31,29 @@
 //! batch that is not durable yet waits for its original. The first thousand bad records are listed, Kafka lists all. Producers
 //! expire by the time of their last append, in Kafka by their last record's timestamp. A `timeout_ms` below five seconds counts as five.
 
+mod response;
+
+pub(crate) use response::{expire, resolve};
+
 use crate::limits::PRODUCE_WAIT_MIN_MS;
 use crate::metadata::TopicImage;
-use crate::partition::ask::{Acks, Ask, Enlisting, Failure, ProduceAsk, Produced, Tell};
+use crate::partition::ask::{Acks, Ask, AskPart, Enlisting, PartTicket, ProduceAsk};
 use crate::partition::convert::PRODUCE_BATCHES_SINCE;
 use crate::request::{Disconnect, Request};
 use crate::serve::effects::Effect;
-use crate::serve::gather::{AskedTopic, Gather, GatherKind, Parts};
+use crate::serve::pending_produces::{Part, PendingProduce};
 use crate::store::{Chunk, LogId};
-use crate::{Broker, Client, Store};
+use crate::{Broker, Client, Message, PartitionKey, ShardId, Store};
 use protocol::batch::iter_batches;
+use protocol::flat_produce::{FlatProduce, TOPIC_IDS_SINCE};
 use protocol::large_produce::TopicRef;
-use protocol::messages::produce::{
-    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData, PartitionProduceResponse,
-    ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
-};
-use protocol::{ApiKey, ErrorCode, supported};
-use std::sync::Arc;
+use protocol::{ApiKey, ErrorCode, Uuid, supported};
 
 /// Kafka's own admin tools may write to internal topics under this client id (`AdminUtils.ADMIN_CLIENT_ID`).
 const ADMIN_CLIENT: &str = "__admin_client";
 
-/// From this version on an answer can name the leader.
-const HINTS_SINCE: i16 = 10;
-/// From this one on clients know TRANSACTION_ABORTABLE.
-const ABORTABLE_SINCE: i16 = 11;
+/// From this version on batches may use zstd.
+const ZSTD_SINCE: i16 = 7;
 /// From this one on the broker adds partitions to transactions.
 const ADDS_SINCE: i16 = 12;
 
@@ -89,216 +87,152 @@ pub(crate) fn place_of<S: Store>(
 ) -> Option<LogId> {
     let access = broker.access_of(client, ApiKey::Produce).quietly();
     let topic = match topic {
-        TopicRef::Name(name) => access.topic(name),
-        TopicRef::Id(id) => access.topic_by_id(*id),
+        TopicRef::Name(name) => access.topic_ref(name),
+        TopicRef::Id(id) => access.topic_ref_by_id(*id),
     };
     let topic = topic.ok().filter(|topic| !topic.internal)?;
-    let (owner, key) = broker.locate(&topic, index).ok()?;
+    let (owner, key) = broker.locate(topic, index).ok()?;
     if owner == broker.me { broker.partitions.place_of(&key, bytes) } else { None }
 }
 
 fn produce<S: Store>(
     broker: &mut Broker<S>,
     request: &Request<S::Chunk>,
-    mut apart: Option<S::Chunk>,
+    apart: Option<S::Chunk>,
 ) -> Result<(), Disconnect> {
-    let body = request.body(ProduceRequest::decode)?;
-    let is_transactional = || {
-        let sets =
-            body.topic_data.iter().flat_map(|topic| &topic.partition_data).map(|data| records_of(&request.frame, data));
-        sets.chain(apart.clone()).any(|set| iter_batches(&set).flatten().any(|batch| batch.is_transactional()))
+    let (header, body) = (&request.header, &request.frame[request.body..]);
+    let mut pending = broker.produces.reserve();
+    let options = match pending.body.decode(body, header.version) {
+        Ok(options) => options,
+        Err(error) => {
+            broker.produces.release(pending);
+            return Err(Disconnect::Decode { what: header.key.name(), error });
+        }
     };
-    let access = broker.access(request);
-    // Without the id, a batch of a transaction is refused by its partition too.
-    let id = body.transactional_id.as_deref().filter(|id| access.quietly().transactional_id(id).is_ok());
-    let denial = body
-        .transactional_id
-        .as_deref()
-        .filter(|_| id.is_none() && is_transactional())
-        .and_then(|id| access.transactional_id(id).err());
-    let refused =
-        denial.or((!(-1..=1).contains(&body.acks)).then_some(ErrorCode::InvalidRequiredAcks)).map(Failure::from);
-    let enlisting = id.map(|id| broker.enlisting(id, request.header.version >= ADDS_SINCE));
-    let mut parts = Parts::new();
-    for data in &body.topic_data {
-        let terms = Terms { refused: refused.as_ref(), acks: body.acks, enlisting: enlisting.as_ref() };
-        add_topic(broker, request, data, terms, &mut apart, &mut parts);
+    let timeout_ms = u64::from(options.timeout_ms.max(0).unsigned_abs()).max(PRODUCE_WAIT_MIN_MS);
+    pending.deadline_ms = (options.acks != 0).then_some(broker.now.mono_ms + timeout_ms);
+    (pending.origin, pending.version) = (request.origin, header.version);
+    (pending.correlation_id, pending.throttle_ms) = (header.correlation_id, header.throttle_ms);
+
+    let (acks, mut refusal) = match options.acks {
+        0 => (Acks::None, None),
+        1 => (Acks::Leader, None),
+        -1 => (Acks::All, None),
+        _ => (Acks::All, Some(ErrorCode::InvalidRequiredAcks)),
+    };
+    let mut enlisting = None;
+    if let Some(id) = options.transactional_id {
+        // The id is required only for transactional batches. Without it their partitions reject them too.
+        let access = broker.access(request);
+        if access.quietly().transactional_id(id).is_ok() {
+            enlisting = Some(broker.enlisting(id, header.version >= ADDS_SINCE));
+        } else if has_transactional_batch(&pending.body, body, apart.as_deref()) {
+            refusal = access.transactional_id(id).err().or(refusal);
+        }
     }
-    // Nobody waits for acks=0; everybody else no longer than they said.
-    let timeout_ms = u64::from(body.timeout_ms.max(0).unsigned_abs()).max(PRODUCE_WAIT_MIN_MS);
-    let deadline_ms = (body.acks != 0).then_some(broker.now.mono_ms + timeout_ms);
-    broker.gather(request.origin, &request.header, deadline_ms, parts, GatherKind::Produce { acks: body.acks });
+
+    route(broker, request, refusal, &mut pending);
+    if pending.waiting == 0 {
+        response::finish(broker, pending);
+    } else {
+        submit(broker, request, &pending, acks, enlisting.as_ref(), apart);
+        // Results that are known already stay queued in the partitions until the end of this input.
+        broker.produces.insert(pending);
+    }
     Ok(())
 }
 
-/// What holds for all partitions of a request.
-#[derive(Clone, Copy)]
-struct Terms<'a> {
-    refused: Option<&'a Failure>,
-    acks: i16,
-    enlisting: Option<&'a Enlisting>,
+fn has_transactional_batch(decoded: &FlatProduce, body: &[u8], apart: Option<&[u8]>) -> bool {
+    let sets = decoded.partitions().iter().map(|partition| &body[partition.records.clone()]);
+    sets.chain(apart).any(|set| iter_batches(set).flatten().any(|batch| batch.is_transactional()))
 }
 
-fn add_topic<S: Store>(
+/// Authorizes each topic, and finds the owner of each partition or its error. A `refusal` applies to all of them.
+fn route<S: Store>(
     broker: &Broker<S>,
     request: &Request<S::Chunk>,
-    data: &TopicProduceData<'_>,
-    terms: Terms<'_>,
-    apart: &mut Option<S::Chunk>,
-    parts: &mut Parts<S::Chunk>,
+    refusal: Option<ErrorCode>,
+    pending: &mut PendingProduce,
 ) {
-    let by_id = request.header.version >= 13;
-    let id = data.topic_id;
     let access = broker.access(request);
-    let topic = if by_id { access.topic_by_id(id) } else { access.topic(&data.name) };
-    let topic = topic.and_then(|topic| writable(topic, request));
-    let name = match &topic {
-        Ok(topic) => Arc::clone(&topic.name),
-        Err(_) => Arc::from(&*data.name),
-    };
-    parts.topic(name, id);
-    for partition in &data.partition_data {
-        let place = topic.as_ref().map_err(|code| *code).and_then(|topic| broker.locate(topic, partition.index));
-        let mirror_at = Some(partition.mirror_at).filter(|at| *at >= 0);
-        let place = if mirror_at.is_some() { broker.access(request).as_node().cluster().and(place) } else { place };
-        match (terms.refused, place) {
-            (Some(failure), _) => parts.told(partition.index, Tell::Produced(Err(failure.clone()))),
-            (None, Err(code)) => parts.told(partition.index, Tell::Produced(Err(code.into()))),
-            (None, Ok((owner, key))) => {
-                let records = apart.take().unwrap_or_else(|| records_of(&request.frame, partition));
-                let zstd_allowed = request.header.version >= 7;
-                let message_set = request.header.version < PRODUCE_BATCHES_SINCE;
-                let acks = match terms.acks {
-                    0 => Acks::None,
-                    1 => Acks::Leader,
-                    _ => Acks::All,
-                };
-                let enlisting = terms.enlisting.cloned();
-                let ask = ProduceAsk { records, acks, zstd_allowed, message_set, enlisting, mirror_at };
-                parts.ask(owner, key, Ask::Produce(ask));
+    for data in pending.body.topics() {
+        let topic = if pending.version >= TOPIC_IDS_SINCE {
+            access.topic_ref_by_id(data.id)
+        } else {
+            access.topic_ref(pending.body.name(data))
+        };
+        let topic = topic.and_then(|topic| writable(topic, request));
+        pending.topic_ids.push(topic.map_or(Uuid::ZERO, |topic| topic.id));
+
+        for partition in &pending.body.partitions()[data.partitions.clone()] {
+            let mut owner = topic.and_then(|topic| Ok(broker.locate(topic, partition.index)?.0));
+            if partition.mirror_at >= 0 {
+                owner = access.as_node().cluster().and(owner);
+            }
+            match refusal.map_or(owner, Err) {
+                Ok(owner) => {
+                    pending.parts.push(Part::Waiting(owner));
+                    pending.waiting += 1;
+                }
+                Err(code) => pending.parts.push(Part::failed(code)),
             }
         }
     }
 }
 
-fn writable<C>(topic: Arc<TopicImage>, request: &Request<C>) -> Result<Arc<TopicImage>, ErrorCode> {
+fn writable<'a, C>(topic: &'a TopicImage, request: &Request<C>) -> Result<&'a TopicImage, ErrorCode> {
     if topic.internal && request.header.client_id.as_deref() != Some(ADMIN_CLIENT) {
         return Err(ErrorCode::InvalidTopicException);
     }
     Ok(topic)
 }
 
-/// The record set, sharing the frame's memory. Null and empty ones are refused later, as having no batch.
-fn records_of<C: Chunk>(frame: &C, data: &PartitionProduceData<'_>) -> C {
-    let range = data.records.range_in(frame).unwrap_or(0..0);
-    frame.slice(range)
-}
+/// Appends to this shard's partitions, and sends one message to each other shard that owns some.
+fn submit<S: Store>(
+    broker: &mut Broker<S>,
+    request: &Request<S::Chunk>,
+    pending: &PendingProduce,
+    acks: Acks,
+    enlisting: Option<&Enlisting>,
+    mut apart: Option<S::Chunk>,
+) {
+    let first_effect = broker.effects.len();
+    for (data, &topic) in pending.body.topics().iter().zip(&pending.topic_ids) {
+        for slot in data.partitions.clone() {
+            let Part::Waiting(owner) = pending.parts[slot] else { continue };
+            let partition = &pending.body.partitions()[slot];
+            let in_frame = request.body + partition.records.start..request.body + partition.records.end;
+            let ask = ProduceAsk {
+                records: apart.take().unwrap_or_else(|| request.frame.slice(in_frame)),
+                acks,
+                zstd_allowed: pending.version >= ZSTD_SINCE,
+                message_set: pending.version < PRODUCE_BATCHES_SINCE,
+                enlisting: enlisting.cloned(),
+                mirror_at: Some(partition.mirror_at).filter(|at| *at >= 0),
+            };
+            if broker.settings.core_connection_moves {
+                broker.note_traffic(request.origin, owner, ask.records.len());
+            }
 
-/// Answers once every part is in.
-pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>, acks: i16) {
-    let mut slots = gather.slots.iter();
-    for topic in &gather.topics {
-        let own = slots.by_ref().take(topic.partitions.len());
-        let failures = own.filter(|slot| !matches!(slot, Some(Tell::Produced(Ok(_))))).count();
-        if let Some(counts) = broker.counters.of(&broker.image, topic.id, &topic.name) {
-            counts.produces += 1;
-            counts.failed_produces += u64::from(failures > 0);
+            let (key, slot) = (PartitionKey { topic, index: partition.index }, slot as u32);
+            if owner == broker.me {
+                broker.partitions.produce(broker.now, PartTicket { shard: owner, gather: pending.id, slot }, key, ask);
+            } else {
+                send(broker, first_effect, owner, pending.id, (slot, key, Ask::Produce(ask)));
+            }
         }
     }
-    if acks == 0 {
-        return finish_silently(broker, gather);
-    }
-    let mut results = gather.slots.iter().map(result_of);
-    let mut responses = Vec::with_capacity(gather.topics.len());
-    for topic in &gather.topics {
-        let partition_responses = topic
-            .partitions
-            .iter()
-            .zip(&mut results)
-            .map(|(index, result)| encode(gather.header.version, *index, result))
-            .collect();
-        responses.push(TopicProduceResponse { name: name_of(topic), topic_id: topic.id, partition_responses });
-    }
-    let mut response = ProduceResponse { responses, ..ProduceResponse::default() };
-    if gather.header.version >= HINTS_SINCE && !broker.image.is_alone() {
-        name_leaders(broker, gather, &mut response);
-    }
-    broker.respond(gather.origin, &gather.header, |writer, version| response.encode(writer, version));
 }
 
-/// Tells a producer that has asked the wrong broker which is the right one, which spares it a pause and a Metadata request.
-fn name_leaders<S: Store>(broker: &Broker<S>, gather: &Gather<S::Chunk>, response: &mut ProduceResponse<'_>) {
-    let leader_of = |topic: &str, index| {
-        let state =
-            broker.image.topic(topic)?.partition(index).filter(|state| state.leader != broker.settings.node_id)?;
-        let listener = broker.settings.listener_at(broker.connections.by_id.get(&gather.origin.conn)?.client.local);
-        Some((broker.image.endpoint(state.leader, listener)?, state.leader_epoch))
-    };
-    for topic in &mut response.responses {
-        for partition in
-            topic.partition_responses.iter_mut().filter(|it| it.error_code == ErrorCode::NotLeaderOrFollower.code())
+/// Adds a part to the request's message for `owner`. The request's effects are those from `first_effect` on.
+#[inline(never)]
+fn send<S: Store>(broker: &mut Broker<S>, first_effect: usize, owner: ShardId, gather: u64, part: AskPart<S::Chunk>) {
+    for effect in broker.effects.range_mut(first_effect..) {
+        if let Effect::Send { to, msg: Message::Ask { parts, .. } } = effect
+            && *to == owner
         {
-            let Some((at, leader_epoch)) = leader_of(&topic.name, partition.index) else { continue };
-            partition.current_leader = LeaderIdAndEpoch { leader_id: at.id, leader_epoch };
-            if response.node_endpoints.iter().all(|known| known.node_id != at.id) {
-                let rack = broker.image.rack(at.id).map(|rack| rack.to_owned().into());
-                response.node_endpoints.push(NodeEndpoint {
-                    node_id: at.id,
-                    host: at.host.into(),
-                    port: at.port.into(),
-                    rack,
-                });
-            }
+            return parts.push(part);
         }
     }
-}
-
-fn name_of(topic: &AskedTopic) -> protocol::Str<'_> {
-    (&*topic.name).into()
-}
-
-fn finish_silently<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>) {
-    match gather.slots.iter().find_map(|slot| result_of(slot).err()) {
-        None => broker.effects.push_back(Effect::NoReply { conn: gather.origin.conn, seq: gather.origin.seq }),
-        Some(failure) => {
-            let reason = format!("a produce request with acks=0 failed: {}", failure.code);
-            broker.close(gather.origin, &Disconnect::Unanswerable(reason));
-        }
-    }
-}
-
-fn result_of<C>(slot: &Option<Tell<C>>) -> Result<Produced, Failure> {
-    match slot {
-        Some(Tell::Produced(result)) => result.clone(),
-        _ => Err(ErrorCode::UnknownServerError.into()),
-    }
-}
-
-fn encode(version: i16, index: i32, result: Result<Produced, Failure>) -> PartitionProduceResponse<'static> {
-    match result {
-        Ok(produced) => PartitionProduceResponse {
-            index,
-            base_offset: produced.base_offset,
-            log_append_time_ms: produced.append_time_ms,
-            log_start_offset: produced.log_start,
-            ..PartitionProduceResponse::default()
-        },
-        Err(failure) => {
-            let record_errors = failure.records.into_iter().map(|(batch_index, message)| BatchIndexAndErrorMessage {
-                batch_index,
-                batch_index_error_message: Some(message.into()),
-            });
-            PartitionProduceResponse {
-                index,
-                error_code: match failure.code {
-                    ErrorCode::TransactionAbortable if version < ABORTABLE_SINCE => ErrorCode::InvalidTxnState.code(),
-                    code => code.code(),
-                },
-                base_offset: -1,
-                record_errors: record_errors.collect(),
-                error_message: failure.message.map(Into::into),
-                ..PartitionProduceResponse::default()
-            }
-        }
-    }
+    broker.effects.push_back(Effect::Send { to: owner, msg: Message::Ask { gather, parts: vec![part] } });
 }

@@ -6,6 +6,7 @@
 pub mod client;
 pub mod door;
 pub(crate) mod follower_wait;
+mod header_cache;
 pub mod heartbeat_wait;
 pub(crate) mod login;
 pub mod sessions;
@@ -18,6 +19,7 @@ pub use traffic::MovedState;
 use crate::io::ConnId;
 use crate::serve::throttle::Throttle;
 use follower_wait::FollowerWait;
+use header_cache::HeaderCache;
 use heartbeat_wait::OpenHeartbeat;
 use login::Login;
 use protocol::ApiKey;
@@ -30,6 +32,7 @@ use traffic::Traffic;
 #[derive(Clone, Debug)]
 pub(crate) struct Conn {
     pub(crate) client: Client,
+    pub(crate) header_cache: HeaderCache,
     /// Whose partitions it asked for lately.
     pub(crate) traffic: Traffic,
     /// The fetch session that it used last.
@@ -58,6 +61,7 @@ impl Conn {
         let (traffic, follower_wait) = (Traffic::default(), FollowerWait::default());
         Conn {
             client,
+            header_cache: HeaderCache::default(),
             traffic,
             session: None,
             open_heartbeat: None,
@@ -72,18 +76,19 @@ impl Conn {
         }
     }
 
+    #[inline(always)]
     pub(crate) fn note_request(&mut self, seq: u64, frame: &[u8], now_us: u64) {
-        let key = frame.first_chunk().and_then(|key| ApiKey::try_from(i16::from_be_bytes(*key)).ok());
-        self.asked.extend(key.map(|key| (seq, key, now_us)));
+        let Some(Ok(key)) = frame.first_chunk().map(|key| ApiKey::try_from(i16::from_be_bytes(*key))) else { return };
+        self.asked.push_back((seq, key, now_us));
 
         use ApiKey::{ConsumerGroupHeartbeat, EndTxn, Fetch, Heartbeat, JoinGroup, OffsetCommit, Produce};
-        if matches!(key, Some(Produce | Fetch | Heartbeat | ConsumerGroupHeartbeat | JoinGroup | OffsetCommit | EndTxn))
-        {
+        if matches!(key, Produce | Fetch | Heartbeat | ConsumerGroupHeartbeat | JoinGroup | OffsetCommit | EndTxn) {
             self.routed_since_us.get_or_insert(now_us);
         }
     }
 
     /// Whether its listener asks for no login, or it has one that holds.
+    #[inline]
     pub(crate) fn is_served(&self, now: crate::Now) -> bool {
         self.login.as_ref().is_none_or(|login| login.holds(now.mono_ms))
     }

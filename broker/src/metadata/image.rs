@@ -20,7 +20,8 @@ use crate::config::{Layers, TopicSettings, Values, group};
 use crate::io::ShardId;
 use crate::settings::BrokerSettings;
 use protocol::Uuid;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use rustc_hash::FxHashMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -90,7 +91,7 @@ pub struct MetadataImage {
     /// By name, in order: paging through topics needs it.
     topics: Arc<BTreeMap<Arc<str>, Arc<TopicImage>>>,
     /// Names by id. Every id here is that of the topic of that name, and the other way round.
-    ids: Arc<HashMap<Uuid, Arc<str>>>,
+    ids: Arc<FxHashMap<Uuid, Arc<str>>>,
     /// Topics that were deleted, as long as a folder of theirs may be left somewhere.
     deleted: Arc<BTreeSet<Uuid>>,
     /// By kind and name; none without a value. A topic that exists has its own.

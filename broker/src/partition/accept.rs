@@ -110,6 +110,7 @@ pub enum Verdict<'a> {
 }
 
 /// Decides about `records` as of `now_ms`.
+#[inline]
 pub fn accept<'a>(
     records: &'a [u8],
     zstd_allowed: bool,
@@ -149,6 +150,7 @@ pub fn accept<'a>(
 }
 
 /// The producer fields of a batch, if it has them.
+#[inline]
 pub fn sequenced(batch: &BatchView<'_>) -> Option<Sequenced> {
     batch.has_producer_id().then(|| Sequenced {
         producer_id: batch.producer_id(),
@@ -159,6 +161,7 @@ pub fn sequenced(batch: &BatchView<'_>) -> Option<Sequenced> {
 }
 
 /// The bytes to store: the producer's own wherever the topic allows.
+#[inline]
 fn rebuilt<'a>(
     batch: &BatchView<'a>,
     rules: &AppendRules,
@@ -184,10 +187,12 @@ fn rebuilt<'a>(
     Ok(bytes)
 }
 
+#[cold]
 pub(super) fn failure(code: ErrorCode, message: String) -> Failure {
     Failure { code, message: Some(message), records: Vec::new() }
 }
 
+#[cold]
 fn invalid(error: &BatchError) -> Failure {
     let code = ErrorCode::try_from(error.kafka_error()).unwrap_or(ErrorCode::CorruptMessage);
     let records = match error {
@@ -199,6 +204,7 @@ fn invalid(error: &BatchError) -> Failure {
 
 /// As [`invalid`], and names all records that the topic does not take. If it is for its timestamp with one of them, that is the
 /// code, as in Kafka.
+#[cold]
 fn located(records: &[u8], error: &BatchError, checks: &ProduceRules) -> Failure {
     if !matches!(error, BatchError::Timestamp { .. } | BatchError::KeyMissing { .. }) {
         return invalid(error);
@@ -210,6 +216,7 @@ fn located(records: &[u8], error: &BatchError, checks: &ProduceRules) -> Failure
     failure
 }
 
+#[cold]
 pub(super) fn misplaced(error: &SequenceError) -> Failure {
     let code = match error {
         SequenceError::StaleEpoch { .. } => ErrorCode::InvalidProducerEpoch,

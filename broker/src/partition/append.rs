@@ -5,7 +5,7 @@ use super::append_then::CallBack;
 use super::ask::{Acks, Enlisting, Failure, PartTicket, ProduceAsk, Produced, Tell};
 use super::convert::{UpConverted, up_convert};
 use super::producers::{SequenceError, Sequenced};
-use super::state::{Health, Parked, Partition, Role, Waiter, wait};
+use super::state::{Health, Parked, Partition, PendingAppend, Role, Waiter, wait};
 use super::{PartitionKey, Partitions, snapshot};
 use crate::io::Now;
 use crate::limits::{
@@ -15,6 +15,7 @@ use crate::store::{Append, AppendRefused, BatchFacts, Chunk, Store};
 use protocol::ErrorCode;
 use protocol::batch::{BatchHeader, BatchView, ProducerBatch};
 use std::borrow::Cow;
+use std::collections::VecDeque;
 
 /// What an attempt to append came to.
 pub(super) enum Outcome {
@@ -37,21 +38,42 @@ impl<C: Chunk> Parked<C> {
 }
 
 impl<S: Store> Partitions<S> {
-    /// Makes an append now, or behind those that wait for memory. Its asker is told how it ended.
-    pub(super) fn submit(&mut self, now: Now, key: PartitionKey, append: Parked<S::Chunk>) {
-        if let Parked::Produce(_, ask) = &append
-            && (self.settings.cluster.is_some() || ask.enlisting.is_some())
+    /// Appends one record set of a Produce request. The result is reported once, now or later.
+    #[inline(always)]
+    pub(crate) fn produce(&mut self, now: Now, ticket: PartTicket, key: PartitionKey, mut ask: ProduceAsk<S::Chunk>) {
+        if (self.settings.cluster.is_some() || ask.enlisting.is_some())
             && let Some(batch) =
                 ask.records.first_chunk().and_then(|header| Sequenced::of(&BatchHeader::decode(header)))
             && let Some(partition) = self.by_key.get_mut(&key)
         {
             partition.producers.note_arrival(&batch);
         }
+
+        // Only a transaction or a parked append can make it wait before its first attempt.
+        if ask.enlisting.is_some() || !self.parked.is_empty() {
+            self.submit(now, key, Parked::Produce(ticket, ask));
+        } else if let Outcome::Busy = self.try_produce(now, ticket, key, &mut ask) {
+            self.park(key, Parked::Produce(ticket, ask));
+        }
+    }
+
+    /// The next Produce part that has succeeded. Failures come from [`Partitions::poll`].
+    #[inline]
+    pub(crate) fn poll_acknowledged(&mut self) -> Option<(PartTicket, Produced)> {
+        self.acknowledged.pop_front()
+    }
+
+    /// Makes an append now, or behind those that wait for memory. Its asker is told how it ended.
+    pub(super) fn submit(&mut self, now: Now, key: PartitionKey, append: Parked<S::Chunk>) {
         let is_behind = self.by_key.get(&key).is_some_and(|partition| !partition.parked.is_empty());
         let left = if is_behind { Some(append) } else { self.attempt(now, key, append) };
-        if let Some(append) = left
-            && let Some(partition) = self.by_key.get_mut(&key)
-        {
+        if let Some(append) = left {
+            self.park(key, append);
+        }
+    }
+
+    fn park(&mut self, key: PartitionKey, append: Parked<S::Chunk>) {
+        if let Some(partition) = self.by_key.get_mut(&key) {
             partition.parked.push_back(append.kept());
             self.parked.insert(key);
         }
@@ -174,28 +196,7 @@ impl<S: Store> Partitions<S> {
                 }
             }
         };
-        self.acknowledge(ticket, key, ask.acks, end, produced)
-    }
-
-    /// Tells the asker once the log below `end` is as safe as `acks` say.
-    pub(super) fn acknowledge(
-        &mut self,
-        ticket: PartTicket,
-        key: PartitionKey,
-        acks: Acks,
-        end: i64,
-        produced: Produced,
-    ) -> Outcome {
-        let Some(partition) = self.by_key.get_mut(&key) else { return Outcome::Settled };
-        let (queue, done) = match acks {
-            Acks::Leader => (&mut partition.flushing, partition.offsets.durable),
-            Acks::All | Acks::None => (&mut partition.pending, partition.high_watermark),
-        };
-        if acks != Acks::None && end > done && !marks::planted!("broker: acknowledge what is appended") {
-            wait(queue, end, Waiter::Produce(ticket, produced));
-        } else {
-            self.tell_produced(ticket, Ok(produced));
-        }
+        partition.acknowledge(ticket, ask.acks, end, produced, &mut self.acknowledged);
         Outcome::Settled
     }
 
@@ -259,7 +260,10 @@ impl<S: Store> Partitions<S> {
     }
 
     pub(super) fn tell_produced(&mut self, ticket: PartTicket, result: Result<Produced, Failure>) {
-        self.tell(ticket, Tell::Produced(result));
+        match result {
+            Ok(produced) => self.acknowledged.push_back((ticket, produced)),
+            Err(_) => self.tell(ticket, Tell::Produced(result)),
+        }
     }
 
     /// Everything below `upto` is durable: moves the high watermark and tells who waited for that.
@@ -276,9 +280,8 @@ impl<S: Store> Partitions<S> {
         if let Role::Follower(_) = partition.role {
             self.progressed.insert(key);
         }
-        let ready = partition.flushing.partition_point(|pending| pending.end <= upto);
-        for pending in partition.flushing.drain(..ready).collect::<Vec<_>>() {
-            self.release(key, pending.waiter);
+        for waiter in take_ready(&mut partition.flushing, upto, &mut self.acknowledged) {
+            self.release(key, waiter);
         }
         self.commit(key);
     }
@@ -319,6 +322,22 @@ impl<S: Store> Partitions<S> {
     }
 }
 
+/// Removes the waiters up to offset `upto`. Produce parts move to `acknowledged`, and the rare others are returned.
+pub(super) fn take_ready(
+    queue: &mut VecDeque<PendingAppend>,
+    upto: i64,
+    acknowledged: &mut VecDeque<(PartTicket, Produced)>,
+) -> Vec<Waiter> {
+    let mut others = Vec::new();
+    while let Some(pending) = queue.pop_front_if(|pending| pending.end <= upto) {
+        match pending.waiter {
+            Waiter::Produce(ticket, produced) => acknowledged.push_back((ticket, produced)),
+            other => others.push(other),
+        }
+    }
+    others
+}
+
 /// What was accepted, apart from the bytes: those are the asker's, unless they had to be rebuilt.
 struct Taken {
     rebuilt: Option<Vec<u8>>,
@@ -331,6 +350,7 @@ struct Taken {
 }
 
 impl From<Accepted<'_>> for Taken {
+    #[inline]
     fn from(accepted: Accepted<'_>) -> Taken {
         let Accepted { bytes, last_offset_delta, max_timestamp, append_time_ms, sequenced, is_transactional } =
             accepted;
@@ -343,6 +363,7 @@ impl From<Accepted<'_>> for Taken {
     }
 }
 
+#[inline(always)]
 fn store_taken<S: Store>(
     store: &mut S,
     partition: &mut Partition<S::Chunk>,
@@ -379,7 +400,29 @@ pub(super) fn storage_failure(refused: AppendRefused) -> Failure {
 }
 
 impl<C> Partition<C> {
+    /// Acknowledges a Produce part once the log below `end` is as safe as `acks` requires, which may be at once.
+    #[inline(always)]
+    pub(super) fn acknowledge(
+        &mut self,
+        ticket: PartTicket,
+        acks: Acks,
+        end: i64,
+        produced: Produced,
+        acknowledged: &mut VecDeque<(PartTicket, Produced)>,
+    ) {
+        let (queue, done) = match acks {
+            Acks::Leader => (&mut self.flushing, self.offsets.durable),
+            Acks::All | Acks::None => (&mut self.pending, self.high_watermark),
+        };
+        if acks != Acks::None && end > done && !marks::planted!("broker: acknowledge what is appended") {
+            wait(queue, end, Waiter::Produce(ticket, produced));
+        } else {
+            acknowledged.push_back((ticket, produced));
+        }
+    }
+
     /// Whether it takes appends that wait for `acks`.
+    #[inline(always)]
     pub(super) fn check_appends(&self, acks: Acks) -> Result<(), Failure> {
         let leader = self.leader()?;
         self.check_online()?;
@@ -396,6 +439,7 @@ impl<C> Partition<C> {
     }
 
     /// Whether a batch fits the transaction that its producer has open, or may begin one.
+    #[inline(always)]
     fn check_transaction(&self, taken: &Taken, enlisting: Option<&Enlisting>) -> Result<(), Failure> {
         let Some(Sequenced { producer_id, epoch, first, .. }) = taken.sequenced else { return Ok(()) };
         let refuse = |code, why: &str| Err(failure(code, format!("producer {producer_id}: {why}")));

@@ -34,9 +34,8 @@ impl<S: Store> Partitions<S> {
         if self.settings.cluster.is_some() {
             self.store.retain_from(partition.log, upto);
         }
-        let ready = partition.pending.partition_point(|pending| pending.end <= upto);
-        for pending in partition.pending.drain(..ready).collect::<Vec<_>>() {
-            self.release(key, pending.waiter);
+        for waiter in super::append::take_ready(&mut partition.pending, upto, &mut self.acknowledged) {
+            self.release(key, waiter);
         }
         self.wake(key);
     }

@@ -35,7 +35,8 @@ impl<S: Store> Partitions<S> {
             Ok(Outcome::Settled) => {
                 let (end, produced) =
                     (partition.offsets.end, Produced { base_offset, append_time_ms: NO_TIMESTAMP, log_start });
-                self.acknowledge(ticket, key, ask.acks, end, produced)
+                partition.acknowledge(ticket, ask.acks, end, produced, &mut self.acknowledged);
+                Outcome::Settled
             }
             Err(failure) => {
                 self.tell_produced(ticket, Err(failure));

@@ -54,7 +54,7 @@ use crate::replication::throttle::Throttle;
 use crate::settings::BrokerSettings;
 use crate::store::{LogId, ReadRange, Store};
 use append_then::CallBack;
-use ask::{Ask, AskPart, PartTicket, Question, Tell};
+use ask::{Ask, AskPart, PartTicket, Produced, Question, Tell};
 use disk::Disk;
 use lifecycle::Adopted;
 use protocol::{ErrorCode, Uuid};
@@ -101,7 +101,8 @@ pub(crate) enum PartitionOutput<C> {
 /// Calling order: [`Partitions::adopt`] for each log that recovery found, then [`Partitions::open`], [`Partitions::configure`]
 /// and [`Partitions::remove`] as the metadata says. Partitions that are open are asked ([`Partitions::ask`]), appended to
 /// ([`Partitions::append_then`]) and told what storage found out ([`Partitions::stored`]). After each call
-/// [`Partitions::poll`] is asked until it is `None`, and once a turn [`Partitions::poll_appended`]. Time is looked at again no
+/// [`Partitions::poll_acknowledged`] and [`Partitions::poll`] are asked until they are `None`,
+/// and once a turn [`Partitions::poll_appended`]. Time is looked at again no
 /// later than [`Partitions::next_deadline`].
 #[derive(Debug)]
 pub(crate) struct Partitions<S: Store> {
@@ -122,6 +123,8 @@ pub(crate) struct Partitions<S: Store> {
     replays: BTreeMap<LogId, Replay>,
     /// Appends of our own that ended and whose asker was not called yet.
     appended: VecDeque<(CallBack, Result<(), ErrorCode>)>,
+    /// Successful Produce parts. They bypass `outputs`, whose entries are three times as large.
+    acknowledged: VecDeque<(PartTicket, Produced)>,
     pub(crate) appended_ever: Appended,
     producers_checked_ms: u64,
     /// How often a coordinator was asked.
@@ -175,6 +178,7 @@ impl<S: Store> Partitions<S> {
             disk: Disk::new(),
             replays: BTreeMap::new(),
             appended: VecDeque::new(),
+            acknowledged: VecDeque::new(),
             appended_ever: Appended::default(),
             producers_checked_ms: 0,
             questions: 0,
@@ -276,7 +280,7 @@ impl<S: Store> Partitions<S> {
         for (slot, key, ask) in parts {
             let ticket = PartTicket { shard, gather, slot };
             match ask {
-                Ask::Produce(ask) => self.submit(now, key, Parked::Produce(ticket, ask)),
+                Ask::Produce(ask) => self.produce(now, ticket, key, ask),
                 Ask::Mark(ask) => self.submit(now, key, Parked::Marker(ticket, ask)),
                 Ask::Fetch(ask) => fetches.push((ticket, key, ask)),
                 Ask::ListOffset(ask) => self.list_offset(ticket, key, ask),
@@ -301,6 +305,11 @@ impl<S: Store> Partitions<S> {
 
     fn tell(&mut self, ticket: PartTicket, tell: Tell<S::Chunk>) {
         self.outputs.push_back(PartitionOutput::Tell(ticket, tell));
+    }
+
+    /// False if [`Partitions::poll`] and [`Partitions::poll_acknowledged`] are sure to return `None`.
+    pub(crate) fn may_have_output(&self) -> bool {
+        !self.outputs.is_empty() || !self.woken.is_empty() || !self.acknowledged.is_empty()
     }
 
     /// What is to be done next.

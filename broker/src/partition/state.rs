@@ -277,6 +277,7 @@ impl<C> Partition<C> {
 }
 
 /// Adds a waiter where its offset belongs: a repeated batch waits for an offset before the log's end.
+#[inline(always)]
 pub(crate) fn wait(queue: &mut VecDeque<PendingAppend>, end: i64, waiter: Waiter) {
     if queue.back().is_none_or(|last| last.end <= end) {
         queue.push_back(PendingAppend { end, waiter });

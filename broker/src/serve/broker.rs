@@ -23,6 +23,8 @@ use crate::serve::groups::Groups;
 use crate::serve::leaving::{Forgetting, Leaving};
 use crate::serve::log_dirs::LogDirs;
 use crate::serve::message::Message;
+use crate::serve::pending_produces::PendingProduces;
+use crate::serve::response_buffer::ResponseBuffer;
 use crate::serve::transactions::Transactions;
 use crate::serve::users;
 use crate::settings::BrokerSettings;
@@ -53,7 +55,8 @@ pub struct Broker<S: Store> {
     /// For those alone, in monotonic microseconds.
     pub(super) clock_us: u64,
     pub(crate) patterns: api::telemetry::Patterns,
-    /// Requests that wait for parts.
+    pub(crate) produces: PendingProduces,
+    /// Other requests that wait for parts.
     pub(crate) gathers: Gathers<S::Chunk>,
     pub(crate) sessions: Sessions,
     pub(crate) partitions: Partitions<S>,
@@ -71,6 +74,7 @@ pub struct Broker<S: Store> {
     pub(crate) controller_host: ControllerHost<S::Chunk>,
     pub(crate) cluster: Cluster<S::Chunk>,
     pub(crate) effects: VecDeque<Effect<S::Chunk>>,
+    pub(super) responses: ResponseBuffer,
 }
 
 impl<S: Store> Broker<S> {
@@ -91,6 +95,7 @@ impl<S: Store> Broker<S> {
             counters: Counters::default(),
             clock_us: 0,
             patterns: Default::default(),
+            produces: PendingProduces::default(),
             gathers: Gathers::new(),
             sessions: Sessions::new(slots.div_ceil(usize::from(shards)), settings.incarnation, me, shards),
             partitions: Partitions::new(store, Arc::clone(&settings)),
@@ -103,6 +108,7 @@ impl<S: Store> Broker<S> {
             controller_host: ControllerHost::new(settings.loggers.clone()),
             cluster: Cluster::new(&settings),
             effects: VecDeque::new(),
+            responses: ResponseBuffer::default(),
             settings,
         }
     }
@@ -161,6 +167,13 @@ impl<S: Store> Broker<S> {
         self.settle();
     }
 
+    /// Equivalent to [`Broker::handle`] with an [`Input::Frame`], the most frequent input, without moving that large enum.
+    pub fn handle_frame(&mut self, conn: ConnId, seq: u64, frame: S::Chunk, now: Now) {
+        (self.now, self.partitions.now_ms) = (now, now.mono_ms);
+        self.frame(conn, seq, frame);
+        self.settle();
+    }
+
     /// A connection goes to another shard. None of its requests is under way; later answers to it would be lost.
     pub fn depart(&mut self, conn: ConnId) -> Option<MovedState> {
         let known = self.connections.remove(conn)?;
@@ -199,25 +212,30 @@ impl<S: Store> Broker<S> {
 
     /// The next effect, until there is none.
     pub fn poll_effect(&mut self) -> Option<Effect<S::Chunk>> {
-        self.effects.pop_front().inspect(|effect| self.count(effect))
+        let effect = self.pop_effect();
+        if let Some(Effect::Reply { conn, seq, .. } | Effect::NoReply { conn, seq }) = effect {
+            self.record_latencies(conn, seq..seq + 1);
+        }
+        effect
     }
 
     /// When [`Input::Tick`] is due at the latest, in monotonic milliseconds.
     pub fn next_deadline(&self) -> Option<u64> {
-        let waits = self.gathers.next_deadline();
+        let (produces, waits) = (self.produces.next_deadline(), self.gathers.next_deadline());
         let partitions = Some(self.partitions.next_deadline(self.now));
         let groups = self.groups.coordinator.next_deadline();
         let cluster = self.settings.cluster.as_ref().map(|_| self.cluster.wake_ms);
         let cluster = cluster.or_else(|| self.cluster.watchdog.as_ref()?.deadline_ms());
         let connections = self.connections.dues.first_key_value().map(|((ms, _), _)| *ms);
         let (transactions, changes) = (self.transactions.next_deadline(), self.controller_host.deadline());
-        [waits, partitions, groups, transactions, cluster, changes, connections, self.audit.deadline()]
+        [produces, waits, partitions, groups, transactions, cluster, changes, connections, self.audit.deadline()]
             .into_iter()
             .flatten()
             .min()
     }
 
     fn tick(&mut self) {
+        api::k00_produce::expire(self);
         while let Some(id) = self.gathers.late(self.now.mono_ms) {
             self.late(id);
         }
@@ -255,19 +273,27 @@ impl<S: Store> Broker<S> {
     }
 
     fn frame(&mut self, conn: ConnId, seq: u64, frame: S::Chunk) {
-        self.end_wait(conn, Ending::NextRequest);
         let Some(known) = self.connections.by_id.get_mut(&conn) else { return };
-        let (origin, client, bytes) = (Origin { shard: self.me, conn, seq }, known.client.clone(), frame.len());
-        known.note_request(seq, &frame, self.clock_us);
+        if known.open_heartbeat.is_some() {
+            self.end_wait(conn, Ending::NextRequest);
+            return self.frame(conn, seq, frame);
+        }
+
+        let (origin, client, bytes) = (Origin { shard: self.me, conn, seq }, known.client.clone(), &frame[..]);
+        known.note_request(seq, bytes, self.clock_us);
         if !known.is_served(self.now) {
             return self.frame_without_login(origin, client, frame);
         }
+
+        let (decoded, size) = (known.header_cache.decode(bytes), bytes.len());
         if let Some(gather) = known.follower_wait.hurry(seq) {
             self.late(gather);
         }
-        match Request::decode(origin, client, frame) {
-            Ok(mut request) => {
-                self.throttle(&mut request, bytes);
+        match decoded {
+            Ok((mut header, body)) => {
+                header.throttle_ms = client.throttle_ms;
+                let mut request = Request { origin, header, frame, body, client };
+                self.throttle(&mut request, size);
                 self.serve_request(&request);
             }
             Err(refusal) => self.close(origin, &refusal),

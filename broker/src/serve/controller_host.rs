@@ -526,6 +526,9 @@ impl<S: Store> Broker<S> {
 
     /// Ends the waiting of requests whose time is over, and serves those that came too early. Once a turn.
     pub(crate) fn settle_admin(&mut self) {
+        if self.controller_host.waiting.is_empty() && self.controller_host.early.is_empty() {
+            return;
+        }
         let now_ms = self.now.mono_ms;
         if self.controller_host.deadline().is_some_and(|deadline_ms| deadline_ms <= now_ms) {
             for waiter in self.controller_host.take(|waiting| waiting.deadline_ms <= now_ms) {

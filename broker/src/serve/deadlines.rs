@@ -38,6 +38,11 @@ impl Deadlines {
         }
     }
 
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.by_ms.is_empty()
+    }
+
     /// The earliest deadline, and the oldest request that has it.
     pub(super) fn first(&self) -> Option<(u64, u64)> {
         self.by_ms.first_key_value().map(|(deadline_ms, ids)| (*deadline_ms, ids[0]))

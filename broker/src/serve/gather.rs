@@ -1,14 +1,15 @@
 //! The parts of one request while they are out at the shards that own their partitions: split, gathered, answered.
+//! Produce requests wait in `pending_produces` instead.
 
-use super::cluster::NO_CONTROLLER;
 use super::deadlines::Deadlines;
+use super::pending_produces::Part;
 use crate::Broker;
 use crate::Message;
 use crate::api;
 use crate::io::{Origin, ShardId};
 use crate::metadata::{TopicImage, shard_of};
 use crate::partition::PartitionKey;
-use crate::partition::ask::{Ask, AskPart, Failure, PartTicket, Tell};
+use crate::partition::ask::{Ask, AskPart, PartTicket, Tell};
 use crate::request::Header;
 use crate::serve::effects::Effect;
 use crate::store::Store;
@@ -36,9 +37,6 @@ pub(crate) struct AskedTopic {
 /// What kind of request waits, and what its answer needs besides the parts.
 #[derive(Debug)]
 pub(crate) enum GatherKind {
-    Produce {
-        acks: i16,
-    },
     Fetch(api::k01_fetch::FetchWait),
     ListOffsets,
     DeleteRecords,
@@ -178,11 +176,6 @@ impl<S: Store> Broker<S> {
         kind: GatherKind,
     ) -> u64 {
         let open = parts.asks.len();
-        for (owner, _, _, ask) in &parts.asks {
-            if let Ask::Produce(ask) = ask {
-                self.note_traffic(origin, *owner, ask.records.len());
-            }
-        }
         let gather = Gather {
             origin,
             header: header.clone(),
@@ -244,6 +237,9 @@ impl<S: Store> Broker<S> {
 
     /// An answer arrived. It may be late, or come again for a fetch that waits.
     pub(crate) fn told(&mut self, from: ShardId, ticket: PartTicket, tell: Tell<S::Chunk>) {
+        if let Tell::Produced(result) = tell {
+            return api::k00_produce::resolve(self, ticket, result.map_or_else(Part::failed, Part::Appended));
+        }
         if let Tell::Marked(result) = tell
             && self.marker_told(ticket, result)
         {
@@ -298,28 +294,13 @@ impl<S: Store> Broker<S> {
                     self.gathers.deadlines.remove(deadline_ms, id);
                 }
             }
-            GatherKind::Fetch(_) => self.finish(id),
-            _ => {
-                let message = self
-                    .image
-                    .controller_id()
-                    .is_none()
-                    .then(|| format!("A replica is not responding, and stays in the ISR. {NO_CONTROLLER}"));
-                for slot in gather.slots.iter_mut().filter(|slot| slot.is_none()) {
-                    *slot = Some(Tell::Produced(Err(Failure {
-                        message: message.clone(),
-                        ..ErrorCode::RequestTimedOut.into()
-                    })));
-                }
-                self.finish(id);
-            }
+            _ => self.finish(id),
         }
     }
 
     fn finish(&mut self, id: u64) {
         let Some(gather) = self.gathers.close(id) else { return };
         match &gather.kind {
-            GatherKind::Produce { acks } => api::k00_produce::finish(self, &gather, *acks),
             GatherKind::Fetch(wait) => {
                 self.end_watches(id, wait);
                 api::k01_fetch::finish(self, &gather, wait);

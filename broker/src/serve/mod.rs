@@ -2,6 +2,7 @@
 //! answers.
 //!
 //! [`broker`] is the loop's side, [`message`] what shards say to each other, [`gather`] collects the parts of one request.
+//! Produce requests wait in [`pending_produces`], and their responses leave through [`response_buffer`].
 //! `login` and `users` find out who a connection is, `throttle` holds it to its quotas.
 //! `partitions` drives the partitions, [`controller_host`] the controller; `coordinators` hosts what [`groups`] and
 //! `transactions` drive, with `markers` and `hanging`. `follow_image` does what newer metadata says. [`cluster`] drives all that speaks to other nodes.
@@ -26,8 +27,10 @@ mod markers;
 pub mod message;
 pub(crate) mod metadata_snapshots;
 mod partitions;
+pub(crate) mod pending_produces;
 mod readings;
 mod respond;
+pub(crate) mod response_buffer;
 mod stores;
 pub(crate) mod throttle;
 mod transactions;

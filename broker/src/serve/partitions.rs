@@ -1,11 +1,14 @@
 //! Driving the partitions of this shard: what they want done, and who hears of their own appends and replays.
 
+use crate::api::k00_produce;
 use crate::io::ReadFault;
 use crate::log_dirs::{Replica, Wanted};
+use crate::partition::ask::Tell;
 use crate::partition::lifecycle::RecoveredLog;
 use crate::partition::replay::ReplayOf;
 use crate::partition::{METADATA_LOG, PartitionOutput};
 use crate::serve::effects::Effect;
+use crate::serve::pending_produces::Part;
 use crate::store::{LogId, Store, StoreEvent};
 use crate::{Broker, CallBack, PartitionKey};
 use protocol::Uuid;
@@ -60,7 +63,17 @@ impl<S: Store> Broker<S> {
     }
 
     /// Carries out what the partitions want done.
+    #[inline]
     pub(crate) fn drain_partitions(&mut self) {
+        if self.partitions.may_have_output() {
+            self.act_on_partitions();
+        }
+    }
+
+    /// Not inlined, because an append that waits for the disk leaves nothing to do.
+    #[inline(never)]
+    fn act_on_partitions(&mut self) {
+        self.drain_acknowledged();
         while let Some(output) = self.partitions.poll() {
             match output {
                 PartitionOutput::Tell(ticket, tell) => self.tell(ticket, tell),
@@ -75,6 +88,18 @@ impl<S: Store> Broker<S> {
                     iter_batches(&batches).flatten().for_each(|batch| self.replayed(of, &batch));
                 }
                 PartitionOutput::ReplayDone(of, result) => self.replay_done(of, result),
+            }
+        }
+        self.drain_acknowledged();
+    }
+
+    /// Reports successful appends to the shards that hold their requests.
+    fn drain_acknowledged(&mut self) {
+        while let Some((ticket, produced)) = self.partitions.poll_acknowledged() {
+            if ticket.shard == self.me {
+                k00_produce::resolve(self, ticket, Part::Appended(produced));
+            } else {
+                self.tell(ticket, Tell::Produced(Ok(produced)));
             }
         }
     }

@@ -1,8 +1,8 @@
 //! What a shard tells of itself when an operator asks, and the counting that is no other file's business.
 
-use super::effects::Effect;
 use crate::counters::{Counters, QuorumReading, ReplicaReading};
-use crate::{Broker, PartitionKey, Store};
+use crate::{Broker, ConnId, PartitionKey, Store};
+use std::ops::Range;
 
 impl<S: Store> Broker<S> {
     /// Sets the clock by which requests are timed, once a turn.
@@ -10,12 +10,20 @@ impl<S: Store> Broker<S> {
         self.clock_us = mono_us;
     }
 
-    /// Times the request that an effect answers.
-    pub(super) fn count(&mut self, effect: &Effect<S::Chunk>) {
-        let (Effect::Reply { conn, seq, .. } | Effect::NoReply { conn, seq }) = effect else { return };
-        let Some(asked) = self.connections.by_id.get_mut(conn).map(|known| &mut known.asked) else { return };
-        if let Some((_, key, since_us)) = asked.iter().position(|it| it.0 == *seq).and_then(|at| asked.remove(at)) {
-            self.counters.answered(key, self.clock_us.saturating_sub(since_us));
+    /// Records the latencies of consecutive requests whose responses leave now.
+    pub(super) fn record_latencies(&mut self, conn: ConnId, seqs: Range<u64>) {
+        let Some(asked) = self.connections.by_id.get_mut(&conn).map(|known| &mut known.asked) else { return };
+        let mut seq = seqs.start;
+        while seq < seqs.end {
+            let request = asked.iter().position(|it| it.0 == seq).and_then(|at| asked.remove(at));
+            seq += 1;
+            let Some((first, key, since_us)) = request else { continue };
+
+            // Requests that arrived in the same turn have the same latency.
+            while seq < seqs.end && asked.pop_front_if(|next| *next == (seq, key, since_us)).is_some() {
+                seq += 1;
+            }
+            self.counters.answered(key, self.clock_us.saturating_sub(since_us), seq - first);
         }
     }
 

@@ -32,11 +32,16 @@ pub(crate) struct Throttle {
 
 impl<S: Store> Broker<S> {
     /// Counts a request of so many bytes that a connection of this shard has brought, and notes the delay in it.
+    #[inline]
     pub(super) fn throttle(&mut self, request: &mut Request<S::Chunk>, bytes: usize) {
-        let (image, now_ms) = (&self.image, self.now.mono_ms);
-        if image.clients().quotas.is_empty() || request.client.is_at_controller {
-            return;
+        if !self.image.clients().quotas.is_empty() && !request.client.is_at_controller {
+            self.charge_quotas(request, bytes);
         }
+    }
+
+    #[inline(never)]
+    fn charge_quotas(&mut self, request: &mut Request<S::Chunk>, bytes: usize) {
+        let (image, now_ms) = (&self.image, self.now.mono_ms);
         let Some(conn) = self.connections.by_id.get_mut(&request.origin.conn) else { return };
         let (throttle, id) = (conn.throttle.get_or_insert_default(), &request.header.client_id);
         if !Arc::ptr_eq(&throttle.quotas, &image.clients().quotas) || throttle.client_id != *id {

@@ -232,6 +232,13 @@ impl<S: Store> Broker<S> {
     /// record speaks for all partitions of a request.
     pub(super) fn drive_transactions(&mut self) -> bool {
         self.drain_partitions();
+        (!self.transactions.questions.is_empty() || self.transactions.coordinator.may_have_output())
+            && self.act_on_transactions()
+    }
+
+    /// Not inlined, because most inputs leave nothing to do.
+    #[inline(never)]
+    fn act_on_transactions(&mut self) -> bool {
         let mut has_acted = !self.transactions.questions.is_empty();
         if has_acted {
             self.ask_coordinators();

@@ -398,6 +398,12 @@ impl TxnCoordinator {
         }
     }
 
+    /// False if [`Self::poll`] is sure to return `None`.
+    #[inline]
+    pub(crate) fn may_have_output(&self) -> bool {
+        !self.outputs.is_empty() || !self.unwritten.is_empty()
+    }
+
     /// The next thing to do.
     pub(crate) fn poll(&mut self) -> Option<TxnOutput> {
         while self.outputs.is_empty() {

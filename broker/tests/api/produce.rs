@@ -1,8 +1,9 @@
 //! Producing: what is acknowledged, when, and with which error. If this breaks, clients lose records or retry for ever.
 
-use broker::BrokerSettings;
 use broker::config::LegacyClients;
+use broker::io::ReplyPart;
 use broker::testing::{Call, Outcome, Produced, World, fetch, produce, produce_frame, produced, records};
+use broker::{BrokerSettings, Chunk, Effect, Input};
 use protocol::messages::keys::ApiKey;
 use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use protocol::{ErrorCode, Records, Uuid};
@@ -214,4 +215,34 @@ fn topics_may_choose_the_clock_and_the_codec() {
         let (batch, _) = protocol::batch::BatchView::parse(&stored).unwrap();
         assert_eq!((batch.codec(), batch.check_crc()), (protocol::compress::Codec::Zstd, Ok(())));
     }
+}
+
+#[test]
+fn responses_leave_in_runs_or_singly_and_in_order_with_other_effects() {
+    let mut world = World::new(1, 1);
+    world.topic("t", 1, &[]);
+    let (conn, now, set) = (world.connect(0), world.now, records(NOW_MS, &["a"]));
+    let broker = &mut world.brokers[0];
+    broker.store_mut().instant = true;
+    for (seq, acks) in (0..).zip([-1, -1, -1, -1, 0, -1]) {
+        broker.time_requests(if seq < 3 { 0 } else { 100 });
+        broker.handle_frame(conn, seq, Chunk::from_vec(produce_frame(9, acks, &[("t", Uuid::ZERO, 0, &set)])), now);
+        for event in broker.store_mut().take_events() {
+            broker.handle(Input::Store(event), now);
+        }
+    }
+    broker.time_requests(1000);
+
+    let Some(Effect::Reply { seq: 0, parts, .. }) = broker.poll_effect() else { panic!("the first response") };
+    let [ReplyPart::Bytes(frame)] = &parts[..] else { panic!("{parts:?}") };
+    assert_eq!(broker.poll_responses().map(|run| (run.seqs, run.frames.len())), Some((1..4, 3 * frame.len())));
+    assert!(broker.poll_responses().is_none());
+    assert!(matches!(broker.poll_effect(), Some(Effect::NoReply { seq: 4, .. })));
+    assert_eq!(broker.poll_responses().map(|run| run.seqs), Some(5..6));
+    assert!(broker.poll_effect().is_none());
+
+    let counters = broker.counters();
+    let latency = counters.latencies[ApiKey::Produce as usize];
+    assert_eq!((latency.counts.iter().sum::<u64>(), latency.sum_us), (6, 3 * 1000 + 3 * 900));
+    assert_eq!(Vec::from_iter(counters.topics.values().map(|topic| topic.produces)), [6]);
 }

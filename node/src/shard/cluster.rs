@@ -138,13 +138,13 @@ impl Shard {
 
     /// Answers a request, at whichever listener it came.
     pub(super) fn answer(&mut self, conn: broker::ConnId, seq: u64, answer: Answer) {
-        let (transport, conn) = self.wire(conn);
+        let (transport, conn) = wire(&mut self.transports, &mut self.controller, conn);
         transport.answer(conn, seq, answer);
     }
 
     /// Tells a connection something, at whichever listener it came.
     pub(super) fn control(&mut self, conn: broker::ConnId, control: broker::Control) {
-        let (transport, conn) = self.wire(conn);
+        let (transport, conn) = wire(&mut self.transports, &mut self.controller, conn);
         transport.control(
             conn,
             match control {
@@ -153,14 +153,6 @@ impl Shard {
                 broker::Control::End(reason) => Control::End(reason),
             },
         );
-    }
-
-    fn wire(&mut self, conn: broker::ConnId) -> (&mut dyn Transport, ConnId) {
-        let (transports, conn) = match &mut self.controller {
-            Some(port) if conn.0 & CONTROLLER_BIT != 0 => (&mut port.transports, ConnId(conn.0 ^ CONTROLLER_BIT)),
-            _ => (&mut self.transports, ConnId(conn.0)),
-        };
-        (transports.of_wire(conn), conn)
     }
 
     /// The controller's ops go under the node's tokens, which keeps them apart from those of the clients' transports.
@@ -196,4 +188,17 @@ impl Shard {
             self.controller.iter().flat_map(|port| port.transports.iter()).filter_map(Transport::next_deadline);
         listened.chain(self.dialer.quic.as_ref().and_then(QuicLinks::next_deadline)).min()
     }
+}
+
+/// The transport that has a connection of the broker, and the connection's id there.
+pub(super) fn wire<'a>(
+    clients: &'a mut Transports,
+    controller: &'a mut Option<ControllerPort>,
+    conn: broker::ConnId,
+) -> (&'a mut dyn Transport, ConnId) {
+    let (transports, conn) = match controller {
+        Some(port) if conn.0 & CONTROLLER_BIT != 0 => (&mut port.transports, ConnId(conn.0 ^ CONTROLLER_BIT)),
+        _ => (clients, ConnId(conn.0)),
+    };
+    (transports.of_wire(conn), conn)
 }

@@ -3,8 +3,8 @@
 use super::Shard;
 use crate::links::{Arrival, Mail};
 use crate::place;
-use crate::store::Mem;
-use broker::{Client, Input, Now, ShardId};
+use crate::store::{EngineStore, Mem};
+use broker::{Broker, Client, Input, Now, ShardId};
 use engine::io::Op;
 use engine::time::Mono;
 use std::net::SocketAddr;
@@ -85,6 +85,7 @@ impl Shard {
         }
     }
 
+    #[inline(always)]
     pub(super) fn transport_event(&mut self, event: Event, now: Now) {
         let input = match event {
             Event::Opened { conn, peer, local, subject } => {
@@ -92,9 +93,17 @@ impl Shard {
                 Input::Opened { conn: broker::ConnId(conn.0), client: Client::new(peer, local).with_subject(subject) }
             }
             Event::Frame { conn, seq, frame } => {
-                Input::Frame { conn: broker::ConnId(conn.0), seq, frame: Mem::Slice(frame) }
+                // Two looks at the clock would be a large share of a small Produce. These are alike, so one stands for several.
+                let is_sampled = frame.len() <= ALIKE_BYTES && crate::boot::is_brief(&frame);
+                let weight = if is_sampled { ALIKE * u64::from(seq % ALIKE == 0) } else { 1 };
+                let conn = broker::ConnId(conn.0);
+                return self.timed(conn, weight, |broker| broker.handle_frame(conn, seq, Mem::Slice(frame), now));
             }
-            Event::Placed { conn, seq, head, rest } => place::input(broker::ConnId(conn.0), seq, &head, rest),
+            Event::Placed { conn, seq, head, rest } => {
+                let conn = broker::ConnId(conn.0);
+                let input = place::input(conn, seq, &head, rest);
+                return self.timed(conn, 1, |broker| broker.handle(input, now));
+            }
             Event::Closed { conn, peer, reason } => {
                 self.note_end("disconnected", peer, &reason);
                 Input::Closed { conn: broker::ConnId(conn.0) }
@@ -102,22 +111,15 @@ impl Shard {
             Event::Refused { peer, reason } => return self.note_end("connection refused", peer, &reason),
             Event::AcceptFailed(error) => return self.note_accept(&error),
         };
-        // Two looks at the clock would be a fiftieth of a small Produce. These are alike, so one stands for several.
-        let weight = match &input {
-            Input::Frame { seq, frame, .. } if frame.len() <= ALIKE_BYTES && crate::boot::is_brief(frame) => {
-                if seq % ALIKE == 0 { ALIKE } else { 0 }
-            }
-            _ => 1,
-        };
-        match input {
-            Input::Frame { conn, .. } | Input::SplitFrame { conn, .. }
-                if weight > 0 && self.broker.counts_time(conn) =>
-            {
-                let begun = self.io.now();
-                self.broker.handle(input, now);
-                self.broker.spent(conn, weight * self.io.now().0.saturating_sub(begun.0));
-            }
-            input => self.broker.handle(input, now),
+        self.broker.handle(input, now);
+    }
+
+    /// Serves a request, and charges `weight` times its duration to the connection's `request_percentage` quota, if it has one.
+    fn timed(&mut self, conn: broker::ConnId, weight: u64, serve: impl FnOnce(&mut Broker<EngineStore>)) {
+        let begun = (weight > 0 && self.broker.counts_time(conn)).then(|| self.io.now());
+        serve(&mut self.broker);
+        if let Some(begun) = begun {
+            self.broker.spent(conn, weight * self.io.now().0.saturating_sub(begun.0));
         }
     }
 

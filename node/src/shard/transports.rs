@@ -37,8 +37,9 @@ impl Transports {
         }
     }
 
+    #[inline]
     pub(super) fn poll_event(&mut self) -> Option<transport::Event> {
-        self.iter_mut().find_map(Transport::poll_event)
+        self.tcp.poll_event().or_else(|| self.quic.as_mut()?.poll_event())
     }
 
     pub(super) fn connection_count(&self) -> usize {

@@ -1,0 +1,96 @@
+//! Small responses, encoded back to back into one reused buffer and handed to the host in runs. Responses that own their memory
+//! are in `respond`.
+
+use super::effects::Effect;
+use crate::io::{ConnId, Origin, ReplyPart};
+use crate::limits::SPARE_RESPONSE_BYTES_MAX;
+use crate::{Broker, Store};
+use protocol::Writer;
+use protocol::writer::FRAME_LENGTH_BYTES;
+use std::collections::VecDeque;
+use std::ops::Range;
+
+/// The responses to consecutive requests of one connection.
+#[derive(Debug)]
+pub struct Responses<'a> {
+    /// The connection.
+    pub conn: ConnId,
+    /// The requests, numbered as in [`Input::Frame`](crate::Input::Frame).
+    pub seqs: Range<u64>,
+    /// One length-prefixed frame for each.
+    pub frames: &'a [u8],
+}
+
+#[derive(Debug, Default)]
+pub(super) struct ResponseBuffer {
+    writer: Writer,
+    runs: VecDeque<Run>,
+    /// How many effects have left the broker's effect queue.
+    effects_polled: u64,
+}
+
+#[derive(Debug)]
+struct Run {
+    conn: ConnId,
+    seqs: Range<u64>,
+    bytes: Range<usize>,
+    /// The run is next when `effects_polled` reaches this. It must not change places with an effect that ends its connection.
+    effects_before: u64,
+}
+
+impl<S: Store> Broker<S> {
+    /// The next effects, if they are small responses, without allocating. Optional: [`Broker::poll_effect`] returns the same
+    /// responses one by one. Call it until it is `None` before each call of that.
+    #[inline]
+    pub fn poll_responses(&mut self) -> Option<Responses<'_>> {
+        let buffer = &mut self.responses;
+        let Run { conn, seqs, bytes, .. } =
+            buffer.runs.pop_front_if(|run| run.effects_before == buffer.effects_polled)?;
+        self.record_latencies(conn, seqs.clone());
+        Some(Responses { conn, seqs, frames: &self.responses.writer.as_bytes()[bytes] })
+    }
+
+    /// The next effect in order, from the buffer or the effect queue.
+    pub(super) fn pop_effect(&mut self) -> Option<Effect<S::Chunk>> {
+        let buffer = &mut self.responses;
+        let Some(run) = buffer.runs.front_mut().filter(|run| run.effects_before == buffer.effects_polled) else {
+            buffer.effects_polled += u64::from(!self.effects.is_empty());
+            return self.effects.pop_front();
+        };
+
+        let frames = &buffer.writer.as_bytes()[run.bytes.clone()];
+        let (Some(seq), Some(length)) = (run.seqs.next(), frames.first_chunk()) else {
+            unreachable!("a run has at least one frame")
+        };
+        let frame = frames[..FRAME_LENGTH_BYTES + u32::from_be_bytes(*length) as usize].to_vec();
+        run.bytes.start += frame.len();
+        assert_eq!(run.seqs.is_empty(), run.bytes.is_empty(), "one frame per request");
+
+        let conn = run.conn;
+        buffer.runs.pop_front_if(|run| run.seqs.is_empty());
+        Some(Effect::Reply { conn, seq, parts: vec![ReplyPart::Bytes(frame)] })
+    }
+
+    /// Responds with the one frame that `encode` appends. Not for heartbeats or requests that the controller serves, whose
+    /// responses [`Broker::answer`] has to see.
+    #[inline]
+    pub(crate) fn respond_buffered(&mut self, origin: Origin, encode: impl FnOnce(&mut Writer)) {
+        assert!(origin.shard == self.me, "the buffer is for this shard's connections");
+        let (Origin { conn, seq, .. }, buffer) = (origin, &mut self.responses);
+        if buffer.runs.is_empty() {
+            buffer.writer.clear(SPARE_RESPONSE_BYTES_MAX);
+        }
+
+        let effects_before = buffer.effects_polled + self.effects.len() as u64;
+        let run = match buffer.runs.back_mut() {
+            Some(run) if (run.conn, run.seqs.end, run.effects_before) == (conn, seq, effects_before) => run,
+            _ if !self.connections.by_id.contains_key(&conn) => return,
+            _ => {
+                let start = buffer.writer.len();
+                buffer.runs.push_back_mut(Run { conn, seqs: seq..seq, bytes: start..start, effects_before })
+            }
+        };
+        encode(&mut buffer.writer);
+        (run.seqs.end, run.bytes.end) = (seq + 1, buffer.writer.len());
+    }
+}

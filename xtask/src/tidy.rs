@@ -45,6 +45,7 @@ const UNSAFE_LIVES_IN: &[&str] = &[
     "node/src/sys.rs",
     "node/tests/",
     "sim/rigs/src/sys.rs",
+    "sim/tests/seeds/counting.rs",
     "bench/src/wan/line.rs",
     "fuzz/",
     "loom-tests/",

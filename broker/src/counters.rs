@@ -123,6 +123,11 @@ impl Counters {
         latency.sum_us += took_us * count;
     }
 
+    /// Counts fetches that skipped the topic's idle partitions. The topic may be gone by now.
+    pub(crate) fn add_fetches(&mut self, topic: Uuid, count: u64) {
+        self.topics.entry(topic).or_default().fetches += count;
+    }
+
     /// Those of a topic; none for a name or an id that a client has made up.
     pub(crate) fn of(
         &mut self,

@@ -60,6 +60,15 @@ pub const RESTORED_BYTES_MAX: usize = 1 << 20;
 /// A fetch session that was not used, or that has lived, for this long may be evicted (Kafka's `FetchSession` eviction).
 pub const SESSION_EVICTION_MS: u64 = 120_000;
 
+/// Consecutive fetches without news after which a session skips a partition. An idle watch costs about as much as that many reads.
+pub(crate) const QUIET_FETCHES_MAX: u8 = 3;
+
+/// Shortest interval between two heartbeats for a follower's idle partitions, in milliseconds. Its lag is overstated by at most this.
+pub(crate) const SESSION_HEARTBEAT_MS: u64 = 50;
+
+/// Debug builds compare incremental state with a full scan on shards that have at most so many partitions.
+pub(crate) const CROSS_CHECK_PARTITIONS_MAX: usize = 100;
+
 /// Longest client software name or version that is looked at; longer ones fail ApiVersions.
 pub const CLIENT_SOFTWARE_BYTES_MAX: usize = 1024;
 
@@ -78,7 +87,7 @@ pub const DIR_WISHES_MAX: usize = 10_000;
 /// A follower outside the ISR that was at the leader's end so few milliseconds ago is waited for, so that it can get in under load.
 pub const JOINING_MS: u64 = 500;
 
-/// Milliseconds between two looks at all partitions of a shard, for followers that lag and replicas that have moved.
+/// Milliseconds between two reviews of a shard's partitions, for followers that lag and replicas that have moved.
 pub const REVIEW_MS: u64 = 500;
 
 /// Replicas that a shard repairs at a time. Each needs a few megabytes of memory, and disk space for a segment.

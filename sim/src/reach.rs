@@ -20,6 +20,7 @@ pub const MARKS: &[&str] = &[
     "broker: a member waited for another to give partitions up",
     "broker: a commit of an old member epoch was refused",
     "broker: an append waited for memory",
+    "broker: an idle partition joined a waiting fetch",
     "node: a connection moved to another shard",
     "node: a large batch was received in place",
     "node: a log was fenced",

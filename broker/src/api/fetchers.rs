@@ -13,31 +13,42 @@ const FOLLOWERS_SINCE: i16 = 11;
 /// From this version on a follower names its broker epoch.
 pub(crate) const REPLICA_STATE_SINCE: i16 = 15;
 
+/// A session keeps its consumer's rack, so a longer one is ignored. Kafka's strings have the same limit.
+const RACK_BYTES_MAX: usize = i16::MAX as usize;
+
 /// The replica id of a leader in a follower region. It gets what is committed, counts for nothing, and may have fetches in flight.
 pub(crate) const OBSERVER: i32 = -7_000;
 
 /// Who sent a request.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Sender<'a> {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Sender {
     OldConsumer,
     Observer,
-    Consumer { rack: &'a str },
+    Consumer { rack: Box<str> },
     Replica { id: i32, broker_epoch: i64 },
 }
 
-impl<'a> Sender<'a> {
-    pub(super) fn of(body: &'a FetchRequest<'_>, version: i16) -> Self {
+impl Sender {
+    pub(super) fn of(body: &FetchRequest<'_>, version: i16) -> Self {
         match if version >= REPLICA_STATE_SINCE { body.replica_state.replica_id } else { body.replica_id } {
             id @ (0.. | REPAIRING_REPLICA) => Sender::Replica { id, broker_epoch: body.replica_state.replica_epoch },
             OBSERVER => Sender::Observer,
-            id if id == DEBUGGING_REPLICA || version >= FOLLOWERS_SINCE => Sender::Consumer { rack: &body.rack_id },
+            id if id == DEBUGGING_REPLICA || version >= FOLLOWERS_SINCE => {
+                let rack = if body.rack_id.len() <= RACK_BYTES_MAX { &*body.rack_id } else { "" };
+                Sender::Consumer { rack: rack.into() }
+            }
             _ => Sender::OldConsumer,
         }
     }
 
+    /// Whether it is a follower, or an observer in another region.
+    pub(crate) fn is_node(&self) -> bool {
+        matches!(self, Sender::Replica { .. } | Sender::Observer)
+    }
+
     /// What it is to one partition.
     pub(super) fn at(
-        self,
+        &self,
         image: &MetadataImage,
         topic: &TopicImage,
         index: i32,
@@ -45,11 +56,11 @@ impl<'a> Sender<'a> {
     ) -> Result<Fetcher, ErrorCode> {
         let state = topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let me = image.settings().node_id;
-        match self {
+        match *self {
             Sender::OldConsumer | Sender::Observer => Ok(Fetcher::OfLeader),
             // At a replica that has fallen behind it would wait for records that the leader has.
             Sender::Consumer { .. } if !state.isr.contains(&me) => Ok(Fetcher::OfLeader),
-            Sender::Consumer { rack } => {
+            Sender::Consumer { ref rack } => {
                 let selects = image.settings().cluster.as_ref().is_some_and(|cluster| cluster.selects_by_rack);
                 let is_nearer = |id: &i32| selects && image.rack(me) != Some(rack) && image.rack(*id) == Some(rack);
                 Ok(Fetcher::OfAnyReplica { nearest: state.isr.iter().copied().find(is_nearer) })
@@ -76,5 +87,5 @@ impl<'a> Sender<'a> {
 
 /// Whether a follower asks, or an observer in another region.
 pub(crate) fn is_of_a_node(body: &FetchRequest<'_>, version: i16) -> bool {
-    matches!(Sender::of(body, version), Sender::Replica { .. } | Sender::Observer)
+    Sender::of(body, version).is_node()
 }

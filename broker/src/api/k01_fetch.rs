@@ -4,7 +4,7 @@
 //! comes whole even beyond the limits. With fewer than `min_bytes` the answer waits, at most `max_wait_ms`, for partitions to
 //! grow; nothing polls. Any error ends the wait, but not a topic or partition that is not there beside others that are: a consumer
 //! with assigned partitions asks for it until it is told to stop. Records are pieces of the log, sent as they are; an empty set is empty, never null.
-//! With sessions (from 7, KIP-227) only what changed is told. Batches of earlier releases that Kafka's consumers cannot read are
+//! With sessions (from 7, KIP-227) only what changed is read and told. Batches of earlier releases that Kafka's consumers cannot read are
 //! restored (`partition::restore`).
 //!
 //! | error | when |
@@ -29,8 +29,9 @@
 //! does not fit the answer is left for the next fetch. A consumer beyond its quota gets its records and then waits; Kafka answers without them.
 
 use super::fetchers::Sender;
-use crate::connections::sessions::{FINAL_EPOCH, INITIAL_EPOCH, News, Place, Told, TopicRef, Want};
+use crate::connections::sessions::{FINAL_EPOCH, INITIAL_EPOCH, News, Place, Requester, Told, TopicRef, Want};
 use crate::io::ShardId;
+use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::ask::{Ask, FetchAsk, Fetched, Tell};
 use crate::partition::convert::{DownConverted, FETCH_BATCHES_SINCE, FETCH_WHOLE_FIRST_SINCE, down_convert};
 use crate::partition::restore::restore;
@@ -54,9 +55,11 @@ pub(crate) struct FetchWait {
     bytes_min: usize,
     bytes_max: usize,
     read_committed: bool,
+    version: i16,
+    sender: Sender,
     session: SessionUse,
     /// What each slot was asked.
-    places: Vec<(Place, Want)>,
+    pub(crate) places: Vec<(Place, Want)>,
     /// Slots that no shard was asked about, since there is no such partition; ascending.
     absent: Vec<usize>,
     /// Shards that may be watching partitions for this fetch.
@@ -81,6 +84,8 @@ enum SessionUse {
     Resume {
         id: i32,
         epoch: i32,
+        /// The session has partitions that this fetch skips, and waits for all the same.
+        has_idle: bool,
     },
 }
 
@@ -89,11 +94,11 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     let body = request.body(FetchRequest::decode)?;
     let by_id = request.header.version >= IDS_SINCE;
     let sender = Sender::of(&body, request.header.version);
-    let is_replica = matches!(sender, Sender::Replica { .. } | Sender::Observer);
+    let is_replica = sender.is_node();
     let planned = if is_replica && (broker.image.is_alone() || broker.access(request).as_node().cluster().is_err()) {
         Ok((SessionUse::None, wants(&body, by_id)))
     } else {
-        plan(broker, &body, by_id)
+        plan(broker, &request.client, &body, request.header.version)
     };
     let (session, places) = match planned {
         Ok(planned) => planned,
@@ -112,6 +117,8 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         bytes_min,
         bytes_max,
         read_committed: body.isolation_level == 1,
+        version: request.header.version,
+        sender,
         session,
         places,
         absent: Vec::new(),
@@ -120,9 +127,14 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         skips_left: SKIPS_MAX,
         is_replica,
     };
-    let parts = ask(broker, &request.client, &mut wait, request.header.version, sender);
+    let parts = ask(broker, &request.client, &mut wait);
     let deadline_ms = waits.then(|| broker.now.mono_ms + u64::from(body.max_wait_ms.unsigned_abs()));
     let gather = broker.gather(request.origin, &request.header, deadline_ms, parts, GatherKind::Fetch(wait));
+    if let SessionUse::Resume { id, .. } = session
+        && let Some(session) = broker.sessions.get_mut(id)
+    {
+        session.gather = (bytes_min > 0).then_some(gather);
+    }
     if is_replica && let Some(conn) = broker.connections.by_id.get_mut(&request.origin.conn) {
         conn.follower_wait.gather = Some(gather);
     }
@@ -132,9 +144,11 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
 /// Decides what to fetch, and for which session.
 fn plan<S: Store>(
     broker: &mut Broker<S>,
+    client: &Client,
     body: &FetchRequest<'_>,
-    by_id: bool,
+    version: i16,
 ) -> Result<(SessionUse, Vec<(Place, Want)>), ErrorCode> {
+    let by_id = version >= IDS_SINCE;
     let id = body.session_id;
     let epoch = body.session_epoch;
     match epoch {
@@ -154,13 +168,24 @@ fn plan<S: Store>(
                     topic.partitions.iter().map(move |index| (name.clone(), *index))
                 })
                 .collect();
+            let requester = Requester {
+                identity: client.identity.clone(),
+                host: client.peer.ip(),
+                sender: Sender::of(body, version),
+                by_id,
+                read_committed: body.isolation_level == 1,
+            };
+
+            // A fetch that does not wait must see the changes of this turn too.
+            broker.drive_idle_fetches();
             let now_ms = broker.now.mono_ms;
-            let places = broker
-                .sessions
-                .resume(id, epoch, by_id, wants(body, by_id), &forgotten, now_ms)?
-                .map_or_else(Vec::new, |session| session.in_turn(body.continues));
-            let session = if places.is_empty() { SessionUse::None } else { SessionUse::Resume { id, epoch } };
-            Ok((session, places))
+            Ok(match broker.sessions.resume(id, epoch, requester, wants(body, by_id), &forgotten, now_ms)? {
+                Some(session) => (
+                    SessionUse::Resume { id, epoch, has_idle: session.idle.len() > 0 },
+                    session.in_turn(body.continues),
+                ),
+                None => (SessionUse::None, Vec::new()),
+            })
         }
     }
 }
@@ -195,13 +220,7 @@ fn wants(body: &FetchRequest<'_>, by_id: bool) -> Vec<(Place, Want)> {
 }
 
 /// The parts of a fetch, in order; consecutive partitions of one topic share its entry in the answer.
-fn ask<S: Store>(
-    broker: &Broker<S>,
-    client: &Client,
-    wait: &mut FetchWait,
-    version: i16,
-    sender: Sender<'_>,
-) -> Parts<S::Chunk> {
+fn ask<S: Store>(broker: &Broker<S>, client: &Client, wait: &mut FetchWait) -> Parts<S::Chunk> {
     let access = broker.access_of(client, ApiKey::Fetch);
     let access = if wait.is_replica { access.as_node() } else { access };
     let is_refused = wait.is_replica && (broker.image.is_alone() || access.quietly().cluster().is_err());
@@ -211,19 +230,14 @@ fn ask<S: Store>(
     for ((name, index), want) in &wait.places {
         if last != Some(name) {
             last = Some(name);
-            topic = match name {
-                TopicRef::Name(name) => access.topic(name),
-                TopicRef::Id(id) => access.topic_by_id(*id),
-            };
-            match name {
-                TopicRef::Name(name) => parts.topic(Arc::clone(name), Uuid::ZERO),
-                TopicRef::Id(id) => parts.topic(Arc::default(), *id),
-            }
+            topic = name.authorize(&access);
+            let (name, id) = name.name_and_id();
+            parts.topic(name, id);
         }
         let place = match &topic {
             _ if is_refused => Err(ErrorCode::TopicAuthorizationFailed),
             Ok(topic) => {
-                broker.locate(topic, *index).and_then(|at| Ok((at, sender.at(&broker.image, topic, *index, want)?)))
+                broker.locate(topic, *index).and_then(|at| Ok((at, wait.part(&broker.image, topic, *index, want)?)))
             }
             Err(code) => Err(*code),
         };
@@ -234,21 +248,10 @@ fn ask<S: Store>(
                 }
                 parts.told(*index, Tell::Fetched(Fetched::failed(code)));
             }
-            Ok(((owner, key), fetcher)) => {
+            Ok(((owner, key), ask)) => {
                 if wait.bytes_min > 0 && !wait.watchers.contains(&owner) {
                     wait.watchers.push(owner);
                 }
-                let ask = FetchAsk {
-                    offset: want.offset,
-                    bytes_max: want.bytes_max.max(0).unsigned_abs() as usize,
-                    budget: wait.bytes_max,
-                    current_epoch: want.current_epoch,
-                    last_epoch: want.last_epoch,
-                    bytes_min: wait.bytes_min,
-                    first_of_each: version < FETCH_WHOLE_FIRST_SINCE,
-                    read_committed: wait.read_committed,
-                    fetcher,
-                };
                 parts.ask(owner, key, Ask::Fetch(ask));
             }
         }
@@ -269,9 +272,31 @@ pub(crate) fn is_trouble<C>(fetched: &Fetched<C>) -> bool {
 }
 
 impl FetchWait {
+    /// What this fetch requests from one partition.
+    pub(crate) fn part(
+        &self,
+        image: &MetadataImage,
+        topic: &TopicImage,
+        index: i32,
+        want: &Want,
+    ) -> Result<FetchAsk, ErrorCode> {
+        Ok(FetchAsk {
+            offset: want.offset,
+            bytes_max: want.bytes_max.max(0).unsigned_abs() as usize,
+            budget: self.bytes_max,
+            current_epoch: want.current_epoch,
+            last_epoch: want.last_epoch,
+            bytes_min: self.bytes_min,
+            first_of_each: self.version < FETCH_WHOLE_FIRST_SINCE,
+            read_committed: self.read_committed,
+            fetcher: self.sender.at(image, topic, index, want)?,
+        })
+    }
+
     /// Whether the answer need not wait any longer.
     pub(crate) fn is_enough<C: Chunk>(&self, slots: &[Option<Tell<C>>]) -> bool {
-        if self.expired || self.bytes_min == 0 || self.absent.len() == slots.len() {
+        let has_idle = matches!(self.session, SessionUse::Resume { has_idle: true, .. });
+        if self.expired || self.bytes_min == 0 || (self.absent.len() == slots.len() && !has_idle) {
             return true;
         }
         let mut found = 0;
@@ -306,7 +331,7 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
     if gather.header.version < FETCH_BATCHES_SINCE {
         converted = match down_convert_all(broker, gather.header.version, wait, &fetched, &records) {
             Ok(converted) => converted,
-            Err(onward) => return read_on(broker, gather, onward),
+            Err(onward) => return read_on(broker, gather, *onward),
         };
         records = converted.iter().map(|fetched| fetched.pieces.clone()).collect();
         fetched = converted.iter().collect();
@@ -324,6 +349,9 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
     }
     let mut responses: Vec<FetchableTopicResponse<'_>> = Vec::with_capacity(1);
     let mut slot = 0;
+    let mut idle =
+        broker.sessions.get_mut(session_id).map(|it| &mut it.idle).filter(|it| !wait.is_replica && it.len() > 0);
+    idle.iter_mut().for_each(|idle| idle.count_fetch());
     for topic in &gather.topics {
         let own = slot..slot + topic.partitions.len();
         // An incremental fetch response usually has few of the session's partitions.
@@ -333,7 +361,8 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
             if wait.is_replica {
                 counts.replicated_bytes += bytes;
             } else {
-                counts.fetches += 1;
+                let id = || broker.image.topic(&topic.name).map_or(topic.id, |known| known.id);
+                counts.fetches += u64::from(idle.as_ref().is_none_or(|idle| !idle.has_topic(id())));
                 counts.failed_fetches += u64::from(fetched[own].iter().any(|it| it.code != ErrorCode::None));
                 counts.fetched_bytes += bytes;
             }
@@ -356,6 +385,7 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
     let response = FetchResponse { throttle_time_ms, session_id, responses, ..FetchResponse::default() };
     let version = gather.header.version;
     broker.respond_with(gather.origin, &gather.header, &records, |writer| response.encode(writer, version));
+    broker.watch_quiet_partitions(session_id, gather.origin.conn, wait);
 }
 
 /// Clients up to version 5 do not know KAFKA_STORAGE_ERROR and would not try again.
@@ -374,7 +404,7 @@ fn down_convert_all<S: Store>(
     wait: &FetchWait,
     fetched: &[&Fetched<S::Chunk>],
     records: &[Vec<S::Chunk>],
-) -> Result<Vec<Fetched<S::Chunk>>, FetchWait> {
+) -> Result<Vec<Fetched<S::Chunk>>, Box<FetchWait>> {
     let mut told = Vec::with_capacity(fetched.len());
     let mut places = wait.places.clone();
     let mut onward = false;
@@ -394,10 +424,12 @@ fn down_convert_all<S: Store>(
         return Ok(told);
     }
     let FetchWait { bytes_min, bytes_max, read_committed, session, expired, .. } = *wait;
-    Err(FetchWait {
+    Err(Box::new(FetchWait {
         bytes_min,
         bytes_max,
         read_committed,
+        version,
+        sender: Sender::OldConsumer,
         session,
         places,
         absent: Vec::new(),
@@ -405,13 +437,13 @@ fn down_convert_all<S: Store>(
         expired,
         skips_left: wait.skips_left - 1,
         is_replica: false,
-    })
+    }))
 }
 
 /// Begins an old client's fetch again, further on.
 fn read_on<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>, mut wait: FetchWait) {
     let Some(conn) = broker.connections.by_id.get(&gather.origin.conn) else { return };
-    let parts = ask(broker, &conn.client, &mut wait, gather.header.version, Sender::OldConsumer);
+    let parts = ask(broker, &conn.client, &mut wait);
     broker.gather(gather.origin, &gather.header, gather.deadline_ms, parts, GatherKind::Fetch(wait));
 }
 
@@ -438,22 +470,15 @@ fn settle<S: Store>(
     records: &[Vec<S::Chunk>],
 ) -> Result<(i32, Option<Vec<bool>>), ErrorCode> {
     let news = wait.places.iter().zip(fetched).zip(records).map(|(((place, want), fetched), records)| {
-        let told = Told {
-            high_watermark: fetched.high_watermark,
-            last_stable_offset: fetched.last_stable_offset,
-            log_start: fetched.log_start,
-        };
+        let told = Told::of(fetched);
         let end = records.last().filter(|_| wait.is_replica).and_then(|piece| end_of(piece));
         let news = News { told, end, has_records: !records.is_empty(), is_trouble: is_trouble(fetched) };
         (place.clone(), *want, news)
     });
     match wait.session {
         SessionUse::None => Ok((0, None)),
-        SessionUse::Open => {
-            let by_id = matches!(wait.places.first(), Some(((TopicRef::Id(_), _), _)));
-            Ok((broker.sessions.open(by_id, news.collect(), broker.now.mono_ms), None))
-        }
-        SessionUse::Resume { id, epoch } => {
+        SessionUse::Open => Ok((broker.sessions.open(&wait.sender, news.collect(), broker.now.mono_ms), None)),
+        SessionUse::Resume { id, epoch, .. } => {
             let news: Vec<_> = news.map(|(place, _, news)| (place, news)).collect();
             Ok((id, Some(broker.sessions.select(id, epoch, &news)?)))
         }

@@ -3,12 +3,27 @@
 //!
 //! Each shard has its own sessions: one that a client continues on a connection of another shard is not found there, and the client
 //! starts anew; one whose connection moves to another shard goes with it. Their ids differ from shard to shard, so that no session is mistaken for another. Cache and eviction follow
-//! Kafka's `FetchSessionCacheShard`; there are no privileged (follower) sessions.
+//! Kafka's `FetchSessionCacheShard`. Unlike there, followers do not evict consumers but have slots of their own: they open a session
+//! for each shard and fetcher, which on a large machine would leave none for consumers.
 
+mod idle;
+mod session;
+
+pub(crate) use session::Session;
+
+use super::client::Identity;
+use crate::access::Access;
+use crate::api::fetchers::Sender;
 use crate::io::ShardId;
 use crate::limits::SESSION_EVICTION_MS;
+use crate::metadata::TopicImage;
+use crate::partition::PartitionKey;
+use crate::partition::ask::Fetched;
+use crate::partition::idle::{IdleFetch, WatchId};
+use idle::Outbox;
 use protocol::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// The session epoch of a request that opens a session.
@@ -21,6 +36,24 @@ pub(crate) const FINAL_EPOCH: i32 = -1;
 pub(crate) enum TopicRef {
     Name(Arc<str>),
     Id(Uuid),
+}
+
+impl TopicRef {
+    /// The topic, if the client may read it.
+    pub(crate) fn authorize(&self, access: &Access<'_>) -> Result<Arc<TopicImage>, ErrorCode> {
+        match self {
+            TopicRef::Name(name) => access.topic(name),
+            TopicRef::Id(id) => access.topic_by_id(*id),
+        }
+    }
+
+    /// As a response has them: one of the two is empty.
+    pub(crate) fn name_and_id(&self) -> (Arc<str>, Uuid) {
+        match self {
+            TopicRef::Name(name) => (Arc::clone(name), Uuid::ZERO),
+            TopicRef::Id(id) => (Arc::default(), *id),
+        }
+    }
 }
 
 /// What a consumer wants of one partition.
@@ -48,6 +81,13 @@ pub(crate) struct Told {
     pub(crate) log_start: i64,
 }
 
+impl Told {
+    pub(crate) fn of<C>(fetched: &Fetched<C>) -> Told {
+        let Fetched { high_watermark, last_stable_offset, log_start, .. } = *fetched;
+        Told { high_watermark, last_stable_offset, log_start }
+    }
+}
+
 /// What a fetch found in one partition, as far as sessions care.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct News {
@@ -59,36 +99,24 @@ pub(crate) struct News {
     pub(crate) is_trouble: bool,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Cached {
-    want: Want,
-    told: Option<Told>,
-    /// Where the answers to a follower ended, since its last fetch that continued none.
-    end: Option<(i64, i32)>,
-    /// That of the last answer, which `told` forgets where the answer was urgent.
-    high_watermark: i64,
-    /// Its place in `Session::order`.
-    turn: u64,
-}
-
-#[derive(Debug)]
-pub(crate) struct Session {
-    epoch: i32,
-    by_id: bool,
-    created_ms: u64,
-    used_ms: u64,
-    parts: BTreeMap<Place, Cached>,
-    /// Whose turn it is: partitions that had records go to the end, so that a full answer does not starve the others.
-    order: BTreeMap<u64, Place>,
-    next_turn: u64,
+/// The properties of a request that affect the result for all partitions. They may differ between the requests of one session.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Requester {
+    pub(crate) identity: Option<Arc<Identity>>,
+    pub(crate) host: IpAddr,
+    pub(crate) sender: Sender,
+    pub(crate) by_id: bool,
+    pub(crate) read_committed: bool,
 }
 
 /// The sessions of one shard.
 #[derive(Debug)]
 pub(crate) struct Sessions {
     by_id: BTreeMap<i32, Session>,
-    slots: usize,
+    consumer_slots: usize,
+    privileged_slots: usize,
     ids: IdSource,
+    pub(crate) outbox: Outbox,
 }
 
 #[derive(Debug)]
@@ -121,9 +149,15 @@ fn next_epoch(epoch: i32) -> i32 {
 }
 
 impl Sessions {
-    /// `slots` sessions at most; `seed` differs from run to run.
+    /// `slots` consumer sessions at most on all shards together; `seed` differs from run to run.
     pub(crate) fn new(slots: usize, seed: u64, me: ShardId, shards: u16) -> Self {
-        Sessions { by_id: BTreeMap::new(), slots, ids: IdSource { state: seed, me, shards } }
+        Sessions {
+            by_id: BTreeMap::new(),
+            consumer_slots: slots.div_ceil(usize::from(shards)),
+            privileged_slots: slots,
+            ids: IdSource { state: seed, me, shards },
+            outbox: Outbox::default(),
+        }
     }
 
     /// Number of sessions.
@@ -132,14 +166,28 @@ impl Sessions {
         self.by_id.len()
     }
 
+    pub(crate) fn get_mut(&mut self, id: i32) -> Option<&mut Session> {
+        self.by_id.get_mut(&id)
+    }
+
+    /// Consumer fetches that the shard's counters lack so far, by topic.
+    pub(crate) fn fetch_counts(&self) -> impl Iterator<Item = (Uuid, u64)> {
+        let pending = self.by_id.values().flat_map(|session| session.idle.fetch_counts());
+        pending.chain(self.outbox.fetch_counts.iter().copied())
+    }
+
     /// Takes a session out, for another shard.
     pub(crate) fn take(&mut self, id: i32) -> Option<Session> {
-        self.by_id.remove(&id)
+        let mut session = self.by_id.remove(&id)?;
+        // Watches and gathers are addressed by shard.
+        session.activate_all(&mut self.outbox);
+        session.gather = None;
+        Some(session)
     }
 
     /// Takes over a session of another shard, whose ids are none of ours; false if there is no room.
     pub(crate) fn put(&mut self, id: i32, session: Session, now_ms: u64) -> bool {
-        let has_room = self.make_room(session.parts.len(), now_ms);
+        let has_room = self.make_room(&session, session.len(), now_ms);
         if has_room {
             self.by_id.insert(id, session);
         }
@@ -148,7 +196,14 @@ impl Sessions {
 
     /// Forgets a session.
     pub(crate) fn remove(&mut self, id: i32) {
-        self.by_id.remove(&id);
+        if let Some(mut session) = self.by_id.remove(&id) {
+            session.idle.unwatch_all(&mut self.outbox);
+        }
+    }
+
+    /// Has the next fetch of every session authorize and read all of its partitions.
+    pub(crate) fn revalidate(&mut self) {
+        self.by_id.values_mut().for_each(|session| session.requester = None);
     }
 
     /// Goes on with a session: checks the epoch, and takes over what the request changes. `None` means that nothing was left, and
@@ -157,7 +212,7 @@ impl Sessions {
         &mut self,
         id: i32,
         epoch: i32,
-        by_id: bool,
+        requester: Requester,
         wanted: Vec<(Place, Want)>,
         forgotten: &[Place],
         now_ms: u64,
@@ -166,50 +221,54 @@ impl Sessions {
         if session.epoch != epoch {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
-        if session.by_id != by_id {
+        if session.by_id != requester.by_id {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
+
+        if session.requester.as_ref() != Some(&requester) {
+            session.activate_all(&mut self.outbox);
+        }
         for (place, want) in wanted {
-            session.put(place, want);
+            session.put(place, want, &mut self.outbox);
         }
         for place in forgotten {
-            if let Some(cached) = session.parts.remove(place) {
-                session.order.remove(&cached.turn);
-            }
+            session.forget(place, &mut self.outbox);
         }
-        if session.parts.is_empty() {
-            self.by_id.remove(&id);
+        if session.len() == 0 {
+            self.remove(id);
             return Ok(None);
         }
+
+        // It follows the commands above, so it does not count for partitions whose position has changed.
+        if let Sender::Replica { .. } = requester.sender {
+            session.idle.heartbeat(now_ms, &mut self.outbox);
+        }
+        (session.requester, session.gather) = (Some(requester), None);
         session.epoch = next_epoch(epoch);
         session.used_ms = now_ms;
         Ok(self.by_id.get_mut(&id))
     }
 
     /// Opens a session for a full fetch that is being answered, if there is room. Returns its id, or 0.
-    pub(crate) fn open(&mut self, by_id: bool, parts: Vec<(Place, Want, News)>, now_ms: u64) -> i32 {
-        if parts.is_empty() || !self.make_room(parts.len(), now_ms) {
-            return 0;
-        }
+    pub(crate) fn open(&mut self, sender: &Sender, parts: Vec<(Place, Want, News)>, now_ms: u64) -> i32 {
+        let Some(((topic, _), ..)) = parts.first() else { return 0 };
         let mut id = self.ids.next();
         while self.by_id.contains_key(&id) {
             id = self.ids.next();
         }
-        let mut session = Session {
-            epoch: next_epoch(INITIAL_EPOCH),
-            by_id,
-            created_ms: now_ms,
-            used_ms: now_ms,
-            parts: BTreeMap::new(),
-            order: BTreeMap::new(),
-            next_turn: 0,
-        };
+        let mut session = Session::new(id, sender, topic, now_ms);
+        if !self.make_room(&session, parts.len(), now_ms) {
+            return 0;
+        }
+
         for (place, want, _) in &parts {
-            session.put(place.clone(), *want);
+            session.put(place.clone(), *want, &mut self.outbox);
         }
         for (place, _, news) in &parts {
             session.tell(place, *news);
         }
+        // A request that names a partition repeatedly does not make it quiet.
+        session.quiet.clear();
         self.by_id.insert(id, session);
         id
     }
@@ -223,80 +282,41 @@ impl Sessions {
         Ok(news.iter().map(|(place, news)| session.tell(place, *news)).collect())
     }
 
-    /// Whether there is room for a session of `size` partitions, after evicting an idle one, or an old one that is smaller.
-    fn make_room(&mut self, size: usize, now_ms: u64) -> bool {
-        if self.by_id.len() < self.slots {
+    /// The partitions that may become idle after the last [`Sessions::select`].
+    pub(crate) fn take_quiet(&mut self, id: i32) -> Vec<(Place, Want, Told)> {
+        self.by_id.get_mut(&id).map(|session| std::mem::take(&mut session.quiet)).unwrap_or_default()
+    }
+
+    /// Makes one of them idle.
+    pub(crate) fn watch(&mut self, id: i32, place: Place, location: (ShardId, PartitionKey), fetch: IdleFetch) {
+        if let Some(session) = self.by_id.get_mut(&id) {
+            session.watch(place, location, fetch, &mut self.outbox);
+        }
+    }
+
+    /// Makes the watch's partition active. Returns it with the gather of a fetch that may be waiting for it.
+    pub(crate) fn watch_fired(&mut self, id: i32, watch: WatchId) -> Option<(u64, Place, Want, Told)> {
+        let session = self.by_id.get_mut(&id)?;
+        let (place, _) = session.idle.remove(watch, &mut self.outbox)?;
+        let (want, told) = session.activate(place.clone())?;
+        Some((session.gather?, place, want, told))
+    }
+
+    /// Whether there is room for a session of `size` partitions, after evicting an unused one, or an old one that is smaller.
+    fn make_room(&mut self, new: &Session, size: usize, now_ms: u64) -> bool {
+        let rivals = || self.by_id.iter().filter(|(_, it)| it.is_privileged == new.is_privileged);
+        let is_old = |ms: u64| now_ms.saturating_sub(ms) > SESSION_EVICTION_MS;
+        let has_room = rivals().count() < if new.is_privileged { self.privileged_slots } else { self.consumer_slots };
+        // Followers seldom fill their slots, so the sessions that they abandon go early.
+        if has_room && !new.is_privileged {
             return true;
         }
-        let idlest = self.by_id.iter().min_by_key(|(id, session)| (session.used_ms, **id));
-        let Some((&idle_id, idlest)) = idlest else { return false };
-        if now_ms.saturating_sub(idlest.used_ms) > SESSION_EVICTION_MS {
-            self.by_id.remove(&idle_id);
-            return true;
-        }
-        let old =
-            self.by_id.iter().filter(|(_, session)| now_ms.saturating_sub(session.created_ms) > SESSION_EVICTION_MS);
-        match old
-            .min_by_key(|(id, session)| (session.parts.len(), **id))
-            .map(|(id, session)| (*id, session.parts.len()))
-        {
-            Some((id, parts)) if parts < size => {
-                self.by_id.remove(&id);
-                true
-            }
-            _ => false,
-        }
-    }
-}
 
-impl Session {
-    /// Everything to be fetched, in order. A fetch that `continues` those before it was sent before their answers came, and is taken
-    /// as if the follower had them.
-    pub(crate) fn in_turn(&mut self, continues: bool) -> Vec<(Place, Want)> {
-        let wanted = |place: &Place| {
-            let cached = self.parts.get_mut(place)?;
-            let mut want = cached.want;
-            if continues {
-                marks::reached!("leader: a fetch continued the one before it");
-                (want.offset, want.last_epoch) = cached.end.unwrap_or((want.offset, want.last_epoch));
-                want.high_watermark = want.high_watermark.max(cached.high_watermark);
-            } else {
-                cached.end = None;
-            }
-            Some((place.clone(), want))
-        };
-        self.order.values().filter_map(wanted).collect()
-    }
-
-    fn put(&mut self, place: Place, want: Want) {
-        match self.parts.get_mut(&place) {
-            Some(cached) => {
-                cached.end.take_if(|_| want.current_epoch != cached.want.current_epoch);
-                cached.want = want;
-            }
-            None => {
-                let turn = self.next_turn;
-                self.next_turn += 1;
-                self.order.insert(turn, place.clone());
-                self.parts.insert(place, Cached { want, told: None, end: None, high_watermark: -1, turn });
-            }
-        }
-    }
-
-    /// Whether the consumer has to be told; if so, remembers that it was.
-    fn tell(&mut self, place: &Place, news: News) -> bool {
-        let Some(cached) = self.parts.get_mut(place) else { return news.is_trouble };
-        let must = news.is_trouble || news.has_records || cached.told != Some(news.told);
-        cached.told = (!news.is_trouble).then_some(news.told);
-        cached.high_watermark = news.told.high_watermark;
-        if news.has_records {
-            cached.end = news.end;
-            self.order.remove(&cached.turn);
-            cached.turn = self.next_turn;
-            self.next_turn += 1;
-            self.order.insert(cached.turn, place.clone());
-        }
-        must
+        let unused = rivals().filter(|(_, it)| is_old(it.used_ms)).min_by_key(|(_, it)| it.used_ms);
+        let smaller = rivals().filter(|(_, it)| !has_room && is_old(it.created_ms) && it.len() < size);
+        let Some((&victim, _)) = unused.or_else(|| smaller.min_by_key(|(_, it)| it.len())) else { return has_room };
+        self.remove(victim);
+        true
     }
 }
 
@@ -325,10 +345,15 @@ mod tests {
     fn a_fetch_that_continues_is_taken_as_if_the_answers_before_it_had_come() {
         let sessions = &mut sessions(1);
         let urgent = News { has_records: true, end: Some((9, 2)), is_trouble: true, ..QUIET };
-        let id = sessions.open(false, vec![(place(0), WANT, urgent)], 0);
-        let session = sessions.resume(id, 1, false, Vec::new(), &[], 0).unwrap().unwrap();
+        let id = sessions.open(&Sender::OldConsumer, vec![(place(0), WANT, urgent)], 0);
+        let session = sessions.resume(id, 1, by_name(), Vec::new(), &[], 0).unwrap().unwrap();
         assert_eq!(session.in_turn(true)[0].1, Want { offset: 9, last_epoch: 2, high_watermark: 5, ..WANT });
         assert_eq!([false, true].map(|continues| session.in_turn(continues)[0].1.offset), [0, 0]);
+    }
+
+    fn by_name() -> Requester {
+        let host = IpAddr::from([127, 0, 0, 1]);
+        Requester { identity: None, host, sender: Sender::OldConsumer, by_id: false, read_committed: false }
     }
 
     fn place(index: i32) -> Place {
@@ -336,15 +361,15 @@ mod tests {
     }
 
     fn sessions(slots: usize) -> Sessions {
-        Sessions::new(slots, 1, ShardId(1), 3)
+        Sessions::new(3 * slots, 1, ShardId(1), 3)
     }
 
     fn open(sessions: &mut Sessions, parts: i32, now_ms: u64) -> i32 {
-        sessions.open(false, (0..parts).map(|index| (place(index), WANT, QUIET)).collect(), now_ms)
+        sessions.open(&Sender::OldConsumer, (0..parts).map(|index| (place(index), WANT, QUIET)).collect(), now_ms)
     }
 
     fn resumed(sessions: &mut Sessions, id: i32, epoch: i32) -> Result<Vec<i32>, ErrorCode> {
-        let parts = sessions.resume(id, epoch, false, Vec::new(), &[], 0)?.unwrap().in_turn(false);
+        let parts = sessions.resume(id, epoch, by_name(), Vec::new(), &[], 0)?.unwrap().in_turn(false);
         Ok(parts.into_iter().map(|((_, index), _)| index).collect())
     }
 
@@ -382,9 +407,9 @@ mod tests {
         let id = open(&mut sessions, 2, 0);
         let further = Want { offset: 9, ..WANT };
         let wanted = vec![(place(7), WANT), (place(0), further)];
-        let parts = sessions.resume(id, 1, false, wanted, &[place(1)], 0).unwrap().unwrap().in_turn(false);
+        let parts = sessions.resume(id, 1, by_name(), wanted, &[place(1)], 0).unwrap().unwrap().in_turn(false);
         assert_eq!(parts, [(place(0), further), (place(7), WANT)]);
-        assert!(sessions.resume(id, 2, false, Vec::new(), &[place(0), place(7)], 0).unwrap().is_none());
+        assert!(sessions.resume(id, 2, by_name(), Vec::new(), &[place(0), place(7)], 0).unwrap().is_none());
         assert_eq!(resumed(&mut sessions, id, 3), Err(ErrorCode::FetchSessionIdNotFound));
     }
 
@@ -393,7 +418,10 @@ mod tests {
         let mut sessions = sessions(10);
         let id = open(&mut sessions, 1, 0);
         assert_eq!(resumed(&mut sessions, id, 2), Err(ErrorCode::InvalidFetchSessionEpoch));
-        assert_eq!(sessions.resume(id, 1, true, Vec::new(), &[], 0).err(), Some(ErrorCode::FetchSessionTopicIdError));
+        assert_eq!(
+            sessions.resume(id, 1, Requester { by_id: true, ..by_name() }, Vec::new(), &[], 0).err(),
+            Some(ErrorCode::FetchSessionTopicIdError)
+        );
         assert_eq!(resumed(&mut sessions, id + 3, 1), Err(ErrorCode::FetchSessionIdNotFound));
         sessions.by_id.get_mut(&id).unwrap().epoch = i32::MAX;
         assert_eq!(resumed(&mut sessions, id, i32::MAX), Ok(vec![0]));
@@ -416,6 +444,17 @@ mod tests {
         let fourth = open(&mut sessions, 1, 3 * SESSION_EVICTION_MS);
         assert!(fourth != 0 && !sessions.by_id.contains_key(&big), "an idle one goes for any");
         assert_eq!((sessions.len(), open(&mut super::tests::sessions(0), 1, 0)), (2, 0));
+    }
+
+    #[test]
+    fn consumers_cannot_take_the_slots_of_followers() {
+        let (sessions, follower) = (&mut sessions(1), Sender::Replica { id: 2, broker_epoch: 1 });
+        let consumer = open(sessions, 5, 0);
+        let ids = [(); 4].map(|()| sessions.open(&follower, vec![(place(0), WANT, QUIET)], 0));
+        assert_eq!(ids.map(|id| id != 0), [true, true, true, false]);
+
+        assert_ne!(open(sessions, 9, SESSION_EVICTION_MS + 1), 0);
+        assert!(!sessions.by_id.contains_key(&consumer) && ids[..3].iter().all(|id| sessions.by_id.contains_key(id)));
     }
 
     #[test]

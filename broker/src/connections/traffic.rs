@@ -43,7 +43,7 @@ pub struct MovedState {
     pub(crate) software: Option<Box<(String, String)>>,
     pub(crate) client: Client,
     /// Its fetch session, with its id.
-    pub(crate) session: Option<(i32, Session)>,
+    pub(crate) session: Option<(i32, Box<Session>)>,
 }
 
 #[cfg(test)]

@@ -210,6 +210,16 @@ impl MetadataImage {
         Arc::ptr_eq(&self.topics, &other.topics)
     }
 
+    /// Whether the same topics exist as in the other image. Their partitions and settings may differ.
+    pub(crate) fn has_same_topic_ids(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.ids, &other.ids)
+    }
+
+    /// Whether all registrations are those of the other image.
+    pub(crate) fn has_same_members(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.members, &other.members)
+    }
+
     /// True for a topic that was deleted and of which a folder may be left.
     pub fn was_deleted(&self, id: Uuid) -> bool {
         self.deleted.contains(&id)

@@ -4,6 +4,7 @@
 
 use super::producers::Producers;
 use super::state::{Health, Partition, Role};
+use super::table::Subscriber;
 use super::{PartitionKey, Partitions};
 use crate::io::{Now, Timer};
 use crate::limits::{CLOCK_SKEW_MS, COPY_PAUSE_MS_MIN, FETCH_PAUSE_MS};
@@ -91,6 +92,16 @@ impl<S: Store> Partitions<S> {
             high_watermark: follower.told,
             ..FetchPartition::default()
         })
+    }
+
+    /// Has [`Partitions::poll_moved`] return the partition when its position may have changed.
+    pub(crate) fn track_position(&mut self, key: &PartitionKey) {
+        self.by_key.subscribe(Subscriber::Fetchers, key);
+    }
+
+    /// A partition that was opened, closed, or modified since [`Partitions::track_position`].
+    pub(crate) fn poll_moved(&mut self) -> Option<PartitionKey> {
+        self.by_key.pop_changed(Subscriber::Fetchers)
     }
 
     /// Whether the follower still is where it was when it asked.

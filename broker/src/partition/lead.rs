@@ -67,7 +67,8 @@ impl<S: Store> Partitions<S> {
     /// Gives the followers that wait what was appended in this turn, before it is flushed here.
     pub(crate) fn wake_followers(&mut self) {
         for key in std::mem::take(&mut self.unsent) {
-            let watches = self.by_key.get(&key).into_iter().flat_map(|partition| &partition.watches);
+            // The mutable access has the followers' idle watches checked too.
+            let watches = self.by_key.get_mut(&key).into_iter().flat_map(|partition| &partition.watches);
             let followers = watches.filter(|(_, ask)| matches!(ask.fetcher, Fetcher::Replica(_)));
             self.woken.extend(followers.map(|(ticket, _)| (*ticket, key)));
         }
@@ -80,7 +81,8 @@ impl<S: Store> Partitions<S> {
         cluster: &ClusterSettings,
     ) -> Vec<(PartitionKey, PartitionData)> {
         let mut proposals = Vec::new();
-        for (key, partition) in self.by_key.iter_mut().filter(|(_, partition)| partition.is_serving()) {
+        for key in &self.unsettled_keys() {
+            let Some(partition) = self.by_key.get_mut(key).filter(|it| it.is_serving()) else { continue };
             let Role::Leader(leader) = &mut partition.role else { continue };
             let mut lag_ms_max = cluster.replica_lag_time_max_ms;
             if partition.has_reports && leader.would_stand_alone(lag_ms_max, self.now_ms) {
@@ -110,7 +112,7 @@ impl<S: Store> Partitions<S> {
 
     /// Commits what has waited only for a follower that was about to join, and has not.
     pub(crate) fn commit_all(&mut self) {
-        let behind = self.by_key.iter().filter(|(_, partition)| partition.high_watermark < partition.offsets.durable);
+        let behind = self.unsettled().filter(|(_, partition)| partition.high_watermark < partition.offsets.durable);
         for key in behind.map(|(key, _)| *key).collect::<Vec<_>>() {
             self.commit(key);
         }

@@ -67,11 +67,13 @@ impl<S: Store> Partitions<S> {
             adopted.snapshot = found.snapshot.as_ref().map(|(upto, _)| *upto);
         }
         self.adopted.insert(key, adopted);
+        self.by_key.announce(key);
     }
 
     /// Takes over a log that recovery found and could not read.
     pub(crate) fn adopt_unreadable(&mut self, log: LogId, topic: &str, key: PartitionKey) {
         self.adopted.insert(key, Adopted { is_offline: true, ..Adopted::of(log, topic) });
+        self.by_key.announce(key);
     }
 
     pub(crate) fn note_truncated(&mut self, key: PartitionKey) {
@@ -92,6 +94,7 @@ impl<S: Store> Partitions<S> {
 
     /// Gives up an adopted log; what becomes of its files is the caller's to say.
     pub(crate) fn disown(&mut self, key: &PartitionKey) -> Option<LogId> {
+        self.by_key.announce(*key);
         self.adopted.remove(key).map(|adopted| adopted.log)
     }
 
@@ -225,6 +228,7 @@ impl<S: Store> Partitions<S> {
 
     fn close(&mut self, key: PartitionKey) -> Option<LogId> {
         self.dismiss(key, self.absent());
+        self.fire_idle_watches(&key);
         let partition = self.by_key.remove(&key)?;
         self.by_log.remove(&partition.log);
         self.repairing.remove(&key);
@@ -328,9 +332,7 @@ impl<S: Store> Partitions<S> {
         self.producers_checked_ms = now.mono_ms;
         self.warn_of_late_transactions(now);
         let Some(expiration_ms) = expiration_ms() else { return };
-        for partition in self.by_key.values_mut() {
-            partition.producers.expire(now.wall_ms, expiration_ms);
-        }
+        self.by_key.update_all(|_, partition| partition.producers.expire(now.wall_ms, expiration_ms));
     }
 }
 

@@ -9,6 +9,7 @@
 //! [`intact`] verifies a replica before a reassignment deletes the others, and [`salvage`] lets a damaged last copy lead.
 //! [`source_check`] and [`peer_compaction`] keep the records that a repair may need.
 //! [`transactions`] are known of the log; [`verify`] lets one begin, and [`mark`] ends it.
+//! `table` tracks which partitions change, so that fetches skip the `idle` ones and reviews the `settled` ones.
 
 pub mod ask;
 
@@ -18,6 +19,7 @@ pub mod append_then;
 pub(crate) mod convert;
 mod disk;
 pub(crate) mod follow;
+pub(crate) mod idle;
 mod intact;
 pub mod kafka_snapshot;
 mod lead;
@@ -36,10 +38,12 @@ mod replicas;
 pub(crate) mod restore;
 mod role;
 mod salvage;
+mod settled;
 pub mod snapshot;
 mod source_check;
 mod state;
 mod step_aside;
+mod table;
 pub mod transactions;
 mod verify;
 
@@ -60,9 +64,10 @@ use lifecycle::Adopted;
 use protocol::{ErrorCode, Uuid};
 use replay::{Replay, ReplayOf};
 use smallvec::SmallVec;
-use state::{Parked, Partition};
+use state::Parked;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use table::{PartitionTable, Subscriber};
 
 /// Names a partition across re-creations of its topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -108,7 +113,7 @@ pub(crate) enum PartitionOutput<C> {
 pub(crate) struct Partitions<S: Store> {
     store: S,
     settings: Arc<BrokerSettings>,
-    by_key: BTreeMap<PartitionKey, Partition<S::Chunk>>,
+    by_key: PartitionTable<S::Chunk>,
     by_log: BTreeMap<LogId, PartitionKey>,
     /// Logs that recovery found and no image has named yet.
     adopted: BTreeMap<PartitionKey, Adopted>,
@@ -119,6 +124,7 @@ pub(crate) struct Partitions<S: Store> {
     /// Watches whose partition has more to read than before. They are served one at a time, because the answer to one may
     /// complete its fetch, which ends the others.
     woken: VecDeque<(PartTicket, PartitionKey)>,
+    watchers: idle::Watchers,
     disk: Disk<S::Chunk>,
     replays: BTreeMap<LogId, Replay>,
     /// Appends of our own that ended and whose asker was not called yet.
@@ -133,6 +139,8 @@ pub(crate) struct Partitions<S: Store> {
     pub(crate) now_ms: u64,
     /// What the last run wrote down, of partitions that are not open yet.
     pub(crate) checkpointed: HighWatermarks,
+    /// What the next run should know, except for the partitions that have changed since.
+    checkpoint: HighWatermarks,
     /// Partitions that were appended to in this turn. Their followers get all of it together, at its end.
     unsent: BTreeSet<PartitionKey>,
     /// Partitions whose followers here have flushed or truncated since this was last taken.
@@ -166,15 +174,20 @@ pub(crate) struct Partitions<S: Store> {
 impl<S: Store> Partitions<S> {
     /// No partitions over `store`.
     pub(crate) fn new(store: S, settings: Arc<BrokerSettings>) -> Self {
+        let subscribers: &[_] = match settings.cluster {
+            Some(_) => &[Subscriber::Review, Subscriber::Fetchers, Subscriber::Checkpoint],
+            None => &[],
+        };
         Partitions {
             store,
             settings,
-            by_key: BTreeMap::new(),
+            by_key: PartitionTable::new(subscribers),
             by_log: BTreeMap::new(),
             adopted: BTreeMap::new(),
             parked: BTreeSet::new(),
             watching: BTreeMap::new(),
             woken: VecDeque::new(),
+            watchers: idle::Watchers::default(),
             disk: Disk::new(),
             replays: BTreeMap::new(),
             appended: VecDeque::new(),
@@ -184,6 +197,7 @@ impl<S: Store> Partitions<S> {
             questions: 0,
             now_ms: 0,
             checkpointed: HighWatermarks::default(),
+            checkpoint: HighWatermarks::default(),
             unsent: BTreeSet::new(),
             progressed: BTreeSet::new(),
             wants_review: false,
@@ -216,8 +230,7 @@ impl<S: Store> Partitions<S> {
 
     /// See [`Broker::replicas`](crate::Broker::replicas).
     pub(crate) fn readings(&self, after: Option<PartitionKey>, count: usize) -> Vec<ReplicaReading> {
-        use std::ops::Bound::{Excluded, Unbounded};
-        let all = self.by_key.range((after.map_or(Unbounded, Excluded), Unbounded)).take(count);
+        let all = self.by_key.iter_after(after).take(count);
         Vec::from_iter(all.map(|(key, partition)| ReplicaReading {
             key: *key,
             size_bytes: self.store.size_bytes(partition.log),
@@ -226,6 +239,21 @@ impl<S: Store> Partitions<S> {
             appended: partition.appended,
             is_ailing: partition.is_offline || partition.health != state::Health::Good,
         }))
+    }
+
+    /// All open partitions.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &PartitionKey> {
+        self.by_key.keys()
+    }
+
+    /// See [`Broker::partition_visits`](crate::Broker::partition_visits).
+    pub(crate) fn visits(&self) -> u64 {
+        self.by_key.visits()
+    }
+
+    /// Whether incremental state is compared with a full scan.
+    pub(crate) fn is_cross_checked(&self) -> bool {
+        self.by_key.is_cross_checked()
     }
 
     /// Whether any replica awaits repair.

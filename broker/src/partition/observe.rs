@@ -108,7 +108,7 @@ impl<S: Store> Partitions<S> {
     pub(crate) fn take_region(&mut self, region: RegionRole) {
         if std::mem::replace(&mut self.region, region) != region {
             self.wants_review = true;
-            self.by_key.values_mut().for_each(|partition| partition.take_region(region));
+            self.by_key.update_all(|_, partition| partition.take_region(region));
         }
     }
 
@@ -142,7 +142,7 @@ impl<S: Store> Partitions<S> {
     pub(crate) fn abort_inherited(&mut self, wall_ms: i64) {
         let mut aborts = Vec::new();
         for (key, partition) in
-            self.by_key.iter().filter(|(_, it)| !it.is_read_only && generation_of(it.leader_epoch) > 0)
+            self.unsettled().filter(|(_, it)| !it.is_read_only && generation_of(it.leader_epoch) > 0)
         {
             let open = partition.producers.transactions.open().filter(|_| partition.leader().is_ok());
             let inherited = open.filter(|(_, open)| open.first < partition.own_start(&self.store));

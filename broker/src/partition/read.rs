@@ -4,6 +4,8 @@ use super::ask::{FetchAsk, Fetched, Fetcher, PartTicket, Tell};
 use super::disk::DiskWait;
 use super::state::{Health, Partition, Role};
 use super::{PartitionKey, Partitions};
+use crate::api::k01_fetch::is_trouble;
+use crate::connections::sessions::Told;
 use crate::io::{ReadFault, ShardId};
 use crate::replication::repair::REPAIRING_REPLICA;
 use crate::store::{Chunk, LogId, ReadRange, Store, StoreRead};
@@ -140,9 +142,9 @@ impl<S: Store> Partitions<S> {
         self.tell(ticket, Tell::Fetched(fetched));
     }
 
-    fn watch(&mut self, ticket: PartTicket, key: PartitionKey, ask: FetchAsk) {
-        if let Some(partition) = self.by_key.get_mut(&key) {
-            partition.watches.insert(ticket, ask);
+    pub(super) fn watch(&mut self, ticket: PartTicket, key: PartitionKey, ask: FetchAsk) {
+        if let Some(watches) = self.by_key.watches_mut(&key) {
+            watches.insert(ticket, ask);
             self.watching.entry((ticket.shard, ticket.gather)).or_default().push((ticket, key));
         }
     }
@@ -150,8 +152,8 @@ impl<S: Store> Partitions<S> {
     /// Ends the watches of one fetch.
     pub(crate) fn unwatch(&mut self, shard: ShardId, gather: u64) {
         for (ticket, key) in self.watching.remove(&(shard, gather)).unwrap_or_default() {
-            if let Some(partition) = self.by_key.get_mut(&key) {
-                partition.watches.remove(&ticket);
+            if let Some(watches) = self.by_key.watches_mut(&key) {
+                watches.remove(&ticket);
             }
         }
     }
@@ -170,6 +172,26 @@ impl<S: Store> Partitions<S> {
         };
         let mut budget = Budget { left: ask.budget, found: 0, failed: false, reads_disk: false };
         self.read_part(ticket, key, &ask, &mut budget);
+    }
+}
+
+/// The offsets that a fetch would return now, if it would return nothing else.
+pub(super) fn peek<S: Store>(store: &mut S, partition: &Partition<S::Chunk>, ask: &FetchAsk) -> Option<Told> {
+    if ask.offset < read_limit(partition, ask) || is_for_repair(ask) {
+        return None;
+    }
+    match find(store, partition, ask, &Budget { left: 0, found: 0, failed: false, reads_disk: false }) {
+        Ok(Found::Now(fetched)) if !is_trouble(&fetched) => Some(Told::of(&fetched)),
+        _ => None,
+    }
+}
+
+/// Exclusive end of the records that a fetch may get.
+fn read_limit<C>(partition: &Partition<C>, ask: &FetchAsk) -> i64 {
+    if matches!(ask.fetcher, Fetcher::Replica(_)) || marks::planted!("leader: serve what is not committed") {
+        partition.offsets.end
+    } else {
+        partition.readable_end(ask.read_committed)
     }
 }
 
@@ -219,11 +241,7 @@ fn find<S: Store>(
     }
     let range = ReadRange {
         from: ask.offset,
-        upto: if is_replica || marks::planted!("leader: serve what is not committed") {
-            offsets.end
-        } else {
-            partition.readable_end(ask.read_committed)
-        },
+        upto: read_limit(partition, ask),
         max_bytes: ask.bytes_max.min(budget.left),
         // A follower that wants no bytes only acknowledges.
         at_least_one: (budget.found == 0 || ask.first_of_each) && !(is_replica && ask.bytes_max == 0),

@@ -11,7 +11,7 @@ impl<S: Store> Partitions<S> {
     /// What lies where, of the partitions that are wanted.
     pub(crate) fn replicas(&self, wanted: &Wanted) -> Vec<Replica> {
         let mut found = Vec::new();
-        for (key, partition) in &self.by_key {
+        for (key, partition) in self.by_key.iter() {
             let is_wanted = wanted.as_ref().is_none_or(|topics| {
                 topics.get(&*partition.name).is_some_and(|partitions| partitions.contains(&key.index))
             });
@@ -40,6 +40,7 @@ impl<S: Store> Partitions<S> {
 
     /// Begins to move a partition's log; the ticket is told that it has begun.
     pub(super) fn move_replica(&mut self, ticket: PartTicket, key: PartitionKey, to: DirId) {
+        self.note_moving(&key);
         let told = match self.by_key.get(&key) {
             None => Err(self.absent()),
             // A copy made by an earlier start may lie in the directory that cannot be read: there must not be two.

@@ -4,6 +4,7 @@ use super::ask::{Failure, Fetched, Tell};
 use super::follow::Follower;
 use super::repair::isr_can_spare;
 use super::state::{Health, Role, Waiter};
+use super::table::Subscriber;
 use super::{PartitionKey, Partitions};
 use crate::metadata::image::{LOST_DIRECTORY, directory_of};
 use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
@@ -149,12 +150,12 @@ impl<S: Store> Partitions<S> {
         }
     }
 
-    /// Holds all replicas against what the metadata says of them. One that is not well is first reported as lost, which takes it out of
+    /// Holds the unsettled replicas against what the metadata says of them. One that is not well is first reported as lost, which takes it out of
     /// the ISR, and replaced only when the metadata says that another leads and this one cannot be elected.
     pub(crate) fn care(&self, image: &MetadataImage, directory_ids: &[Uuid]) -> Care {
         let (me, mut care) = (self.settings.node_id, Care::default());
         let is_hasty = marks::planted!("follower: copy a damaged replica again instead of repairing it");
-        for (key, partition) in &self.by_key {
+        for (key, partition) in self.unsettled() {
             let Some(state) = image.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index)) else {
                 continue;
             };
@@ -195,20 +196,41 @@ impl<S: Store> Partitions<S> {
         care
     }
 
+    /// Whether [`Partitions::high_watermarks`] may differ from its last result.
+    pub(crate) fn has_checkpoint_changes(&self) -> bool {
+        !self.by_key.changed(Subscriber::Checkpoint).is_empty()
+    }
+
     /// What a restart should know.
-    pub(crate) fn high_watermarks(&self) -> HighWatermarks {
-        let mut stored = HighWatermarks::default();
-        self.adopted.keys().for_each(|key| stored.carry_over(&self.checkpointed, *key));
-        for (key, partition) in self.by_key.iter().filter(|(_, it)| it.is_replicated) {
-            stored.0.insert(*key, (partition.leader_epoch, partition.high_watermark));
-            if partition.condition == Condition::Suspect {
-                stored.mark_suspect(*key);
-            }
-            if partition.is_partial_copy {
-                stored.mark_partial_copy(*key);
-            }
-            partition.salvage_epoch.into_iter().for_each(|epoch| stored.mark_salvaged(*key, epoch));
+    pub(crate) fn high_watermarks(&mut self) -> &HighWatermarks {
+        let mut checkpoint = std::mem::take(&mut self.checkpoint);
+        while let Some(key) = self.by_key.pop_changed(Subscriber::Checkpoint) {
+            self.by_key.subscribe(Subscriber::Checkpoint, &key);
+            checkpoint.remove(key);
+            self.add_to_checkpoint(key, &mut checkpoint);
         }
-        stored
+
+        if self.by_key.is_cross_checked() {
+            let mut full = HighWatermarks::default();
+            self.adopted.keys().chain(self.by_key.keys()).for_each(|key| self.add_to_checkpoint(*key, &mut full));
+            assert_eq!(checkpoint, full, "the checkpoint has missed a change");
+        }
+        self.checkpoint = checkpoint;
+        &self.checkpoint
+    }
+
+    fn add_to_checkpoint(&self, key: PartitionKey, checkpoint: &mut HighWatermarks) {
+        if self.adopted.contains_key(&key) {
+            checkpoint.carry_over(&self.checkpointed, key);
+        }
+        let Some(partition) = self.by_key.get(&key).filter(|it| it.is_replicated) else { return };
+        checkpoint.0.insert(key, (partition.leader_epoch, partition.high_watermark));
+        if partition.condition == Condition::Suspect {
+            checkpoint.mark_suspect(key);
+        }
+        if partition.is_partial_copy {
+            checkpoint.mark_partial_copy(key);
+        }
+        partition.salvage_epoch.into_iter().for_each(|epoch| checkpoint.mark_salvaged(key, epoch));
     }
 }

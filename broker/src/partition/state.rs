@@ -124,6 +124,8 @@ pub(crate) struct Partition<C> {
     pub(crate) is_awaited: bool,
     /// A reassignment is adding this replica.
     pub(crate) is_being_added: bool,
+    /// Until this monotonic time in milliseconds, storage may move its log to another directory.
+    pub(crate) moving_until_ms: u64,
     /// Its log directory has only its reserve left.
     pub(crate) is_disk_full: bool,
     /// Storage has refused its last append for lack of space, descriptors or memory.
@@ -153,6 +155,8 @@ pub(crate) struct Partition<C> {
     pub(crate) verifying: BTreeMap<i64, Verifying<C>>,
     /// Fetches that wait for more, and what they want.
     pub(crate) watches: BTreeMap<PartTicket, FetchAsk>,
+    /// Fetch sessions that skip it until it changes.
+    pub(crate) idle_watches: Vec<super::idle::IdleWatch>,
     pub(crate) snapshots: SnapshotClock,
     pub(crate) appended: crate::counters::Appended,
 }
@@ -202,6 +206,7 @@ impl<C> Partition<C> {
             missing_start: None,
             is_awaited: false,
             is_being_added: false,
+            moving_until_ms: 0,
             is_disk_full: false,
             is_short: false,
             stays_out: false,
@@ -217,6 +222,7 @@ impl<C> Partition<C> {
             parked: VecDeque::new(),
             verifying: BTreeMap::new(),
             watches: BTreeMap::new(),
+            idle_watches: Vec::new(),
             snapshots: SnapshotClock::default(),
             appended: Default::default(),
         }

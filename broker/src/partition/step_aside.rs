@@ -17,21 +17,27 @@ const RESIGNATION_INTERVAL_MS: u64 = 600_000;
 impl<S: Store> Partitions<S> {
     /// Applies the health of the log directories to their replicas.
     pub(crate) fn follow_health(&mut self, image: &MetadataImage) {
-        let mut failed = Vec::new();
-        for (key, partition) in &mut self.by_key {
+        for key in Vec::from_iter(self.by_key.keys().copied()) {
+            let partition = &self.by_key[&key];
             let health = self.store.place(partition.log).dir.map(|dir| image.health().of(dir));
-            partition.is_disk_full = health == Some(DirHealth::Full);
+            let is_disk_full = health == Some(DirHealth::Full);
+            // Unaffected replicas stay settled. The fetches of one that stays out depend on the health of all directories.
+            if partition.is_disk_full != is_disk_full || partition.stays_out {
+                self.by_key.get_mut(&key).into_iter().for_each(|partition| partition.is_disk_full = is_disk_full);
+            }
             if health == Some(DirHealth::Failed) {
-                failed.push(*key);
+                self.worsen(key, Health::OutOfService);
             }
         }
-        failed.into_iter().for_each(|key| self.worsen(key, Health::OutOfService));
     }
 
     /// What the controller has to be told now.
     pub(crate) fn reports(&mut self, image: &MetadataImage, cluster: &ClusterSettings) -> Vec<Report> {
         let (me, mut reports) = (self.settings.node_id, Vec::new());
-        for (key, partition) in self.by_key.iter_mut().filter(|(_, it)| it.is_replicated && !it.is_truncating) {
+        for key in &self.unsettled_keys() {
+            let Some(partition) = self.by_key.get_mut(key).filter(|it| it.is_replicated && !it.is_truncating) else {
+                continue;
+            };
             let Some(topic) = image.topic_by_id(key.topic) else { continue };
             let Some(state) = topic.partition(key.index) else { continue };
             // A broker that is upgraded registers again, which need not change the partition.
@@ -85,9 +91,8 @@ impl<S: Store> Partitions<S> {
 
     /// Whether this shard leads a partition whose in-sync followers have all stopped fetching.
     pub(crate) fn has_silent_followers(&self, for_ms: u64) -> bool {
-        self.by_key
-            .values()
-            .any(|it| matches!(&it.role, Role::Leader(leader) if leader.is_unheard(for_ms, self.now_ms)))
+        self.unsettled()
+            .any(|(_, it)| matches!(&it.role, Role::Leader(leader) if leader.is_unheard(for_ms, self.now_ms)))
     }
 }
 

@@ -67,8 +67,15 @@ impl HighWatermarks {
 
     /// Copies what `other` has for a partition.
     pub(crate) fn carry_over(&mut self, other: &HighWatermarks, key: PartitionKey) {
-        for key in [key, suspect_key(key), salvage_key(key), partial_copy_key(key)] {
+        for key in entry_keys(key) {
             self.0.extend(other.0.get(&key).map(|entry| (key, *entry)));
+        }
+    }
+
+    /// Removes all entries of a partition.
+    pub(crate) fn remove(&mut self, key: PartitionKey) {
+        for key in entry_keys(key) {
+            self.0.remove(&key);
         }
     }
 
@@ -88,6 +95,10 @@ impl HighWatermarks {
         }
         bytes
     }
+}
+
+fn entry_keys(key: PartitionKey) -> [PartitionKey; 4] {
+    [key, suspect_key(key), salvage_key(key), partial_copy_key(key)]
 }
 
 fn salvage_key(key: PartitionKey) -> PartitionKey {

@@ -245,6 +245,34 @@ impl Leader {
         Ok(())
     }
 
+    /// Whether the fetch shows only that a follower in the ISR is still at `end`.
+    pub(crate) fn is_repeat(&self, fetch: &ReplicaFetch, end: i64) -> bool {
+        let last = self.followers.iter().find(|it| it.id == fetch.id && it.is_in_isr).and_then(|it| it.fetch);
+        last.is_some_and(|last| {
+            (last.broker_epoch, last.partition_epoch) == (fetch.broker_epoch, fetch.partition_epoch)
+                && last.flushed.min(fetch.flushed) >= end
+                && last.log_start >= fetch.log_start
+        })
+    }
+
+    /// The follower sent such a fetch at `at_ms`. Records may have been appended since.
+    pub(crate) fn repeated(&mut self, id: i32, at_ms: u64) {
+        let Some(follower) = self.followers.iter_mut().find(|it| it.id == id && it.is_in_isr) else { return };
+        follower.fetched_ms = follower.fetched_ms.max(at_ms);
+        follower.caught_up_ms = follower.caught_up_ms.max(at_ms);
+        // Reaching an older goal would set `caught_up_ms` back.
+        follower.goal.take_if(|(_, ms)| *ms < at_ms);
+    }
+
+    /// Whether no ISR change or handover can become due while the idle followers repeat their fetches and nothing else happens.
+    pub(crate) fn is_at_rest(&self, is_idle: impl Fn(i32) -> bool, now_ms: u64) -> bool {
+        let is_at_rest = |it: &Progress| match it.is_in_isr {
+            true => is_idle(it.id),
+            false => now_ms >= it.heard_until_ms && it.eligible_since_ms.is_none(),
+        };
+        self.proposal.is_none() && !self.is_recovering && !self.wants_successor && self.followers.iter().all(is_at_rest)
+    }
+
     /// Whether [`Leader::propose`] would add a follower now.
     pub(crate) fn can_grow(&self, high_watermark: i64, now_ms: u64) -> bool {
         let may_join = |it: &Progress| {

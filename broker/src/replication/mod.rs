@@ -3,6 +3,7 @@
 //! [`leader`] knows a partition's followers, its high watermark and what its ISR should be. [`session`] is what a follower has told
 //! one leader. `partition::lead` and `partition::follow` apply them to logs, and `serve::cluster` sends the requests.
 
+pub(crate) mod assignment;
 pub mod checkpoint;
 pub(crate) mod leader;
 pub(crate) mod repair;

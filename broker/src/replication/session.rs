@@ -8,12 +8,30 @@ use protocol::Uuid;
 use protocol::batch::iter_batches;
 use protocol::messages::FetchRequest;
 use protocol::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic, PartitionData};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What is asked of each partition, in the order of their keys.
 pub(crate) type Positions = Vec<(PartitionKey, FetchPartition)>;
 
 /// The offset of a partition that has had an error: the answers in flight behind that one are of no use.
 const NOWHERE: i64 = -1;
+
+/// The positions of one partition; `None` where it is left out.
+#[derive(Debug, Default)]
+struct Entry {
+    /// For the next request.
+    wanted: Option<FetchPartition>,
+    /// What the leader has from the last request.
+    asked: Option<FetchPartition>,
+    /// What the next response is for. Only its [`place`] is kept current.
+    answering: Option<FetchPartition>,
+}
+
+impl Entry {
+    fn is_in_step(&self) -> bool {
+        self.wanted.as_ref().map(place) == self.answering.as_ref().map(place)
+    }
+}
 
 /// The session with one leader.
 #[derive(Debug, Default)]
@@ -22,9 +40,13 @@ pub(crate) struct Session {
     id: i32,
     /// 0 makes the next request a full one.
     epoch: i32,
-    asked: Positions,
-    /// What the next answer is for.
-    answering: Positions,
+    entries: BTreeMap<PartitionKey, Entry>,
+    /// Includes every entry whose positions differ from each other. An incremental request visits only these.
+    dirty: BTreeSet<PartitionKey>,
+    /// The number of entries with a wanted position.
+    wanted_count: usize,
+    /// The responses in flight follow one that failed.
+    has_failed: bool,
     in_flight: usize,
     /// The request in flight is a full one.
     is_opening: bool,
@@ -35,25 +57,56 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// The request that asks for `wanted`; who asks, and for how much, is left to the caller.
-    pub(crate) fn request(&mut self, wanted: Positions) -> FetchRequest<'static> {
-        let (continues, session_epoch) = (self.in_flight > 0, self.epoch);
-        if !continues {
-            self.answering.clone_from(&wanted);
+    /// Further requests fetch the partition from this position, or leave it out.
+    pub(crate) fn want(&mut self, key: PartitionKey, position: Option<FetchPartition>) {
+        if self.wanted(&key) == position.as_ref() {
+            return;
         }
-        (self.in_flight, self.is_opening) = (self.in_flight + 1, self.epoch == 0);
-        let mut before = std::mem::replace(&mut self.asked, wanted);
-        let mut first = 0;
-        if self.epoch == 0 {
-            before.clear();
+        let entry = self.entries.entry(key).or_default();
+        self.wanted_count = self.wanted_count + usize::from(position.is_some()) - usize::from(entry.wanted.is_some());
+        entry.wanted = position;
+        self.dirty.insert(key);
+    }
+
+    pub(crate) fn wanted(&self, key: &PartitionKey) -> Option<&FetchPartition> {
+        self.entries.get(key)?.wanted.as_ref()
+    }
+
+    pub(crate) fn wants_nothing(&self) -> bool {
+        self.wanted_count == 0
+    }
+
+    /// The request for the wanted positions. The caller adds the replica id and the limits.
+    pub(crate) fn request(&mut self) -> FetchRequest<'static> {
+        let (continues, session_epoch) = (self.in_flight > 0, self.epoch);
+        assert!(!(continues && self.has_failed), "a request continues one that has failed");
+        (self.in_flight, self.is_opening, self.has_failed) = (self.in_flight + 1, self.epoch == 0, false);
+
+        let (mut changed, mut gone) = (Positions::new(), Vec::new());
+        for key in std::mem::take(&mut self.dirty) {
+            let Some(entry) = self.entries.get_mut(&key) else { unreachable!("{key:?} is dirty without an entry") };
+            match &entry.wanted {
+                _ if self.is_opening || entry.wanted == entry.asked => {}
+                Some(position) => changed.push((key, position.clone())),
+                None => gone.push((key, key.index)),
+            }
+            entry.asked.clone_from(&entry.wanted);
+            if !continues {
+                entry.answering.clone_from(&entry.wanted);
+            }
+            assert!(entry.is_in_step(), "{key:?}: a request continues others that were for another position");
+            if entry.wanted.is_none() {
+                self.entries.remove(&key);
+            }
+        }
+
+        if self.is_opening {
+            changed.extend(self.entries.iter().filter_map(|(key, entry)| Some((*key, entry.wanted.clone()?))));
             self.full_count += 1;
-            first = self.full_count.checked_rem(self.asked.len()).unwrap_or(0);
+            changed.rotate_left(self.full_count.checked_rem(self.wanted_count).unwrap_or(0));
         } else {
             self.epoch = self.epoch.checked_add(1).unwrap_or(1);
         }
-        let in_turn = self.asked[first..].iter().chain(&self.asked[..first]);
-        let changed = in_turn.filter(|(key, position)| find(&before, key) != Some(position)).cloned();
-        let gone = before.iter().filter(|(key, _)| self.asked(key).is_none()).map(|(key, _)| (*key, key.index));
         FetchRequest {
             session_id: self.id,
             session_epoch,
@@ -70,7 +123,7 @@ impl Session {
 
     /// What the last request asked of a partition, in words or by leaving it as it was.
     pub(crate) fn asked(&self, key: &PartitionKey) -> Option<&FetchPartition> {
-        find(&self.asked, key)
+        self.entries.get(key)?.asked.as_ref()
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -82,10 +135,9 @@ impl Session {
         self.is_flowing && self.epoch != 0 && self.in_flight < in_flight_max
     }
 
-    /// Whether the next answer is for just these positions.
-    pub(crate) fn is_in_step(&self, wanted: &Positions) -> bool {
-        let key_and_place = |(key, at): &(PartitionKey, FetchPartition)| (*key, place(at));
-        wanted.iter().map(key_and_place).eq(self.answering.iter().map(key_and_place))
+    /// Whether the next response is for exactly the wanted positions.
+    pub(crate) fn is_in_step(&self) -> bool {
+        !self.has_failed && self.dirty.iter().all(|key| self.entries[key].is_in_step())
     }
 
     /// The leader has answered the oldest request, with this session id. Its parts follow by [`Session::advance`].
@@ -98,8 +150,9 @@ impl Session {
 
     /// What a part of that answer is for, unless it is to be ignored.
     pub(crate) fn advance(&mut self, key: &PartitionKey, answer: &PartitionData<'_>) -> Option<FetchPartition> {
-        let index = self.answering.binary_search_by_key(key, |(key, _)| *key).ok()?;
-        let next = Some(&mut self.answering[index].1).filter(|next| next.fetch_offset != NOWHERE)?;
+        let entry = self.entries.get_mut(key).filter(|_| !self.has_failed)?;
+        let next = entry.answering.as_mut().filter(|next| next.fetch_offset != NOWHERE)?;
+        self.dirty.insert(*key);
         let asked = next.clone();
         if is_setback(answer) {
             next.fetch_offset = NOWHERE;
@@ -120,7 +173,7 @@ impl Session {
     /// session and opens another.
     pub(crate) fn failed(&mut self) {
         (self.in_flight, self.epoch) = (self.in_flight - 1, 0);
-        self.answering.clear();
+        self.has_failed = true;
     }
 }
 
@@ -188,15 +241,18 @@ mod tests {
     #[test]
     fn answers_go_on_behind_each_other_until_one_cannot_be_read_to_its_end() {
         let session = &mut Session::default();
-        let at = |fetch_offset| vec![(KEY, FetchPartition { fetch_offset, ..Default::default() })];
-        session.request(at(0));
+        let at = |fetch_offset| Some(FetchPartition { fetch_offset, ..Default::default() });
+        session.want(KEY, at(0));
+        session.request();
         assert_eq!(answer(session, &batch(0)), Some(0));
-        assert_eq!([(); 3].map(|()| session.request(at(1)).continues), [false, true, true]);
+        session.want(KEY, at(1));
+        assert_eq!([(); 3].map(|()| session.request().continues), [false, true, true]);
         assert_eq!(answer(session, &batch(1)), Some(1));
         assert_eq!(answer(session, &[&batch(2)[..], &batch(3)[..30]].concat()), Some(2));
-        assert!(!session.is_in_step(&at(3)));
+        session.want(KEY, at(3));
+        assert!(!session.is_in_step());
         assert_eq!(answer(session, &batch(4)), None, "offset 3 would be missing");
         session.missed();
-        assert_eq!(session.request(at(3)).session_epoch, 0);
+        assert_eq!(session.request().session_epoch, 0);
     }
 }

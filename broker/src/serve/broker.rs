@@ -97,7 +97,7 @@ impl<S: Store> Broker<S> {
             patterns: Default::default(),
             produces: PendingProduces::default(),
             gathers: Gathers::new(),
-            sessions: Sessions::new(slots.div_ceil(usize::from(shards)), settings.incarnation, me, shards),
+            sessions: Sessions::new(slots, settings.incarnation, me, shards),
             partitions: Partitions::new(store, Arc::clone(&settings)),
             leaving: Leaving::default(),
             forgetting: Forgetting::default(),
@@ -177,7 +177,7 @@ impl<S: Store> Broker<S> {
     /// A connection goes to another shard. None of its requests is under way; later answers to it would be lost.
     pub fn depart(&mut self, conn: ConnId) -> Option<MovedState> {
         let known = self.connections.remove(conn)?;
-        let session = known.session.and_then(|id| Some((id, self.sessions.take(id)?)));
+        let session = known.session.and_then(|id| Some((id, Box::new(self.sessions.take(id)?))));
         Some(MovedState { client: known.client, session, login: known.login, software: known.software })
     }
 
@@ -187,7 +187,7 @@ impl<S: Store> Broker<S> {
             self.control(conn, Control::End("it was turned away while it moved".to_owned()));
         }
         if let Some((id, session)) = state.session
-            && self.sessions.put(id, session, self.now.mono_ms)
+            && self.sessions.put(id, *session, self.now.mono_ms)
         {
             known.session = Some(id);
         }
@@ -256,6 +256,7 @@ impl<S: Store> Broker<S> {
         while self.drive_transactions() {
             self.call_back();
         }
+        self.drive_idle_fetches();
         self.answer_followers();
         self.flush_outbox();
     }
@@ -377,6 +378,7 @@ impl<S: Store> Broker<S> {
                 }
             }
             Message::Unwatch { gather } => self.partitions.unwatch(from, gather),
+            Message::Idle(message) => self.handle_idle_message(from, message),
             Message::GroupAsk { ticket, ask } => self.group_asked(ticket, ask),
             Message::GroupTell { ticket, tell } => self.group_told(ticket, tell),
             Message::TxnAsk { ticket, ask } => self.transaction_asked(ticket, ask),

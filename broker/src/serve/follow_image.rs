@@ -53,6 +53,7 @@ impl<S: Store> Broker<S> {
         let changes = diff(&self.image, &image);
         let old = std::mem::replace(&mut self.image, image);
         self.coordinators_follow_image(&old);
+        self.sessions_follow_image(&old);
         self.settle_strays();
         if !self.image.has_same_broker_configs(&old) {
             self.configure_log_dirs();
@@ -74,6 +75,7 @@ impl<S: Store> Broker<S> {
                 (true, true) => self.configure_partition(key, &topic),
                 (false, _) => self.remove_partition(key),
             }
+            self.reassign_fetcher(key);
             if topic.internal && led != self.partitions.leads(&key) {
                 self.coordinate(&topic.name, key);
             }
@@ -88,6 +90,7 @@ impl<S: Store> Broker<S> {
         if !std::mem::replace(&mut self.has_image, true) {
             self.partitions.store_mut().forget_absent_logs();
         }
+        self.drive_idle_fetches();
         self.tell_left();
     }
 

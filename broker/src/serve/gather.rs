@@ -88,6 +88,14 @@ impl<C> Gathers<C> {
         self.next - 1
     }
 
+    pub(super) fn get(&self, id: u64) -> Option<&Gather<C>> {
+        self.by_id.get(&id).map(|gather| &**gather)
+    }
+
+    pub(super) fn get_mut(&mut self, id: u64) -> Option<&mut Gather<C>> {
+        self.by_id.get_mut(&id).map(|gather| &mut **gather)
+    }
+
     /// Keeps a gather until its last part or its deadline.
     fn open(&mut self, gather: Gather<C>) -> u64 {
         let id = self.next_id();

@@ -233,6 +233,7 @@ impl<S: Store> Broker<S> {
         self.groups.coordinator.set_partition_count(count);
         let gone: BTreeSet<Arc<str>> = old
             .topics()
+            .take_while(|_| !new.has_same_topic_ids(old))
             .filter(|topic| new.topic_by_id(topic.id).is_none())
             .map(|topic| topic.name.clone())
             .collect_set();

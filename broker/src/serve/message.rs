@@ -138,4 +138,6 @@ pub enum Message<C: Chunk> {
     Damaged(bool),
     /// Whether a recovery has left this controller an observer; sent when that changes.
     LostVote(bool),
+    /// About the idle partitions of fetch sessions.
+    Idle(super::idle_fetches::IdleMessage),
 }

@@ -19,6 +19,7 @@ pub(crate) mod group_answers;
 pub(crate) mod group_gather;
 pub(crate) mod groups;
 mod hanging;
+pub mod idle_fetches;
 pub(crate) mod leaving;
 mod local_configs;
 pub(crate) mod log_dirs;

@@ -29,12 +29,19 @@ impl<S: Store> Broker<S> {
 
     /// A copy of all counts.
     pub fn counters(&self) -> Counters {
+        let mut counters = self.counters.clone();
+        self.sessions.fetch_counts().for_each(|(topic, count)| counters.add_fetches(topic, count));
         Counters {
             appended: self.partitions.appended_ever,
             denials: self.audit.denials(),
             unclean_elections: self.controller_host.controller.as_ref().map_or(0, |it| it.unclean_elections()),
-            ..self.counters.clone()
+            ..counters
         }
+    }
+
+    /// How often this shard has accessed the state of a partition: a measure of work that is independent of the machine.
+    pub fn partition_visits(&self) -> u64 {
+        self.partitions.visits()
     }
 
     /// Each listener's name, and how many connections it has here.

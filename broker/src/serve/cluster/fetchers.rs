@@ -4,19 +4,21 @@
 //! flight while records come, and is told of flushes by fetches of their own, which want no records. A follower region's leaders fetch from the
 //! other region in the same way, and acknowledge nothing.
 
+mod assign;
+
 use super::Purpose;
 use crate::api::fetchers::{OBSERVER, REPLICA_STATE_SINCE};
 use crate::cluster::health::DirHealth;
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::io::Timer;
 use crate::limits::{FETCH_PAUSE_MS, FETCHES_IN_FLIGHT, KAFKA_ANSWERS_MS, OBSERVING_BYTES, OBSERVING_IN_FLIGHT};
-use crate::metadata::shard_of;
+use crate::partition::Partitions;
 use crate::partition::lookup::EARLIEST;
+use crate::replication::assignment::FetcherNumbers;
 use crate::replication::session::{self, Positions, Session, by_topic};
 use crate::replication::throttle::Throttle;
 use crate::settings::ClusterSettings;
 use crate::{Broker, PartitionKey, Store};
-use protocol::btree::CollectBTree;
 use protocol::messages::fetch::{FetchPartition, PartitionData, ReplicaState};
 use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{ApiVersionsRequest, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
@@ -46,6 +48,8 @@ struct Fetcher {
     broker_epoch: i64,
     /// With the epoch that the leader must hear of at once: outside the ISR the partition epoch, else the leader epoch.
     partitions: BTreeMap<PartitionKey, i32>,
+    /// Those whose position in `session` may be outdated.
+    stale: BTreeSet<PartitionKey>,
     session: Session,
     step: Step,
     pause_ms: u64,
@@ -56,21 +60,57 @@ struct Fetcher {
     unanswered_since_ms: Option<u64>,
 }
 
+impl Fetcher {
+    /// Updates the session's stale positions. `fit` adapts a position to the leader, and returns false if no request may be sent with
+    /// it. Returns whether one may be sent, and notes in `pauses` when the first backoff ends.
+    fn refresh<S: Store>(
+        &mut self,
+        partitions: &mut Partitions<S>,
+        pauses: &mut Timer,
+        fit: impl Fn(&Partitions<S>, &PartitionKey, &mut FetchPartition) -> bool,
+    ) -> bool {
+        let mut may_send = true;
+        self.stale.retain(|key| {
+            let mut backoff = Timer { now_ms: pauses.now_ms, wake_ms: u64::MAX };
+            let mut position = partitions.position(key, &mut backoff);
+            let fits = position.as_mut().is_none_or(|at| fit(partitions, key, at));
+            self.session.want(*key, position);
+            partitions.track_position(key);
+            may_send &= fits;
+            pauses.is_due(backoff.wake_ms);
+            // A backoff ends without a change to its partition.
+            !fits || backoff.wake_ms != u64::MAX
+        });
+
+        if partitions.is_cross_checked() {
+            for key in self.partitions.keys() {
+                let mut position = partitions.position(key, &mut Timer { ..*pauses });
+                position.iter_mut().for_each(|at| _ = fit(partitions, key, at));
+                assert_eq!(self.session.wanted(key), position.as_ref(), "{key:?}: the fetcher has missed a change");
+            }
+        }
+        may_send && !self.session.wants_nothing()
+    }
+}
+
 /// All of a shard.
 #[derive(Debug, Default)]
 pub(super) struct Fetchers {
     by_key: BTreeMap<FetcherKey, Fetcher>,
-    /// Which of its leader's fetchers each partition has. It keeps that one, so that no change of others interrupts it.
-    numbers: BTreeMap<(i32, PartitionKey), u8>,
-    /// The same by the leaders in another region.
-    observed_numbers: BTreeMap<(i32, PartitionKey), u8>,
+    /// The inverse of all `Fetcher::partitions`.
+    by_partition: BTreeMap<PartitionKey, FetcherKey>,
+    numbers: FetcherNumbers,
+    /// For the leaders in another region.
+    observed_numbers: FetcherNumbers,
     /// By leader: where it is, and the partitions that have flushed more than it knows.
     unacknowledged: BTreeMap<i32, (Address, BTreeSet<PartitionKey>)>,
     /// Leaders that have yet to answer an acknowledgement. The next one gathers meanwhile.
     acknowledging: BTreeSet<i32>,
     /// Leaders without our listener, of which the operator knows.
     unreachable: BTreeSet<i32>,
-    /// The image has changed since the partitions were dealt out.
+    /// Partitions that may belong to another fetcher now.
+    to_assign: BTreeSet<PartitionKey>,
+    /// Any partition may, because brokers or the other region have changed.
     pub(super) is_outdated: bool,
     pub(super) throttle: Throttle,
 }
@@ -90,15 +130,19 @@ impl<S: Store> Broker<S> {
         if self.cluster.has_left {
             return;
         }
-        if std::mem::take(&mut self.cluster.fetchers.is_outdated) {
-            self.deal_partitions(cluster);
-        }
+        self.assign_fetchers(cluster);
         let replica_id = self.settings.node_id;
         let me = ReplicaState { replica_id, replica_epoch: self.image.broker_epoch(replica_id) };
         let deadline_ms = timer.now_ms + cluster.replica_fetch_wait_max_ms + cluster.replica_socket_timeout_ms;
         let has_full_disk = self.image.health().has(DirHealth::Full);
         let (fetchers, links) = (&mut self.cluster.fetchers, &mut self.cluster.links);
         fetchers.by_key.retain(|_, fetcher| !fetcher.session.is_idle() || !fetcher.partitions.is_empty());
+        while let Some(key) = self.partitions.poll_moved() {
+            if let Some(fetcher) = fetchers.by_partition.get(&key).and_then(|it| fetchers.by_key.get_mut(it)) {
+                fetcher.stale.insert(key);
+            }
+        }
+
         for (&(leader, lane), fetcher) in &mut fetchers.by_key {
             let is_observing = matches!(lane, Lane::Observing(_));
             let is_ringlog = is_observing || self.image.is_ringlog(leader);
@@ -113,22 +157,10 @@ impl<S: Store> Broker<S> {
             let begins = fetcher.session.is_idle() && timer.is_due(fetcher.paused_until_ms.max(free_ms));
             if begins || (!fetcher.session.is_idle() && may_continue(fetcher)) {
                 let mut pauses = Timer::new(self.now);
-                let mut wanted: Positions = fetcher
-                    .partitions
-                    .keys()
-                    .filter_map(|key| Some((*key, self.partitions.position(key, &mut pauses)?)))
-                    .collect();
-                timer.is_due(pauses.wake_ms);
-                if begins
-                    && (wanted.is_empty()
-                        || (!is_ringlog && wanted.iter().any(|(_, at)| at.flushed_offset < at.fetch_offset)))
-                {
-                    continue;
-                }
-                fetcher.unanswered_since_ms.get_or_insert(timer.now_ms);
-                for (key, at) in &mut wanted {
+                let may_send = fetcher.refresh(&mut self.partitions, &mut pauses, |partitions, key, at| {
+                    let is_flushed = at.flushed_offset >= at.fetch_offset;
                     // Without records, a response still moves the log start offset, which frees space.
-                    let stays_out = has_full_disk && self.partitions.stays_out(key);
+                    let stays_out = has_full_disk && partitions.stays_out(key);
                     at.partition_max_bytes = if stays_out { 0 } else { cluster.replica_fetch_max_bytes };
                     if !is_ringlog || is_observing {
                         (at.flushed_offset, at.partition_epoch) = (-1, -1);
@@ -137,11 +169,17 @@ impl<S: Store> Broker<S> {
                     if !cluster.selects_by_rack || is_observing {
                         at.high_watermark = i64::MAX;
                     }
+                    is_ringlog || is_flushed
+                });
+                timer.is_due(pauses.wake_ms);
+                if begins && !may_send {
+                    continue;
                 }
+
+                fetcher.unanswered_since_ms.get_or_insert(timer.now_ms);
                 fetcher.patient_until_ms =
                     (!is_ringlog && fetcher.step != Step::Hurried).then_some(timer.now_ms + KAFKA_ANSWERS_MS);
-                fetcher.step =
-                    if begins || fetcher.session.is_in_step(&wanted) { Step::Current } else { Step::Outdated };
+                fetcher.step = if begins || fetcher.session.is_in_step() { Step::Current } else { Step::Outdated };
                 while fetcher.session.is_idle() || may_continue(fetcher) {
                     let request = FetchRequest {
                         replica_state: if is_observing {
@@ -156,7 +194,7 @@ impl<S: Store> Broker<S> {
                             Lane::Observing(_) => OBSERVING_BYTES,
                             _ => cluster.replica_fetch_response_max_bytes,
                         },
-                        ..fetcher.session.request(wanted.clone())
+                        ..fetcher.session.request()
                     };
                     links.call(
                         &fetcher.to,
@@ -215,77 +253,6 @@ impl<S: Store> Broker<S> {
         }
     }
 
-    /// Gives each partition that is followed here to its fetcher.
-    fn deal_partitions(&mut self, cluster: &ClusterSettings) {
-        let (me, image, fetchers) = (self.settings.node_id, &self.image, &mut self.cluster.fetchers);
-        let mut dealt: BTreeMap<FetcherKey, BTreeMap<PartitionKey, i32>> =
-            fetchers.by_key.keys().map(|key| (*key, BTreeMap::new())).collect_map();
-        let all = image.topics().flat_map(|topic| topic.partitions.iter().map(move |state| (topic, state)));
-        let (led, followed): (Vec<_>, Vec<_>) = all
-            .filter(|(_, state)| state.leader >= 0 && state.replicas.contains(&me))
-            .map(|(topic, state)| (topic, state, PartitionKey { topic: topic.id, index: state.partition_id }))
-            .filter(|(.., key)| shard_of(key.topic, key.index, self.shards) == self.me)
-            .partition(|(_, state, _)| state.leader == me);
-        let peer = self.cluster.region.peer.as_ref().filter(|_| image.region_role().follows());
-        let observed: Vec<_> = led.iter().filter_map(|(.., key)| Some((*key, peer?.leader(*key)?))).collect();
-        for (.., key) in led.iter().filter(|(.., key)| peer.is_some_and(|peer| peer.leader(*key).is_none())) {
-            self.partitions.observe_nothing(key, peer.is_some_and(|peer| peer.has(key.topic)));
-        }
-        let of_leaders = observed.iter().map(|(key, (leader, _))| (*leader, *key));
-        fetchers.observed_numbers =
-            spread(&fetchers.observed_numbers, of_leaders, |_| cluster.fetchers_from(image.layers(), true));
-        for (key, (leader, epoch)) in observed {
-            self.partitions.observe(&key, epoch);
-            dealt
-                .entry((leader, Lane::Observing(fetchers.observed_numbers[&(leader, key)])))
-                .or_default()
-                .insert(key, epoch);
-        }
-        let count = |leader| cluster.fetchers_from(image.layers(), image.is_ringlog(leader));
-        fetchers.numbers =
-            spread(&fetchers.numbers, followed.iter().map(|(_, state, key)| (state.leader, *key)), count);
-        for (topic, state, key) in followed {
-            let number = fetchers.numbers[&(state.leader, key)];
-            let (lane, epoch) = if state.isr.contains(&me) {
-                (Lane::InSync(number), state.leader_epoch)
-            } else if topic.settings.follower_throttled_replicas.has(key.index, me) {
-                (Lane::Throttled, state.partition_epoch)
-            } else {
-                (Lane::CatchingUp(number), state.partition_epoch)
-            };
-            dealt.entry((state.leader, lane)).or_default().insert(key, epoch);
-        }
-        for ((leader, lane), mut partitions) in dealt {
-            let listener = &cluster.inter_broker_listener_name;
-            let is_observing = matches!(lane, Lane::Observing(_));
-            let to = match peer {
-                _ if !is_observing => {
-                    image.endpoint(leader, listener).map(|at| Address { host: at.host, port: at.port })
-                }
-                peer => peer.and_then(|peer| peer.address(leader)).cloned(),
-            };
-            if to.is_none() && !std::mem::take(&mut partitions).is_empty() && fetchers.unreachable.insert(leader) {
-                tracing::error!(
-                    "broker {leader} has no listener {listener}, so nothing is replicated from it; see inter.broker.listener.name"
-                );
-            }
-            let fetcher = fetchers.by_key.entry((leader, lane)).or_default();
-            let (to, broker_epoch) =
-                (to.unwrap_or_default(), if is_observing { 0 } else { image.broker_epoch(leader) });
-            // A machine that lost its power closes no connection.
-            let is_gone =
-                !(is_observing || image.is_alive(leader)) || (fetcher.broker_epoch, &fetcher.to) != (broker_epoch, &to);
-            let is_unwanted =
-                |of| (of == lane && (is_gone || partitions.is_empty())) || (of == Lane::Acknowledgements && is_gone);
-            self.cluster.links.hang_up(|at, of| *at == fetcher.to && is_unwanted(of));
-            if partitions.iter().any(|(key, epoch)| fetcher.partitions.get(key) != Some(epoch)) {
-                (fetcher.pause_ms, fetcher.paused_until_ms) = (0, 0);
-                fetcher.step = fetcher.step.max(Step::Outdated);
-            }
-            (fetcher.to, fetcher.broker_epoch, fetcher.partitions) = (to, broker_epoch, partitions);
-        }
-    }
-
     pub(super) fn fetch_answered(
         &mut self,
         (leader, lane): FetcherKey,
@@ -326,6 +293,7 @@ impl<S: Store> Broker<S> {
             if session::is_setback(answer) {
                 fetcher.step = fetcher.step.max(Step::Outdated);
             } else if !is_taken {
+                fetcher.stale.insert(key);
                 fetcher.session.missed();
                 fetcher.step = fetcher.step.max(Step::Outdated);
             }
@@ -397,23 +365,6 @@ impl<S: Store> Broker<S> {
     }
 }
 
-/// Gives each partition the number that it `had`, or else the one that fewest have among the `count` of its leader.
-fn spread(
-    had: &BTreeMap<(i32, PartitionKey), u8>,
-    partitions: impl Iterator<Item = (i32, PartitionKey)>,
-    count: impl Fn(i32) -> u8,
-) -> BTreeMap<(i32, PartitionKey), u8> {
-    let (old, new): (Vec<_>, Vec<_>) = partitions.partition(|it| had.contains_key(it));
-    let mut loads: BTreeMap<(i32, u8), usize> = BTreeMap::new();
-    let give = |partition @ (leader, _): (i32, PartitionKey)| {
-        let emptiest = || (0..count(leader)).min_by_key(|number| loads.get(&(leader, *number))).unwrap_or(0);
-        let number = had.get(&partition).copied().unwrap_or_else(emptiest);
-        *loads.entry((leader, number)).or_default() += 1;
-        (partition, number)
-    };
-    old.into_iter().chain(new).map(give).collect_map()
-}
-
 pub(super) fn answers<'r, 'a>(
     response: &'r FetchResponse<'a>,
 ) -> impl Iterator<Item = (PartitionKey, &'r PartitionData<'a>)> {
@@ -428,18 +379,4 @@ pub(super) fn fetch_call(request: FetchRequest<'static>) -> Call {
             request.replica_id = std::mem::take(&mut request.replica_state).replica_id;
         }
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn partitions_keep_their_fetchers_and_new_ones_fill_the_gaps() {
-        let of = |leader, index| (leader, PartitionKey { topic: protocol::Uuid::ZERO, index });
-        let first = spread(&BTreeMap::new(), [of(1, 0), of(1, 1), of(1, 2), of(1, 3), of(2, 4)].into_iter(), |_| 3);
-        assert!(first.values().eq(&[0, 1, 2, 0, 0]));
-        let second = spread(&first, [of(1, 0), of(1, 2), of(1, 3), of(1, 4), of(2, 1)].into_iter(), |_| 3);
-        assert!(second.values().eq(&[0, 2, 0, 1, 0]));
-    }
 }

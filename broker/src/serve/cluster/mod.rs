@@ -272,9 +272,13 @@ impl<S: Store> Broker<S> {
             .hang_up(|to, lane| matches!(lane, Lane::Changes | Lane::Forwarding) && Some(to) != controller);
         self.partitions.leader_throttle.configure(&self.image, "leader.replication.throttled.rate", self.shards);
         self.cluster.fetchers.throttle.configure(&self.image, "follower.replication.throttled.rate", self.shards);
-        if !self.image.has_same_topics(old) || !std::ptr::eq(self.image.members(), old.members()) {
-            self.cluster.fetchers.is_outdated = true;
+        let has_same_members = self.image.has_same_members(old);
+        self.cluster.fetchers.is_outdated |= !has_same_members;
+        if !self.image.has_same_topics(old) || !has_same_members {
             self.hang_up_on_fenced();
+        }
+        if !has_same_members || self.image.features() != old.features() {
+            self.partitions.unsettle_all();
         }
         if self.image.health() != old.health() || self.image.controller_address() != old.controller_address() {
             self.partitions.wants_review = true;

@@ -1,4 +1,4 @@
-//! A look at all partitions of a shard, now and then and when one asks for it: what the controller has to be told of ISRs,
+//! A look at a shard's unsettled partitions, now and then and when one asks for it: what the controller has to be told of ISRs,
 //! logs and directories, which replicas are copied anew, and the high watermarks for the next start.
 
 use super::Purpose;
@@ -63,6 +63,7 @@ impl<S: Store> Broker<S> {
             // Replicas may have been created in that directory, or moved away from it.
             self.partitions.follow_health(&self.image);
         }
+        self.partitions.review_idle_followers(cluster);
         self.review_isolation(cluster);
         if self.image.generation() > 0 {
             self.partitions.abort_inherited(self.now.wall_ms);
@@ -78,6 +79,7 @@ impl<S: Store> Broker<S> {
         self.partitions.salvage_elected(&self.image);
         self.report(&me, cluster, timer);
         let mut care = self.partitions.care(&self.image, &cluster.directory_ids);
+        self.partitions.settle(&self.image, cluster);
         if timer.now_ms < self.cluster.review.assign_ms || self.image.metadata_version() < DIRECTORIES_SINCE {
             return;
         }
@@ -159,6 +161,9 @@ impl<S: Store> Broker<S> {
 
     /// Has the high watermarks kept, if they have changed.
     pub(in crate::serve) fn store_high_watermarks(&mut self) {
+        if !self.partitions.has_checkpoint_changes() && !self.cluster.review.stored.is_empty() {
+            return;
+        }
         let bytes = self.partitions.high_watermarks().encode();
         if bytes != self.cluster.review.stored {
             self.cluster.review.stored.clone_from(&bytes);

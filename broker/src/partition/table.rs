@@ -1,0 +1,164 @@
+//! The open partitions of a shard, with change tracking.
+//!
+//! Every mutable access counts as a change, so code that modifies a partition cannot forget to report it. A subscription fires once:
+//! until it is renewed, further changes to a busy partition cost one branch.
+
+use super::PartitionKey;
+use super::ask::{FetchAsk, PartTicket};
+use super::state::Partition;
+use crate::limits::CROSS_CHECK_PARTITIONS_MAX;
+use rustc_hash::FxHashMap;
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Bound, Index};
+
+/// Keeps state that is derived from partitions, and updates it only for those that changed.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Subscriber {
+    IdleWatches,
+    Review,
+    Fetchers,
+    Checkpoint,
+}
+
+const SUBSCRIBER_COUNT: usize = Subscriber::Checkpoint as usize + 1;
+
+/// The changed partitions, by subscriber.
+type Changes = [BTreeSet<PartitionKey>; SUBSCRIBER_COUNT];
+
+#[derive(Debug)]
+struct Entry<C> {
+    partition: Partition<C>,
+    /// A bit for each subscriber that is notified of the next change.
+    subscribers: u8,
+}
+
+#[derive(Debug)]
+pub(super) struct PartitionTable<C> {
+    entries: FxHashMap<PartitionKey, Box<Entry<C>>>,
+    /// The keys of `entries`, for iteration in a deterministic order.
+    keys: BTreeSet<PartitionKey>,
+    changes: Changes,
+    /// Subscribers that are notified when a partition is opened or closed.
+    standing: &'static [Subscriber],
+    visits: Cell<u64>,
+}
+
+impl<C> PartitionTable<C> {
+    pub(super) fn new(standing: &'static [Subscriber]) -> Self {
+        let (entries, keys, changes, visits) = Default::default();
+        PartitionTable { entries, keys, changes, standing, visits }
+    }
+
+    pub(super) fn contains_key(&self, key: &PartitionKey) -> bool {
+        self.get(key).is_some()
+    }
+
+    pub(super) fn get(&self, key: &PartitionKey) -> Option<&Partition<C>> {
+        self.visits.set(self.visits.get() + 1);
+        self.entries.get(key).map(|entry| &entry.partition)
+    }
+
+    pub(super) fn get_mut(&mut self, key: &PartitionKey) -> Option<&mut Partition<C>> {
+        *self.visits.get_mut() += 1;
+        let entry = self.entries.get_mut(key)?;
+        if entry.subscribers != 0 {
+            notify(&mut self.changes, *key, std::mem::take(&mut entry.subscribers));
+        }
+        Some(&mut entry.partition)
+    }
+
+    /// The fetches that wait at a partition. No subscriber depends on them, so this is not a change.
+    pub(super) fn watches_mut(&mut self, key: &PartitionKey) -> Option<&mut BTreeMap<PartTicket, FetchAsk>> {
+        *self.visits.get_mut() += 1;
+        self.entries.get_mut(key).map(|entry| &mut entry.partition.watches)
+    }
+
+    pub(super) fn insert(&mut self, key: PartitionKey, partition: Partition<C>) {
+        self.entries.insert(key, Box::new(Entry { partition, subscribers: 0 }));
+        self.keys.insert(key);
+        self.announce(key);
+    }
+
+    pub(super) fn remove(&mut self, key: &PartitionKey) -> Option<Partition<C>> {
+        self.keys.remove(key);
+        self.announce(*key);
+        self.entries.remove(key).map(|entry| entry.partition)
+    }
+
+    /// Notifies the standing subscribers of a partition, which need not be open.
+    pub(super) fn announce(&mut self, key: PartitionKey) {
+        for subscriber in self.standing {
+            self.changes[*subscriber as usize].insert(key);
+        }
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &PartitionKey> {
+        self.iter().map(|(key, _)| key)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&PartitionKey, &Partition<C>)> {
+        self.iter_after(None)
+    }
+
+    pub(super) fn iter_after(
+        &self,
+        after: Option<PartitionKey>,
+    ) -> impl Iterator<Item = (&PartitionKey, &Partition<C>)> {
+        self.keys
+            .range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))
+            .map(|key| (key, &self[key]))
+    }
+
+    /// Modifies every partition, in the order of their keys.
+    pub(super) fn update_all(&mut self, mut update: impl FnMut(PartitionKey, &mut Partition<C>)) {
+        for key in Vec::from_iter(self.keys.iter().copied()) {
+            self.get_mut(&key).into_iter().for_each(|partition| update(key, partition));
+        }
+    }
+
+    /// The subscriber is up to date with this partition, and is notified of its next change.
+    pub(super) fn subscribe(&mut self, subscriber: Subscriber, key: &PartitionKey) {
+        self.changes[subscriber as usize].remove(key);
+        if let Some(entry) = self.entries.get_mut(key) {
+            entry.subscribers |= 1 << subscriber as u8;
+        }
+    }
+
+    /// The partitions of which the subscriber was notified. Some may be closed.
+    pub(super) fn changed(&self, subscriber: Subscriber) -> &BTreeSet<PartitionKey> {
+        &self.changes[subscriber as usize]
+    }
+
+    /// Removes one of them, without renewing the subscription.
+    pub(super) fn pop_changed(&mut self, subscriber: Subscriber) -> Option<PartitionKey> {
+        self.changes[subscriber as usize].pop_first()
+    }
+
+    /// The number of accesses so far.
+    pub(super) fn visits(&self) -> u64 {
+        self.visits.get()
+    }
+
+    /// Whether incremental state is compared with a full scan.
+    pub(super) fn is_cross_checked(&self) -> bool {
+        cfg!(debug_assertions) && self.keys.len() <= CROSS_CHECK_PARTITIONS_MAX
+    }
+}
+
+impl<C> Index<&PartitionKey> for PartitionTable<C> {
+    type Output = Partition<C>;
+
+    fn index(&self, key: &PartitionKey) -> &Partition<C> {
+        let Some(partition) = self.get(key) else { unreachable!("{key:?} is not open") };
+        partition
+    }
+}
+
+fn notify(changes: &mut Changes, key: PartitionKey, subscribers: u8) {
+    for (bit, changed) in changes.iter_mut().enumerate() {
+        if subscribers & (1 << bit) != 0 {
+            changed.insert(key);
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Connects fetch sessions with the shards that watch their idle partitions.
+//!
+//! ```text
+//!  session's shard                         partition's shard
+//!  several fetches found nothing ─ Watch ─► keeps the fetch, and evaluates it when the partition changes
+//!  the partition is active again ◄─ Fired ─ the result would differ
+//!  a fetch is waiting ───────────── Join ─► reads and watches, as for the other parts of that fetch
+//! ```
+
+use super::gather::{AskedTopic, GatherKind};
+use crate::api::k01_fetch::FetchWait;
+use crate::connections::sessions::{Place, Told, TopicRef, Want};
+use crate::io::{ConnId, ShardId};
+use crate::metadata::MetadataImage;
+use crate::partition::ask::{FetchAsk, Fetched, Fetcher, PartTicket, Tell};
+use crate::partition::idle::{IdleFetch, WatchCommand, WatchId};
+use crate::{Broker, Effect, Message, PartitionKey, Store};
+use protocol::{ApiKey, ErrorCode};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// A message about the idle partitions of fetch sessions.
+#[derive(Debug)]
+pub struct IdleMessage(Body);
+
+#[derive(Debug)]
+enum Body {
+    Commands(Vec<(i32, WatchCommand)>),
+    Fired(Vec<(i32, WatchId)>),
+    Join(Vec<(PartTicket, PartitionKey, FetchAsk)>),
+}
+
+impl<S: Store> Broker<S> {
+    /// Delivers the sessions' commands, and reports the watches that have fired.
+    pub(crate) fn drive_idle_fetches(&mut self) {
+        self.flush_session_outbox();
+        while let Some((shard, fired)) = self.partitions.poll_fired_watches() {
+            self.send_idle(shard, Body::Fired(fired));
+        }
+    }
+
+    pub(super) fn handle_idle_message(&mut self, from: ShardId, message: IdleMessage) {
+        match message.0 {
+            Body::Commands(commands) => {
+                commands
+                    .into_iter()
+                    .for_each(|(id, command)| self.partitions.handle_watch_command((from, id), command));
+            }
+            Body::Fired(fired) => self.watches_fired(fired),
+            Body::Join(parts) => {
+                parts.into_iter().for_each(|(ticket, key, ask)| self.partitions.join_fetch(ticket, key, ask));
+                self.drain_partitions();
+            }
+        }
+    }
+
+    /// Makes the partitions idle for which a fetch that is complete, and those before it, have found nothing.
+    pub(crate) fn watch_quiet_partitions(&mut self, session_id: i32, conn: ConnId, wait: &FetchWait) {
+        for (place, want, told) in self.sessions.take_quiet(session_id) {
+            let Ok((location, fetch)) = self.resolve_idle(conn, wait, &place, &want, told) else { continue };
+            // The owner would refuse a client that is behind, which might lose its turn meanwhile.
+            let is_at_end = match fetch.ask.fetcher {
+                Fetcher::Replica(_) => want.flushed >= told.high_watermark.max(want.offset),
+                _ if fetch.ask.read_committed => want.offset >= told.last_stable_offset,
+                _ => want.offset >= told.high_watermark,
+            };
+            if is_at_end {
+                self.sessions.watch(session_id, place, location, fetch);
+            }
+        }
+        self.flush_session_outbox();
+    }
+
+    /// Fetches depend on ACLs and broker registrations, whose changes fire no watch.
+    pub(super) fn sessions_follow_image(&mut self, old: &MetadataImage) {
+        if !self.image.has_same_members(old) || !Arc::ptr_eq(&self.image.clients().acls, &old.clients().acls) {
+            self.sessions.revalidate();
+        }
+    }
+
+    fn flush_session_outbox(&mut self) {
+        while let Some((owner, commands)) = self.sessions.outbox.commands.pop_first() {
+            self.send_idle(owner, Body::Commands(commands));
+        }
+        while let Some((topic, count)) = self.sessions.outbox.fetch_counts.pop() {
+            self.counters.add_fetches(topic, count);
+        }
+    }
+
+    fn watches_fired(&mut self, fired: Vec<(i32, WatchId)>) {
+        let (mut joins, mut failures) = (BTreeMap::<ShardId, Vec<_>>::new(), Vec::new());
+        for (session_id, watch) in fired {
+            let Some((id, place, want, told)) = self.sessions.watch_fired(session_id, watch) else { continue };
+            let Some(gather) = self.gathers.get(id) else { continue };
+            let GatherKind::Fetch(wait) = &gather.kind else { unreachable!("gather ids are not reused") };
+            marks::reached!("broker: an idle partition joined a waiting fetch");
+
+            let ticket = PartTicket { shard: self.me, gather: id, slot: gather.slots.len() as u32 };
+            let resolved = self.resolve_idle(gather.origin.conn, wait, &place, &want, told);
+            match resolved {
+                Ok(((owner, key), fetch)) => joins.entry(owner).or_default().push((ticket, key, fetch.ask)),
+                Err(code) => failures.push((ticket, code)),
+            }
+            self.add_fetch_slot(id, (place, want), told, resolved.ok().map(|((owner, _), _)| owner));
+        }
+
+        // What can complete a fetch comes last, so that no Join follows the Unwatch of its fetch.
+        let local = joins.remove_entry(&self.me);
+        for (owner, parts) in joins.into_iter().chain(local) {
+            self.send_idle(owner, Body::Join(parts));
+        }
+        for (ticket, code) in failures {
+            self.tell(ticket, Tell::Fetched(Fetched::failed(code)));
+        }
+    }
+
+    /// The slot starts with what the client already has, so the response never waits for it.
+    fn add_fetch_slot(&mut self, id: u64, (place, want): (Place, Want), told: Told, owner: Option<ShardId>) {
+        let Some(gather) = self.gathers.get_mut(id) else { return };
+        let GatherKind::Fetch(wait) = &mut gather.kind else { return };
+        let (name, id) = place.0.name_and_id();
+        match gather.topics.last_mut().filter(|last| last.id == id && last.name == name) {
+            Some(last) => last.partitions.push(place.1),
+            None => gather.topics.push(AskedTopic { name, id, partitions: smallvec::smallvec![place.1] }),
+        }
+
+        let Told { high_watermark, last_stable_offset, log_start } = told;
+        let unchanged = Fetched { high_watermark, last_stable_offset, log_start, ..Fetched::failed(ErrorCode::None) };
+        gather.slots.push(Some(Tell::Fetched(unchanged)));
+        wait.places.push((place, want));
+        if let Some(owner) = owner.filter(|owner| !wait.watchers.contains(owner)) {
+            wait.watchers.push(owner);
+        }
+    }
+
+    /// Authorizes and locates one partition of a session.
+    fn resolve_idle(
+        &self,
+        conn: ConnId,
+        wait: &FetchWait,
+        (topic, index): &(TopicRef, i32),
+        want: &Want,
+        told: Told,
+    ) -> Result<((ShardId, PartitionKey), IdleFetch), ErrorCode> {
+        let client = &self.connections.by_id.get(&conn).ok_or(ErrorCode::NetworkException)?.client;
+        let access = self.access_of(client, ApiKey::Fetch);
+        let topic = topic.authorize(&if wait.is_replica { access.as_node() } else { access })?;
+        let ask = wait.part(&self.image, &topic, *index, want)?;
+        let state = topic.partition(*index).filter(|_| !self.image.is_alone());
+        let fetch = IdleFetch { ask, told, partition_epoch: state.map_or(-1, |state| state.partition_epoch) };
+        Ok((self.locate(&topic, *index)?, fetch))
+    }
+
+    fn send_idle(&mut self, to: ShardId, body: Body) {
+        if to == self.me {
+            self.handle_idle_message(to, IdleMessage(body));
+        } else {
+            self.effects.push_back(Effect::Send { to, msg: Message::Idle(IdleMessage(body)) });
+        }
+    }
+}

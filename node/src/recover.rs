@@ -2,13 +2,14 @@
 
 use crate::budget::CleanerShare;
 use crate::cluster::files::ClusterFiles;
+use crate::cluster::owners;
 use crate::kafka_folder::{self, Kafka};
 use crate::metadata_log::{self, MetadataLog, MetadataLogError, begin, released, snapshots};
 use crate::shards::ShardSettings;
 use crate::store::{self, EngineStore, Folder};
 use broker::controller::plan::{FoundTopic, TakeOver, first_image};
 use broker::log_dirs::LogDir;
-use broker::metadata::{MetadataImage, shard_of};
+use broker::metadata::{MetadataImage, ShardMap};
 use broker::partition::METADATA_LOG;
 use broker::{Broker, ShardId};
 use engine::io::Op;
@@ -18,6 +19,7 @@ use protocol::Uuid;
 use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// Ids of topics that the metadata is about to get, one a line, in the first data folder.
 const TAKE_OVER: &str = ".ringlog/take-over";
@@ -93,6 +95,8 @@ pub struct Found {
     promised: Vec<Promised>,
     /// Folders that do not say whose logs they hold, and whether they cannot be read.
     nameless: BTreeMap<PathBuf, bool>,
+    /// For the shard count that [`scan`] was given.
+    shard_map: Arc<ShardMap>,
     /// Topics that this broker has never served, for the controller.
     pub topics: Vec<FoundTopic>,
     /// What Kafka's metadata say of them.
@@ -109,6 +113,7 @@ impl Found {
             moves: Vec::new(),
             promised: not_found(&dirs),
             nameless: BTreeMap::new(),
+            shard_map: Arc::default(),
             topics: Vec::new(),
             kafka,
         };
@@ -136,18 +141,18 @@ impl Found {
         let none = Found { logs: Vec::new(), promised: Vec::new(), ..self.clone() };
         let mut shares = vec![none; shards];
         for log in &self.logs {
-            shares[owner(log.uid, log.partition, shards)].logs.push(log.clone());
+            shares[owner(&self.shard_map, log.uid, log.partition, shards)].logs.push(log.clone());
         }
         for lost in &self.promised {
-            shares[owner(Some(lost.uid), lost.partition, shards)].promised.push(lost.clone());
+            shares[owner(&self.shard_map, Some(lost.uid), lost.partition, shards)].promised.push(lost.clone());
         }
         shares
     }
 }
 
-fn owner(uid: Option<[u8; 16]>, partition: i32, shards: usize) -> usize {
+fn owner(map: &ShardMap, uid: Option<[u8; 16]>, partition: i32, shards: usize) -> usize {
     let count = u16::try_from(shards).unwrap_or(u16::MAX);
-    uid.map_or(0, |uid| usize::from(shard_of(Uuid(uid), partition, count).0))
+    uid.map_or(0, |uid| usize::from(map.owner(Uuid(uid), partition, count).0))
 }
 
 /// What was promised of logs that lie in none of the folders. Of several promises the highest counts: a log that was moved left one
@@ -179,7 +184,16 @@ pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverErr
     log::settle_moves(io, &mut dirs).await?;
     if !is_alone {
         // The controllers say which logs count, whichever broker wrote them.
-        return Ok(Found::of(dirs, Kafka::default()));
+        let found = Found::of(dirs, Kafka::default());
+        let logs = found.logs.iter().filter_map(|log| Some((log.uid?, log.partition)));
+        let mut on_disk = Vec::from_iter(logs.chain(found.promised.iter().map(|lost| (lost.uid, lost.partition))));
+        for path in data_dirs {
+            let marked = LogSet::marked_partitions(io, path).await;
+            on_disk.extend(marked.map_err(|error| RecoverError::Home { path: path.clone(), error })?);
+        }
+        let on_disk = on_disk.into_iter().map(|(uid, index)| broker::PartitionKey { topic: Uuid(uid), index });
+        let shard_map = Arc::new(owners::choose(io, settings, on_disk).await);
+        return Ok(Found { shard_map, ..found });
     }
     let metadata_dir = settings.broker.statics.get("metadata.log.dir").map(Path::new);
     let ours = MetadataLog::find(io, data).await?;
@@ -331,6 +345,7 @@ pub async fn open(
         open_metadata(io, &mut broker, ours, hints).await?;
     }
     if settings.broker.cluster.is_some() {
+        broker.adopt_shard_map(Arc::clone(&found.shard_map));
         ClusterFiles::open(io, me, &settings.data_dirs[0], &mut broker).await?;
     }
     for (log, recovered) in open_logs(io, found.logs).await {
@@ -340,7 +355,8 @@ pub async fn open(
         }
     }
     if settings.broker.cluster.is_some() {
-        let is_own = |uid, partition| owner(Some(uid), partition, settings.shards) == usize::from(me.0);
+        let is_own =
+            |uid, partition| owner(&found.shard_map, Some(uid), partition, settings.shards) == usize::from(me.0);
         let lost = broker.store_mut().logs.lost_segments(is_own).await;
         for (topic, index) in lost.map_err(|error| RecoverError::Home { path: settings.data_dirs[0].clone(), error })? {
             broker.note_truncated(broker::PartitionKey { topic: Uuid(topic), index });

@@ -11,6 +11,7 @@ mod diff;
 mod id;
 mod members;
 mod records;
+mod shards;
 
 use super::quorum::QuorumState;
 use super::record::METADATA_VERSION;
@@ -28,9 +29,11 @@ use std::sync::Arc;
 pub use apply::ApplyError;
 pub use brokers::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, directory_of};
 pub use clients::{Clients, Token, acl_record, credential_record, quota_record};
+pub(crate) use diff::diff_of_shard;
 pub use diff::{Change, PartitionChange, diff};
 pub use id::{cluster_id, random_uuid};
 pub use members::Members;
+pub use shards::ShardMap;
 
 /// Identifies one incarnation of a topic.
 pub type TopicId = Uuid;
@@ -110,6 +113,8 @@ pub struct MetadataImage {
     controller: Option<Arc<(i32, raft::Address)>>,
     /// Of this node. No record says it either.
     health: Arc<crate::cluster::health::NodeHealth>,
+    /// Of this process. Shard 0 adds it when it publishes the image.
+    shard_map: Arc<ShardMap>,
 }
 
 impl Default for MetadataImage {
@@ -138,6 +143,7 @@ impl MetadataImage {
             next_producer_id: 0,
             controller: None,
             health: Arc::default(),
+            shard_map: Arc::default(),
         }
     }
 
@@ -324,8 +330,8 @@ impl MetadataImage {
     }
 }
 
-/// The shard that owns a partition. Neighbouring partitions of a topic lie on neighbouring shards, so that a topic with
-/// as many partitions as there are shards uses all of them. Nothing on disk depends on it.
+/// The shard that owns a partition on a standalone broker; for a cluster, see [`ShardMap`]. Neighbouring partitions of a topic lie on
+/// neighbouring shards, so that a topic with as many partitions as there are shards uses all of them. Nothing on disk depends on it.
 pub fn shard_of(topic: Uuid, partition: i32, shards: u16) -> ShardId {
     assert!(shards > 0, "there is at least one shard");
     let hash = topic

@@ -19,6 +19,6 @@ pub mod snapshot;
 
 pub use coordinated::Coordinated;
 pub use image::{
-    ApplyError, Change, INTERNAL_TOPICS, MetadataImage, OFFSETS_TOPIC, PartitionChange, PartitionImage,
+    ApplyError, Change, INTERNAL_TOPICS, MetadataImage, OFFSETS_TOPIC, PartitionChange, PartitionImage, ShardMap,
     TRANSACTIONS_TOPIC, TopicId, TopicImage, cluster_id, diff, random_uuid, shard_of,
 };

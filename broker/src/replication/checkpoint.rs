@@ -13,6 +13,9 @@ use crate::PartitionKey;
 use protocol::{DecodeError, Reader};
 use std::collections::BTreeMap;
 
+/// The lowest bit of an index that makes its entry a mark.
+const PARTIAL_COPY_BIT: i32 = 1 << 29;
+
 /// Leader epoch and high watermark, by partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HighWatermarks(pub(crate) BTreeMap<PartitionKey, (i32, i64)>);
@@ -85,6 +88,15 @@ impl HighWatermarks {
         (entry.map_or(0, |(_, offset)| offset), mark.is_some() && mark >= entry)
     }
 
+    /// Groups the partitions, each with its marks.
+    pub fn group_by<K: Ord>(&self, group_of: impl Fn(PartitionKey) -> K) -> BTreeMap<K, HighWatermarks> {
+        let mut groups = BTreeMap::<K, HighWatermarks>::new();
+        for key in self.0.keys().filter(|key| (0..PARTIAL_COPY_BIT).contains(&key.index)) {
+            groups.entry(group_of(*key)).or_default().carry_over(self, *key);
+        }
+        groups
+    }
+
     /// What [`HighWatermarks::read`] takes.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -106,7 +118,7 @@ fn salvage_key(key: PartitionKey) -> PartitionKey {
 }
 
 fn partial_copy_key(key: PartitionKey) -> PartitionKey {
-    PartitionKey { index: key.index | 1 << 29, ..key }
+    PartitionKey { index: key.index | PARTIAL_COPY_BIT, ..key }
 }
 
 fn suspect_key(key: PartitionKey) -> PartitionKey {

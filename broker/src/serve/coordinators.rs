@@ -2,7 +2,7 @@
 //! begins to lead it and unloads it when that ends, and appends the coordinator's records.
 
 use crate::io::{ReadFault, ShardId};
-use crate::metadata::{Coordinated, MetadataImage, features, shard_of};
+use crate::metadata::{Coordinated, MetadataImage, features};
 use crate::partition::ask::Enlisting;
 use crate::partition::replay::ReplayOf;
 use crate::{Broker, CallBack, PartitionKey, Store};
@@ -12,7 +12,7 @@ use protocol::batch::BatchView;
 impl<S: Store> Broker<S> {
     /// The shard that coordinates a name, if this broker does; `None` as long as the topic does not exist.
     pub(crate) fn shard_coordinating(&self, kind: Coordinated, name: &str) -> Option<ShardId> {
-        kind.home(&self.image, name).map(|home| shard_of(home.topic_id, home.partition_id, self.shards))
+        kind.home(&self.image, name).map(|home| self.image.owner(home.topic_id, home.partition_id, self.shards))
     }
 
     /// This shard has a newer image than `old`, and has yet to open and close partitions.

@@ -7,8 +7,8 @@ use crate::controller::CONTROLLER;
 use crate::controller::elect::is_dispensable;
 use crate::controller::limits::SEGMENT_BYTES;
 use crate::io::ShardId;
-use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY};
-use crate::metadata::{Change, MetadataImage, PartitionChange, TopicImage, diff, shard_of};
+use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, diff_of_shard};
+use crate::metadata::{Change, MetadataImage, PartitionChange, ShardMap, TopicImage};
 use crate::partition::accept::AppendRules;
 use crate::partition::replay::ReplayOf;
 use crate::partition::{METADATA_LOG, PartitionKey};
@@ -48,9 +48,16 @@ impl<S: Store> Broker<S> {
         self.drain_partitions();
     }
 
+    /// Takes the owners by which a cluster node has recovered its logs. Call it as [`Broker::adopt`].
+    pub fn adopt_shard_map(&mut self, map: Arc<ShardMap>) {
+        assert!(!self.has_image, "partitions cannot change their shard");
+        self.cluster.has_shard_map = true;
+        self.image = Arc::new(self.image.with_shard_map(map));
+    }
+
     /// Makes `image` current on this shard: makes, configures and deletes its partitions.
     pub fn apply_image(&mut self, image: Arc<MetadataImage>) {
-        let changes = diff(&self.image, &image);
+        let changes = diff_of_shard(&self.image, &image, self.me, self.shards);
         let old = std::mem::replace(&mut self.image, image);
         self.coordinators_follow_image(&old);
         self.sessions_follow_image(&old);
@@ -64,9 +71,6 @@ impl<S: Store> Broker<S> {
             }
         }
         for PartitionChange { topic, partition, what } in changes {
-            if shard_of(topic.id, partition, self.shards) != self.me {
-                continue;
-            }
             let key = PartitionKey { topic: topic.id, index: partition };
             let (is_wanted, led) =
                 (what != Change::Removed && self.has_replica(&topic, partition), self.partitions.leads(&key));
@@ -96,7 +100,11 @@ impl<S: Store> Broker<S> {
 
     /// Makes `image` current here and sends it to all other shards, each of which answers `ImageApplied`.
     pub fn publish_image(&mut self, image: &Arc<MetadataImage>) {
-        let image = &self.with_standalone_health(image);
+        let image = &if !self.cluster.has_shard_map || self.shards == 1 {
+            self.with_standalone_health(image)
+        } else {
+            Arc::new(image.with_owners_after(&self.image, self.shards))
+        };
         self.apply_image(Arc::clone(image));
         self.effects.push_back(Effect::Published);
         for to in (0..self.shards).map(ShardId).filter(|shard| *shard != self.me) {

@@ -7,7 +7,7 @@ use crate::Broker;
 use crate::Message;
 use crate::api;
 use crate::io::{Origin, ShardId};
-use crate::metadata::{TopicImage, shard_of};
+use crate::metadata::TopicImage;
 use crate::partition::PartitionKey;
 use crate::partition::ask::{Ask, AskPart, PartTicket, Tell};
 use crate::request::Header;
@@ -171,7 +171,7 @@ impl<S: Store> Broker<S> {
     /// Where a partition of `topic` lives.
     pub(crate) fn locate(&self, topic: &TopicImage, index: i32) -> Result<(ShardId, PartitionKey), ErrorCode> {
         topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        Ok((shard_of(topic.id, index, self.shards), PartitionKey { topic: topic.id, index }))
+        Ok((self.image.owner(topic.id, index, self.shards), PartitionKey { topic: topic.id, index }))
     }
 
     /// Sends the parts of a request to their owners and answers it once all, or the deadline, have come.

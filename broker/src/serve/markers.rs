@@ -1,6 +1,6 @@
 //! The markers of this shard's coordinator on their way to the leaders of their partitions: here, on other shards, on other brokers.
 
-use crate::metadata::{Coordinated, shard_of};
+use crate::metadata::Coordinated;
 use crate::partition::ask::{Ask, MarkAsk, PartTicket};
 use crate::txn::coordinator::Markers;
 use crate::txn::state::BUMPS_SINCE;
@@ -36,7 +36,12 @@ impl<S: Store> Broker<S> {
                 None => self.transactions.coordinator.marked(self.now, &markers.id, markers.round, at, Ok(())),
                 Some(state) if self.image.is_alone() || state.leader == self.settings.node_id => {
                     let key = PartitionKey { topic: state.topic_id, index: at.partition };
-                    asks.push((shard_of(key.topic, key.index, self.shards), asks.len() as u32, key, Ask::Mark(ask)));
+                    asks.push((
+                        self.image.owner(key.topic, key.index, self.shards),
+                        asks.len() as u32,
+                        key,
+                        Ask::Mark(ask),
+                    ));
                     local.partitions.push(at.clone());
                 }
                 Some(state) => others.entry(state.leader).or_insert_with(none).partitions.push(at.clone()),

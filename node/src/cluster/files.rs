@@ -8,6 +8,7 @@ use crate::metadata_log::{self, FILE_BYTES_MAX, FOLDER, MetadataLogError};
 use crate::recover::RecoverError;
 use crate::store::EngineStore;
 use broker::cluster::{ClusterInput, FoundMetadata, Predecessors, incarnation_id};
+use broker::metadata::ShardMap;
 use broker::replication::checkpoint::HighWatermarks;
 use broker::{Broker, Input, PartitionKey, ShardId};
 use engine::log;
@@ -190,6 +191,37 @@ pub async fn high_watermarks(io: &Io, data: &Path) -> Result<HighWatermarks, Met
         }
     }
     Ok(all)
+}
+
+/// Moves the entries of partitions that change their shard into the new owner's file. The old owner may write its first checkpoint
+/// earlier than the new one, and a crash in between would lose them.
+pub(super) async fn hand_over_high_watermarks(io: &Io, data: &Path, map: &ShardMap, shards: u16) -> io::Result<()> {
+    let path = |shard: ShardId| data.join(PRIVATE).join(format!("{HIGH_WATERMARKS}{}", shard.0));
+    let (mut before, mut all) = (Vec::new(), HighWatermarks::default());
+    for shard in (0..shards).map(ShardId) {
+        let bytes = read_sealed(io, &path(shard)).await?;
+        let _ = all.read(&bytes);
+        before.push(bytes);
+    }
+    let mut by_owner = all.group_by(|key| map.owner(key.topic, key.index, shards));
+
+    let mut shrinking = Vec::new();
+    for (shard, before) in (0..).map(ShardId).zip(before) {
+        let mut entries = by_owner.remove(&shard).unwrap_or_default();
+        let after = entries.encode();
+        let _ = entries.read(&before);
+        let both = entries.encode();
+        if both != before {
+            log::replace(io, &path(shard), log::seal_copy(&both)).await?;
+        }
+        shrinking.extend((after != both).then_some((shard, after)));
+    }
+
+    // Every entry is durable at its owner now. A copy that stayed behind could revive a mark that the owner has cleared.
+    for (shard, after) in shrinking {
+        log::replace(io, &path(shard), log::seal_copy(&after)).await?;
+    }
+    Ok(())
 }
 
 /// Who had the folder.

@@ -9,6 +9,7 @@ pub mod files;
 pub mod format;
 pub mod join;
 pub mod lost_quorum;
+pub(crate) mod owners;
 pub mod quorum_log;
 pub mod refusals;
 

@@ -1,6 +1,8 @@
 //! What a newer image changes for the partitions.
 
 use super::{MetadataImage, TopicImage};
+use crate::io::ShardId;
+use protocol::Uuid;
 use std::sync::Arc;
 
 /// What happened to one partition between two images.
@@ -27,39 +29,67 @@ pub enum Change {
 
 /// What changed from `old` to `new`. Removals come first, so that a topic made again under its name finds it free.
 pub fn diff(old: &MetadataImage, new: &MetadataImage) -> Vec<PartitionChange> {
-    if Arc::ptr_eq(&old.topics, &new.topics) {
-        return Vec::new();
-    }
-    let mut changes = Vec::new();
-    for topic in old.topics().filter(|topic| !new.ids.contains_key(&topic.id)) {
-        push_all(&mut changes, topic, 0, |_| Some(Change::Removed));
-    }
-    for topic in new.topics() {
-        match old.topic_by_id(topic.id) {
-            None => push_all(&mut changes, topic, 0, |_| Some(Change::Created)),
-            Some(before) if Arc::ptr_eq(before, topic) => {}
-            Some(before) => {
-                let settings_differ = before.settings != topic.settings;
-                push_all(&mut changes, topic, 0, |index| match before.partitions.get(index) {
-                    None => Some(Change::Created),
-                    Some(was) if settings_differ || *was != topic.partitions[index] => Some(Change::Changed),
-                    Some(_) => None,
-                });
-            }
-        }
-    }
-    changes
+    diff_where(old, new, |_, _, _| true)
 }
 
-fn push_all(
-    changes: &mut Vec<PartitionChange>,
-    topic: &Arc<TopicImage>,
-    from: i32,
-    what: impl Fn(usize) -> Option<Change>,
-) {
-    for (partition, index) in (from..).zip(0..topic.partitions.len()) {
-        if let Some(what) = what(index) {
+/// As [`diff`], for the partitions of one shard out of `shards`.
+pub(crate) fn diff_of_shard(
+    old: &MetadataImage,
+    new: &MetadataImage,
+    shard: ShardId,
+    shards: u16,
+) -> Vec<PartitionChange> {
+    diff_where(old, new, |image, topic, partition| image.owner(topic, partition, shards) == shard)
+}
+
+/// The topics that only `old` has.
+pub(super) fn removed_topics<'a>(
+    old: &'a MetadataImage,
+    new: &MetadataImage,
+) -> impl Iterator<Item = &'a Arc<TopicImage>> {
+    old.topics().take_while(|_| !new.has_same_topic_ids(old)).filter(|topic| !new.ids.contains_key(&topic.id))
+}
+
+/// The topics of `new` that may differ in `old`, each after its version there.
+pub(super) fn changed_topics<'a>(
+    old: &'a MetadataImage,
+    new: &'a MetadataImage,
+) -> impl Iterator<Item = (Option<&'a Arc<TopicImage>>, &'a Arc<TopicImage>)> {
+    // Both are ordered by name, so an unchanged topic costs one comparison of pointers.
+    let mut olds = old.topics().peekable();
+    new.topics().take_while(|_| !new.has_same_topics(old)).filter_map(move |topic| {
+        while let Some(before) = olds.next_if(|before| Arc::ptr_eq(before, topic) || before.name <= topic.name) {
+            if Arc::ptr_eq(before, topic) {
+                return None;
+            }
+        }
+        Some((old.topic_by_id(topic.id), topic))
+    })
+}
+
+/// `is_wanted` gets an image that has the partition.
+fn diff_where(
+    old: &MetadataImage,
+    new: &MetadataImage,
+    is_wanted: impl Fn(&MetadataImage, Uuid, i32) -> bool,
+) -> Vec<PartitionChange> {
+    let mut changes = Vec::new();
+    for topic in removed_topics(old, new) {
+        for partition in (0..).take(topic.partitions.len()).filter(|index| is_wanted(old, topic.id, *index)) {
+            changes.push(PartitionChange { topic: Arc::clone(topic), partition, what: Change::Removed });
+        }
+    }
+
+    for (before, topic) in changed_topics(old, new) {
+        let settings_differ = before.is_some_and(|before| before.settings != topic.settings);
+        for (partition, state) in (0..).zip(&topic.partitions).filter(|(index, _)| is_wanted(new, topic.id, *index)) {
+            let what = match before.and_then(|before| before.partition(partition)) {
+                None => Change::Created,
+                Some(was) if settings_differ || was != state => Change::Changed,
+                Some(_) => continue,
+            };
             changes.push(PartitionChange { topic: Arc::clone(topic), partition, what });
         }
     }
+    changes
 }

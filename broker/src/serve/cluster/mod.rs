@@ -77,6 +77,8 @@ pub(crate) struct Cluster<C> {
     fetchers: fetchers::Fetchers,
     region: region::Region,
     review: review::Review,
+    /// The host has recovered its logs by a shard map. Otherwise it relies on `shard_of`.
+    pub(super) has_shard_map: bool,
     is_stranded: bool,
     /// The shards of this node that have a replica awaiting repair.
     damaged_shards: Vec<ShardId>,
@@ -101,6 +103,7 @@ impl<C: Chunk> Cluster<C> {
             fetchers: Default::default(),
             region: Default::default(),
             review: Default::default(),
+            has_shard_map: false,
             is_stranded: false,
             damaged_shards: Vec::new(),
             has_lost_vote: false,

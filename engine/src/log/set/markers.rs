@@ -23,6 +23,12 @@ pub(super) struct Marker {
 }
 
 impl LogSet {
+    /// The topic ids and partitions that have a marker in the log directory `data`.
+    pub async fn marked_partitions(io: &Io, data: &Path) -> io::Result<Vec<([u8; 16], i32)>> {
+        let entries = tasks::list(io, &names::private(data)).await?;
+        Ok(entries.iter().filter_map(|entry| parse(&entry.name)).map(|(uid, partition, _)| (uid, partition)).collect())
+    }
+
     /// The topic ids and partitions that had a new segment, and whose records this set lacks: the log ends before the segment, or is
     /// not in this set at all. Call it once, after adopting the recovered logs. `is_own` says which partitions belong to this set.
     ///

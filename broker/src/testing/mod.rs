@@ -3,11 +3,13 @@
 
 mod calls;
 pub mod parsers;
+mod replicas;
 mod store;
 mod world;
 
 pub use calls::{
     Call, FetchCall, FetchedPart, Produced, ask_offsets, body_of, fetch, produce, produce_frame, produced, records,
 };
+pub use replicas::Replicas;
 pub use store::{Memory, MemoryChunk, Spoiled};
 pub use world::{Outcome, World};

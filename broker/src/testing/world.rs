@@ -391,7 +391,7 @@ fn partition_record(topic: Uuid, partition: i32, leader_epoch: i32) -> Record {
 }
 
 /// The frame behind its length prefix, which is checked.
-fn joined(parts: Vec<ReplyPart<MemoryChunk>>) -> Vec<u8> {
+pub(super) fn joined(parts: Vec<ReplyPart<MemoryChunk>>) -> Vec<u8> {
     let mut bytes = Vec::new();
     for part in parts {
         match part {

@@ -9,6 +9,8 @@ mod fetch_absent;
 mod fetch_sessions;
 mod groups;
 mod idempotence;
+mod idle_replicas;
+mod idle_sessions;
 mod inherited;
 mod kafka_metadata;
 mod kafka_semantics;

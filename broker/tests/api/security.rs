@@ -402,3 +402,39 @@ fn consumers_that_share_a_quota_keep_to_it_and_all_get_records() {
         assert_eq!(fetch(&mut world, consumers[0].0).0, 0, "no debt is left");
     }
 }
+
+#[test]
+fn an_idle_fetch_session_follows_acl_changes_and_its_principal() {
+    let world = &mut world(1);
+    let [admin, alice] = ["admin", "alice"].map(|user| session(world, 0, user));
+    create(world, admin, "t", 1);
+    let mut call = calls::FetchCall { session: (0, 0), ..Default::default() };
+    // Returns the errors of the first fetch. The others let the partition become idle.
+    let mut fetch = |world: &mut World, conn| {
+        let [first, ..] = [(); 10].map(|()| {
+            let (_, id, parts) = call.read(&world.ask(conn, call.frame(&[("t", Uuid::ZERO, 0, 0)])));
+            call.session = (id, call.session.1 + 1);
+            Vec::from_iter(parts.iter().map(|part| part.code))
+        });
+        first
+    };
+    let add_acl = |world: &mut World, permission: Permission| {
+        let acl = AclCreation {
+            resource_type: Resource::Topic as i8,
+            resource_name: "t".into(),
+            resource_pattern_type: Pattern::Literal as i8,
+            principal: "User:alice".into(),
+            host: "*".into(),
+            operation: Operation::Read as i8,
+            permission_type: permission as i8,
+        };
+        ask(world, admin, &CreateAclsRequest { creations: vec![acl] });
+    };
+
+    assert_eq!(fetch(world, admin), [ErrorCode::None]);
+    assert_eq!(fetch(world, alice), [ErrorCode::TopicAuthorizationFailed]);
+    add_acl(world, Permission::Allow);
+    assert_eq!(fetch(world, alice), [ErrorCode::None]);
+    add_acl(world, Permission::Deny);
+    assert_eq!(fetch(world, alice), [ErrorCode::TopicAuthorizationFailed]);
+}

@@ -14,6 +14,8 @@ mod consumer;
 mod disasters;
 mod dns;
 mod guest;
+#[cfg(test)]
+mod idle_tests;
 mod last_copy;
 mod ledger;
 mod metadata_loss;

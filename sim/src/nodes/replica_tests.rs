@@ -255,7 +255,7 @@ async fn fill(me: &mut Actor, replicas: &[i32], configs: &[(&'static str, &'stat
     Ok(())
 }
 
-fn start(me: &Actor, id: i32) {
+pub(super) fn start(me: &Actor, id: i32) {
     me.scene.node(id).down_until = me.now();
 }
 
@@ -265,7 +265,7 @@ fn crash(me: &Actor, id: i32) {
 }
 
 /// Returns within a millisecond of the condition coming true.
-async fn until_exactly(me: &Actor, holds: impl Fn(&Scene) -> bool) -> Checked {
+pub(super) async fn until_exactly(me: &Actor, holds: impl Fn(&Scene) -> bool) -> Checked {
     let deadline = me.now().plus_millis(PATIENCE_MS);
     while !holds(&me.scene) {
         ensure!(me.now() < deadline, "stuck: {:?}", me.scene.image().topic("t0").map(|topic| &topic.partitions));
@@ -278,7 +278,7 @@ fn replica(scene: &Scene, id: i32) -> Option<ReplicaState> {
     scene.replica(id, scene.partitions()[0])
 }
 
-fn state(scene: &Scene) -> PartitionImage {
+pub(super) fn state(scene: &Scene) -> PartitionImage {
     scene.image().topic("t0").unwrap().partitions[0].clone()
 }
 

@@ -51,7 +51,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     string("max.connections.per.ip.overrides", Some(""), Any, Cluster)
         .used("Per-address connection limits, as ADDRESS:NUMBER or NAME:NUMBER."),
     int("max.incremental.fetch.session.cache.slots", Some("1000"), Min(0), Fixed)
-        .used("Maximum number of fetch sessions in the cache."),
+        .used("Maximum number of consumers' fetch sessions in the cache. Followers have as many slots of their own on each shard."),
     int("max.request.partition.size.limit", Some("2000"), Min(1), Fixed)
         .used("Maximum number of partitions in one response to DescribeTopicPartitions."),
     int("num.io.threads", Some("8"), Min(1), Cluster).unused(THREADS, "Threads that handle requests."),

@@ -1,0 +1,93 @@
+//! Partitions without traffic, which fetches and reviews skip, and the shards that own partitions. Seeds keep their few partitions busy.
+
+use super::actor::{Actor, PATIENCE_MS};
+use super::repair_tests::{create, play, produce, stop};
+use super::replica_tests::{start, state, until_exactly};
+use super::scene::Scene;
+use super::truth::{Checked, ensure};
+use broker::replication::checkpoint::HighWatermarks;
+use protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
+
+#[test]
+fn followers_of_an_idle_partition_stay_in_the_isr_when_it_is_written_again() {
+    play(async |mut me| {
+        create(&mut me, &[1, 2, 3], &[]).await?;
+        let lag_ms_max = me.scene.node(1).cluster_settings()?.replica_lag_time_max_ms;
+        me.sleep(lag_ms_max + 5_000).await;
+        let before = state(&me.scene);
+
+        // A review then finds the follower behind.
+        me.scene.node(3).paused_until = me.now().plus_millis(550);
+        produce(&mut me, 0, 0, Some(b"late")).await?;
+        me.sleep(2_000).await;
+        ensure!(state(&me.scene) == before, "{before:?} has become {:?}", state(&me.scene));
+        Ok(())
+    });
+}
+
+#[test]
+fn the_leader_of_an_idle_partition_hands_over_when_its_follower_cannot_reach_it() {
+    play(async |mut me| {
+        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        let controller = me.scene.image().controller_id().ok_or("no controller")?;
+        let (leader, follower) = (controller % 3 + 1, (controller + 1) % 3 + 1);
+        create(&mut me, &[leader, follower], &[]).await?;
+        me.sleep(5_000).await;
+
+        let [from, to] = [follower, leader].map(|id| me.scene.node(id).machine.clone());
+        from.link(&to, |link| link.blocks_calls = true);
+        me.until(6_000, |scene| {
+            ensure!(state(scene).leader == follower, "node {leader} still leads");
+            Ok(())
+        })
+        .await
+    });
+}
+
+#[test]
+fn a_restart_spreads_the_partitions_that_a_node_prefers_to_lead() {
+    play(async |mut me| {
+        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        let topic =
+            CreatableTopic { name: "t0".into(), num_partitions: 9, replication_factor: 3, ..Default::default() };
+        me.ask(1, 7, &CreateTopicsRequest { topics: vec![topic], timeout_ms: 2_000, validate_only: false }).await?;
+        me.sleep(1_000).await;
+        restart_with(&me, 3).await?;
+        me.until(PATIENCE_MS, Scene::check_whole).await?;
+
+        let (image, mut keys) = (me.scene.image(), me.scene.partitions());
+        keys.retain(|key| image.topic("t0").unwrap().partitions[key.index as usize].replicas[0] == 1);
+        for broker in me.scene.node(1).process.iter().flat_map(|process| process.brokers()) {
+            let count = keys.iter().filter(|key| broker.replica_state(key).is_some()).count();
+            ensure!(count == 1, "a shard has {count} of {keys:?}");
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_high_watermark_is_in_its_new_owners_file_before_any_shard_runs() {
+    play(async |mut me| {
+        create(&mut me, &[1, 2, 3], &[]).await?;
+        produce(&mut me, 0, 0, Some(b"committed")).await?;
+        let (key, machine) = (me.scene.partitions()[0], me.scene.node(1).machine.clone());
+
+        // The node has had at most three shards, so this owner has no file yet.
+        let mut owners = (4..).map(|shards| (shards, broker::metadata::shard_of(key.topic, 0, shards).0));
+        let (shards, owner) = owners.find(|(_, owner)| *owner >= 3).ok_or("no such shard")?;
+        restart_with(&me, shards.into()).await?;
+        let sealed = machine.read_file(format!("/data/.ringlog/high-watermarks-{owner}"))?;
+        let mut stored = HighWatermarks::default();
+        stored.read(&engine::log::open_copy(&sealed).unwrap()).unwrap();
+        ensure!(stored.get(&key) == Some(1), "the new owner has {stored:?}");
+        Ok(())
+    });
+}
+
+/// Restarts node 1, and returns as soon as one of its shards has recovered.
+async fn restart_with(me: &Actor, shards: usize) -> Checked {
+    stop(me, 1).await?;
+    me.scene.node(1).setup.shards = shards;
+    start(me, 1);
+    until_exactly(me, |scene| scene.node(1).process.iter().any(|process| process.brokers().next().is_some())).await
+}

@@ -78,7 +78,7 @@ fn a_high_watermark_is_in_its_new_owners_file_before_any_shard_runs() {
         restart_with(&me, shards.into()).await?;
         let sealed = machine.read_file(format!("/data/.ringlog/high-watermarks-{owner}"))?;
         let mut stored = HighWatermarks::default();
-        stored.read(&engine::log::open_copy(&sealed).unwrap()).unwrap();
+        stored.read(engine::log::open_copy(&sealed).unwrap()).unwrap();
         ensure!(stored.get(&key) == Some(1), "the new owner has {stored:?}");
         Ok(())
     });

@@ -51,7 +51,7 @@ mod tests {
     fn patterns() {
         for (pattern, expected) in [
             ("yyyy-MM-dd HH:mm:ss:SSS", Some("2001-09-09 01:46:00:007")),
-            ("yy年M/d'T'H s S 'o''clock' XXX", Some("01年9/9T1 0 7 o'clock Z")),
+            ("yy年M/d'T'H s S 'o''clock' XX", Some("01年9/9T1 0 7 o'clock Z")),
             ("MMM", None),
             ("'open", None),
         ] {

@@ -74,7 +74,7 @@ impl Reader {
         if let Some(gate) = gate {
             drop(gate.acquire().await);
         }
-        self.cache.borrow_mut().serve(batch, self.io.now())
+        self.cache.borrow_mut().serve(batch)
     }
 
     /// Reads `bytes` from `position` on in a task of its own, as far as the cache lacks them and has room. `batch_bytes` is as in [`Load`].
@@ -141,7 +141,9 @@ impl Reader {
         };
 
         segment.read_history.note_read(batch.position..extent.verified_end, segment.sealed_bytes());
-        if is_intact && extent.verified_end > batch.position && self.is_sound(batch.log, segment) {
+        // A fetch that gets to the segment's end in one read leaves little to share, so the next one looks at the file again.
+        let is_worth_caching = usage == Use::Ahead || extent.verified_end < segment.limit;
+        if is_worth_caching && is_intact && extent.verified_end > batch.position && self.is_sound(batch.log, segment) {
             self.cache.borrow_mut().insert(batch, extent.clone(), usage, self.io.now());
         }
         Ok(extent)

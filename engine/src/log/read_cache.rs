@@ -89,10 +89,11 @@ impl ReadCache {
         (batch.position < extent.verified_end && extent.alive.get()).then_some((*key, extent))
     }
 
-    /// As [`ReadCache::peek`], for a fetch.
-    pub(super) fn serve(&mut self, batch: Location, now: Mono) -> Option<Extent> {
+    /// As [`ReadCache::peek`], for a fetch. It does not extend the lifetime, or a client that polls would hide damage on disk for ever.
+    pub(super) fn serve(&mut self, batch: Location) -> Option<Extent> {
         let (key, extent) = self.peek(batch).map(|(key, extent)| (key, extent.clone()))?;
-        self.insert(key, extent.clone(), Use::Served, now);
+        let ((_, expires, _), _) = self.extents[&key];
+        self.insert_until(key, extent.clone(), Use::Served, expires);
         Some(extent)
     }
 
@@ -123,13 +124,17 @@ impl ReadCache {
     }
 
     pub(super) fn insert(&mut self, first_batch: Location, extent: Extent, usage: Use, now: Mono) {
+        self.insert_until(first_batch, extent, usage, now.plus_millis(self.lifetime_ms));
+    }
+
+    fn insert_until(&mut self, first_batch: Location, extent: Extent, usage: Use, expires: Mono) {
         assert!(first_batch.position < extent.verified_end, "an extent has a verified batch");
         if extent.memory_bytes > self.capacity_bytes / 2 {
             return;
         }
         self.remove(first_batch);
         self.serial += 1;
-        let rank = (usage, now.plus_millis(self.lifetime_ms), self.serial);
+        let rank = (usage, expires, self.serial);
         self.bytes[usage as usize] += extent.memory_bytes;
         self.ranked.insert(rank, first_batch);
         self.extents.insert(first_batch, (rank, extent));
@@ -152,7 +157,7 @@ impl ReadCache {
         self.oldest().map(|(at, _)| at)
     }
 
-    /// Drops what was not used for the lifetime; true if there was any.
+    /// Drops what is older than the lifetime; true if there was any.
     pub(super) fn expire(&mut self, now: Mono) -> bool {
         let before = self.extents.len();
         while let Some((_, key)) = self.oldest().filter(|(at, _)| *at <= now) {

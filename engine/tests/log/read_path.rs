@@ -114,3 +114,16 @@ fn readers_of_many_segments_load_each_index_once() {
     (0..300).for_each(|n| _ = fetch(&mut rig, id, n % 100).unwrap());
     assert_eq!(recording.take().index_loads, 100);
 }
+
+#[test]
+fn polling_one_offset_does_not_hide_damage_for_ever() {
+    let world = SimWorld::new(1);
+    let (mut rig, id, _) = cold(&world, 50, 1000);
+    fetch(&mut rig, id, 0).unwrap();
+    world.flip_bit(FIRST_SEGMENT, 5000, 1).unwrap();
+    let is_noticed = (0..6).any(|_| {
+        rig.pass(20);
+        matches!(fetch(&mut rig, id, 0), Err(ReadError::Corrupt { .. }))
+    });
+    assert!(is_noticed);
+}

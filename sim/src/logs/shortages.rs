@@ -170,6 +170,9 @@ impl World {
         self.shard.turn();
         for file in self.world.take_unflushed() {
             let log = file.parent().and_then(Path::file_name).map(|name| name.to_string_lossy().into_owned());
+            // A prepared file takes records before it has left `spare/<topic id>-<partition>-…`.
+            let partition = file.file_name().and_then(|name| name.to_str()?.split('-').nth(1));
+            let log = if log.as_deref() == Some("spare") { partition.map(|index| format!("t-{index}")) } else { log };
             let is_segment = file.extension().is_some_and(|extension| extension == "log");
             let flush = if is_segment { Flush::Records } else { Flush::Derived };
             if let Some((id, _)) = self.logs.iter().find(|(_, model)| log.as_deref() == Some(model.name())) {

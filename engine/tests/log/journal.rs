@@ -265,7 +265,7 @@ fn event_of(event: &LogEvent) -> Option<LogId> {
 #[test]
 fn a_power_cut_at_any_moment_leaves_what_was_durable_and_no_phantom() {
     let mut used = 0;
-    for seed in 0..12 {
+    for seed in 0..16 {
         for turns in (150..450).step_by(27).chain([900]) {
             used += u32::from(run(seed, turns, false));
         }

@@ -36,7 +36,8 @@ impl Consumer {
         assert_eq!(self.world.outcome(self.conn, seq).is_none(), self.call.max_wait_ms > 0, "whether it waits");
         meanwhile(&mut self.world);
 
-        let (code, id, parts) = self.call.read(self.world.outcome(self.conn, seq).expect("the wait has ended"));
+        let Some(response) = self.world.outcome(self.conn, seq) else { panic!("the fetch still waits") };
+        let (code, id, parts) = self.call.read(response);
         assert_eq!(code, ErrorCode::None);
         self.call.session = (id, self.call.session.1 + 1);
         parts.iter().map(|part| (part.partition, part.code, part.batches.len())).collect()

@@ -4,7 +4,7 @@
 //! a shared machine drifts. Rounds go over all scenarios before the next begins, so that an interrupted comparison has a
 //! little of everything. Never do two things run at once.
 
-use crate::measure::{self, Baseline, Context};
+use crate::measure::{self, Baseline, Context, WarmJvm};
 use crate::peers::{Contender, Peer};
 use crate::results::{Pair, Results};
 use crate::scenario::Scenario;
@@ -78,6 +78,7 @@ pub struct Outcome {
 pub fn run(plan: &Plan, results: &mut Results) -> std::io::Result<Outcome> {
     let begin = Instant::now();
     let mut outcome = Outcome::default();
+    let warm_jvm = WarmJvm::default();
     for round in 0..plan.rounds {
         for scenario in &plan.scenarios {
             let contenders = plan.contenders(scenario);
@@ -90,7 +91,7 @@ pub fn run(plan: &Plan, results: &mut Results) -> std::io::Result<Outcome> {
                 continue;
             }
             println!("round {} of {}: {} ({})", round + 1, plan.rounds, scenario.title, scenario.name);
-            match pair(plan, scenario, &contenders, round) {
+            match pair(plan, scenario, &contenders, round, &warm_jvm) {
                 Ok(pair) => results.add(pair)?,
                 Err(reason) => {
                     println!("    {reason}");
@@ -103,7 +104,13 @@ pub fn run(plan: &Plan, results: &mut Results) -> std::io::Result<Outcome> {
 }
 
 /// One pair, in the order that the round asks for.
-fn pair(plan: &Plan, scenario: &Scenario, contenders: &[Contender], round: usize) -> Result<Pair, String> {
+fn pair(
+    plan: &Plan,
+    scenario: &Scenario,
+    contenders: &[Contender],
+    round: usize,
+    warm_jvm: &WarmJvm,
+) -> Result<Pair, String> {
     let context = &plan.context;
     let baseline = Baseline::measure(context, scenario);
     let fio_mb_per_s = baseline.mb_per_s;
@@ -120,7 +127,7 @@ fn pair(plan: &Plan, scenario: &Scenario, contenders: &[Contender], round: usize
     }
     let mut runs = Vec::new();
     for contender in order {
-        let figures = measure::run_against(context, scenario, contender, baseline)
+        let figures = measure::run_against(context, scenario, contender, baseline, Some(warm_jvm))
             .map_err(|error| format!("{} failed: {error}", contender.name()))?;
         println!("    {}", report::line(contender, &figures));
         runs.push((contender.id().to_owned(), figures));
@@ -158,10 +165,10 @@ mod tests {
     }
 
     #[test]
-    fn a_quick_run_fits_a_quarter_of_an_hour() {
+    fn a_quick_run_fits_half_an_hour() {
         let quick: Vec<Scenario> = table::all().into_iter().filter(|s| s.quick).collect();
         let expected = plan(Timing::QUICK, quick, 1).expect_all();
-        assert!(expected <= Duration::from_secs(15 * 60), "{} s", expected.as_secs());
+        assert!(expected <= Duration::from_secs(30 * 60), "{} s", expected.as_secs());
         assert!(expected >= Duration::from_secs(5 * 60), "{} s leave room for more", expected.as_secs());
     }
 

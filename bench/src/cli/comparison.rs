@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// A quick comparison's whole time, in minutes.
-const QUICK_MINUTES: u64 = 15;
+const QUICK_MINUTES: u64 = 30;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Rival {
@@ -39,7 +39,7 @@ pub(crate) struct Compare {
     /// Only these rows of the table of goals.
     #[arg(long, value_delimiter = ',')]
     rows: Vec<u8>,
-    /// A look within a quarter of an hour: fewer scenarios, short runs.
+    /// A look within half an hour: fewer scenarios, short runs.
     #[arg(long)]
     quick: bool,
     /// Print the scenarios with their goals, and how long they will take; measure nothing.
@@ -60,7 +60,7 @@ pub(crate) struct Compare {
     /// Least seconds of warm-up of a JVM [default: 20, quick: 6].
     #[arg(long)]
     warm_jvm: Option<u64>,
-    /// Most seconds of warm-up of a JVM that is still getting faster [default: 120, quick: 13].
+    /// Most seconds of warm-up of a JVM that is still getting faster [default: 120].
     #[arg(long)]
     warm_jvm_max: Option<u64>,
     /// Gigabytes of logs before a restart [default: 20, quick: 4].
@@ -81,7 +81,7 @@ pub(crate) struct Compare {
     /// Partitions of cluster-10k; fewer cannot meet its goal [default: 10000].
     #[arg(long, value_parser = clap::value_parser!(i32).range(3..))]
     cluster_partitions: Option<i32>,
-    /// Begin no pair that would not end within so many minutes [default: none, quick: 15].
+    /// Begin no pair that would not end within so many minutes [default: none, quick: 30].
     #[arg(long)]
     minutes: Option<u64>,
     /// Forget what this session has measured already.

@@ -3,6 +3,7 @@
 use super::{AnswerError, frame, i16_at};
 use protocol::messages::api_versions::ApiVersionsRequest;
 use protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use protocol::messages::delete_topics::DeleteTopicsRequest;
 use protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
@@ -11,6 +12,7 @@ use protocol::{EncodeError, Reader};
 
 const CREATE_VERSION: i16 = 4;
 pub(crate) const METADATA_VERSION: i16 = 8;
+const DELETE_VERSION: i16 = 3;
 const ALTER_VERSION: i16 = 0;
 /// Number of the resource type and of the operation.
 const TOPIC: i8 = 2;
@@ -47,6 +49,11 @@ pub fn created(answer: &[u8]) -> Result<(), AnswerError> {
         0 => Ok(()),
         code => Err(AnswerError::Code(code)),
     }
+}
+
+pub(crate) fn delete_topics(topics: &[String]) -> Result<Vec<u8>, EncodeError> {
+    let topic_names = topics.iter().map(Into::into).collect();
+    frame(DELETE_VERSION, &DeleteTopicsRequest { topics: Vec::new(), topic_names, timeout_ms: 60_000 })
 }
 
 /// An IncrementalAlterConfigs request that sets one key of a topic.

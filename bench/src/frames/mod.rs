@@ -10,7 +10,7 @@ mod groups;
 mod produce;
 mod secured;
 
-pub(crate) use admin::METADATA_VERSION;
+pub(crate) use admin::{METADATA_VERSION, delete_topics};
 pub(crate) use fetch::FETCH_VERSION;
 
 pub use admin::{altered, create_topic, created, leaders, metadata, set_topic_config, versions};

@@ -21,7 +21,7 @@ const RATE: &str = "1250";
 
 pub(super) fn run(job: &Job<'_>) -> Result<Value, MeasureError> {
     let group = ControlGroup::memory(job.timing().cold_limit).ok();
-    let broker = job.start_with(group.as_ref(), KAFKA_HEAP_MIB)?;
+    let broker = job.start_with(group.as_ref(), KAFKA_HEAP_MIB, &[])?;
     job.topic(&broker, COLD, PARTITIONS, None)?;
     job.topic(&broker, HOT, PARTITIONS, None)?;
     job.drive(&broker, &job.fill(COLD, PARTITIONS, 64_000, job.timing().cold_bytes))?;

@@ -24,7 +24,7 @@ const BATCHES_PER_S: &str = "3125";
 const SETTLE_S: u64 = 5;
 
 pub(super) fn run(job: &Job<'_>) -> Result<Value, MeasureError> {
-    let broker = job.start()?;
+    let broker = job.lease()?;
     job.topic(&broker, TOPIC, PARTITIONS, None)?;
     job.topic(&broker, FOLLOWED, PARTITIONS, None)?;
     let cpu = under_java(job, &broker)?;

@@ -21,7 +21,7 @@ const RECORD_BYTES: f64 = 1_000.0;
 const ROUND_TRIPS_PER_S: u64 = 1_000;
 
 pub(super) fn producer_performance(job: &Job<'_>) -> Result<Value, MeasureError> {
-    let broker = job.start()?;
+    let broker = job.lease()?;
     job.topic(&broker, TOPIC, 6, None)?;
     let options = ["--num-records", "2000000000", "--throughput", "-1", "--reporting-interval", "1000"];
     let mut tool = Tool::start(job, &broker, "ProducerPerformance", &options)?;
@@ -54,7 +54,7 @@ pub(super) fn producer_performance(job: &Job<'_>) -> Result<Value, MeasureError>
 }
 
 pub(super) fn end_to_end_latency(job: &Job<'_>) -> Result<Value, MeasureError> {
-    let broker = job.start()?;
+    let broker = job.lease()?;
     job.topic(&broker, TOPIC, 1, None)?;
     let start = |records: u64| {
         Tool::start(job, &broker, "EndToEndLatency", &["--producer-acks", "all", "--num-records", &records.to_string()])

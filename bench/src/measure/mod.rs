@@ -1,4 +1,4 @@
-//! One run of one scenario on one fresh broker: started, warmed up, measured, killed, its folder removed. What the kinds of
+//! One run of one scenario on one empty broker: warmed up, measured, its data removed. What the kinds of
 //! work have in common is here, each kind has a file of its own.
 
 mod append;
@@ -17,9 +17,11 @@ mod restart;
 mod steady;
 mod sweep;
 mod transactions;
+mod warm_jvm;
 
 pub(crate) use baseline::Baseline;
 pub use drive::BEGIN;
+pub(crate) use warm_jvm::WarmJvm;
 
 use crate::disk;
 use crate::frames::{self, AnswerError};
@@ -115,22 +117,23 @@ pub fn run(context: &Context, scenario: &Scenario, contender: Contender) -> Resu
     // Only these use fio's results themselves.
     let needs_baseline = matches!(scenario.work, Work::Steady(_) | Work::EndToEndLatency);
     let baseline = if needs_baseline { Baseline::measure(context, scenario) } else { Baseline::default() };
-    run_against(context, scenario, contender, baseline)
+    run_against(context, scenario, contender, baseline, None)
 }
 
-/// [`run`] with a baseline that several runs share.
+/// [`run`] with a baseline and a JVM that several runs share.
 pub(crate) fn run_against(
     context: &Context,
     scenario: &Scenario,
     contender: Contender,
     baseline: Baseline,
+    warm_jvm: Option<&WarmJvm>,
 ) -> Result<Value, MeasureError> {
     // What the run before left in the page cache is written first.
     disk::settle();
     let tls = matches!(scenario.work, Work::Sweep(Sweep { tls: true, .. })).then(Certificates::issue).transpose();
     let tls =
         tls.map_err(|error| MeasureError::Load { program: "issuing certificates".into(), reason: error.to_string() })?;
-    let job = Job { context, contender, baseline, tls, warm_up_was_cut: AtomicBool::new(false) };
+    let job = Job { context, contender, baseline, warm_jvm, tls, warm_up_was_cut: AtomicBool::new(false) };
 
     let mut figures = match &scenario.work {
         Work::Produce(work) => produce::produce(&job, work),
@@ -179,6 +182,7 @@ struct Job<'a> {
     context: &'a Context,
     contender: Contender,
     baseline: Baseline,
+    warm_jvm: Option<&'a WarmJvm>,
     tls: Option<Certificates>,
     warm_up_was_cut: AtomicBool,
 }
@@ -208,14 +212,20 @@ impl Job<'_> {
     }
 
     fn start(&self) -> Result<Broker, MeasureError> {
-        self.start_with(None, self.context.tools.kafka.heap_mib)
+        self.start_with(None, self.context.tools.kafka.heap_mib, &[])
     }
 
-    fn start_with(&self, group: Option<&ControlGroup>, kafka_heap_mib: u64) -> Result<Broker, MeasureError> {
+    fn start_with(
+        &self,
+        group: Option<&ControlGroup>,
+        kafka_heap_mib: u64,
+        extra: &[(&str, &str)],
+    ) -> Result<Broker, MeasureError> {
         let mut properties = vec![
             ("log.retention.check.interval.ms".to_owned(), "1000".to_owned()),
             ("log.initial.task.delay.ms".to_owned(), "1000".to_owned()),
         ];
+        properties.extend(extra.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
         properties.extend(self.tls_properties());
         let setup = Setup {
             contender: self.contender,

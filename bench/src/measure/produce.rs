@@ -18,7 +18,7 @@ const RETAINED: u64 = 2 << 30;
 const HOT_BATCHES: u64 = 2_000;
 
 pub(super) fn produce(job: &Job<'_>, work: &Produce) -> Result<Value, MeasureError> {
-    let broker = job.start()?;
+    let broker = job.lease()?;
     let retain = work.steady.then(|| RETAINED / u64::try_from(work.partitions).unwrap_or(1));
     job.topic(&broker, TOPIC, work.partitions, retain)?;
     // A growing log may take half of what is free.
@@ -36,7 +36,7 @@ pub(super) fn slow_disk(job: &Job<'_>, work: &Produce, writes_per_s: u64) -> Res
     let what = "slowing the disk, which takes root and the blkio controller of cgroup v1".to_owned();
     let group =
         ControlGroup::writes(&job.context.dir, writes_per_s).map_err(|error| MeasureError::Ask { what, error })?;
-    let broker = job.start_with(Some(&group), job.context.tools.kafka.heap_mib)?;
+    let broker = job.start_with(Some(&group), job.context.tools.kafka.heap_mib, &[])?;
     job.topic(&broker, TOPIC, work.partitions, None)?;
     job.drive(&broker, &a_record_each(TOPIC, work.partitions))?;
     let words = [vec!["produce".to_owned()], load_flags(work), job.window(u64::MAX, u64::MAX)].concat();
@@ -60,7 +60,7 @@ pub(super) fn load_flags(work: &Produce) -> Vec<String> {
 }
 
 pub(super) fn fetch(job: &Job<'_>, max_bytes: i32, consumers: usize) -> Result<Value, MeasureError> {
-    let broker = job.start()?;
+    let broker = job.lease()?;
     job.topic(&broker, TOPIC, 1, None)?;
     let batch = max_bytes.min(16_000) as usize;
     job.drive(&broker, &job.fill(TOPIC, 1, batch, HOT_BATCHES * batch as u64))?;

@@ -1,6 +1,7 @@
 //! Consumers that read a log once from its start: right after it was written, or from disk.
 
 use super::drive::{flags, of_side};
+use super::warm_jvm::Lease;
 use super::{Job, MeasureError, cold};
 use crate::disk;
 use crate::peers::Broker;
@@ -45,8 +46,8 @@ pub(super) fn from_disk(job: &Job<'_>) -> Result<Value, MeasureError> {
 }
 
 /// The fetch path is warmed on another topic, so that the measured read is the log's first.
-fn start_filled(job: &Job<'_>) -> Result<Broker, MeasureError> {
-    let broker = job.start()?;
+fn start_filled<'a>(job: &'a Job<'_>) -> Result<Lease<'a>, MeasureError> {
+    let broker = job.lease()?;
     write(job, &broker, "warm-up", 32_000_000)?;
     let fetch = ["fetch", "--topic", "warm-up", "--connections", "4", "--max-bytes", "64000"];
     job.drive(&broker, &[fetch.map(str::to_owned).into(), job.window(u64::MAX, 0)].concat())?;

@@ -38,7 +38,7 @@ pub(super) fn run(job: &Job<'_>, segments: Segments) -> Result<Value, MeasureErr
     let partition_bytes_per_s = per_s as u64 * LOAD.encoded_batch_bytes() as u64 / LOAD.partitions as u64;
     let (seconds, segment_bytes) = extent(segments, partition_bytes_per_s, job.timing().steady_s());
 
-    let broker = job.start()?;
+    let broker = job.lease()?;
     if job.is_jvm() {
         warm_jvm(job, &broker)?;
     }

@@ -23,16 +23,20 @@ const LOAD: Produce = Produce {
 const DELIVERED_MIN: f64 = 0.9;
 
 pub(super) fn run(job: &Job<'_>, sweep: Sweep) -> Result<Value, MeasureError> {
-    let (nodes, leaders) = if sweep.replicated {
-        cluster::with_topic(job, LOAD.partitions)?
-    } else {
-        let broker = job.start()?;
-        job.topic(&broker, TOPIC, LOAD.partitions, None)?;
-        (vec![broker], vec![0; LOAD.partitions as usize])
-    };
+    if sweep.replicated {
+        let (nodes, leaders) = cluster::with_topic(job, LOAD.partitions)?;
+        return measure(job, &nodes, &leaders);
+    }
+    let broker = job.lease()?;
+    job.topic(&broker, TOPIC, LOAD.partitions, None)?;
+    measure(job, std::slice::from_ref(&broker), &[0; LOAD.partitions as usize])
+}
+
+/// `leaders` has an index into `nodes` for each partition.
+fn measure(job: &Job<'_>, nodes: &[Broker], leaders: &[usize]) -> Result<Value, MeasureError> {
     let leaders: Vec<&Broker> = leaders.iter().map(|id| &nodes[*id]).collect();
 
-    job.warm_up(&nodes, command(&leaders, LOAD.pace)?)?;
+    job.warm_up(nodes, command(&leaders, LOAD.pace)?)?;
     disk::settle();
 
     let batch_bytes = LOAD.encoded_batch_bytes() as f64;
@@ -47,7 +51,7 @@ pub(super) fn run(job: &Job<'_>, sweep: Sweep) -> Result<Value, MeasureError> {
             ("--seconds", job.timing().sweep_step_s().to_string()),
             ("--bytes-max", (disk::free_bytes(&job.context.dir) / 3 / nodes.len() as u64).to_string()),
         ]));
-        let result = of_side(job.drive_all(&nodes, &words)?, "delivered");
+        let result = of_side(job.drive_all(nodes, &words)?, "delivered");
         let delivered = result["mb_per_s"].as_f64().unwrap_or(0.0);
 
         steal += result["steal"].as_f64().unwrap_or(0.0);

@@ -301,13 +301,13 @@ impl Timing {
         cluster_partitions: 10_000,
     };
 
-    /// For a look within a quarter of an hour.
+    /// For a look within half an hour.
     pub const QUICK: Timing = Timing {
         seconds: 5,
         warm_s: 2,
         warm_jvm_s: 6,
         warm_jvm_requests: 20_000,
-        warm_jvm_max_s: 13,
+        warm_jvm_max_s: 120,
         fio_s: 2,
         restart_bytes: 4_000_000_000,
         cold_bytes: 2_684_354_560,
@@ -332,7 +332,13 @@ impl Timing {
     pub fn expect(&self, work: &Work, contender: Contender) -> Duration {
         use crate::peers::Peer;
         let jvm = contender.peer == Peer::Kafka;
-        let (start, warm) = if jvm { (6, (self.warm_jvm_s + self.warm_jvm_max_s) / 2) } else { (1, self.warm_s) };
+        // Most other workloads reuse a warm JVM.
+        let is_cold = matches!(
+            work,
+            Work::Cluster(_) | Work::Cold | Work::Sweep(Sweep { tls: true, .. } | Sweep { replicated: true, .. })
+        );
+        let warm_jvm = if is_cold { self.warm_jvm_max_s } else { self.warm_jvm_max_s.min(self.warm_jvm_s + 10) };
+        let (start, warm) = if jvm { (6, warm_jvm) } else { (1, self.warm_s) };
         let fill = |bytes: u64| bytes / if jvm { 250_000_000 } else { 600_000_000 };
         let seconds = match work {
             Work::Produce(_) | Work::Fetch { .. } | Work::Commits { .. } => start + warm + self.seconds,

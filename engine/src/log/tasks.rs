@@ -69,9 +69,10 @@ pub(super) async fn rename(io: &Io, from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// Gives a segment its name. There may be one of that name: somebody put it back while the log was in use.
-async fn rename_new(io: &Io, from: &Path, to: &Path) -> io::Result<()> {
+/// Returns whether the file has a hard link or is open.
+async fn rename_new(io: &Io, from: &Path, to: &Path) -> io::Result<bool> {
     let result = io.call(Op::RenameNew { from: from.to_owned(), to: to.to_owned() }).await.result;
-    result.map(drop).map_err(|error| match error.kind() {
+    result.map(|shared| shared > 0).map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => io::Error::new(
             error.kind(),
             format!("{} already exists, and is left unchanged. Move it away, and start the broker again", to.display()),
@@ -374,6 +375,19 @@ impl SharedCheckpoint {
 /// Gives a ready-made file its name in a log's folder, durably.
 pub(super) async fn name(io: &Io, from: PathBuf, to: PathBuf) -> io::Result<()> {
     rename_new(io, &from, &to).await?;
+    sync_parents(io, &from, &to).await
+}
+
+/// Moves a deleted segment to the spare files, durably. False if it was removed instead, because a backup may still use its contents.
+pub(super) async fn recycle(io: &Io, from: &Path, to: &Path) -> io::Result<bool> {
+    let is_shared = rename_new(io, from, to).await?;
+    if is_shared {
+        unlink(io, to).await?;
+    }
+    sync_parents(io, from, to).await.map(|()| !is_shared)
+}
+
+async fn sync_parents(io: &Io, from: &Path, to: &Path) -> io::Result<()> {
     sync_dir(io, to.parent().unwrap_or(Path::new("."))).await?;
     sync_dir(io, from.parent().unwrap_or(Path::new("."))).await
 }

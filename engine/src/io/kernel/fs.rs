@@ -44,7 +44,7 @@ pub(in crate::io) fn perform(op: &mut Op, fd: RawFd) -> Performed {
         // SAFETY: as above.
         Op::SetLen { len, .. } => again(|| unsafe { libc::ftruncate(fd, *len as i64) }),
         Op::Rename { from, to } => std::fs::rename(from, to).map(|()| 0),
-        Op::RenameNew { from, to } => rename_new(from, to),
+        Op::RenameNew { from, to } => rename_new(from, to).map(|_| u32::from(super::reclaim::is_shared(to))),
         Op::Unlink { path } => reclaim::unlink(path).map(|()| 0),
         Op::MakeDir { path } => make_dir(path),
         Op::RemoveDir { path } => remove_dir(path).map(|()| 0),

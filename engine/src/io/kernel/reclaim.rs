@@ -68,16 +68,31 @@ fn has_free_space(file: &File) -> bool {
     is_known && stat.f_bavail >= stat.f_blocks / FREE_DIVISOR
 }
 
-/// A backup may have a hard link to the file, or be reading it. The kernel grants a write lease only to a file's sole user.
+/// A backup may have a hard link to the file, or be reading it.
 fn is_last_reference(file: &File) -> bool {
+    file.metadata().is_ok_and(|metadata| metadata.nlink() == 0) && try_lease(file).is_ok()
+}
+
+/// Whether the file may have another name, or be open. A network file system cannot tell.
+pub(super) fn is_shared(path: &Path) -> bool {
+    let is_open = |file: File| {
+        !is_on_local_disk(file.as_raw_fd())
+            || try_lease(&file).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    };
+    let has_link = path.symlink_metadata().is_ok_and(|metadata| metadata.is_symlink() || metadata.nlink() > 1);
+    has_link || File::open(path).is_ok_and(is_open)
+}
+
+/// The kernel grants a write lease only to a file's sole user.
+fn try_lease(file: &File) -> io::Result<()> {
     // SAFETY: a call without pointers on a descriptor that `file` holds open.
-    let control = |command: i32, argument: i32| unsafe { libc::fcntl(file.as_raw_fd(), command, argument) } == 0;
+    let control =
+        |command: i32, argument: i32| super::check(unsafe { libc::fcntl(file.as_raw_fd(), command, argument) });
     // An open that races with the lease would send SIGIO, which ends a process. SIGURG is ignored.
     const F_SETSIG: i32 = 10;
-    file.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
-        && control(F_SETSIG, libc::SIGURG)
-        && control(libc::F_SETLEASE, libc::F_WRLCK)
-        && control(libc::F_SETLEASE, libc::F_UNLCK)
+    control(F_SETSIG, libc::SIGURG)?;
+    control(libc::F_SETLEASE, libc::F_WRLCK)?;
+    control(libc::F_SETLEASE, libc::F_UNLCK).map(drop)
 }
 
 fn shrink(file: &File) -> io::Result<()> {

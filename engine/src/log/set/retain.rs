@@ -330,8 +330,8 @@ impl RemoveJob {
             let recycle = if segment.reusable_bytes > 0 { names.next() } else { None };
             let taken = self.take_away(io, segment.base, recycle, in_order).await;
             match (taken, recycle) {
-                (Ok(()), Some(recycled)) => removed.recycled.push(recycled.clone()),
-                (Ok(()), None) => deleted.push(names::deleted(&names::segment(&self.dir, segment.base))),
+                (Ok(is_kept), Some(recycled)) => removed.recycled.extend(is_kept.then(|| recycled.clone())),
+                (Ok(_), None) => deleted.push(names::deleted(&names::segment(&self.dir, segment.base))),
                 (Err(error), _) => {
                     self.stays(&self.segments[at..], &error, &mut removed);
                     break;
@@ -341,20 +341,23 @@ impl RemoveJob {
         (removed, deleted)
     }
 
-    /// The index goes first: without its segment it says nothing.
-    async fn take_away(&self, io: &Io, base: i64, recycle: Option<&PathBuf>, in_order: bool) -> io::Result<()> {
+    /// The index goes first: without its segment it says nothing. Returns whether the file was recycled.
+    async fn take_away(&self, io: &Io, base: i64, recycle: Option<&PathBuf>, in_order: bool) -> io::Result<bool> {
         let segment = names::segment(&self.dir, base);
         tasks::unlink(io, &names::index(&self.dir, base)).await?;
         if let Some(recycled) = recycle {
             tasks::make_private(io, &self.data).await?;
-            return tasks::name(io, segment, recycled.clone()).await;
+            return tasks::recycle(io, &segment, recycled).await;
         }
         match tasks::rename(io, &segment, &names::deleted(&segment)).await {
             // An earlier try came that far.
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        if in_order { tasks::sync_dir(io, &self.dir).await } else { Ok(()) }
+        if in_order {
+            tasks::sync_dir(io, &self.dir).await?;
+        }
+        Ok(false)
     }
 
     /// Whether there is so much room that files may be kept for later segments.

@@ -40,7 +40,7 @@ pub(super) const GROW_MAX: u64 = 64 << 20;
 pub(super) const READ_BYTES: usize = 1 << 20;
 
 /// How far reads run ahead of a sequential consumer: so many of its fetches, and at most so many bytes.
-pub(super) const READ_AHEAD_FETCHES: usize = 4;
+pub(super) const READ_AHEAD_FETCHES: usize = 8;
 pub(super) const READ_AHEAD_BYTES_MAX: usize = 8 << 20;
 
 /// The read cache gets a quarter of what tails may hold, up to this many bytes. Beyond it, the page cache serves.

@@ -89,9 +89,10 @@ impl Reader {
         let (mut batch, bytes) = (Location { log, segment: segment.base, position }, bytes.min(READ_AHEAD_BYTES_MAX));
         let (reader, segment) = (self.clone(), segment.clone());
         self.io.spawn(async move {
-            let (end, wanted_bytes) = (segment.limit.min(position + bytes as u64), bytes.min(READ_BYTES));
+            let end = segment.limit.min(position + bytes as u64);
             while batch.position < end && reader.is_sound(log, &segment) {
                 let cached = reader.cache.borrow().peek(batch).map(|(_, extent)| extent.clone());
+                let wanted_bytes = step_bytes(bytes, reader.cache.borrow().room_ahead());
                 let load = Load { batch, batch_bytes, wanted_bytes, end: segment.limit };
                 let extent = match cached {
                     Some(extent) => Some(extent),
@@ -109,7 +110,7 @@ impl Reader {
 
     fn may_read_ahead(&self, load: Load) -> bool {
         let cache = self.cache.borrow();
-        cache.loading(load.batch).is_none() && cache.has_room_ahead(load.len(load.wanted_bytes).next_power_of_two())
+        cache.loading(load.batch).is_none() && load.len(load.wanted_bytes).next_power_of_two() <= cache.room_ahead()
     }
 
     /// A damaged segment is neither cached nor read ahead: it may have bad sectors.
@@ -126,7 +127,8 @@ impl Reader {
         }
 
         let is_replay = segment.read_history.was_read(batch.position) && self.is_sound(batch.log, segment);
-        let len = load.len(load.wanted_bytes);
+        // The shard itself copies from the page cache, so that goes in short steps.
+        let len = load.len(if is_replay { load.wanted_bytes.min(READ_BYTES) } else { load.wanted_bytes });
         let replayed = if is_replay { self.read_page_cache(segment, batch, len).await } else { None };
         let (extent, is_intact) = match replayed {
             Some(extent) => (extent, true),
@@ -195,11 +197,18 @@ impl Reader {
     }
 }
 
+/// The size of one read of a read-ahead window. Each begins only a turn after the previous one has ended, so a fast consumer needs large
+/// ones. They shrink with the room in the cache, to leave some for other partitions.
+fn step_bytes(window_bytes: usize, room_bytes: usize) -> usize {
+    let large = (window_bytes.next_power_of_two().min(room_bytes) / 2).max(READ_BYTES);
+    window_bytes.min(1 << large.ilog2())
+}
+
 impl Load {
     /// The length of a read of about `bytes`. Batches tend to be equally large, and a partial one at the end is read twice.
     fn len(self, bytes: usize) -> usize {
         let skip = (self.batch.position % BLOCK_BYTES) as usize;
-        let batches = (bytes.min(READ_BYTES).saturating_sub(skip + HEADER_LEN) / self.batch_bytes).max(1);
+        let batches = (bytes.saturating_sub(skip + HEADER_LEN) / self.batch_bytes).max(1);
         let left = (self.end - self.batch.position) as usize;
         (skip + left.min(batches * self.batch_bytes + HEADER_LEN)).next_multiple_of(BLOCK_BYTES as usize)
     }

@@ -104,8 +104,8 @@ impl ReadCache {
     }
 
     /// Read-ahead gets half of the cache, so that it never evicts itself however many partitions are read.
-    pub(super) fn has_room_ahead(&self, bytes: usize) -> bool {
-        self.bytes[Use::Ahead as usize] + self.loading_ahead_bytes + bytes <= self.capacity_bytes / 2
+    pub(super) fn room_ahead(&self) -> usize {
+        (self.capacity_bytes / 2).saturating_sub(self.bytes[Use::Ahead as usize] + self.loading_ahead_bytes)
     }
 
     /// What to wait for, if `batch` is being read.

@@ -248,7 +248,8 @@ impl Reader {
         let batch = Location { log: id, segment: walk.segment.base, position: walk.position };
         let cached = self.cached(batch).await;
         walk.has_hit_cache |= cached.is_some();
-        let load = Load { batch, batch_bytes: walk.needed, wanted_bytes: wanted, end: walk.readable_end() };
+        let load =
+            Load { batch, batch_bytes: walk.needed, wanted_bytes: wanted.min(READ_BYTES), end: walk.readable_end() };
         let extent = match cached {
             Some(extent) => extent,
             None => self.load(walk.segment, load, Use::Served).await?,

@@ -118,7 +118,8 @@ impl InFlight {
 
 impl State {
     fn pause(&self, kind: Background, wanted_bytes: usize) -> Duration {
-        let yields = self.commits_in_flight > 0 && self.credit_bytes[kind as usize] < wanted_bytes;
+        let yields =
+            self.commits_in_flight > 0 && self.credit_bytes[kind as usize] < wanted_bytes.min(CREDIT_BYTES_MAX);
         // A commit in flight is half done on average. A small operation is less in its way, and pauses for less.
         let share = wanted_bytes.min(kind.slice_bytes_min()) as f64 / kind.slice_bytes_min() as f64;
         if yields { (self.commit_latency / 2).min(PAUSE_MAX).mul_f64(share) } else { Duration::ZERO }

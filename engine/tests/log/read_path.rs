@@ -127,3 +127,16 @@ fn polling_one_offset_does_not_hide_damage_for_ever() {
     });
     assert!(is_noticed);
 }
+
+#[test]
+fn large_fetches_are_read_ahead_in_larger_steps() {
+    let (world, config) = (SimWorld::new(1), LogConfig { retention_ms: -1, ..LogConfig::default() });
+    cold(&world, 1200, 2000).0.shutdown();
+    let (mut rig, recording) = boot(&world, &config, LogLimits { tail_cache_bytes: 256 << 20, ..quiet() });
+    let id = rig.logs["t-0"];
+    for from in (0..1200).step_by(100) {
+        assert_eq!(verify(&rig.fetch(id, from, 100 * BATCH).unwrap()).len(), 100);
+    }
+    let reads = recording.take().direct_reads;
+    assert!(reads.len() <= 8 && reads.iter().all(|bytes| *bytes <= 4 << 20), "{reads:?}");
+}

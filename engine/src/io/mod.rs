@@ -195,6 +195,7 @@ pub enum Op {
     /// Renames within one file system, replacing `to`.
     Rename { from: PathBuf, to: PathBuf },
     /// Renames a file to a name that nothing has yet; `AlreadyExists` otherwise, and then nothing has changed.
+    /// The result is 1 if the file may have a hard link or be open, and 0 otherwise.
     RenameNew { from: PathBuf, to: PathBuf },
     /// Removes a file. The space of a large one may come back gradually, unless the disk is nearly full.
     Unlink { path: PathBuf },
@@ -309,6 +310,11 @@ pub trait Driver {
     fn reap(&mut self, out: &mut Vec<Done>) -> usize;
     /// Waits until something completes, a waker fires, or `until` passes (`None`: no limit).
     fn park(&mut self, until: Option<Mono>);
+    /// A hint that replaces the previous one: before `until`, [`Driver::park`] need only return for a timer, or when the writes in
+    /// flight have all completed. Other completions and wakers may wait, so that one turn handles them together.
+    fn defer_wakeups(&mut self, until: Option<Mono>) {
+        let _ = until;
+    }
     /// Monotonic time.
     fn now(&self) -> Mono;
     /// Wall-clock time.

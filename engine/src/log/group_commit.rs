@@ -11,7 +11,7 @@ use std::time::Duration;
 const WAIT_MAX: Duration = Duration::from_millis(1);
 
 /// A write of this size has amortized its flush.
-const ENOUGH_BYTES: u64 = 128 << 10;
+pub(super) const ENOUGH_BYTES: u64 = 128 << 10;
 
 /// What the next commit of a log waits for; by default, nothing.
 #[derive(Clone, Copy, Debug, Default)]

@@ -30,6 +30,7 @@ mod check;
 
 mod journal;
 
+mod commit_rounds;
 mod compact;
 
 mod chunk;

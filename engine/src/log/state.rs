@@ -1,6 +1,7 @@
 //! One log as the set holds it: its segments, writers, memory and health.
 
 use super::chunk::TailMemory;
+use super::commit_rounds::Pace;
 use super::compact::mark::Mark as CompactionMark;
 use super::config::{Durability, LogConfig, LogName};
 use super::epochs::Epochs;
@@ -60,6 +61,8 @@ pub(super) struct Log {
     /// Its file system cannot reserve space, so none of it is certain.
     pub(super) hollow: bool,
     pub(super) preparing: bool,
+    /// After a failure. A log that retried at once would never be quiet enough for a truncation.
+    pub(super) prepare_retry_at: Mono,
     /// True once the folder and its metadata are durable.
     pub(super) has_folder: bool,
     /// Tasks that touch the log's files; deletion waits for them.
@@ -69,6 +72,7 @@ pub(super) struct Log {
     pub(super) last_used: Mono,
     pub(super) rate: Rate,
     pub(super) group_commit: GroupCommit,
+    pub(super) pace: Pace,
     /// When the next interval flush is due.
     pub(super) flush_at: Option<Mono>,
     /// Bad batches that recovery found below what was durable.
@@ -278,12 +282,14 @@ impl Log {
             unopened: None,
             hollow: false,
             preparing: false,
+            prepare_retry_at: Mono(0),
             has_folder: false,
             tasks: 0,
             is_dirty: false,
             last_used: Mono(0),
             rate: Rate::default(),
             group_commit: GroupCommit::default(),
+            pace: Pace::default(),
             flush_at: None,
             damaged: false,
             recovered_with: None,

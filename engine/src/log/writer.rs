@@ -245,6 +245,11 @@ impl Writer {
         self.marks.len() - self.marks.partition_point(|mark| mark.position <= self.written)
     }
 
+    /// Those of them that are not in flight.
+    pub(super) fn unsubmitted_batches(&self) -> usize {
+        self.marks.len() - self.marks.partition_point(|mark| mark.position <= self.submitted)
+    }
+
     /// What the journal has of the segment is written and flushed here, too.
     pub(super) fn fill(&mut self) {
         self.direct_upto = self.direct_upto.max(self.cover.submitted);

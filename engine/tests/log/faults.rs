@@ -123,7 +123,7 @@ fn a_full_disk_passes_without_a_restart() {
 
 #[test]
 fn a_log_that_filled_the_disk_can_be_emptied() {
-    for seed in 0..8 {
+    for seed in 0..16 {
         let world = world(seed);
         let mut rig = boot(&world);
         let id = rig.create("t-0", small());

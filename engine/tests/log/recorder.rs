@@ -18,6 +18,7 @@ pub(crate) struct Recording {
     pub(crate) page_cache_bytes: usize,
     pub(crate) written_bytes: usize,
     pub(crate) index_loads: usize,
+    pub(crate) has_deferred_wakeups: bool,
     /// The most writes without a flush that were in flight together.
     pub(crate) unsynced_writes_max: usize,
 }
@@ -82,6 +83,10 @@ impl Driver for Recorder {
         // The rig parks before it looks at a test's condition, which must not let caches expire.
         let soon = self.now() + std::time::Duration::from_micros(20);
         self.inner.park(Some(until.map_or(soon, |until| until.min(soon))));
+    }
+
+    fn defer_wakeups(&mut self, until: Option<Mono>) {
+        self.recording.borrow_mut().has_deferred_wakeups |= until.is_some();
     }
 
     fn now(&self) -> Mono {

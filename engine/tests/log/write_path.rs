@@ -105,3 +105,33 @@ fn maintenance_reads_are_small_only_while_producers_wait() {
     };
     assert_eq!([median_read(false), median_read(true)], [1 << 20, 256 << 10]);
 }
+
+#[test]
+fn producers_with_their_own_pace_commit_in_rounds() {
+    let (mut rig, recording) = boot(&world(), &config(), LogLimits { journal_bytes: 0, ..quiet() });
+    let ids = create(&mut rig, 4);
+    produce(&mut rig, &ids, 300, 300);
+    // Back to back, a commit would take 1.4 batches.
+    let writes = rig.set().disk_work().writes;
+    assert!(writes < 4 * 300 / 3, "{writes} writes");
+    assert!(recording.borrow().has_deferred_wakeups);
+}
+
+#[test]
+fn a_producer_that_waits_for_acknowledgements_leaves_the_rounds_of_others() {
+    let (mut rig, _) = boot(&world(), &config(), LogLimits { journal_bytes: 0, ..quiet() });
+    let (ids, began) = (create(&mut rig, 2), rig.io.now());
+    rig.until("600 paced batches", |rig| {
+        let [paced, waiting] = [0, 1].map(|n| rig.set().offsets(ids[n]));
+        if rig.io.now() >= began + Duration::from_micros(300 * paced.end as u64) {
+            rig.append(ids[0], 1, BATCH).unwrap();
+        }
+        if waiting.durable == waiting.end {
+            rig.append(ids[1], 1, 2 * BATCH).unwrap();
+        }
+        paced.end >= 600
+    });
+    // That is time for 450 commits, or for 150 rounds.
+    let commits = rig.set().offsets(ids[1]).durable;
+    assert!(commits > 300, "{commits} commits");
+}

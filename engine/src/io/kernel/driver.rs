@@ -21,6 +21,8 @@ pub(in crate::io) struct Common {
     deadlines: Timers,
     /// Connects under way.
     connecting: usize,
+    /// See [`Driver::defer_wakeups`].
+    quiet_until: Option<Mono>,
     waker: Arc<dyn Waker>,
     peers: Vec<Arc<dyn Waker>>,
 }
@@ -33,6 +35,7 @@ impl Common {
             timers: Timers::default(),
             deadlines: Timers::default(),
             connecting: 0,
+            quiet_until: None,
             waker,
             peers: Vec::new(),
         }
@@ -86,6 +89,10 @@ pub(in crate::io) trait KernelDriver {
     }
     /// Waits until something completes or a waker fires, at most for `limit`.
     fn wait(&mut self, limit: Option<Duration>);
+    /// As [`KernelDriver::wait`], but only the completion of all writes has to end it early.
+    fn wait_quietly(&mut self, limit: Duration) {
+        self.wait(Some(limit));
+    }
 
     /// As [`Driver::adopt_listener`].
     fn adopt_listener(&mut self, listener: TcpListener) -> io::Result<ListenerId>;
@@ -158,8 +165,16 @@ impl<D: KernelDriver> Driver for D {
     fn park(&mut self, until: Option<Mono>) {
         if self.common().ready.is_empty() && !self.has_completions() {
             let until = until.into_iter().chain(self.common().next_due()).min();
-            self.wait(until.map(|at| at.since(clock::mono())));
+            let now = clock::mono();
+            match self.common().quiet_until.filter(|quiet| *quiet > now) {
+                Some(quiet) => self.wait_quietly(until.map_or(quiet, |at| at.min(quiet)).since(now)),
+                None => self.wait(until.map(|at| at.since(now))),
+            }
         }
+    }
+
+    fn defer_wakeups(&mut self, until: Option<Mono>) {
+        self.common_mut().quiet_until = until;
     }
 
     fn now(&self) -> Mono {

@@ -49,6 +49,9 @@ const WAKE: u64 = u64::MAX;
 /// User data of cancellations, whose own completions mean nothing.
 const CANCEL: u64 = u64::MAX - 1;
 
+/// A read of this size is worth a system call of its own.
+const EAGER_READ_BYTES_MIN: usize = 256 << 10;
+
 /// One shard's driver over its own ring. Make it on the thread that uses it: the kernel takes entries from that thread
 /// only.
 pub struct UringDriver {
@@ -56,6 +59,8 @@ pub struct UringDriver {
     /// Dropped first, after [`Drop`] has seen to the flights.
     queue: Queue,
     flights: Slots<Flight>,
+    /// How many of them are disk operations.
+    disk_flights: usize,
     /// Kept apart from flights so that it is reused.
     #[expect(clippy::vec_box, reason = "their box is what keeps their address while they fly")]
     scratches: Vec<Box<Scratch>>,
@@ -116,6 +121,7 @@ impl UringDriver {
             common: Common::new(caps, Arc::<EventWaker>::clone(&waker)),
             queue: Queue::new(ring),
             flights: Slots::new(),
+            disk_flights: 0,
             scratches: Vec::new(),
             bufring,
             probe,
@@ -161,6 +167,7 @@ impl UringDriver {
     }
 
     fn take_off(&mut self, flight: Flight) {
+        self.disk_flights += usize::from(!flight::waits(&flight.op));
         let slot = self.flights.insert(flight);
         self.go_on(slot);
     }
@@ -228,6 +235,11 @@ impl UringDriver {
                 let fd = self.files.remove(*file).into_raw_fd();
                 self.fly(token, op, fd);
             }
+            // The kernel holds back disk requests until it has started all entries of a submission, and large sends take long to start.
+            (Some(fd), Op::Read { buf, .. }) if buf.capacity() >= EAGER_READ_BYTES_MIN => {
+                self.fly(token, op, fd);
+                self.queue.submit();
+            }
             (Some(fd), _) => self.fly(token, op, fd),
             (None, _) => self.helper.submit(token, op, &mut self.files),
         }
@@ -292,6 +304,7 @@ impl UringDriver {
 
     fn finish(&mut self, slot: u32, result: io::Result<u32>) {
         let Some(mut flight) = self.flights.remove(slot) else { return };
+        self.disk_flights -= usize::from(!flight::waits(&flight.op));
         let result = self.sockets.end(&mut flight, result);
         let Flight { token, op, scratch, .. } = flight;
         self.scratches.push(scratch);
@@ -350,6 +363,18 @@ impl KernelDriver for UringDriver {
 
     fn wait(&mut self, limit: Option<Duration>) {
         self.queue.wait(limit);
+    }
+
+    fn wait_quietly(&mut self, limit: Duration) {
+        if self.disk_flights > 0 {
+            return self.wait(Some(limit));
+        }
+        // Responses leave first. A waker that this consumes is noticed after `limit`.
+        self.collect();
+        if self.common.ready.is_empty() {
+            let Common { caps, ready, .. } = &mut self.common;
+            self.writers.reap_all(limit, &mut caps.direct, ready);
+        }
     }
 
     fn hold(&mut self, files: &[Arc<std::fs::File>]) -> io::Result<()> {

@@ -4,6 +4,7 @@
 //! the disk's interrupt. If that core is busy, the worker waits for a scheduler tick: 4 ms instead of 0.3 ms per commit. A blocking call
 //! does the same work in the calling thread. Writes beyond these threads go to the ring, where the queue depth hides the wait.
 
+use crate::io::kernel::clock;
 use crate::io::kernel::fs::{self, Performed};
 use crate::io::{Done, Op, Token, Waker};
 use std::io;
@@ -11,6 +12,7 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 /// They start on demand.
 const THREADS_MAX: usize = 16;
@@ -65,12 +67,27 @@ impl Writers {
     /// Moves completed writes to `out`; `direct` turns false when a file fell back to buffered I/O.
     pub(super) fn reap(&mut self, direct: &mut bool, out: &mut Vec<Done>) {
         while self.idle.len() < self.threads.len()
-            && let Ok((thread, token, op, performed)) = self.completions.1.try_recv()
+            && let Ok(completion) = self.completions.1.try_recv()
         {
-            self.idle.push(thread);
-            *direct &= !performed.lost_direct;
-            out.push(Done { token, result: performed.result, op });
+            out.push(self.finish(completion, direct));
         }
+    }
+
+    /// As [`Writers::reap`], but blocks until the last write in flight completes, or for `limit`. Without any, it sleeps that long.
+    pub(super) fn reap_all(&mut self, limit: Duration, direct: &mut bool, out: &mut Vec<Done>) {
+        let until = clock::mono() + limit;
+        while let Ok(completion) = self.completions.1.recv_timeout(until.since(clock::mono())) {
+            out.push(self.finish(completion, direct));
+            if self.idle.len() == self.threads.len() {
+                return;
+            }
+        }
+    }
+
+    fn finish(&mut self, (thread, token, op, performed): Completion, direct: &mut bool) -> Done {
+        self.idle.push(thread);
+        *direct &= !performed.lost_direct;
+        Done { token, result: performed.result, op }
     }
 
     fn start_thread(&mut self) -> io::Result<()> {

@@ -8,7 +8,6 @@ use crate::log::chunk::chunk_len;
 use crate::log::config::{Durability, LogConfig, LogId};
 use crate::log::event::LogEvent;
 use crate::log::files::{OpenFile, write_mode};
-use crate::log::group_commit::GroupCommit;
 use crate::log::limits::{BLOCK_BYTES, OPEN_PATIENCE_MS, OPEN_PAUSE_MS};
 use crate::log::recovery::cut;
 use crate::log::scheduler::{DiskScheduler, InFlight};
@@ -23,7 +22,6 @@ use crate::time::Mono;
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::time::Duration;
 
 /// A log slower than this gets its next segment made when it needs it, in bytes a second.
 const PREPARE_RATE_MIN: u64 = 64 << 10;
@@ -236,12 +234,7 @@ impl LogSet {
     fn write(&mut self, id: LogId, log: &mut Log, at: usize, file: crate::io::FileId) {
         let shape = WriteShape { synced: self.limits.synced_writes && log.flushes(), ..self.write_shape() };
         while let Some(plan) = log.writers[at].next_write(&shape) {
-            let (batches, bytes) = (log.writers[at].unwritten_batches(), plan.range.end - plan.range.start);
-            if let Some(until) = log.group_commit.waits_until(self.now, batches, bytes)
-                && matches!(log.health, Health::Good)
-                && !log.writers[at].closed
-                && !self.closing.get()
-            {
+            if let Some(until) = self.commit_waits_until(log, &log.writers[at], plan.range.end - plan.range.start) {
                 self.timers.insert((until, id));
                 return;
             }
@@ -264,14 +257,6 @@ impl LogSet {
             };
             self.submit(LogOp::Write { id, base, range }, Some(in_flight), op);
         }
-    }
-
-    /// A commit of the log has ended, and its writer does not know yet.
-    pub(super) fn expect_group(&mut self, id: LogId, now: Mono, latency: Duration) {
-        let log = self.logs.get_mut(id.0 as usize).and_then(Option::as_deref_mut);
-        let Some(log) = log.filter(|log| log.flushes() && log.rate.is_hot(&self.rate)) else { return };
-        let outstanding = log.writers.back().map_or(0, Writer::unwritten_batches);
-        log.group_commit = GroupCommit::after_commit(now, latency, outstanding);
     }
 
     fn flush(&mut self, id: LogId, log: &mut Log, at: usize, file: crate::io::FileId) {
@@ -338,7 +323,8 @@ impl LogSet {
     fn prepare_next(&mut self, id: LogId, log: &mut Log) {
         let Some(active) = log.segments.back() else { return };
         let near = active.bytes >= log.config.segment_bytes / 4 * 3;
-        let worth_it = log.rate.bytes_per_s >= PREPARE_RATE_MIN && !self.closing.get();
+        let worth_it =
+            log.rate.bytes_per_s >= PREPARE_RATE_MIN && !self.closing.get() && self.now >= log.prepare_retry_at;
         if log.prepared.is_some() || log.preparing || !near || !worth_it || !log.has_folder || log.is_linked {
             return;
         }

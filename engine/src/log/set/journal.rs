@@ -327,6 +327,7 @@ impl LogSet {
         ring.begin(at, bytes.len() as u64, stretches, voids);
         let op = Op::WriteSynced { file: open.file.id, at, bufs: vec![bytes] };
         let commit = dir.scheduler.begin_commit(self.now);
+        self.rounds.handle_other_io(self.now);
         self.submit(LogOp::Journal { data: data.to_owned(), sequence }, Some(commit), op);
         self.press(data);
     }

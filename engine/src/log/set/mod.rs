@@ -6,6 +6,7 @@
 
 mod append;
 mod checkpoint;
+mod commit;
 mod compact;
 mod drive;
 mod empty;
@@ -36,6 +37,7 @@ pub(super) use remove::remove_folder;
 pub(super) use repair::RepairPass;
 pub use shutdown::{Shutdown, ShutdownError};
 
+use super::commit_rounds::CommitRounds;
 use super::config::{LogConfig, LogId, LogLimits, LogName};
 use super::epochs::Epochs;
 use super::event::{LogEvent, LogOffsets};
@@ -58,6 +60,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::time::Duration;
 
 /// A data folder as this shard uses it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -125,6 +128,9 @@ pub struct LogSet {
     edges: u64,
     /// Of all logs together.
     rate: Rate,
+    rounds: CommitRounds,
+    /// The commits of hot logs that ended in this turn, each with its latency and its number of batches.
+    ended_commits: Vec<(LogId, Duration, usize)>,
     work: DiskWork,
     serial: u64,
     now: Mono,
@@ -247,6 +253,8 @@ impl LogSet {
             copied: 0,
             edges: 0,
             rate: Rate::default(),
+            rounds: CommitRounds::default(),
+            ended_commits: Vec::new(),
             work: DiskWork::default(),
             serial: 0,
             now,
@@ -470,7 +478,7 @@ impl LogSet {
         if let Some(latency) = in_flight.and_then(|in_flight| in_flight.end(now, bytes))
             && let LogOp::Write { id, .. } = what
         {
-            self.expect_group(id, now, latency);
+            self.commit_ended(id, now, latency);
         }
         match (&what, &done.result) {
             (LogOp::Reserve { .. }, _) => {}
@@ -505,6 +513,7 @@ impl LogSet {
         self.now = now;
         self.wall = wall;
         self.take_outcomes();
+        self.sample_commits();
         while let Some(&(at, id)) = self.timers.first()
             && at <= now
         {
@@ -521,6 +530,7 @@ impl LogSet {
             }
         }
         self.pump_journals();
+        self.io.with_driver(|driver| driver.defer_wakeups(self.rounds.quiet_until(now)));
         if self.read_cache.borrow_mut().expire(now) {
             self.idle_at.get_or_insert(now.plus_millis(self.limits.idle_ms));
         }

@@ -6,6 +6,7 @@ use super::{
 use crate::log::config::LogId;
 use crate::log::files::OpenFile;
 use crate::log::index::SegmentIndex;
+use crate::log::limits::SHORT_RETRY_MS;
 use crate::log::state::Prepared;
 use std::io;
 use std::path::PathBuf;
@@ -139,12 +140,16 @@ impl LogSet {
     }
 
     fn prepared(&mut self, id: LogId, result: io::Result<Prepared>) {
+        let retry_at = self.now.plus_millis(SHORT_RETRY_MS);
         let Some(log) = self.any_log_mut(id) else { return };
         log.preparing = false;
         match result {
             Ok(prepared) => log.prepared = Some(prepared),
             // Without a prepared file the roll makes its own, and meets the same trouble if it is still there.
-            Err(error) => tracing::debug!(log = %log.name.dir.display(), %error, "no segment was prepared ahead"),
+            Err(error) => {
+                log.prepare_retry_at = retry_at;
+                tracing::debug!(log = %log.name.dir.display(), %error, "no segment was prepared ahead");
+            }
         }
     }
 

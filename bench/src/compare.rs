@@ -118,7 +118,7 @@ fn pair(
         let result = fio_mb_per_s
             .map(|it| format!("{it:.0} MB/s"))
             .or(baseline.flush_us.map(|it| format!("{it:.0} µs per flush")));
-        println!("    fio, same minute: {}", result.as_deref().unwrap_or("not installed"));
+        println!("    fio, same minute: {}", result.as_deref().unwrap_or("not installed, or it failed"));
     }
 
     let mut order = contenders.to_vec();

@@ -1,6 +1,7 @@
 //! `compare` and `report`.
 
 use super::host::Host;
+use super::preflight;
 use bench::compare::{self, Outcome, Plan};
 use bench::measure;
 use bench::peers::Peer;
@@ -48,7 +49,7 @@ pub(crate) struct Compare {
     /// Who takes part.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "kafka", num_args = 0..)]
     peers: Vec<Rival>,
-    /// Pairs a scenario [default: 5, quick: 2].
+    /// Pairs a scenario [default: 5, quick: 1].
     #[arg(long)]
     rounds: Option<usize>,
     /// Measured seconds a run [default: 30, quick: 5].
@@ -134,7 +135,10 @@ impl Compare {
             .map_err(|e| format!("{}: {e}", self.files.results.display()))?;
         announce(&plan, &results, &session);
         let outcome = compare::run(&plan, &mut results).map_err(|e| e.to_string())?;
-        self.files.tell(&results, &session)?;
+        // A run that only failed leaves the previous report in place.
+        if outcome.failed.is_empty() || !results.pairs.is_empty() {
+            self.files.tell(&results, &session)?;
+        }
         conclude(&outcome)
     }
 
@@ -178,7 +182,7 @@ impl Compare {
         Plan {
             context,
             scenarios,
-            rounds: self.rounds.unwrap_or(if self.quick { 2 } else { 5 }),
+            rounds: self.rounds.unwrap_or(if self.quick { 1 } else { 5 }),
             peers: self.peers.iter().map(|p| p.peer()).collect(),
             budget: minutes.map(|m| Duration::from_secs(m * 60)),
         }
@@ -187,9 +191,11 @@ impl Compare {
     fn check_programs(&self, plan: &Plan) -> Result<(), String> {
         let tools = &plan.context.tools;
         measure::present(&tools.ringlog, "`cargo build --release -p node` first")?;
+        preflight::check_host(&plan.context)?;
         let needs_jars = plan.peers.contains(&Peer::Kafka) || plan.scenarios.iter().any(Scenario::needs_java_clients);
         if needs_jars {
             measure::present(&tools.kafka_libs, "`cargo xtask install` fetches Kafka 4.3.1")?;
+            preflight::check_program("java", "-version", "a JDK, version 17 or later")?;
         }
         if plan.peers.contains(&Peer::Nats) {
             measure::present(&tools.nats, "`cargo xtask install-peers` builds it")?;

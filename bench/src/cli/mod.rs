@@ -8,6 +8,7 @@ mod drive;
 mod drivers;
 mod groups;
 mod host;
+mod preflight;
 mod security;
 mod timing;
 mod transactions;

@@ -14,7 +14,7 @@ const TOPIC: &str = "bench";
 const COORDINATES_WITHIN_S: u64 = 60;
 
 pub(super) fn run(job: &Job<'_>, connections: usize, depth: usize) -> Result<Value, MeasureError> {
-    let broker = job.lease()?;
+    let broker = job.start()?;
     job.topic(&broker, TOPIC, 1, None)?;
     for conn in 0..connections {
         wait_for_coordinator(&broker, &Sends::group(conn), TOPIC)?;

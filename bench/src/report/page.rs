@@ -30,8 +30,9 @@ svg text.title { font-weight: 600; } .grid { stroke: var(--edge); } .axis { stro
 
 const METHOD: &str = "The broker has one core, the load the other (three nodes share both); \
     one thing runs at a time. A pair is every contender once, right \
-    after each other on fresh folders; from round to round the order turns. Ratios are taken pair by pair; given are their median and the \
-    95 % bootstrap interval. A goal is met when the whole interval meets it. JVMs are warmed up until their rate is flat, or are flagged. Loopback costs no \
+    after each other on new topics; from round to round the order turns. Ratios are taken pair by pair; given are their median and the \
+    95 % bootstrap interval. A goal is met when the whole interval meets it. JVMs are warmed up until their rate is flat, or are flagged. \
+    Kafka's process is reused between most runs, so its memory includes earlier ones. Loopback costs no \
     network card and its figures are ratios on this machine, not capacities. Latency of a closed loop is what its own \
     connections saw; of an open loop it counts from the time at which a request was due.";
 
@@ -111,7 +112,9 @@ fn goals(out: &mut String, rows: &[Row<'_>]) {
 fn section(out: &mut String, row: &Row<'_>) {
     let name = escape(&row.scenario.name);
     let _ = write!(out, "<h2 id=\"{name}\">{} <span class=\"soft\">{name}</span></h2>", escape(&row.scenario.title));
-    let fio = row.fio.map_or("without fio".to_owned(), |e| format!("fio, same minutes: {} MB/s", interval(e)));
+    let flush = row.estimate(row.scenario.ours, "fio_flush_us");
+    let flush = flush.map_or("without fio".to_owned(), |e| format!("fio, same minutes: {} µs per flush", interval(e)));
+    let fio = row.fio.map_or(flush, |e| format!("fio, same minutes: {} MB/s", interval(e)));
     let count = match row.pairs_measured - row.pairs.len() {
         0 => format!("{} pairs", row.pairs.len()),
         noisy => format!("{} pairs, {noisy} noisy ones left out", row.pairs.len()),

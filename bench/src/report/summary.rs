@@ -193,11 +193,18 @@ pub fn summarize<'a>(scenarios: &'a [Scenario], results: &'a Results) -> Vec<Row
     scenarios.iter().filter_map(|s| row(s, results.of(&s.name))).collect()
 }
 
+/// Pairs with CPU steal are left out only if enough others remain for a median.
+fn counted<'a>(all: &[&'a Pair]) -> Vec<&'a Pair> {
+    const PAIRS_MIN: usize = 5;
+    let quiet = usable(all);
+    if quiet.len() < PAIRS_MIN { all.to_vec() } else { quiet }
+}
+
 fn row<'a>(scenario: &'a Scenario, all: Vec<&'a Pair>) -> Option<Row<'a>> {
     if all.is_empty() {
         return None;
     }
-    let pairs = usable(&all);
+    let pairs = counted(&all);
     let known = std::iter::once(scenario.ours).chain(scenario.rival).chain(scenario.others.iter().copied());
     let contenders: Vec<Contender> = known.filter(|c| pairs.iter().any(|p| p.of(c.id()).is_some())).collect();
     let goals = scenario.goals.iter().map(|goal| judged(scenario, &all, *goal)).collect();
@@ -263,7 +270,7 @@ fn total(pairs: &[&Pair], contender: Contender, metric: Metric) -> Option<f64> {
 }
 
 fn judged(scenario: &Scenario, all: &[&Pair], goal: Goal) -> Judged {
-    let mut m = measured(scenario, &usable(all), goal.metric);
+    let mut m = measured(scenario, &counted(all), goal.metric);
     if goal.bound == Bound::Never {
         // A median would hide the one run that lost a record, and a noisy machine is no excuse.
         m.ours = total(all, scenario.ours, goal.metric).and_then(|count| Estimate::of(&[count]));

@@ -335,7 +335,10 @@ impl Timing {
         // Most other workloads reuse a warm JVM.
         let is_cold = matches!(
             work,
-            Work::Cluster(_) | Work::Cold | Work::Sweep(Sweep { tls: true, .. } | Sweep { replicated: true, .. })
+            Work::Cluster(_)
+                | Work::Cold
+                | Work::Commits { .. }
+                | Work::Sweep(Sweep { tls: true, .. } | Sweep { replicated: true, .. })
         );
         let warm_jvm = if is_cold { self.warm_jvm_max_s } else { self.warm_jvm_max_s.min(self.warm_jvm_s + 10) };
         let (start, warm) = if jvm { (6, warm_jvm) } else { (1, self.warm_s) };

@@ -17,6 +17,8 @@ const ROW_HEIGHT: f64 = 23.0;
 const VALUE_WIDTH: f64 = 66.0;
 
 const WORKLOADS: &[(&str, &str)] = &[
+    ("producer-perf-test", "kafka-producer-perf-test"),
+    ("16k-one", "Produce 16 KB, 1 connection"),
     ("100b", "Produce 100 B"),
     ("16k-4p", "Produce 16 KB, 4 partitions"),
     ("16k-100p", "Produce 16 KB, 100 partitions"),
@@ -24,6 +26,8 @@ const WORKLOADS: &[(&str, &str)] = &[
     ("1m-1", "Produce 1 MB, 1 connection"),
     ("1m-64", "Produce 1 MB, 64 connections"),
     ("fetch-1m", "Fetch 1 MB from cache"),
+    ("replay", "Replay, 4 consumers"),
+    ("cold-one", "Read from disk, 1 consumer"),
 ];
 const FAULTS: &[(&str, &str)] = &[
     ("cluster-kill", "Crash (kill -9)"),

@@ -179,3 +179,11 @@ fn bad_input_is_reported_and_leaves_the_page_unchanged() {
     check("performance.results.jsonl", |text| text.replace("1m-64", "other"), "unknown scenario 'other'");
     assert!(into_page("# Performance\n", &[]).is_err());
 }
+
+#[test]
+fn a_noisy_pair_is_left_out_only_if_five_others_remain() {
+    let pair = |n| [json!({"mb_per_s": 1, "steal": if n == 0 { 0.2 } else { 0.0 }}), json!({"mb_per_s": 1})];
+    for pairs in [5, 6] {
+        assert_eq!(compared("1m-64", &Vec::from_iter((0..pairs).map(pair)))[0]["runs"], 5);
+    }
+}

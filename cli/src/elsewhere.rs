@@ -32,7 +32,7 @@ const TOOLS: &[(&str, Theirs)] = &[
     ("kafka-jmx", Needs("a JVM with JMX")),
     ("kafka-metadata-shell", Works("reads the snapshots in __cluster_metadata-0 of a stopped broker")),
     ("kafka-replica-verification", Works("compares replicas")),
-    ("kafka-run-class", Works("runs any class of Kafka's")),
+    ("kafka-run-class", Works("runs any class of Kafka's; for EndToEndLatency there is `ringlog kafka-e2e-latency`")),
     ("kafka-share-consumer-perf-test", Needs("share groups")),
     ("kafka-share-groups", Needs("share groups")),
     ("kafka-streams-application-reset", Works("resets an application of Kafka Streams")),

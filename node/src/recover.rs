@@ -192,7 +192,7 @@ pub async fn scan(io: &Io, settings: &ShardSettings) -> Result<Found, RecoverErr
             on_disk.extend(marked.map_err(|error| RecoverError::Home { path: path.clone(), error })?);
         }
         let on_disk = on_disk.into_iter().map(|(uid, index)| broker::PartitionKey { topic: Uuid(uid), index });
-        let shard_map = Arc::new(owners::choose(io, settings, on_disk).await);
+        let shard_map = Arc::new(owners::choose(io, settings, on_disk).await?);
         return Ok(Found { shard_map, ..found });
     }
     let metadata_dir = settings.broker.statics.get("metadata.log.dir").map(Path::new);

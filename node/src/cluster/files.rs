@@ -1,14 +1,13 @@
 //! What a shard of a cluster's node stores beside its partitions, in the first data folder; `broker/METADATA.md` lists the files.
 
-use super::Inbox;
 use super::quorum_log::{Membership, QuorumLog, is_out_of_space};
+use super::{Inbox, checkpoints};
 use crate::data_dir::KAFKA_WAS_HERE;
 use crate::identity;
-use crate::metadata_log::{self, FILE_BYTES_MAX, FOLDER, MetadataLogError};
+use crate::metadata_log::{FILE_BYTES_MAX, FOLDER, MetadataLogError};
 use crate::recover::RecoverError;
 use crate::store::EngineStore;
 use broker::cluster::{ClusterInput, FoundMetadata, Predecessors, incarnation_id};
-use broker::metadata::ShardMap;
 use broker::replication::checkpoint::HighWatermarks;
 use broker::{Broker, Input, PartitionKey, ShardId};
 use engine::log;
@@ -21,9 +20,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-const PRIVATE: &str = ".ringlog";
+pub(super) const PRIVATE: &str = ".ringlog";
 /// With the shard's number behind it.
-const HIGH_WATERMARKS: &str = "high-watermarks-";
+pub(super) const HIGH_WATERMARKS: &str = "high-watermarks-";
 /// The ids of the last processes, 16 bytes each. A folder without the one that registered last is not as that process left it.
 const INCARNATIONS: &str = "incarnations";
 /// The broker epoch of a Kafka that stopped cleanly on these folders before they were ours.
@@ -82,7 +81,7 @@ impl ClusterFiles {
             work: RefCell::default(),
             is_suspect: Cell::default(),
             membership: Cell::default(),
-            high_watermarks: private.join(format!("{HIGH_WATERMARKS}{}", me.0)),
+            high_watermarks: checkpoints::path(data, me),
             unwritten: Cell::default(),
             is_writing: Cell::default(),
             has_failed: Cell::default(),
@@ -183,45 +182,7 @@ impl ClusterFiles {
 
 /// Those of all shards.
 pub async fn high_watermarks(io: &Io, data: &Path) -> Result<HighWatermarks, MetadataLogError> {
-    let (private, mut all) = (data.join(PRIVATE), HighWatermarks::default());
-    for entry in metadata_log::list(io, &private).await? {
-        if entry.name.strip_prefix(HIGH_WATERMARKS).is_some_and(|shard| shard.parse::<u16>().is_ok()) {
-            // Without them, consumers wait until the followers have fetched.
-            let _ = all.read(&read_sealed(io, &private.join(entry.name)).await.unwrap_or_default());
-        }
-    }
-    Ok(all)
-}
-
-/// Moves the entries of partitions that change their shard into the new owner's file. The old owner may write its first checkpoint
-/// earlier than the new one, and a crash in between would lose them.
-pub(super) async fn hand_over_high_watermarks(io: &Io, data: &Path, map: &ShardMap, shards: u16) -> io::Result<()> {
-    let path = |shard: ShardId| data.join(PRIVATE).join(format!("{HIGH_WATERMARKS}{}", shard.0));
-    let (mut before, mut all) = (Vec::new(), HighWatermarks::default());
-    for shard in (0..shards).map(ShardId) {
-        let bytes = read_sealed(io, &path(shard)).await?;
-        let _ = all.read(&bytes);
-        before.push(bytes);
-    }
-    let mut by_owner = all.group_by(|key| map.owner(key.topic, key.index, shards));
-
-    let mut shrinking = Vec::new();
-    for (shard, before) in (0..).map(ShardId).zip(before) {
-        let mut entries = by_owner.remove(&shard).unwrap_or_default();
-        let after = entries.encode();
-        let _ = entries.read(&before);
-        let both = entries.encode();
-        if both != before {
-            log::replace(io, &path(shard), log::seal_copy(&both)).await?;
-        }
-        shrinking.extend((after != both).then_some((shard, after)));
-    }
-
-    // Every entry is durable at its owner now. A copy that stayed behind could revive a mark that the owner has cleared.
-    for (shard, after) in shrinking {
-        log::replace(io, &path(shard), log::seal_copy(&after)).await?;
-    }
-    Ok(())
+    Ok(checkpoints::merge(checkpoints::read_all(io, data).await?.values()))
 }
 
 /// Who had the folder.
@@ -273,7 +234,7 @@ pub fn inherit(dirs: &[PathBuf]) -> io::Result<()> {
 }
 
 /// Nothing for a file that is missing or damaged.
-async fn read_sealed(io: &Io, path: &Path) -> io::Result<Vec<u8>> {
+pub(super) async fn read_sealed(io: &Io, path: &Path) -> io::Result<Vec<u8>> {
     match log::read_whole(io, path, FILE_BYTES_MAX).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         read => Ok(log::open_copy(&read?).unwrap_or_default().to_vec()),

@@ -1,31 +1,31 @@
 //! Decides at startup which shard of a cluster node recovers each partition.
 
-use super::files;
+use super::checkpoints;
 use super::quorum_log::Inspected;
+use crate::recover::RecoverError;
 use crate::shards::ShardSettings;
 use broker::PartitionKey;
 use broker::metadata::replay::Replay;
 use broker::metadata::{MetadataImage, ShardMap};
 use engine::shard::Io;
 
-/// The owners that the node's own copy of the metadata implies. Any choice is correct, so failures here only cost balance, and are
-/// reported when the metadata log is opened.
-pub(crate) async fn choose(io: &Io, settings: &ShardSettings, on_disk: impl Iterator<Item = PartitionKey>) -> ShardMap {
+/// The owners that the node's own copy of the metadata implies. Each has its partitions' checkpoint entries when this returns.
+pub(crate) async fn choose(
+    io: &Io,
+    settings: &ShardSettings,
+    on_disk: impl Iterator<Item = PartitionKey>,
+) -> Result<ShardMap, RecoverError> {
     let shards = u16::try_from(settings.shards).unwrap_or(u16::MAX);
-    if shards == 1 {
-        return ShardMap::default();
-    }
-    let map = ShardMap::for_recovery(local_image(io, settings).await.as_ref(), on_disk, shards);
-    if let Err(error) = files::hand_over_high_watermarks(io, &settings.data_dirs[0], &map, shards).await {
-        tracing::warn!(
-            "cannot move checkpoint entries between shards: {error}. A crash before the next checkpoint may lose high watermarks \
-             and the marks of incomplete logs"
-        );
-    }
-    map
+    let map = match shards {
+        1 => ShardMap::default(),
+        _ => ShardMap::for_recovery(local_image(io, settings).await.as_ref(), on_disk, shards),
+    };
+    checkpoints::hand_over(io, &settings.data_dirs[0], |key| map.owner(key.topic, key.index, shards)).await?;
+    Ok(map)
 }
 
-/// It includes uncommitted records.
+/// It includes uncommitted records. Any choice of owners is correct, so a failure here only costs balance, and is reported when the
+/// metadata log is opened.
 async fn local_image(io: &Io, settings: &ShardSettings) -> Option<MetadataImage> {
     let log = Inspected::read(io, &settings.data_dirs[0]).await.ok().filter(|log| log.incompleteness().is_none())?;
     let mut replay = Replay::new(MetadataImage::new(settings.broker.clone()));

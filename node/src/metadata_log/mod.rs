@@ -40,7 +40,7 @@ pub struct MetadataLogError {
     reason: String,
 }
 
-fn at<E: Display>(path: &Path) -> impl Fn(E) -> MetadataLogError {
+pub(crate) fn at<E: Display>(path: &Path) -> impl Fn(E) -> MetadataLogError {
     move |error| MetadataLogError { path: path.to_owned(), reason: error.to_string() }
 }
 

@@ -5,8 +5,9 @@ use super::repair_tests::{create, play, produce, stop};
 use super::replica_tests::{start, state, until_exactly};
 use super::scene::Scene;
 use super::truth::{Checked, ensure};
+use broker::metadata::shard_of;
 use broker::replication::checkpoint::HighWatermarks;
-use protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
+use protocol::messages::create_topics::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 
 #[test]
 fn followers_of_an_idle_partition_stay_in_the_isr_when_it_is_written_again() {
@@ -73,13 +74,59 @@ fn a_high_watermark_is_in_its_new_owners_file_before_any_shard_runs() {
         let (key, machine) = (me.scene.partitions()[0], me.scene.node(1).machine.clone());
 
         // The node has had at most three shards, so this owner has no file yet.
-        let mut owners = (4..).map(|shards| (shards, broker::metadata::shard_of(key.topic, 0, shards).0));
+        let mut owners = (4..).map(|shards| (shards, shard_of(key.topic, 0, shards).0));
         let (shards, owner) = owners.find(|(_, owner)| *owner >= 3).ok_or("no such shard")?;
-        restart_with(&me, shards.into()).await?;
+
+        // A directory in the place of the temporary file makes the write fail.
+        let obstacle = format!("/data/.ringlog/high-watermarks-{owner}.rtmp");
+        machine.write_file(format!("{obstacle}/file"), b"")?;
+        stop(&me, 1).await?;
+        me.scene.node(1).setup.shards = shards.into();
+        me.scene.node(1).disk_faults += 1;
+        let starts = me.scene.node(1).starts;
+        start(&me, 1);
+        until_exactly(&me, |scene| has_recovered(scene) || scene.node(1).starts > starts + 1).await?;
+        ensure!(!has_recovered(&me.scene), "a shard runs although the hand-over has failed");
+
+        machine.link_folder(&obstacle, "/elsewhere/obstacle")?;
+        machine.remove_file(&obstacle)?;
+        me.scene.node(1).disk_faults -= 1;
+        until_exactly(&me, has_recovered).await?;
         let sealed = machine.read_file(format!("/data/.ringlog/high-watermarks-{owner}"))?;
         let mut stored = HighWatermarks::default();
         stored.read(engine::log::open_copy(&sealed).unwrap()).unwrap();
         ensure!(stored.get(&key) == Some(1), "the new owner has {stored:?}");
+        Ok(())
+    });
+}
+
+/// Recovery marks such a log as suspect on one shard. Any other would create it empty and take it for complete.
+#[test]
+fn a_lost_log_that_only_a_marker_names_is_opened_by_the_shard_that_recovered_it() {
+    play(async |mut me| {
+        me.until(PATIENCE_MS, Scene::check_whole).await?;
+        stop(&me, 1).await?;
+        me.sleep(5_000).await;
+        let assign = |index| CreatableReplicaAssignment { partition_index: index, broker_ids: vec![2 + index % 2, 1] };
+        let assignments = (0..4).map(assign).collect();
+        let topic = CreatableTopic {
+            name: "t0".into(),
+            num_partitions: -1,
+            replication_factor: -1,
+            assignments,
+            configs: vec![],
+        };
+        me.ask(2, 7, &CreateTopicsRequest { topics: vec![topic], timeout_ms: 2_000, validate_only: false }).await?;
+
+        let topic = me.scene.image().topic("t0").ok_or("no topic")?.id;
+        let marker = format!("/data/.ringlog/new-segment-{:032x}-1-0", u128::from_be_bytes(topic.0));
+        me.scene.node(1).machine.write_file(marker, b"")?;
+        me.scene.node(1).setup.shards = 2;
+        start(&me, 1);
+        me.until(PATIENCE_MS, Scene::check_whole).await?;
+
+        let owner = me.scene.node(1).image().ok_or("no image")?.owner(topic, 1, 2);
+        ensure!(owner == shard_of(topic, 1, 2), "the partition has moved to {owner:?}");
         Ok(())
     });
 }
@@ -89,5 +136,9 @@ async fn restart_with(me: &Actor, shards: usize) -> Checked {
     stop(me, 1).await?;
     me.scene.node(1).setup.shards = shards;
     start(me, 1);
-    until_exactly(me, |scene| scene.node(1).process.iter().any(|process| process.brokers().next().is_some())).await
+    until_exactly(me, has_recovered).await
+}
+
+fn has_recovered(scene: &Scene) -> bool {
+    scene.node(1).process.iter().any(|process| process.brokers().next().is_some())
 }

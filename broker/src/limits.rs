@@ -60,6 +60,9 @@ pub const RESTORED_BYTES_MAX: usize = 1 << 20;
 /// A fetch session that was not used, or that has lived, for this long may be evicted (Kafka's `FetchSession` eviction).
 pub const SESSION_EVICTION_MS: u64 = 120_000;
 
+/// Unknown or unauthorized partitions in a consumer's fetch session. With more, it fetches without a session. Kafka has no such limit.
+pub(crate) const SESSION_ABSENT_PARTITIONS_MAX: usize = 500;
+
 /// Consecutive fetches without news after which a session skips a partition. An idle watch costs about as much as that many reads.
 pub(crate) const QUIET_FETCHES_MAX: u8 = 3;
 

@@ -89,3 +89,16 @@ impl Sender {
 pub(crate) fn is_of_a_node(body: &FetchRequest<'_>, version: i16) -> bool {
     Sender::of(body, version).is_node()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_oversized_rack_is_not_kept() {
+        for (sent, kept) in [(RACK_BYTES_MAX, RACK_BYTES_MAX), (RACK_BYTES_MAX + 1, 0)] {
+            let request = FetchRequest { replica_id: -1, rack_id: "r".repeat(sent).into(), ..Default::default() };
+            assert!(matches!(Sender::of(&request, 12), Sender::Consumer { rack } if rack.len() == kept));
+        }
+    }
+}

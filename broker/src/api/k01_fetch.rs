@@ -30,7 +30,9 @@
 
 use super::fetchers::Sender;
 use crate::connections::sessions::{FINAL_EPOCH, INITIAL_EPOCH, News, Place, Requester, Told, TopicRef, Want};
+use crate::controller::limits::TOPIC_NAME_BYTES_MAX;
 use crate::io::ShardId;
+use crate::limits::SESSION_ABSENT_PARTITIONS_MAX;
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::ask::{Ask, FetchAsk, Fetched, Tell};
 use crate::partition::convert::{DownConverted, FETCH_BATCHES_SINCE, FETCH_WHOLE_FIRST_SINCE, down_convert};
@@ -128,6 +130,16 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         is_replica,
     };
     let parts = ask(broker, &request.client, &mut wait);
+    if !wait.fits_session() {
+        if let SessionUse::Resume { id, .. } = session {
+            // As after an eviction, the client continues with full fetches.
+            broker.sessions.remove(id);
+            refuse(broker, request.origin, &request.header, ErrorCode::FetchSessionIdNotFound);
+            return Ok(());
+        }
+        wait.session = SessionUse::None;
+    }
+
     let deadline_ms = waits.then(|| broker.now.mono_ms + u64::from(body.max_wait_ms.unsigned_abs()));
     let gather = broker.gather(request.origin, &request.header, deadline_ms, parts, GatherKind::Fetch(wait));
     if let SessionUse::Resume { id, .. } = session
@@ -291,6 +303,14 @@ impl FetchWait {
             read_committed: self.read_committed,
             fetcher: self.sender.at(image, topic, index, want)?,
         })
+    }
+
+    /// A session outlives its connection and is in no memory budget, so it holds little beyond partitions that exist. Absent ones are
+    /// never idle, so every fetch has all of them.
+    fn fits_session(&self) -> bool {
+        let is_too_long = |topic: &TopicRef| matches!(topic, TopicRef::Name(name) if name.len() > TOPIC_NAME_BYTES_MAX);
+        self.absent.len() <= SESSION_ABSENT_PARTITIONS_MAX
+            && !self.places.iter().any(|((topic, _), _)| is_too_long(topic))
     }
 
     /// Whether the answer need not wait any longer.

@@ -111,3 +111,28 @@ fn fetches_count_for_idle_topics() {
         assert_eq!(count(&consumer), 12);
     }
 }
+
+#[test]
+fn a_session_holds_no_oversized_name_and_few_unknown_partitions() {
+    for (name_bytes, count, fits) in [(249, 500, true), (250, 1, false), (1, 501, false)] {
+        let Consumer { mut world, conn, mut call, .. } = Consumer::idle(3, 1, 6);
+        let (name, (id, epoch)) = ("x".repeat(name_bytes), call.session);
+        let parts = Vec::from_iter((0..count).map(|index| (name.as_str(), Uuid::ZERO, index, 0)));
+        let mut fetch = |session, parts: &[_]| {
+            call.session = session;
+            let seq = world.send(conn, call.frame(parts));
+            world.run();
+            call.read(world.outcome(conn, seq).unwrap())
+        };
+
+        // The limit is for the session, not for one request.
+        assert_eq!(fetch((id, epoch), &parts[1..]).0, ErrorCode::None);
+        let expected = if fits { ErrorCode::None } else { ErrorCode::FetchSessionIdNotFound };
+        assert_eq!(fetch((id, epoch + 1), &parts[..1]).0, expected);
+        let expected = if fits { ErrorCode::InvalidFetchSessionEpoch } else { expected };
+        assert_eq!(fetch((id, epoch), &[]).0, expected, "whether the session still exists");
+
+        let (code, new_id, results) = fetch((0, 0), &parts);
+        assert_eq!((code, new_id != 0, results.len()), (ErrorCode::None, fits, parts.len()));
+    }
+}

@@ -208,8 +208,11 @@ impl Lane {
         self.why.as_ref().filter(|_| self.queue.front().is_some_and(|batch| is_held || batch.attempts > 0))
     }
 
-    /// Gives up what was not written in time.
+    /// Ends a backoff that is over, and gives up what was not written in time.
     pub(super) fn expire(&mut self, now: Instant, settings: &ProducerSettings, tally: &mut Tally) {
+        // As a deadline in the past, it would make the producer spin whenever a batch waits for its turn.
+        self.held_until.take_if(|until| *until <= now);
+
         while let Some(batch) = self.queue.front() {
             let is_old = now.saturating_duration_since(batch.since) > settings.delivery_timeout;
             if !is_old || !matches!(batch.state, State::Waiting) {

@@ -123,6 +123,16 @@ fn a_batch_grows_past_its_linger_while_an_earlier_one_is_unsent() {
 }
 
 #[test]
+fn a_backoff_that_is_over_is_no_deadline() {
+    let mut told = Told::with(&["a", "b"]);
+    told.fly();
+    (0..2).for_each(|number| told.back(number, ErrorCode::NotLeaderOrFollower));
+    assert_eq!(told.fly(), ["7:0 a"]);
+    told.lane.expire(told.now, &told.settings, &mut told.tally);
+    assert!(told.lane.deadline(&told.settings) > Some(told.now));
+}
+
+#[test]
 fn sequences_go_on_and_what_is_acknowledged_is_gone() {
     let mut told = Told::with(&["a,b", "c", "d"]);
     assert_eq!(told.fly(), ["7:0 a,b", "7:2 c", "7:3 d"]);

@@ -2,8 +2,9 @@
 //!
 //! Work is counted as accesses to the state of partitions, and as messages between shards.
 
-use broker::testing::{Call, Produced, Replicas, produce_frame, produced, records};
-use broker::{Broker, PartitionKey};
+use broker::metadata::shard_of;
+use broker::testing::{Call, Memory, Produced, Replicas, produce_frame, produced, records};
+use broker::{Broker, PartitionKey, ShardId};
 use protocol::messages::PartitionChangeRecord;
 use protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use protocol::{ApiKey, Uuid};
@@ -108,5 +109,18 @@ fn every_shard_leads_its_share_of_a_topic() {
             let states = (0..count).filter_map(|index| broker.replica_state(&PartitionKey { topic: ID, index }));
             assert_eq!(states.filter(|it| it.leads).count(), 2, "{nodes} nodes of {shards} shards");
         }
+    }
+}
+
+#[test]
+fn a_host_that_adopts_no_shard_map_keeps_the_owners_of_shard_of() {
+    let mut cluster = Replicas::new(2, 2);
+    cluster.topic("t", ID, 8);
+    let image = cluster.brokers[0].image();
+    let mut broker = Broker::new(Memory::default(), ShardId(0), 2, image.settings().clone());
+    broker.publish_image(&broker.image().with(&image.records(), image.version()).unwrap().into());
+    for index in 0..8 {
+        let is_open = broker.replica_state(&PartitionKey { topic: ID, index }).is_some();
+        assert_eq!(is_open, shard_of(ID, index, 2) == ShardId(0), "partition {index}");
     }
 }

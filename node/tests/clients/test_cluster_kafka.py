@@ -1,12 +1,15 @@
 """Kafka 4.3.1 as the judge: its broker under our controllers, and our brokers under its controller."""
 import socket
 import struct
+import time
 
 import pytest
+import raw
 import servers
 import transactors
 from clusters import Cluster, ENDLESS_FETCHES, KafkaNode, Load, Node
-from confluent_kafka import Producer
+from confluent_kafka import Producer, TopicPartition
+from confluent_kafka.admin import AdminClient
 from ours import wait_for
 
 pytestmark = [pytest.mark.ours, pytest.mark.full, pytest.mark.with_kafka]
@@ -127,3 +130,37 @@ def test_a_new_partition_does_not_wait_for_a_long_poll_at_kafka(tmp_path):
             producer.produce(topic, b"x", on_delivery=lambda error, _, told=told: told.append(error))
             producer.flush(90)
             assert told == [None], topic
+
+
+def test_idle_partitions_replicate_to_and_from_kafka(tmp_path):
+    node, kafka = Node(tmp_path, 1), KafkaNode(tmp_path, 2, "broker")
+    settings = {**QUICK, "broker.session.timeout.ms": 30_000, "replica.fetch.wait.max.ms": 100, "replica.lag.time.max.ms": 10_000}
+    with Cluster([node, kafka], settings) as cluster:
+        cluster.start().create("t", 4, -1, replica_assignment=[[1, 2], [2, 1]] * 2)
+
+        def write_after(idle_s, value):
+            time.sleep(idle_s)
+            for partition in range(4):
+                assert cluster.write("t", [value], partition) == []
+
+        write_after(0, b"deleted")
+        cluster.settled("t")
+        before = raw.metadata(node.address)["t"]
+        write_after(11, b"after more than the lag limit")
+        cluster.settled("t")
+        assert raw.metadata(node.address)["t"] == before
+
+        # The response waits until the idle follower reports its new log start offset.
+        time.sleep(2)
+        admin = AdminClient(cluster.client)
+        deletions = admin.delete_records([TopicPartition("t", index, 1) for index in range(4)], operation_timeout=50)
+        assert [it.result(60).low_watermark for it in deletions.values()] == [1] * 4
+
+        time.sleep(2)
+        kafka.stop()
+        kafka.start().ready()
+        cluster.settled("t", 1)
+        write_after(2, b"after a restart")
+        cluster.settled("t", 1)
+        assert cluster.read("t") == {index: [b"after more than the lag limit", b"after a restart"] for index in range(4)}
+        assert kafka.complaints() == []

@@ -98,7 +98,7 @@ impl QuicTransport {
             Welcome::Accept => {
                 let bound = self.sockets.address(socket);
                 let local = SocketAddr::new(incoming.local_ip().unwrap_or(bound.ip()), bound.port());
-                match self.endpoint.accept(incoming, now, &mut self.packets, self.server.config_of(socket)) {
+                match self.endpoint.accept(incoming, now, &mut self.packets, self.server.config_of(socket, peer.ip())) {
                     Ok((handle, quic)) => {
                         let connection = Connection::new(handle, quic, socket, local, &mut self.shared);
                         if self.connections.len() <= handle.0 {

@@ -125,7 +125,7 @@ impl QuicDialer {
     pub fn connect(&mut self, line: u64, callee: Callee) -> io::Result<()> {
         let socket = self.sockets.towards(callee.address).ok_or(io::ErrorKind::NetworkUnreachable)?;
         let mut config = ClientConfig::new(callee.greeting);
-        config.transport_config(Arc::new(tuning::link(self.congestion, callee.ping_ms)));
+        config.transport_config(Arc::new(tuning::link(callee.address.ip(), self.congestion, callee.ping_ms)));
         config.initial_dst_cid_provider(Arc::clone(&self.first_ids));
         let begun = self.endpoint.connect(self.clock.instant(self.now), config, callee.address, &callee.host);
         let (handle, quic) = begun.map_err(io::Error::other)?;

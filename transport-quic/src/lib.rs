@@ -10,6 +10,7 @@
 
 pub mod buffers;
 pub mod congestion;
+pub mod mtu;
 pub mod tls;
 pub mod tuning;
 

@@ -60,6 +60,10 @@ pub(crate) const LINK_FIRST_RTT_MS: u64 = 100;
 /// both sides nearly as much as a packet.
 pub(crate) const ACK_THRESHOLD: u32 = 10;
 
+/// A packet that this many have overtaken is lost, since quinn's receiver would discard it as a possible duplicate. Below that only
+/// time decides, as in RACK (RFC 8985): quinn cannot detect a spurious loss, so it cannot adapt a lower threshold.
+pub(crate) const REORDERING_PACKETS: u32 = 129;
+
 /// Packets that may be in flight on a path that shows no congestion, at least.
 pub(crate) const FLIGHT_PACKETS_MIN: u64 = 16;
 
@@ -123,6 +127,12 @@ pub(crate) const SEND_DATAGRAMS: usize = 45;
 
 /// Largest datagram that we send or take, in bytes: Ethernet's 1500 without the headers of IPv6 and UDP.
 pub(crate) const DATAGRAM_BYTES: u16 = 1452;
+
+/// Largest datagram that we send to another host, in bytes: IPv6's minimum MTU of 1280 without the same headers.
+pub(crate) const DATAGRAM_BYTES_REMOTE: u16 = 1232;
+
+/// The datagram size that every QUIC path carries, in bytes (RFC 9000 14).
+pub(crate) const DATAGRAM_BYTES_MIN: usize = 1200;
 
 /// Batches of datagrams that wait to be carried to other shards; those beyond are lost, as on any way.
 pub(crate) const STRAYS_MAX: usize = 1024;

@@ -6,6 +6,7 @@ use crate::steering::{Ids, Steering};
 use crate::tuning;
 use aws_lc_rs::hmac;
 use quinn_proto::{Endpoint, EndpointConfig, ServerConfig, crypto};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +20,8 @@ pub struct Server {
     /// By listener.
     configs: Vec<Arc<ServerConfig>>,
     shards: usize,
+    congestion: Congestion,
+    keep_alive: Option<Duration>,
 }
 
 impl Server {
@@ -28,7 +31,7 @@ impl Server {
     /// (RFC 9000 10.3). No two that run at a time may have the same: one could be made to end the other's connections.
     pub fn new(listeners: &[Handshake], shards: usize, congestion: Congestion, secret: &[u8]) -> Server {
         let mut first = ServerConfig::with_crypto(Arc::clone(&listeners[0]));
-        first.transport_config(Arc::new(tuning::server(congestion))).migration(true);
+        first.migration(true);
         // A first datagram is accepted or turned away at once: nothing waits in between.
         first.max_incoming(1).incoming_buffer_size(0);
         let config = |handshake: &Handshake| {
@@ -37,16 +40,13 @@ impl Server {
             Arc::new(config)
         };
         let endpoint = EndpointConfig::new(Arc::new(hmac::Key::new(hmac::HMAC_SHA256, secret)));
-        Server { endpoint, configs: listeners.iter().map(config).collect(), shards }
+        Server { endpoint, configs: listeners.iter().map(config).collect(), shards, congestion, keep_alive: None }
     }
 
     /// That of a controller: on one shard, for nodes alone, and quick to find out that one of them has ended.
     pub fn of_controller(handshake: Handshake, congestion: Congestion, secret: &[u8]) -> Server {
-        let mut server = Server::new(&[handshake], 1, congestion, secret);
-        let mut tuning = tuning::server(congestion);
-        tuning.keep_alive_interval(Some(Duration::from_millis(CONTROLLER_PING_MS)));
-        Arc::make_mut(&mut server.configs[0]).transport_config(Arc::new(tuning));
-        server
+        let keep_alive = Some(Duration::from_millis(CONTROLLER_PING_MS));
+        Server { keep_alive, ..Server::new(&[handshake], 1, congestion, secret) }
     }
 
     /// How many shards serve.
@@ -59,10 +59,15 @@ impl Server {
     pub(crate) fn endpoint(&self, steering: Steering, seed: Option<[u8; 32]>) -> Endpoint {
         let mut config = self.endpoint.clone();
         config.cid_generator(move || Box::new(Ids::new(steering, seed)));
-        Endpoint::new(Arc::new(config), self.config_of(0), true, seed)
+        Endpoint::new(Arc::new(config), self.configs.first().cloned(), true, seed)
     }
 
-    pub(crate) fn config_of(&self, listener: usize) -> Option<Arc<ServerConfig>> {
-        self.configs.get(listener).cloned()
+    /// What a connection from `peer` is accepted with.
+    pub(crate) fn config_of(&self, listener: usize, peer: IpAddr) -> Option<Arc<ServerConfig>> {
+        let mut transport = tuning::server(peer, self.congestion);
+        transport.keep_alive_interval(self.keep_alive);
+        let mut config = ServerConfig::clone(self.configs.get(listener).or(self.configs.first())?);
+        config.transport_config(Arc::new(transport));
+        Some(Arc::new(config))
     }
 }

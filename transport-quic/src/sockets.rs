@@ -1,6 +1,7 @@
 //! The datagram sockets of a shard, with their ops: batches of datagrams in, sends out.
 
 use crate::limits::{RECEIVE_RETRY_MS, RECEIVES, SEND_COST, SENDING_BYTES_MAX};
+use crate::mtu;
 use bytes::BytesMut;
 use engine::io::{DATAGRAM_ROOM, Datagrams, Ecn, Op, Owner, Token, UdpId};
 use engine::mem::{Buf, Slice};
@@ -22,9 +23,11 @@ enum Kind {
     Send = 1,
     Cancel = 2,
     Close = 3,
+    /// Of one datagram from a failed send.
+    Resend = 4,
 }
 
-const KINDS: [Kind; 4] = [Kind::Receive, Kind::Send, Kind::Cancel, Kind::Close];
+const KINDS: [Kind; 5] = [Kind::Receive, Kind::Send, Kind::Cancel, Kind::Close, Kind::Resend];
 
 /// Set in the payload of all tokens of this transport, and of no other of the same owner.
 const QUIC_BIT: u64 = 1 << (Token::PAYLOAD_BITS - 1);
@@ -168,9 +171,16 @@ impl Sockets {
                     self.receive(at, buf);
                 }
             }
-            (Kind::Send, Op::UdpSend { bufs, .. }) => {
+            (Kind::Send | Kind::Resend, Op::UdpSend { mut datagrams, bufs, .. }) => {
                 // Whether it worked or not: what did not arrive is sent again, as anything that is lost.
                 socket.sending_bytes -= cost_of(&bufs);
+                if kind == Kind::Send
+                    && done.result.is_err()
+                    && let Some(range) = mtu::to_resend(bufs[0].len(), datagrams.each)
+                {
+                    datagrams.each = range.len();
+                    self.submit(Kind::Resend, at, datagrams, bufs[0].slice(range));
+                }
                 take(Outcome::Sent);
             }
             (Kind::Cancel, _) => {}
@@ -195,12 +205,16 @@ impl Sockets {
         };
         let each = transmit.segment_size.unwrap_or(transmit.size);
         let datagrams = Box::new(Datagrams { peer: transmit.destination, local: transmit.src_ip, ecn, each });
+        self.submit(Kind::Send, at, datagrams, packets.into());
+    }
+
+    fn submit(&mut self, kind: Kind, at: usize, datagrams: Box<Datagrams>, packets: Slice) {
         let socket = &mut self.sockets[at];
-        let bufs = vec![Slice::from(packets)];
+        let bufs = vec![packets];
         socket.sending_bytes += cost_of(&bufs);
         self.sent = self.sent.wrapping_add(1);
         let op = Op::UdpSend { socket: socket.id, datagrams, bufs };
-        self.ops.push_back((token(self.mark, Kind::Send, at, self.sent), op));
+        self.ops.push_back((token(self.mark, kind, at, self.sent), op));
     }
 
     /// When receives that failed are to be tried again.
@@ -250,4 +264,27 @@ fn cost_of(bufs: &[Slice]) -> usize {
 /// As `quinn_proto` wants it.
 pub(crate) fn ecn_of(ecn: Ecn) -> Option<EcnCodepoint> {
     EcnCodepoint::from_bits(ecn as u8)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_small_datagram_of_a_failed_send_is_resent_once() {
+        for (size, expect) in [(3_100, &[3_100, 300][..]), (2_800, &[2_800])] {
+            let (mut sockets, destination) = (Sockets::default(), SocketAddr::from(([127, 0, 0, 1], 1)));
+            sockets.listen(UdpId(0), destination);
+            sockets.ops.clear();
+            let transmit = Transmit { destination, ecn: None, size, segment_size: Some(1_400), src_ip: None };
+            sockets.send(0, &transmit, vec![0; size]);
+            for bytes in expect {
+                let (token, op) = sockets.ops.pop_front().unwrap();
+                assert!(matches!(&op, Op::UdpSend { bufs, .. } if bufs[0].len() == *bytes));
+                let result = Err(io::ErrorKind::InvalidInput.into());
+                sockets.handle(engine::io::Done { token, result, op }, Mono(0), |_| {});
+            }
+            assert!(sockets.ops.is_empty() && sockets.sockets[0].sending_bytes == 0);
+        }
+    }
 }

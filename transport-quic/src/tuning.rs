@@ -3,9 +3,11 @@
 use crate::congestion::Congestion;
 use crate::limits::{
     ACK_THRESHOLD, CLIENT_SEND_WINDOW, CLIENT_SILENCE_MS, CLIENT_WINDOW, DATAGRAM_BYTES, KEEP_ALIVE_MS,
-    LINK_FIRST_RTT_MS, SEND_WINDOW_MIN, SILENCE_MS, WINDOW_MIN, WIRE_WINDOW, WIRES_MAX,
+    LINK_FIRST_RTT_MS, REORDERING_PACKETS, SEND_WINDOW_MIN, SILENCE_MS, WINDOW_MIN, WIRE_WINDOW, WIRES_MAX,
 };
+use crate::mtu;
 use quinn_proto::{AckFrequencyConfig, MtuDiscoveryConfig, TransportConfig, VarInt};
+use std::net::IpAddr;
 use std::time::Duration;
 
 /// Of a client's side. It pings every 3 seconds, and gives up a server that is silent for 10.
@@ -21,9 +23,16 @@ pub fn client(congestion: Congestion) -> TransportConfig {
     config
 }
 
-/// Of the node that connects to another, and pings every `ping_ms`.
-pub(crate) fn link(congestion: Congestion, ping_ms: u64) -> TransportConfig {
+/// As [`client`], with the datagram size that suits `peer`. Prefer it for any server on another host.
+pub fn client_to(peer: IpAddr, congestion: Congestion) -> TransportConfig {
     let mut config = client(congestion);
+    config.mtu_discovery_config(Some(mtu::discovery(peer)));
+    config
+}
+
+/// Of the node that connects to another, and pings every `ping_ms`.
+pub(crate) fn link(peer: IpAddr, congestion: Congestion, ping_ms: u64) -> TransportConfig {
+    let mut config = client_to(peer, congestion);
     config
         .keep_alive_interval(Some(Duration::from_millis(ping_ms)))
         .initial_rtt(Duration::from_millis(LINK_FIRST_RTT_MS));
@@ -31,9 +40,10 @@ pub(crate) fn link(congestion: Congestion, ping_ms: u64) -> TransportConfig {
 }
 
 /// Of a server's side. A connection fits its windows once it is admitted.
-pub(crate) fn server(congestion: Congestion) -> TransportConfig {
+pub(crate) fn server(peer: IpAddr, congestion: Congestion) -> TransportConfig {
     let mut config = common(congestion);
     config
+        .mtu_discovery_config(Some(mtu::discovery(peer)))
         .max_concurrent_bidi_streams(VarInt::from_u32(WIRES_MAX as u32))
         .max_idle_timeout(Some(VarInt::from_u32(SILENCE_MS).into()))
         .receive_window(VarInt::from_u32(WINDOW_MIN as u32))
@@ -52,6 +62,7 @@ fn common(congestion: Congestion) -> TransportConfig {
         .stream_receive_window(VarInt::from_u32(WIRE_WINDOW))
         .datagram_receive_buffer_size(None)
         .mtu_discovery_config(Some(search))
+        .packet_threshold(REORDERING_PACKETS)
         .ack_frequency_config(Some(acks))
         .congestion_controller_factory(congestion.factory());
     config

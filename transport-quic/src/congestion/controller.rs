@@ -18,7 +18,7 @@ impl ControllerFactory for Rate {
     fn build(self: Arc<Self>, now: Instant, current_mtu: u16) -> Box<dyn Controller> {
         let mtu = current_mtu.into();
         let (delivery, model, ceiling) = (Delivery::new(now), Model::new(now, mtu), Ceiling::new(now));
-        Box::new(RateController { delivery, model, ceiling, stretch: Stretch::NONE, mtu })
+        Box::new(RateController { delivery, model, ceiling, stretch: Stretch::NONE, mtu, has_mtu_shrunk: false })
     }
 }
 
@@ -29,6 +29,8 @@ struct RateController {
     ceiling: Ceiling,
     stretch: Stretch,
     mtu: u64,
+    /// quinn has detected a black hole, and reports the losses that revealed it next.
+    has_mtu_shrunk: bool,
 }
 
 impl Controller for RateController {
@@ -44,13 +46,18 @@ impl Controller for RateController {
             if !self.model.is_draining() {
                 self.stretch.on_sample(&sample, self.window());
             }
-            self.model.on_sample(now, &sample, self.stretch.factor, self.mtu);
+            // Lost packets occupy the window too, but the model sees only delivered ones.
+            let stretch = self.stretch.factor / (1.0 - self.ceiling.random_loss());
+            self.model.on_sample(now, &sample, stretch, self.mtu);
             self.ceiling.on_sample(&sample, self.model.window(self.mtu), self.mtu);
         }
     }
 
     fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent_congestion: bool, lost_bytes: u64) {
-        if is_persistent_congestion {
+        if std::mem::take(&mut self.has_mtu_shrunk) {
+            // The recent losses were due to packet size, not congestion.
+            self.ceiling = Ceiling::new(now);
+        } else if is_persistent_congestion {
             // The path that comes back may be another.
             self.model = Model::new(now, self.mtu);
             self.ceiling.on_outage(now);
@@ -62,6 +69,7 @@ impl Controller for RateController {
     }
 
     fn on_mtu_update(&mut self, new_mtu: u16) {
+        self.has_mtu_shrunk = u64::from(new_mtu) < self.mtu;
         self.mtu = new_mtu.into();
     }
 

@@ -6,6 +6,7 @@
 mod ceiling;
 mod controller;
 mod delivery;
+mod loss;
 mod model;
 mod stretch;
 

@@ -41,7 +41,7 @@ impl Client {
             tls.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots).with_no_client_auth();
         tls.alpn_protocols = vec![ALPN_CLIENT.to_vec()];
         let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).unwrap()));
-        config.transport_config(Arc::new(tuning::client(congestion)));
+        config.transport_config(Arc::new(tuning::client_to(SERVER.0.into(), congestion)));
         let mut endpoint = Endpoint::new(Arc::default(), None, true, Some([seed; 32]));
         let (handle, connection) = endpoint.connect(now, config, SERVER.into(), "localhost").unwrap();
         let mut request = vec![0; load.request_bytes];

@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// IPv4 and UDP headers, which the link carries too.
 const HEADER_BYTES: usize = 28;
+/// The extra delay of a reordered packet.
+const REORDERED_NS: u64 = 8_000_000;
 
 /// What a path is like, in both directions.
 #[derive(Clone, Copy, Debug)]
@@ -23,6 +25,10 @@ pub(crate) struct Shape {
     pub(crate) queue_bytes: usize,
     /// The chance of each packet to be lost on the way.
     pub(crate) loss: f64,
+    /// The probability that a packet arrives [`REORDERED_NS`] late.
+    pub(crate) reordered: f64,
+    /// Larger IP packets are dropped silently.
+    pub(crate) mtu: usize,
     /// Hosts get their packets and their timers only this often.
     pub(crate) turn: Duration,
 }
@@ -52,6 +58,9 @@ impl Link {
     }
 
     pub(crate) fn send(&mut self, now: Mono, shape: &Shape, flow: usize, datagram: &[u8]) {
+        if datagram.len() + HEADER_BYTES > shape.mtu {
+            return;
+        }
         let ns_of = |bytes: usize| (bytes as f64 * 8e3 / shape.mbit) as u64;
         let wait_ns = self.free_at_ns.saturating_sub(now.0);
         if wait_ns > ns_of(shape.queue_bytes) {
@@ -62,7 +71,10 @@ impl Link {
         self.tally.waited_ns += wait_ns;
         self.free_at_ns = now.0 + wait_ns + ns_of(datagram.len() + HEADER_BYTES);
         if self.draw() >= shape.loss {
-            self.travelling.push_back((self.free_at_ns + shape.rtt.as_nanos() as u64 / 2, flow, datagram.into()));
+            let late_ns = if shape.reordered > 0.0 && self.draw() < shape.reordered { REORDERED_NS } else { 0 };
+            let at_ns = self.free_at_ns + shape.rtt.as_nanos() as u64 / 2 + late_ns;
+            let before = self.travelling.iter().rposition(|(other_ns, ..)| *other_ns <= at_ns);
+            self.travelling.insert(before.map_or(0, |index| index + 1), (at_ns, flow, datagram.into()));
         }
     }
 

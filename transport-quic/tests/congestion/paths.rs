@@ -7,19 +7,19 @@ use std::time::Duration;
 use transport_quic::congestion::Congestion::{Cubic, Rate};
 
 /// A fifth of the long line, which takes less time to simulate.
-const THIN: Shape = Shape { mbit: 20.0, queue_bytes: 250_000, turn: Duration::from_millis(2), ..LONG };
+pub(crate) const THIN: Shape = Shape { mbit: 20.0, queue_bytes: 250_000, turn: Duration::from_millis(2), ..LONG };
 /// A gigabyte a second into a socket's buffer.
 const LOOPBACK: Shape = Shape {
     rtt: Duration::from_micros(20),
     mbit: 8000.0,
     queue_bytes: 8 << 20,
-    loss: 0.0,
     turn: Duration::from_micros(15),
+    ..LONG
 };
 
 /// Lets `settle_ms` pass, then judges the next `ms`.
 #[track_caller]
-fn check(net: &mut Net, settle_ms: u64, ms: u64, is_good: impl Fn(&Measured) -> bool) {
+pub(crate) fn check(net: &mut Net, settle_ms: u64, ms: u64, is_good: impl Fn(&Measured) -> bool) {
     net.run_ms(settle_ms);
     let measured = net.run_ms(ms);
     println!("{measured:.3?}");

@@ -14,6 +14,8 @@ pub(crate) const LONG: Shape = Shape {
     mbit: 100.0,
     queue_bytes: 1_250_000,
     loss: 0.0,
+    reordered: 0.0,
+    mtu: 1500,
     turn: Duration::from_millis(1),
 };
 

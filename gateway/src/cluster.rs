@@ -7,7 +7,7 @@ use crate::upstream::{Address, Upstream};
 use protocol::ApiKey;
 use protocol::client::{Answer, InFlight};
 use protocol::messages::MetadataRequest;
-use std::net::{IpAddr, TcpListener};
+use std::net::TcpListener;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::mpsc::UnboundedSender;
@@ -38,16 +38,22 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Nothing is connected yet. Brokers will have listeners at `ip`, on ports behind `port`.
+    /// Nothing is connected yet. The previous run's ports are open again, since their clients may never bootstrap again.
     pub(crate) fn new(
         given: &[Upstream],
         dialer: Dialer,
-        ip: IpAddr,
-        port: u16,
+        nodes: Nodes,
         listeners: UnboundedSender<(TcpListener, Target)>,
     ) -> Cluster {
         let given = given.iter().map(|upstream| Arc::new(Link::new(upstream.address.clone(), &dialer))).collect();
-        Cluster { dialer, given, best: AtomicUsize::new(0), nodes: Mutex::new(Nodes::new(ip, port)), listeners }
+        let leased = nodes.leased();
+        let cluster = Cluster { dialer, given, best: AtomicUsize::new(0), nodes: Mutex::new(nodes), listeners };
+        for (id, address) in leased {
+            if let Err(error) = cluster.open_port(id, &address) {
+                tracing::warn!("{error}");
+            }
+        }
+        cluster
     }
 
     /// A stream to whom the client wants.
@@ -88,6 +94,12 @@ impl Cluster {
     pub(crate) fn port_of(&self, id: i32, host: &str, port: i32) -> Result<u16, NodeError> {
         // A port that is none leads nowhere, which shows when a client wants to go there.
         let address = Address { host: host.to_owned(), port: u16::try_from(port).unwrap_or(0) };
+        let port = self.open_port(id, &address)?;
+        self.nodes().renew(id);
+        Ok(port)
+    }
+
+    fn open_port(&self, id: i32, address: &Address) -> Result<u16, NodeError> {
         let link = |address: Address| {
             let given = self.given.iter().find(|link| link.leads_to(&address));
             given.map_or_else(|| Arc::new(Link::new(address, &self.dialer)), Arc::clone)
@@ -135,7 +147,7 @@ impl Cluster {
         // Where ports are taken, the next one depends on who came before.
         brokers.sort_by_key(|broker| broker.node_id);
         for broker in brokers {
-            self.port_of(broker.node_id, &broker.host, broker.port)?;
+            self.port_of(broker.node_id, &broker.host, broker.port).inspect_err(|error| tracing::warn!("{error}"))?;
         }
         Ok(())
     }

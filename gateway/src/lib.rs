@@ -12,6 +12,7 @@
 mod answers;
 mod cluster;
 mod fetch_walk;
+mod leases;
 mod limits;
 mod link;
 mod nodes;
@@ -21,6 +22,7 @@ mod rewrite;
 mod socket;
 mod start;
 mod trust;
+mod udp;
 mod upstream;
 mod wire;
 

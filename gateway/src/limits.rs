@@ -30,6 +30,18 @@ pub(crate) const NODES_MAX: usize = 900;
 /// are a million apart, and get different ports all the same.
 pub(crate) const NODE_PORTS: u16 = 997;
 
+/// How long a broker keeps its port after a response last named it, in seconds: longer than a client waits for a stopped gateway.
+pub(crate) const LEASE_S: u64 = 7 * 24 * 3600;
+/// An unchanged lease is written at most this often, in seconds.
+pub(crate) const LEASE_RENEWAL_S: u64 = 3600;
+
+/// The ping interval of an idle connection. Only a packet provokes the ICMP message that reveals a killed broker.
+pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(1);
+/// ICMP is unauthenticated, so it counts only if the broker then stays silent for a round trip plus this, which covers a delayed ACK.
+pub(crate) const REFUSAL_GRACE: Duration = Duration::from_millis(50);
+/// The pause after a full send buffer, if there is no file descriptor left to wait with.
+pub(crate) const SEND_AGAIN: Duration = Duration::from_millis(1);
+
 /// The kernel's buffers of a UDP socket: what arrives while this thread is busy.
 pub(crate) const SOCKET_BUFFER: usize = 8 << 20;
 

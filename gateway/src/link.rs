@@ -2,9 +2,10 @@
 //!
 //! A loss is said once, and so is that a broker cannot be reached, however many clients try.
 
-use crate::limits::{ADDRESSES_MAX, CONNECTIONS_MAX};
-use crate::socket::endpoint_to;
+use crate::limits::{ADDRESSES_MAX, CONNECTIONS_MAX, KEEP_ALIVE, REFUSAL_GRACE};
+use crate::socket::{endpoint_on, socket_to};
 use crate::trust::Trust;
+use crate::udp::Udp;
 use crate::upstream::Address;
 use quinn::{ClientConfig, ConnectionError, Endpoint, RecvStream, SendStream, TransportErrorCode, VarInt};
 use std::io;
@@ -14,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
-use tokio::time::{Duration, Instant, timeout};
+use tokio::time::{Duration, Instant, sleep, timeout};
 use transport_quic::congestion::Congestion;
 use transport_quic::{ALPN_CLIENT, CloseCode, tuning};
 
@@ -23,6 +24,8 @@ const NO_APPLICATION_PROTOCOL: u8 = 120;
 
 /// QUIC's error codes that stand for alerts of TLS (RFC 9001 4.8).
 const TLS_ALERTS: std::ops::Range<u64> = 0x100..0x200;
+
+const PORT_CLOSED: &str = "its host reports that the UDP port is closed";
 
 /// Why there is no way to a broker.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -93,6 +96,7 @@ pub(crate) struct Link {
 #[derive(Clone, Debug)]
 struct Config {
     quic: ClientConfig,
+    congestion: Congestion,
     is_only_local: bool,
     within: Duration,
 }
@@ -111,6 +115,8 @@ struct Line {
     endpoint: Endpoint,
     /// Its loss was said.
     is_told: AtomicBool,
+    /// Runs [`close_when_refused`] until the line is dropped.
+    _watcher: JoinSet<()>,
 }
 
 /// A client's stream.
@@ -132,11 +138,7 @@ impl Stream {
     pub(crate) fn tell_loss(&self, why: &ConnectionError) {
         let is_ours = matches!(why, ConnectionError::LocallyClosed);
         if !is_ours && !self.line.is_told.swap(true, Ordering::Relaxed) {
-            let why = why_refused(why);
-            tracing::warn!(
-                "the connection to {} is lost ({why}); its clients are closed, and the next connects again",
-                self.address
-            );
+            log_loss(&self.address, &why_refused(why));
         }
     }
 }
@@ -203,15 +205,19 @@ impl Link {
 
     /// The first address of the name that answers.
     async fn connect(&self) -> Result<Line, LinkError> {
-        let Config { quic, is_only_local, within } = self.config.clone()?;
+        let Config { mut quic, congestion, is_only_local, within } = self.config.clone()?;
         let Address { host, port } = &self.address;
         let mut error = LinkError::NoAnswer { within, address: self.address.clone() };
+        let reached = *self.reached.lock().unwrap_or_else(PoisonError::into_inner);
         let mut tries = JoinSet::new();
         let first = async {
             let found = tokio::net::lookup_host((host.as_str(), *port)).await;
             let found = found.map_err(|why| LinkError::Name { address: self.address.clone(), why: why.to_string() })?;
             for peer in found.filter(|peer| !is_only_local || peer.ip().is_loopback()).take(ADDRESSES_MAX) {
-                tries.spawn(handshake(quic.clone(), peer, self.address.clone()));
+                let mut transport = tuning::client_to(peer.ip(), congestion);
+                transport.keep_alive_interval(Some(KEEP_ALIVE));
+                quic.transport_config(Arc::new(transport));
+                tries.spawn(handshake(quic.clone(), peer, self.address.clone(), reached));
             }
             while let Some(ended) = tries.join_next().await {
                 match ended {
@@ -260,19 +266,51 @@ impl Line {
     }
 }
 
-async fn handshake(config: ClientConfig, peer: SocketAddr, address: Address) -> Result<Line, LinkError> {
+/// `reached` is where the broker last responded, if it ever has.
+async fn handshake(
+    config: ClientConfig,
+    peer: SocketAddr,
+    address: Address,
+    reached: Option<SocketAddr>,
+) -> Result<Line, LinkError> {
     let here = |error: io::Error| LinkError::Here(format!("cannot open a UDP socket: {error}"));
-    let endpoint = endpoint_to(peer).map_err(here)?;
+    let udp = socket_to(peer).map_err(here)?;
+    let endpoint = endpoint_on(Arc::clone(&udp)).map_err(here)?;
     let refused = |why: String| LinkError::Refused { address: address.clone(), why };
     let connecting = endpoint.connect_with(config, peer, &address.host).map_err(|error| refused(error.to_string()))?;
     let begin = Instant::now();
-    match connecting.await {
-        Ok(connection) => Ok(Line { connection, endpoint, is_told: AtomicBool::new(false) }),
+    let connected = tokio::select! {
+        connected = connecting => connected,
+        // A broker that was never reached may still be starting, and gets the whole timeout.
+        Ok(()) = udp.refused(), if reached.is_some() => return Err(refused(PORT_CLOSED.to_owned())),
+    };
+    match connected {
+        Ok(connection) => {
+            let mut watcher = JoinSet::new();
+            watcher.spawn(close_when_refused(connection.clone(), udp, address));
+            Ok(Line { connection, endpoint, is_told: AtomicBool::new(false), _watcher: watcher })
+        }
         Err(ConnectionError::TimedOut) => {
             Err(LinkError::NoAnswer { address, within: Duration::from_secs(begin.elapsed().as_secs()) })
         }
         Err(error) => Err(refused(why_refused(&error))),
     }
+}
+
+/// Detects a killed broker. No kernel closes a dead process's QUIC connections, as it does for TCP.
+async fn close_when_refused(connection: quinn::Connection, udp: Arc<Udp>, address: Address) {
+    while udp.refused().await.is_ok() {
+        let received = connection.stats().udp_rx.datagrams;
+        sleep(connection.rtt() + REFUSAL_GRACE).await;
+        if connection.stats().udp_rx.datagrams == received && connection.close_reason().is_none() {
+            log_loss(&address, PORT_CLOSED);
+            return connection.close(code(CloseCode::NoError), b"");
+        }
+    }
+}
+
+fn log_loss(address: &Address, why: &str) {
+    tracing::warn!("the connection to {address} is lost ({why}); its clients are closed, and the next connects again");
 }
 
 fn why_refused(error: &ConnectionError) -> String {
@@ -304,8 +342,11 @@ fn why_refused(error: &ConnectionError) -> String {
 impl Config {
     fn new(address: &Address, dialer: &Dialer) -> Result<Config, LinkError> {
         let proof = dialer.trust.proof(address, ALPN_CLIENT).map_err(|error| LinkError::Here(error.to_string()))?;
-        let mut quic = ClientConfig::new(proof.tls);
-        quic.transport_config(Arc::new(tuning::client(dialer.congestion)));
-        Ok(Config { quic, is_only_local: proof.is_only_local, within: dialer.connect_timeout })
+        Ok(Config {
+            quic: ClientConfig::new(proof.tls),
+            congestion: dialer.congestion,
+            is_only_local: proof.is_only_local,
+            within: dialer.connect_timeout,
+        })
     }
 }

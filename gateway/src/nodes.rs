@@ -1,7 +1,8 @@
 //! Each broker has an address of its own at the gateway, because clients tell brokers apart by theirs. It follows from the broker's id,
-//! so that it is the same after a restart: clients keep what they were told.
+//! unless that port is taken. Clients keep the addresses across a restart of the gateway, so [`leases`](crate::leases) records them.
 
-use crate::limits::{NODE_PORTS, NODES_MAX};
+use crate::leases::{Lease, LeaseStore, Leases, now_s};
+use crate::limits::{LEASE_RENEWAL_S, NODE_PORTS, NODES_MAX};
 use crate::link::Link;
 use crate::upstream::Address;
 use std::collections::BTreeMap;
@@ -16,6 +17,11 @@ pub(crate) enum NodeError {
     TooMany,
     #[error("cannot listen for clients of broker {id}: {error}")]
     Listen { id: i32, error: io::Error },
+    #[error(
+        "port {port} for broker {id} is taken, and another cannot be recorded for the next start ({error}). Name a writable \
+         --state-dir, or choose a --listen port with free ports above it"
+    )]
+    Taken { id: i32, port: u16, error: io::Error },
 }
 
 /// The brokers that answers have named.
@@ -25,6 +31,9 @@ pub(crate) struct Nodes {
     /// The gateway's own port; 0 if the system chooses all of them.
     port: u16,
     known: BTreeMap<i32, Node>,
+    /// Of all known brokers, and of those from earlier runs.
+    leases: Leases,
+    store: Option<LeaseStore>,
 }
 
 #[derive(Debug)]
@@ -35,8 +44,14 @@ struct Node {
 
 impl Nodes {
     /// None is known. Listeners will be opened at `ip`, on ports behind `port`.
-    pub(crate) fn new(ip: IpAddr, port: u16) -> Nodes {
-        Nodes { ip, port, known: BTreeMap::new() }
+    pub(crate) fn new(ip: IpAddr, port: u16, state: Option<(LeaseStore, Leases)>) -> Nodes {
+        let (store, leases) = state.unzip();
+        Nodes { ip, port, known: BTreeMap::new(), leases: leases.unwrap_or_default(), store }
+    }
+
+    /// The brokers whose addresses are on record.
+    pub(crate) fn leased(&self) -> Vec<(i32, Address)> {
+        self.leases.iter().filter_map(|(id, lease)| Some((*id, lease.address.clone()?))).collect()
     }
 
     /// The way to a broker.
@@ -71,24 +86,71 @@ impl Nodes {
         if self.known.len() >= NODES_MAX {
             return Err(NodeError::TooMany);
         }
-        let listener = self.listen(id).map_err(|error| NodeError::Listen { id, error })?;
-        let port = listener.local_addr().map_err(|error| NodeError::Listen { id, error })?.port();
-        self.known.insert(id, Node { port, link: link(address) });
+        let link = link(address);
+        let (port, listener) = self.listen(id, &link.address)?;
+        self.known.insert(id, Node { port, link });
         Ok((port, Some(listener)))
     }
 
-    /// The first port of the broker's that is free.
-    fn listen(&self, id: i32) -> io::Result<TcpListener> {
-        let mut last = io::Error::from(io::ErrorKind::AddrInUse);
-        for port in ports(self.port, id) {
-            match TcpListener::bind((self.ip, port)) {
-                Ok(listener) => return Ok(listener),
-                Err(error) if error.kind() == io::ErrorKind::AddrInUse => last = error,
-                Err(error) => return Err(error),
-            }
+    /// Extends the lease of a known broker that a response has named, and records its current address.
+    pub(crate) fn renew(&mut self, id: i32) {
+        let (Node { port, link }, old) = (&self.known[&id], &self.leases[&id]);
+        if old.address.as_ref() != Some(&link.address) || now_s().abs_diff(old.renewed_s) >= LEASE_RENEWAL_S {
+            self.leases.insert(id, Lease { port: *port, renewed_s: now_s(), address: Some(link.address.clone()) });
+            // The port itself has not changed.
+            let _ = self.save();
         }
-        Err(last)
     }
+
+    /// Opens the broker's leased port, or else leases the first of its ports that is free and has no other lease.
+    fn listen(&mut self, id: i32, address: &Address) -> Result<(u16, TcpListener), NodeError> {
+        let leased = self.leases.get(&id).map(|lease| lease.port);
+        if let Ok(bound) = bind_first(self.ip, leased.into_iter()) {
+            return Ok(bound);
+        }
+
+        let failed = |error| NodeError::Listen { id, error };
+        let reserved = match self.store.as_ref().map(LeaseStore::reserved).transpose() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
+            result => result.map_err(failed)?.unwrap_or_default(),
+        };
+        let mut candidates =
+            ports(self.port, id).filter(|port| self.leases.values().all(|lease| lease.port != *port)).peekable();
+        let wanted = leased.or(candidates.peek().copied());
+        let (port, listener) =
+            bind_first(self.ip, candidates.filter(|port| !reserved.contains_key(port))).map_err(failed)?;
+
+        let previous = self.leases.insert(id, Lease { port, renewed_s: now_s(), address: Some(address.clone()) });
+        let saved = self.save();
+        if let Some(wanted) = wanted.filter(|wanted| ![0, port].contains(wanted)) {
+            // Without a record, the order of the next starts would decide which cluster gets this port's clients.
+            if let Err(error) = saved {
+                self.leases.remove(&id);
+                self.leases.extend(previous.map(|lease| (id, lease)));
+                return Err(NodeError::Taken { id, port: wanted, error });
+            }
+            let owner =
+                reserved.get(&wanted).map_or("another process".to_owned(), |owner| format!("the gateway {owner}"));
+            tracing::warn!("port {wanted} belongs to {owner}, so broker {id} gets port {port} from now on");
+        }
+        Ok((port, listener))
+    }
+
+    fn save(&self) -> io::Result<()> {
+        let store = self.store.as_ref().ok_or_else(|| io::Error::other("there is no state directory"))?;
+        store.save(&self.leases).inspect_err(|error| tracing::warn!("cannot record the brokers' ports: {error}"))
+    }
+}
+
+fn bind_first(ip: IpAddr, ports: impl Iterator<Item = u16>) -> io::Result<(u16, TcpListener)> {
+    for port in ports {
+        match TcpListener::bind((ip, port)) {
+            Ok(listener) => return Ok((listener.local_addr()?.port(), listener)),
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Err(io::ErrorKind::AddrInUse.into())
 }
 
 /// Ports for a broker, the best one first: `port + 1 + id`, and those behind it for when it is taken.

@@ -2,8 +2,9 @@
 //! these, here and again at the broker. So sends that follow each other are joined.
 
 use crate::limits::{JOINED_BYTES_MAX, QUINN_DATAGRAMS, SOCKET_BUFFER};
+use crate::udp::Udp;
 use quinn::udp::{RecvMeta, Transmit};
-use quinn::{AsyncUdpSocket, Endpoint, EndpointConfig, Runtime, TokioRuntime, UdpPoller};
+use quinn::{AsyncUdpSocket, Endpoint, EndpointConfig, TokioRuntime, UdpPoller};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io::{self, IoSliceMut};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -13,6 +14,10 @@ use std::task::{Context, Poll};
 
 /// An endpoint for one connection to `peer`, on the present runtime. Only this machine hears one for a broker on this machine.
 pub fn endpoint_to(peer: SocketAddr) -> io::Result<Endpoint> {
+    endpoint_on(socket_to(peer)?)
+}
+
+pub(crate) fn socket_to(peer: SocketAddr) -> io::Result<Arc<Udp>> {
     let any = if peer.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let from = if peer.ip().is_loopback() { peer.ip() } else { any };
     let socket = Socket::new(Domain::for_address(peer), Type::DGRAM, Some(Protocol::UDP))?;
@@ -25,14 +30,18 @@ pub fn endpoint_to(peer: SocketAddr) -> io::Result<Endpoint> {
         static TOLD: Once = Once::new();
         TOLD.call_once(|| tracing::info!("{advice}"));
     }
-    let socket = Joining { inner: TokioRuntime.wrap_udp_socket(socket)?, held: Arc::default() };
+    Udp::new(socket).map(Arc::new)
+}
+
+pub(crate) fn endpoint_on(udp: Arc<Udp>) -> io::Result<Endpoint> {
+    let socket = Joining { inner: udp, held: Arc::default() };
     Endpoint::new_with_abstract_socket(EndpointConfig::default(), None, Arc::new(socket), Arc::new(TokioRuntime))
 }
 
 /// Holds a full send back for as long as the next follows in each turn of the runtime. Shorter ones never wait.
 #[derive(Clone, Debug)]
 struct Joining {
-    inner: Arc<dyn AsyncUdpSocket>,
+    inner: Arc<Udp>,
     held: Arc<Mutex<Held>>,
 }
 
@@ -139,7 +148,7 @@ mod tests {
 
     #[tokio::test]
     async fn full_sends_are_joined_in_order_and_none_stays_behind() {
-        let bind = || TokioRuntime.wrap_udp_socket(std::net::UdpSocket::bind("127.0.0.1:0").unwrap()).unwrap();
+        let bind = || Arc::new(Udp::new(std::net::UdpSocket::bind("127.0.0.1:0").unwrap()).unwrap());
         let (socket, peer) = (Joining { inner: bind(), held: Arc::default() }, bind());
         let mut poller = Arc::clone(&socket.inner).create_io_poller();
         std::future::poll_fn(|context| poller.as_mut().poll_writable(context)).await.unwrap();

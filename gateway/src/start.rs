@@ -1,14 +1,17 @@
 //! A gateway from its settings to its end. It runs in a thread of its own, so that a program can be one, or have one.
 
 use crate::cluster::{Cluster, Target};
+use crate::leases::{self, LeaseStore, Leases};
 use crate::limits::{ACCEPT_AGAIN, ANSWER_WITHIN, DRAIN, GOODBYE, GOODBYE_OWN};
 use crate::link::{Dialer, LinkError};
+use crate::nodes::Nodes;
 use crate::trust::{Trust, TrustError};
 use crate::upstream::{Address, DEFAULT_PORT, Upstream, UpstreamError, split};
 use crate::wire;
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::path::Path;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -144,7 +147,17 @@ impl Gateway {
 
     /// As [`Gateway::start`], with a choice of cipher suites and hostname verification.
     pub fn start_with(settings: Settings, policy: Policy) -> Result<Gateway, StartError> {
-        Ok(Gateway::begin(settings, policy, Clients::Others)?.0)
+        Gateway::start_with_state(settings, policy, None)
+    }
+
+    /// As [`Gateway::start_with`], with a choice of the directory that records the brokers' ports across restarts. The default is
+    /// the user's state directory. Nothing is recorded if the system chooses the ports.
+    pub fn start_with_state(
+        settings: Settings,
+        policy: Policy,
+        state_dir: Option<&Path>,
+    ) -> Result<Gateway, StartError> {
+        Ok(Gateway::begin(settings, policy, state_dir, Clients::Others)?.0)
     }
 
     /// A gateway for this program alone: `is_own` is asked about each connection that has sent something. Waits for a broker, and
@@ -159,7 +172,7 @@ impl Gateway {
         policy: Policy,
         is_own: fn(SocketAddr) -> bool,
     ) -> Result<Gateway, StartError> {
-        let (gateway, connected) = Gateway::begin(settings, policy, Clients::Own(is_own))?;
+        let (gateway, connected) = Gateway::begin(settings, policy, None, Clients::Own(is_own))?;
         // Without an answer the thread has ended, which a client sees as well.
         connected.blocking_recv().unwrap_or(Ok(()))?;
         Ok(gateway)
@@ -169,6 +182,7 @@ impl Gateway {
     fn begin(
         settings: Settings,
         policy: Policy,
+        state_dir: Option<&Path>,
         clients: Clients,
     ) -> Result<(Gateway, oneshot::Receiver<Result<(), LinkError>>), StartError> {
         let Settings { listen, upstream, stores, congestion, connect_timeout } = settings;
@@ -177,11 +191,13 @@ impl Gateway {
         let listener = TcpListener::bind((listen.ip, listen.port)).map_err(refused)?;
         let address = listener.local_addr().map_err(refused)?;
         let system = |what| move |error| StartError::System { what, error };
+        let state = if listen.port == 0 { Ok(None) } else { open_state(state_dir, address, &upstream) };
+        let nodes = Nodes::new(listen.ip, listen.port, state.map_err(system("use the state directory (--state-dir)"))?);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(system("start"))?;
         let (stop, stopping) = watch::channel(false);
         let (opened, listeners) = mpsc::unbounded_channel();
-        let cluster = Arc::new(Cluster::new(&upstream, dialer, listen.ip, listen.port, opened.clone()));
+        let cluster = Arc::new(Cluster::new(&upstream, dialer, nodes, opened.clone()));
         // It is taken as soon as the thread runs.
         let _ = opened.send((listener, Target::Any));
         let (first, connected) = oneshot::channel();
@@ -234,6 +250,25 @@ impl Gateway {
 impl Drop for Gateway {
     fn drop(&mut self) {
         self.end();
+    }
+}
+
+/// A gateway can run without the default directory, as on a read-only file system, but not with a corrupt one.
+fn open_state(
+    dir: Option<&Path>,
+    listen: SocketAddr,
+    upstream: &[Upstream],
+) -> io::Result<Option<(LeaseStore, Leases)>> {
+    let path = dir.map_or_else(leases::default_dir, |dir| Ok(dir.to_owned()));
+    match path.and_then(|path| LeaseStore::open(&path, listen, upstream)) {
+        Err(error) if dir.is_none() && error.kind() != io::ErrorKind::InvalidData => {
+            tracing::warn!(
+                "cannot record the brokers' ports ({error}). After a restart, SASL clients must bootstrap again, and another \
+                 gateway may have taken the ports. Name a writable --state-dir"
+            );
+            Ok(None)
+        }
+        result => result.map(Some),
     }
 }
 

@@ -147,7 +147,11 @@ impl ServerCertVerifier for Verifier {
                 .map_err(|error| explain(error, got)),
             None => {
                 let expected: Vec<String> = self.fingerprints.iter().map(Fingerprint::to_string).collect();
-                Err(Error::General(format!("its certificate is {got}, expected {}", expected.join(" or "))))
+                Err(Error::General(format!(
+                    "its certificate is {got}, expected {}. List every broker of the cluster with the fingerprint that it prints at \
+                     startup, separated by commas, or trust their CA",
+                    expected.join(" or ")
+                )))
             }
         }
     }

@@ -14,7 +14,7 @@ use crate::cluster::{Cluster, Target};
 use crate::limits::{ASKED_MAX, PIECES, READ_MAX, READ_MIN};
 use crate::link::{Stream, code};
 use crate::requests::{Asked, Refused, Requests};
-use crate::rewrite::Local;
+use crate::rewrite::{Local, RewriteError};
 use bytes::{Buf, Bytes, BytesMut};
 use quinn::{ConnectionError, ReadError, RecvStream, SendStream, WriteError};
 use std::collections::VecDeque;
@@ -92,6 +92,10 @@ pub(crate) async fn serve(
             CloseCode::NoError
         }
         End::Refused(_) => CloseCode::RequestRefused,
+        End::Broken(Broken::Rewrite(RewriteError::Node(why))) => {
+            tracing::warn!("a client is disconnected: {why}");
+            CloseCode::RequestRefused
+        }
         End::Broken(why) => {
             tracing::warn!("{target:?} sent {why}; its client is closed, so that no address bypasses the gateway");
             CloseCode::RequestRefused

@@ -10,6 +10,7 @@ mod known;
 mod large;
 mod log;
 mod losses;
+mod restarts;
 
 use broker::Broker;
 use gateway::{Gateway, Settings};

@@ -15,7 +15,7 @@ pub struct GatewayArgs {
     /// Address for Kafka clients. Each broker gets a port of its own above this one: port + 1 + its id.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9092")]
     listen: String,
-    /// Bootstrap brokers. Append a fingerprint to an address to pin that broker's certificate.
+    /// Bootstrap brokers. Append a fingerprint to an address to pin that broker's certificate; without --ca, list every broker.
     #[arg(long, value_name = "quic://HOST:PORT[#sha256:HEX],…")]
     upstream: String,
     /// Trusted CA certificates for brokers, in PEM.
@@ -24,6 +24,9 @@ pub struct GatewayArgs {
     /// A Kafka client's properties: ssl.keystore.* for brokers that require mTLS, ssl.truststore.* instead of --ca, ssl.cipher.suites.
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
+    /// Records each broker's port across restarts. Gateways on one host should share it [default: ~/.local/state/ringlog/gateway]
+    #[arg(long, value_name = "DIR")]
+    state_dir: Option<PathBuf>,
     /// Handshake timeout in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 5_000, value_parser = clap::value_parser!(u64).range(1..))]
     connect_timeout: u64,
@@ -107,7 +110,7 @@ mod with_quic {
         sys::raise_descriptors().map_err(system("read the file descriptor limit"))?;
         let connect_timeout = Duration::from_millis(args.connect_timeout);
         let settings = Settings { listen, upstream, stores, congestion: args.congestion.into(), connect_timeout };
-        let gateway = Gateway::start_with(settings, policy).map_err(failure)?;
+        let gateway = Gateway::start_with_state(settings, policy, args.state_dir.as_deref()).map_err(failure)?;
         if !gateway.address().ip().is_loopback() {
             tracing::warn!(
                 "--listen {}: other machines can connect, without authentication or encryption, and brokers see them with this gateway's identity",

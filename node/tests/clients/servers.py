@@ -117,7 +117,8 @@ class Ringlog:
         # A gateway outlives kills of its broker.
         if self.transport == "quic" and self.gateway is None:
             command = [self.binary, "gateway", "--listen", self.address, "--upstream", f"quic://{self.address}"]
-            self.gateway = subprocess.Popen(command, stdout=subprocess.DEVNULL)
+            state = ["--state-dir", self.log_path.with_suffix(".gateway")]
+            self.gateway = subprocess.Popen(command + state, stdout=subprocess.DEVNULL)
             atexit.register(self.gateway.kill)
             wait_for_port(self.port, self.gateway)
 

@@ -53,7 +53,9 @@ fn a_broker_that_was_killed_is_known_again_and_says_that_connections_are_gone() 
     let data = folder();
     let broker = Broker::start(data.path(), &QUIC);
     let (known, address) = (printed(&broker), broker.address.to_string());
-    let gateway = gateway(&known[0], &[]);
+    // The relay passes no ICMP, which would reveal the kill before the restart does.
+    let relay = Relay::to(broker.address);
+    let gateway = gateway(&known[0].replace(&address, &relay.address.to_string()), &[]);
     let mut client = gateway.client();
     assert_eq!((client.create_topic("t", 1), client.produce("t", 0, &["kept"])), (0, (0, 0)));
     broker.kill();
@@ -65,6 +67,19 @@ fn a_broker_that_was_killed_is_known_again_and_says_that_connections_are_gone() 
     gateway.logged("as after a restart");
     assert!(client.is_closed());
     assert_eq!(gateway.client().fetch_all("t", 0), ["kept"]);
+}
+
+#[test]
+fn a_killed_broker_is_detected_without_a_timeout() {
+    let data = folder();
+    let broker = Broker::start(data.path(), &QUIC);
+    let gateway = gateway(&printed(&broker)[0], &[]);
+    let mut client = gateway.client();
+    assert_eq!(client.create_topic("t", 1), 0);
+    broker.kill();
+    gateway.logged("is lost (its host reports that the UDP port is closed)");
+    assert!(client.is_closed() && Client::connect(gateway.address).is_closed());
+    gateway.logged("no connection: its host reports that the UDP port is closed");
 }
 
 #[test]

@@ -1,0 +1,167 @@
+//! The kernel's UDP socket. It replaces quinn's, which hides the two errors that matter here: a send that exceeds the interface's MTU,
+//! and the ICMP message that a killed broker's host returns. Batching is in [`socket`](crate::socket).
+
+use crate::limits::SEND_AGAIN;
+use nix::errno::Errno;
+use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg, setsockopt, sockopt};
+use quinn::udp::{RecvMeta, Transmit, UdpSocketState};
+use quinn::{AsyncUdpSocket, UdpPoller};
+use std::io::{self, IoSliceMut};
+use std::net::SocketAddr;
+use std::os::fd::{AsFd, AsRawFd};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, ready};
+use tokio::io::Interest;
+use tokio::net::UdpSocket;
+use tokio::task::JoinHandle;
+
+/// Serves one peer, but is not connected, so that its source address can change.
+#[derive(Debug)]
+pub(crate) struct Udp {
+    socket: UdpSocket,
+    state: UdpSocketState,
+    /// A send found the kernel's buffer full.
+    is_full: AtomicBool,
+}
+
+impl Udp {
+    pub(crate) fn new(socket: std::net::UdpSocket) -> io::Result<Udp> {
+        let state = UdpSocketState::new((&socket).into())?;
+        let socket = UdpSocket::from_std(socket)?;
+        Ok(Udp { socket, state, is_full: AtomicBool::new(false) })
+    }
+
+    /// Waits for an ICMP "port unreachable". From the first call on, errors take up receive buffer until this reads them.
+    pub(crate) async fn refused(&self) -> io::Result<()> {
+        setsockopt(&self.socket, sockopt::Ipv4RecvErr, &true)?;
+        if self.local_addr()?.is_ipv6() {
+            setsockopt(&self.socket, sockopt::Ipv6RecvErr, &true)?;
+        }
+        let next = || next_error(&self.socket);
+        while self.socket.async_io(Interest::ERROR, next).await? != Some(Errno::ECONNREFUSED as u32) {}
+        Ok(())
+    }
+
+    /// Registers a duplicate descriptor, because tokio treats one that has ever had an error as writable for good.
+    async fn writable(self: Arc<Self>) {
+        match self.socket.as_fd().try_clone_to_owned().and_then(|fd| UdpSocket::from_std(fd.into())) {
+            Ok(socket) => drop(socket.writable().await),
+            Err(_) => tokio::time::sleep(SEND_AGAIN).await,
+        }
+        self.is_full.store(false, Ordering::Relaxed);
+    }
+}
+
+/// Takes one errno from the socket's error queue.
+fn next_error(socket: &UdpSocket) -> io::Result<Option<u32>> {
+    let mut control = [0; 256];
+    let message = recvmsg::<()>(socket.as_raw_fd(), &mut [], Some(&mut control), MsgFlags::MSG_ERRQUEUE)?;
+    Ok(message.cmsgs().into_iter().flatten().find_map(|message| match message {
+        ControlMessageOwned::Ipv4RecvErr(error, _) | ControlMessageOwned::Ipv6RecvErr(error, _) => Some(error.ee_errno),
+        _ => None,
+    }))
+}
+
+impl AsyncUdpSocket for Udp {
+    fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        let Err(error) = self.state.try_send((&self.socket).into(), transmit) else { return Ok(()) };
+        if error.kind() == io::ErrorKind::WouldBlock {
+            self.is_full.store(true, Ordering::Relaxed);
+            return Err(error);
+        }
+
+        // Any other failure counts as packet loss.
+        tracing::debug!("cannot send to {}: {error}", transmit.destination);
+        let bytes = transmit.contents.len();
+        if let Some(range) = transport_quic::mtu::to_resend(bytes, transmit.segment_size.unwrap_or(bytes)) {
+            let small = Transmit { contents: &transmit.contents[range], segment_size: None, ..*transmit };
+            let _ = self.state.try_send((&self.socket).into(), &small);
+        }
+        Ok(())
+    }
+
+    fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
+        Box::pin(Poller { udp: self, waiting: None })
+    }
+
+    fn poll_recv(
+        &self,
+        context: &mut Context<'_>,
+        bufs: &mut [IoSliceMut<'_>],
+        meta: &mut [RecvMeta],
+    ) -> Poll<io::Result<usize>> {
+        loop {
+            ready!(self.socket.poll_recv_ready(context))?;
+            // Each ICMP message fails one call, and says nothing about the socket.
+            if let Ok(count) =
+                self.socket.try_io(Interest::READABLE, || self.state.recv((&self.socket).into(), bufs, meta))
+            {
+                return Poll::Ready(Ok(count));
+            }
+        }
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.socket.local_addr()
+    }
+
+    fn max_transmit_segments(&self) -> usize {
+        self.state.max_gso_segments()
+    }
+
+    fn max_receive_segments(&self) -> usize {
+        self.state.gro_segments()
+    }
+
+    fn may_fragment(&self) -> bool {
+        self.state.may_fragment()
+    }
+}
+
+#[derive(Debug)]
+struct Poller {
+    udp: Arc<Udp>,
+    waiting: Option<JoinHandle<()>>,
+}
+
+impl UdpPoller for Poller {
+    fn poll_writable(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Poller { udp, waiting } = self.get_mut();
+        if udp.is_full.load(Ordering::Relaxed) {
+            let task = waiting.get_or_insert_with(|| tokio::spawn(Arc::clone(udp).writable()));
+            // It fails only when the runtime shuts down.
+            let _ = ready!(Pin::new(task).poll(context));
+        }
+        *waiting = None;
+        Poll::Ready(Ok(()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::UdpSocket;
+    use std::time::Duration;
+
+    #[tokio::test]
+    async fn the_small_datagram_of_an_oversized_send_arrives() {
+        let [own, peer] = [(); 2].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
+        // More than an IP packet holds, which fails with EMSGSIZE on any interface.
+        let (destination, contents) = (peer.local_addr().unwrap(), &vec![7; 50 * 1_400 + 300]);
+        let transmit = Transmit { destination, ecn: None, contents, segment_size: Some(1_400), src_ip: None };
+        Udp::new(own).unwrap().try_send(&transmit).unwrap();
+        peer.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+        assert_eq!(peer.recv(&mut [0; 2_000]).unwrap(), 300);
+    }
+
+    #[tokio::test]
+    async fn a_sender_resumes_when_the_buffer_has_room() {
+        let udp = Arc::new(Udp::new(UdpSocket::bind("127.0.0.1:0").unwrap()).unwrap());
+        udp.is_full.store(true, Ordering::Relaxed);
+        let mut poller = Arc::clone(&udp).create_io_poller();
+        std::future::poll_fn(|context| poller.as_mut().poll_writable(context)).await.unwrap();
+        assert!(!udp.is_full.load(Ordering::Relaxed));
+    }
+}

@@ -116,6 +116,11 @@ impl From<Error> for Failure {
             Error::NotServed { .. } | Error::Unreadable { .. } | Error::Unsayable { .. } => Exit::Failed,
         };
         let failure = Failure::new(exit, error.to_string());
+        if let Error::Unreachable(Unreachable { attempts, .. }) = &error
+            && let Some(why) = attempts.iter().find_map(|(address, _)| crate::client::quic::failure_behind(address))
+        {
+            return failure.hint(why);
+        }
         match error {
             Error::Unreachable(Unreachable { attempts, .. }) if attempts.iter().any(|(_, cause)| matches!(cause, crate::client::Cause::Security(_))) => {
                 failure.hint("see security.protocol, ssl.* and sasl.* in the file of --command-config, and the broker's log")

@@ -90,6 +90,10 @@ impl Cluster {
         self.nodes().at(port).map(|link| link.address.clone())
     }
 
+    pub(crate) fn failure_at(&self, port: u16) -> Option<LinkError> {
+        self.nodes().at(port)?.failure()
+    }
+
     /// The port here for a broker that an answer names. It is open when this returns.
     pub(crate) fn port_of(&self, id: i32, host: &str, port: i32) -> Result<u16, NodeError> {
         // A port that is none leads nowhere, which shows when a client wants to go there.

@@ -157,6 +157,11 @@ impl Link {
         *named == self.address || named.host.parse().is_ok_and(|ip| reached == Some(SocketAddr::new(ip, named.port)))
     }
 
+    /// Why the last attempt to connect failed, unless another is in progress.
+    pub(crate) fn failure(&self) -> Option<LinkError> {
+        self.lines.try_lock().ok()?.failed.as_ref().map(|(_, error)| error.clone())
+    }
+
     /// A stream for one more client.
     pub(crate) async fn open(&self) -> Result<Stream, LinkError> {
         let came = Instant::now();

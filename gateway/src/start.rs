@@ -233,6 +233,11 @@ impl Gateway {
         if port == self.address.port() { self.cluster.best() } else { self.cluster.broker_at(port) }
     }
 
+    /// Why the broker that has `port` could not be reached. Its clients see only a closed connection.
+    pub fn failure_at(&self, port: u16) -> Option<LinkError> {
+        self.cluster.failure_at(port)
+    }
+
     /// Ends it: requests that are on their way are answered, brokers are told.
     pub fn stop(mut self) {
         self.end();

@@ -18,6 +18,10 @@ pub trait Gateway: Send {
     fn address(&self) -> SocketAddr;
     /// The broker behind one of its ports.
     fn broker_at(&self, port: u16) -> Option<Address>;
+    /// Why that broker could not be reached.
+    fn failure_at(&self, _port: u16) -> Option<String> {
+        None
+    }
 }
 
 /// Starts a gateway to a list of addresses. It is to serve only the connections that [`is_own`] knows.
@@ -64,9 +68,18 @@ pub(super) fn note_own(stream: &TcpStream) {
 
 /// The broker behind `address`, if that is a gateway's.
 pub(super) fn behind(address: &Address) -> Option<Address> {
+    find_at(address, |gateway| gateway.broker_at(address.port))
+}
+
+/// Why the broker behind `address` could not be reached, if that is a gateway's.
+pub(crate) fn failure_behind(address: &Address) -> Option<String> {
+    find_at(address, |gateway| gateway.failure_at(address.port))
+}
+
+fn find_at<T>(address: &Address, find: impl Fn(&dyn Gateway) -> Option<T>) -> Option<T> {
     let gateways = lock(&GATEWAYS);
     let mut here = gateways.iter().filter(|(_, gateway)| address.host.parse() == Ok(gateway.address().ip()));
-    here.find_map(|(_, gateway)| gateway.broker_at(address.port))
+    here.find_map(|(_, gateway)| find(gateway.as_ref()))
 }
 
 /// Whether a list names brokers that are reached over QUIC. A fingerprint says so too, and is then told what it lacks.

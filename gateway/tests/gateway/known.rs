@@ -1,6 +1,6 @@
 //! Only the broker that was meant is spoken to. If this breaks, whoever sits between could read and change everything.
 
-use crate::broker::Plan;
+use crate::broker::{Peers, Plan};
 use crate::client::Client;
 use crate::{log, started};
 use gateway::{Gateway, Settings};
@@ -17,6 +17,17 @@ fn another_certificate_is_refused_with_both_fingerprints() {
     let lines = log::wait_for(&format!("quic://{}", other.address), 1);
     let (_, got) = other.pinned().split_once('#').map(|(a, b)| (a.to_owned(), b.to_owned())).unwrap();
     assert!(lines[0].contains(&format!("its certificate is {got}, expected {hash}")), "{lines:?}");
+}
+
+#[test]
+fn a_broker_whose_fingerprint_is_not_listed_is_refused_with_advice() {
+    let peers = Peers::default();
+    let brokers = [1, 2].map(|id| Plan { peers: peers.clone(), ..Plan::new(id) }.start());
+    let gateway = crate::gateway(&[&brokers[0]]);
+    let (_, unlisted) = Client::to(gateway.address()).cluster().1[1];
+    Client::to(unlisted).end().unwrap();
+    let error = gateway.failure_at(unlisted.port()).unwrap().to_string();
+    assert!(error.contains("List every broker"), "{error}");
 }
 
 #[test]

@@ -147,6 +147,10 @@ mod with_quic {
             self.0.address()
         }
 
+        fn failure_at(&self, port: u16) -> Option<String> {
+            self.0.failure_at(port).map(|error| error.to_string())
+        }
+
         fn broker_at(&self, port: u16) -> Option<Address> {
             self.0.broker_at(port).map(|broker| Address::new(broker.host, broker.port))
         }

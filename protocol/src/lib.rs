@@ -27,6 +27,7 @@ pub mod limits;
 pub mod messages;
 pub mod metadata_record;
 pub mod reader;
+pub mod region;
 pub mod shape;
 pub mod sickness;
 pub mod types;

@@ -143,6 +143,7 @@ pub const PLANTED: &[&str] = &[
     "region: promote without asking",
     "region: leave the old one alone",
     "region: copy an offset beyond the log",
+    "region: copy offsets ahead of their output",
 ];
 
 /// The features that bring a bug of several nodes about. Few seeds have all of them, and other faults then get in the way.

@@ -12,6 +12,7 @@ use crate::access::Access;
 use crate::group::commit::{CommitPartition, CommitReply, CommitRequest, CommitTopic};
 use crate::io::Origin;
 use crate::metadata::TopicImage;
+use crate::metadata::region::RegionRole;
 use crate::request::{Disconnect, Header, Request};
 use crate::serve::groups::Route;
 use crate::{Broker, Store};
@@ -32,7 +33,7 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         return Ok(());
     }
     let version = request.header.version;
-    let commit = CommitRequest {
+    let mut commit = CommitRequest {
         version,
         group: (&*body.group_id).into(),
         member: (&*body.member_id).into(),
@@ -42,6 +43,12 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         topics: body.topics.iter().map(|topic| commit_topic(broker.access(request), topic, version)).collect(),
         transaction: None,
     };
+    // A region switchover compares group offsets, so they must not move. Clients retry this error.
+    if broker.image.region_role() == RegionRole::Yielding {
+        for partition in commit.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            partition.refused.get_or_insert(ErrorCode::CoordinatorLoadInProgress);
+        }
+    }
     let ticket = broker.wait_for_group(request);
     broker.groups.coordinator.commit(broker.now, ticket, &commit);
     broker.drain_groups();

@@ -7,9 +7,10 @@
 //!
 //! KIPs: 133, 226 (sources, synonyms), 569 (types and documentation from version 3 on), 412, 714, 848. Deviations: the synonyms
 //! of a topic's key name every broker key that somebody set, also one of another unit (`log.retention.hours`), and the source is
-//! that key's; Kafka shows the value and calls it a default. Our own keys are listed too.
+//! that key's; Kafka shows the value and calls it a default. Our own keys are listed too, and [`region`] adds a private resource type.
 
 use super::description::{Describe, Entry, is_wanted};
+use super::region;
 use crate::access::Access;
 use crate::config::layers::Source;
 use crate::config::resource::ResourceType;
@@ -34,12 +35,22 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
     if of_loggers && broker.forward_to_controller(request) {
         return Ok(());
     }
+    if region::is_for_controller(&body) && !request.client.is_at_controller && !broker.image.is_alone() {
+        if !broker.forward_to_controller(request) {
+            broker.forward_request(request);
+        }
+        return Ok(());
+    }
+
+    // A private resource counts only in first place, which bounds the cost of a request.
+    let private = body.resources.first().filter(|it| it.resource_type == protocol::region::RESOURCE_TYPE);
+    let mut results = Vec::from_iter(private.map(|resource| region::describe(broker, request, resource)));
     let image = broker.image.clone();
     let describe =
         Describe { image: &image, synonyms: body.include_synonyms, documentation: body.include_documentation };
     let loggers = &broker.controller_host.loggers;
-    let mut results: Vec<_> =
-        body.resources.iter().map(|resource| result(&describe, broker.access(request), loggers, resource)).collect();
+    let others = body.resources[results.len()..].iter();
+    results.extend(others.map(|resource| result(&describe, broker.access(request), loggers, resource)));
     if request.header.version < SOURCES_SINCE {
         tell_defaults(&mut results);
     }

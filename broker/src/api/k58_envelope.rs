@@ -10,8 +10,8 @@ use super::Api;
 use crate::connections::client::Identity;
 use crate::request::{Disconnect, Header, Request};
 use crate::{Broker, Chunk, Client, Origin, Store};
-use protocol::ErrorCode;
-use protocol::messages::{EnvelopeRequest, EnvelopeResponse};
+use protocol::messages::{DescribeConfigsRequest, EnvelopeRequest, EnvelopeResponse};
+use protocol::{ApiKey, ErrorCode};
 use security::acl::ANONYMOUS;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -35,8 +35,10 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         return Ok(());
     };
     let inner = Request::decode(request.origin, client, S::Chunk::from_vec(body.request_data.to_vec()));
-    let may_be_forwarded = |inner: &Request<_>| {
+    let may_be_forwarded = |inner: &Request<S::Chunk>| {
         matches!(super::cluster_row::<S>(inner.header.key), Api::Change(_) | Api::Quorum | Api::Refused(_))
+            || (inner.header.key == ApiKey::DescribeConfigs
+                && inner.body(DescribeConfigsRequest::decode).is_ok_and(|body| super::region::is_for_controller(&body)))
     };
     match inner.ok().filter(may_be_forwarded) {
         None => answer(broker, request.origin, &request.header, Err(ErrorCode::InvalidRequest)),

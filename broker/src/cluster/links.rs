@@ -54,8 +54,12 @@ pub(crate) enum Lane {
     Region,
     /// What it is asked that needs its quorum.
     RegionQuorum,
-    /// The offsets of groups, there and here.
+    /// Its group offsets and end offsets.
     RegionOffsets,
+    /// Status reports to its controller.
+    RegionReports,
+    /// A follower region's controller to its own brokers.
+    RegionLocal,
 }
 
 impl Lane {
@@ -64,7 +68,10 @@ impl Lane {
     }
 
     pub(crate) fn is_between_regions(self) -> bool {
-        matches!(self, Lane::Observing(_) | Lane::Region | Lane::RegionQuorum | Lane::RegionOffsets)
+        matches!(
+            self,
+            Lane::Observing(_) | Lane::Region | Lane::RegionQuorum | Lane::RegionOffsets | Lane::RegionReports
+        )
     }
 }
 
@@ -153,6 +160,13 @@ struct Failing {
     is_refused: bool,
 }
 
+/// When a broker of another region last responded during a handshake, and when one was last completed.
+#[derive(Debug, Default)]
+struct Handshakes {
+    responded_ms: u64,
+    completed_ms: Option<u64>,
+}
+
 /// The connections of one shard. `P` is the caller's note of what a call is for.
 ///
 /// After each method the caller drains `effects` and `ended`.
@@ -161,9 +175,12 @@ pub(crate) struct Links<P, C> {
     client_id: String,
     /// At brokers, and at controllers.
     credentials: [Option<Arc<Credentials>>; 2],
+    /// At another region, if they differ.
+    region_credentials: Option<Arc<Credentials>>,
     by_id: BTreeMap<LinkId, Link<P>>,
     next_id: u64,
     failing: BTreeMap<Address, Failing>,
+    handshakes: BTreeMap<Address, Handshakes>,
     pub(crate) effects: VecDeque<ClusterEffect>,
     pub(crate) ended: VecDeque<(P, Outcome<C>)>,
 }
@@ -173,9 +190,11 @@ impl<P, C: Chunk> Links<P, C> {
         Links {
             client_id: format!("ringlog-{}", settings.node_id),
             credentials: [settings.security.broker_login.clone(), settings.security.controller_login.clone()],
+            region_credentials: settings.security.region_login.clone(),
             by_id: BTreeMap::new(),
             next_id: 0,
             failing: BTreeMap::new(),
+            handshakes: BTreeMap::new(),
             effects: VecDeque::new(),
             ended: VecDeque::new(),
         }
@@ -239,7 +258,9 @@ impl<P, C: Chunk> Links<P, C> {
     /// Begins a login where the peer's listener has one. Its answers come behind those that are under way.
     fn log_in(&mut self, id: LinkId) {
         let Some(link) = self.by_id.get_mut(&id) else { return };
-        let Some(credentials) = self.credentials[usize::from(link.lane.is_to_controllers())].clone() else {
+        let own = self.credentials[usize::from(link.lane.is_to_controllers())].as_ref();
+        let of_region = self.region_credentials.as_ref().filter(|_| link.lane.is_between_regions());
+        let Some(credentials) = of_region.or(own).cloned() else {
             self.failing.remove(&link.to);
             return self.send(id);
         };
@@ -257,6 +278,7 @@ impl<P, C: Chunk> Links<P, C> {
         {
             link.versions = Some(answer.api_keys);
             self.log_in(id);
+            self.note_handshake(id, now_ms);
         } else if let Some(login) = link.login.as_mut().filter(|_| link.sent.is_empty()) {
             match login.answered(frame) {
                 Ok(Progress::Send(frame)) => self.effects.push_back(ClusterEffect::Send(id, frame)),
@@ -264,6 +286,7 @@ impl<P, C: Chunk> Links<P, C> {
                     (link.login, link.renew_ms) =
                         (None, renew_after_ms.map(|ms| now_ms.saturating_add(ms.max(RELOGIN_MS_MIN))));
                     self.failing.remove(&link.to);
+                    self.note_handshake(id, now_ms);
                     self.send(id);
                 }
                 Err(why) => {
@@ -281,6 +304,10 @@ impl<P, C: Chunk> Links<P, C> {
 
     /// A connection has failed.
     pub(crate) fn handle_closed(&mut self, id: LinkId, error: &io::Error, now_ms: u64) {
+        // Dialers use this kind for what the peer sent, such as a TLS alert or an untrusted certificate.
+        if error.kind() == io::ErrorKind::Other {
+            self.note_handshake(id, now_ms);
+        }
         let Some(Link { to, versions, lane, login, .. }) = self.by_id.get(&id) else { return };
         if versions.is_some() && login.is_none() {
             // It has worked, and may only have been idle. Whether the peer is there, the next one shows.
@@ -290,7 +317,9 @@ impl<P, C: Chunk> Links<P, C> {
         let first =
             Failing { since_ms: now_ms, last_ms: now_ms, warn_ms: now_ms + WARN_MS, fault: None, is_refused: false };
         let failing = self.failing.entry(to.clone()).or_insert(first);
-        (failing.last_ms, failing.fault) = (now_ms, (error.kind() == io::ErrorKind::Other).then(|| error.to_string()));
+        let is_fault =
+            matches!(error.kind(), io::ErrorKind::Other | io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof);
+        (failing.last_ms, failing.fault) = (now_ms, is_fault.then(|| error.to_string()));
         failing.is_refused = error.kind() == io::ErrorKind::ConnectionRefused;
         if now_ms >= failing.warn_ms {
             failing.warn_ms = now_ms + WARN_AGAIN_MS;
@@ -312,6 +341,23 @@ impl<P, C: Chunk> Links<P, C> {
     /// What has kept connections to an address from being made for some seconds, if waiting will not mend it.
     pub(crate) fn fault(&self, to: &Address) -> Option<&str> {
         self.failing.get(to).filter(|it| it.last_ms >= it.since_ms + WARN_MS)?.fault.as_deref()
+    }
+
+    /// The peer has responded to a step of the handshake.
+    fn note_handshake(&mut self, id: LinkId, now_ms: u64) {
+        let Some(link) = self.by_id.get(&id).filter(|link| link.lane.is_between_regions()) else { return };
+        self.handshakes.retain(|_, it| now_ms < it.responded_ms + WARN_AGAIN_MS);
+        let handshakes = self.handshakes.entry(link.to.clone()).or_default();
+        handshakes.responded_ms = now_ms;
+        if link.versions.is_some() && link.login.is_none() {
+            handshakes.completed_ms = Some(now_ms);
+        }
+    }
+
+    /// Whether a broker of another region has responded since `since_ms`, but has admitted no connection. It need not have sent an
+    /// error: after repeated authentication failures, that is delayed for longer than a call waits.
+    pub(crate) fn is_rejected(&self, to: &Address, since_ms: u64) -> bool {
+        self.handshakes.get(to).is_some_and(|it| it.responded_ms >= since_ms && it.completed_ms < Some(since_ms))
     }
 
     /// Whether the last attempt to connect to an address found its port closed.

@@ -14,6 +14,8 @@ pub const ROLE: &str = "region.role";
 pub const PEER: &str = "region.peer";
 /// Its cluster id.
 pub const PEER_ID: &str = "region.peer.id";
+/// Its brokers as the controller has discovered them: `CLUSTER_ID/ID@HOST:PORT,…`.
+pub const PEER_BROKERS: &str = "region.peer.brokers";
 /// See the module.
 pub const GENERATION: &str = "region.generation";
 /// What the controller has to tell the operator about the other region.
@@ -107,6 +109,16 @@ impl MetadataImage {
     /// What is set of a region's keys.
     pub fn region_value(&self, key: &str) -> Option<&str> {
         self.layers().cluster.get(key).map(String::as_str)
+    }
+
+    /// The entries of [`PEER_BROKERS`], unless they are left over from another peer.
+    pub(crate) fn peer_brokers(&self) -> impl Iterator<Item = (i32, Address)> {
+        let stored = self.region_value(PEER_BROKERS).and_then(|value| value.rsplit_once('/'));
+        let list = stored.filter(|(id, _)| Some(*id) == self.region_value(PEER_ID)).map_or("", |(_, list)| list);
+        list.split(',').filter_map(|entry| {
+            let (id, address) = entry.split_once('@')?;
+            Some((id.parse().ok()?, parse_peers(address)?.pop()?))
+        })
     }
 
     /// The part that this cluster plays.

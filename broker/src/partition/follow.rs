@@ -198,7 +198,18 @@ impl<S: Store> Partitions<S> {
             if let Some(from) = leader_lacks_from.filter(|_| outcome.is_ok()) {
                 self.records_set_aside += set_aside(&mut self.store, partition, key.index, from);
             }
-            if outcome.is_ok() {
+            // A new follower region starts at offset 0, and has missed nothing.
+            if outcome.is_ok() && partition.observer.is_some() && (1..start).contains(&asked.fetch_offset) {
+                self.region_skipped_records =
+                    self.region_skipped_records.saturating_add(start.abs_diff(asked.fetch_offset));
+                tracing::warn!(
+                    "{}-{}: the other region deleted the records {} to {} before they were replicated",
+                    partition.name,
+                    key.index,
+                    asked.fetch_offset,
+                    start - 1
+                );
+            } else if outcome.is_ok() {
                 tracing::info!(
                     "{}-{} restarts at offset {start}, its leader's log start offset",
                     partition.name,

@@ -167,6 +167,8 @@ pub(crate) struct Partitions<S: Store> {
     region: RegionRole,
     /// When the other region has last answered this shard, in monotonic milliseconds.
     pub(crate) peer_heard_ms: Option<u64>,
+    /// Records that the other region deleted before they were replicated.
+    pub(crate) region_skipped_records: u64,
     pub(crate) leader_throttle: Throttle,
     outputs: VecDeque<PartitionOutput<S::Chunk>>,
 }
@@ -213,6 +215,7 @@ impl<S: Store> Partitions<S> {
             records_set_aside: 0,
             region: RegionRole::First,
             peer_heard_ms: None,
+            region_skipped_records: 0,
             leader_throttle: Throttle::default(),
             outputs: VecDeque::new(),
         }

@@ -85,6 +85,13 @@ impl<S: Store> Broker<S> {
             }
             self.drain_partitions();
         }
+        if self.image.region_role().is_read_only() != old.region_role().is_read_only() {
+            for key in Vec::from_iter(self.partitions.keys().copied()) {
+                if let Some(topic) = self.image.topic_by_id(key.topic) {
+                    self.partitions.configure(&key, &self.log_settings(topic), AppendRules::of(&topic.settings));
+                }
+            }
+        }
         if !self.image.is_alone() {
             self.cluster_follows_image(&old);
         } else if self.image.health().dirs != old.health().dirs || self.image.health().has(DirHealth::Full) {
@@ -112,12 +119,21 @@ impl<S: Store> Broker<S> {
         }
     }
 
+    /// A read-only region applies no retention, since its settings may be stale. It follows the primary's log start offsets instead.
+    fn log_settings(&self, topic: &TopicImage) -> LogSettings {
+        let settings = topic.settings.log_settings();
+        if topic.internal || !self.image.region_role().is_read_only() {
+            return settings;
+        }
+        LogSettings { retention_ms: -1, retention_bytes: -1, ..settings }
+    }
+
     fn create_partition(&mut self, key: PartitionKey, topic: &TopicImage) {
         let spec = LogSpec {
             topic: topic.name.to_string(),
             topic_id: topic.id.0,
             partition: key.index,
-            settings: topic.settings.log_settings(),
+            settings: self.log_settings(topic),
             home: self.home_of(key, &topic.name),
         };
         // A replica that was moved away and comes back has been deleted on purpose.
@@ -186,7 +202,7 @@ impl<S: Store> Broker<S> {
     }
 
     fn configure_partition(&mut self, key: PartitionKey, topic: &TopicImage) {
-        self.partitions.configure(&key, &topic.settings.log_settings(), AppendRules::of(&topic.settings));
+        self.partitions.configure(&key, &self.log_settings(topic), AppendRules::of(&topic.settings));
         self.assign_role(key, topic);
     }
 

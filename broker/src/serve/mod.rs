@@ -36,3 +36,5 @@ mod stores;
 pub(crate) mod throttle;
 mod transactions;
 mod users;
+
+pub(crate) use cluster::region::catalog::respond as region_catalog;

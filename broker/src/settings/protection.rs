@@ -34,6 +34,8 @@ pub struct SecuritySettings {
     pub controller_login: Option<Arc<Credentials>>,
     /// The same as a user of SCRAM. Controllers need each other to learn of users, so they take this one until the metadata has it.
     pub node_user: Option<(String, Salted)>,
+    /// How it authenticates to another region, if not as to its own brokers.
+    pub region_login: Option<Arc<Credentials>>,
     /// Those of `format --add-scram`: they are written into metadata that has no user.
     pub first_users: Vec<(String, Salted)>,
     /// Those that Kafka's `format` has left for a log that is empty, by name and mechanism.
@@ -76,6 +78,7 @@ impl SecuritySettings {
             broker_login: None,
             controller_login: None,
             node_user: None,
+            region_login: None,
             first_users: Vec::new(),
             kafkas_first_users: BTreeMap::new(),
             door: Arc::default(),

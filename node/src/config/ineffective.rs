@@ -2,7 +2,7 @@
 //! have one are listed in the `broker` crate's table.
 
 use super::listeners::{self, Listener};
-use super::protection::{AUTHORIZER, Security};
+use super::protection::{AUTHORIZER, REGION_JAAS, REGION_MECHANISM, Security};
 use super::{Gathered, Level, Notice, console, tls};
 use broker::config::broker::{self as table, Standing};
 use broker::config::topic;
@@ -225,6 +225,9 @@ impl Node<'_> {
                 Some(format!("without {AUTHORIZER}, every client has full access"))
             }
             _ if is_default => None,
+            REGION_JAAS | REGION_MECHANISM => {
+                (!self.from.is_set(REGION_JAAS)).then(|| format!("{REGION_JAAS} is not set"))
+            }
             _ if key.starts_with(region::PREFIX) => Some("`ringlog region` sets it for the whole cluster".to_owned()),
             "ssl.principal.mapping.rules" if !self.from.has_quic_links() => listeners
                 .all(|(_, it)| it.certificates == Certificates::None)

@@ -19,6 +19,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 const SUPER_USERS: &str = "super.users";
+pub(super) const REGION_JAAS: &str = "region.sasl.jaas.config";
+pub(super) const REGION_MECHANISM: &str = "region.sasl.mechanism";
 pub(super) const AUTHORIZER: &str = "authorizer.class.name";
 
 /// See the module.
@@ -32,6 +34,8 @@ pub struct Security {
     pub to_brokers: Protection,
     /// What it shows to controllers.
     pub to_controllers: Protection,
+    /// Its SASL credentials for another region, if they differ from those for brokers.
+    pub region_login: Option<Arc<Credentials>>,
 }
 
 /// TLS of one listener.
@@ -62,6 +66,7 @@ impl Security {
         settings.listeners.clone_from(&self.listeners);
         (settings.broker_login, settings.controller_login) =
             (self.to_brokers.login.clone(), self.to_controllers.login.clone());
+        settings.region_login.clone_from(&self.region_login);
         settings.node_user = self.to_controllers.login.as_ref().and_then(|login| login.as_user());
     }
 }
@@ -141,10 +146,25 @@ pub(super) fn plan(
         };
         read().map_err(|SettingError { key, why }| from.unfit(&key, why))?;
     }
+    security.region_login = region_login(from, &values)?;
     warnings.dedup();
     notices.extend(warnings.into_iter().map(|SettingError { key, why }| from.warning(&key, why)));
     warn_of_access(from, &SecuritySettings::new(&values), &security, notices);
     Ok(security)
+}
+
+/// Reads `region.sasl.*` as a client's `sasl.*`.
+fn region_login(from: &Gathered, values: &Values) -> Result<Option<Arc<Credentials>>, ConfigError> {
+    let Some(jaas) = values.get(REGION_JAAS) else { return Ok(None) };
+    let mechanism = values.get(REGION_MECHANISM).or(values.get("sasl.mechanism.inter.broker.protocol"));
+    let mut values = values.clone();
+    values.insert("sasl.jaas.config".to_owned(), jaas.clone());
+    values.extend(mechanism.map(|name| ("sasl.mechanism".to_owned(), name.clone())));
+
+    let credentials = Credentials::of_client(Keys::new(&values)).map_err(|SettingError { key, why }| {
+        from.unfit([REGION_JAAS, REGION_MECHANISM].into_iter().find(|own| own.ends_with(&key)).unwrap_or(&key), why)
+    })?;
+    Ok(Some(Arc::new(credentials)))
 }
 
 /// Refuses keys for a listener that no node can have. The same file may be given to nodes with other listeners.

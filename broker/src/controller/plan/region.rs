@@ -8,11 +8,8 @@ use crate::metadata::record::{self, Record};
 use crate::metadata::region::{self, GENERATION, PEER, PEER_ID, ROLE, RegionRole};
 use crate::metadata::{INTERNAL_TOPICS, PartitionImage};
 use protocol::btree::CollectBTree;
+use protocol::region::LOCAL_KEYS;
 use protocol::{ErrorCode, Uuid};
-
-/// Keys of a topic that speak of one cluster's brokers, and are not copied.
-const OF_ONE_CLUSTER: [&str; 3] =
-    ["min.insync.replicas", "leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
 /// A topic of the other region.
 #[derive(Clone, Debug)]
@@ -52,7 +49,7 @@ impl Plan {
         let here = self.image.topic_by_id(there.id).cloned();
         let (have, before) =
             here.as_ref().map(|it| (it.partitions.len(), Values::clone(&it.overrides))).unwrap_or_default();
-        let is_copied = |key: &String| !OF_ONE_CLUSTER.contains(&key.as_str());
+        let is_copied = |key: &String| !LOCAL_KEYS.contains(&key.as_str());
         let after: Values = match settings {
             None if here.is_none() => return Ok(()),
             None => before.clone(),
@@ -103,7 +100,7 @@ impl Plan {
 
     /// Whether clients may give a topic these values: the next look at the other region would take back all but a few.
     pub(super) fn check_region_settings(&self, name: &str, values: &Values) -> Result<(), Rejection> {
-        let is_copied = |(key, _): &(&String, &String)| !OF_ONE_CLUSTER.contains(&key.as_str());
+        let is_copied = |(key, _): &(&String, &String)| !LOCAL_KEYS.contains(&key.as_str());
         let before = self.image.topic(name).into_iter().flat_map(|topic| topic.overrides.iter());
         if before.filter(is_copied).eq(values.iter().filter(is_copied)) {
             Ok(())

@@ -85,7 +85,7 @@ impl<C> Forwards<C> {
 
 impl<S: Store> Broker<S> {
     /// Has the controller answer a client.
-    pub(in crate::serve) fn forward_request(&mut self, request: &Request<S::Chunk>) {
+    pub(crate) fn forward_request(&mut self, request: &Request<S::Chunk>) {
         self.begin_forward(request.frame.clone(), Asker::Client(request.clone()));
     }
 
@@ -320,6 +320,8 @@ impl<S: Store> Broker<S> {
     pub(crate) fn refuse(&mut self, request: &Request<S::Chunk>, why: &Rejection) -> Result<(), Disconnect> {
         if let Api::Change(planner) = api::cluster_row::<S>(request.header.key) {
             return self.answer_without_controller(request, planner, Some(why));
+        } else if request.header.key == ApiKey::DescribeConfigs {
+            return api::region::refuse(self, request, why);
         }
         let mut response =
             request.body(|r, version| raft::Request::decode(r, request.header.key, version))?.refusal(why.code);

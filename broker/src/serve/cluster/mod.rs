@@ -10,7 +10,7 @@ mod forward;
 mod membership;
 mod probes;
 mod quorum;
-mod region;
+pub(super) mod region;
 mod repairs;
 mod review;
 mod sickness;

@@ -123,7 +123,7 @@ impl Resolver {
         match (entry.in_flight_since, &entry.error) {
             (Some(since), _) if entry.addresses.is_empty() || now < since.plus_millis(HEAD_START_MS) => None,
             (None, Some(error)) if entry.addresses.is_empty() => {
-                Some(Err(io::Error::other(format!("its name is not known here (DNS: {error})"))))
+                Some(Err(io::Error::new(io::ErrorKind::NotFound, format!("its name is not known here (DNS: {error})"))))
             }
             (in_flight, error) => {
                 let is_stale = in_flight.is_some() || error.is_some();

@@ -168,7 +168,7 @@ impl Link {
         let done = self.io.call(Op::Recv { conn, into }).await;
         match (done.result?, done.op) {
             (1.., Op::Recv { into: RecvInto::Buf(buf) | RecvInto::Fill(buf), .. }) => Ok(buf),
-            _ => Err(io::Error::other("it closes the connection")),
+            _ => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "it closes the connection")),
         }
     }
 
@@ -203,5 +203,5 @@ async fn connect(io: &Io, addresses: &[IpAddr], port: u16) -> io::Result<(ConnId
             Err(error) => failure = failure.or(Some(error)),
         }
     }
-    Err(failure.unwrap_or_else(|| io::Error::other("its name has no address")))
+    Err(failure.unwrap_or_else(|| io::Error::new(io::ErrorKind::NotFound, "its name has no address")))
 }

@@ -1,10 +1,10 @@
 //! Keys about what brokers of a cluster do for each other.
 
-use super::{BrokerKey, boolean, int, long, string};
+use super::{BrokerKey, boolean, int, long, password, string};
 use crate::config::broker::Scope::{Cluster, Fixed};
 use crate::config::broker::why::{CONTROLLED, PEERS};
 use crate::config::value::Rule::{Any, Min, OneOf};
-use crate::metadata::region::{GENERATION, PEER, PEER_ID, ROLE, RegionRole, TROUBLE};
+use crate::metadata::region::{GENERATION, PEER, PEER_BROKERS, PEER_ID, ROLE, RegionRole, TROUBLE};
 
 pub(super) const KEYS: &[BrokerKey] = &[
     boolean("auto.leader.rebalance.enable", Some("true"), Any, Fixed)
@@ -24,10 +24,16 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .used("Ours: rises when a region begins to follow another. The controller sets it for all brokers."),
     string(PEER, None, Any, Cluster)
         .used("Ours: brokers of the other region. `ringlog region` sets it for all brokers."),
+    string(PEER_BROKERS, None, Any, Cluster)
+        .used("Ours: the other region's brokers, as discovered through region.peer. The controller sets it."),
     string(PEER_ID, None, Any, Cluster)
         .used("Ours: the cluster id of the other region. `ringlog region` sets it for all brokers."),
     string(ROLE, None, OneOf(&RegionRole::WORDS), Cluster)
         .used("Ours: this cluster's role in cross-region replication. `ringlog region` sets it for all brokers."),
+    password("region.sasl.jaas.config", None, Any, Fixed)
+        .used("Ours: JAAS configuration with which this node authenticates to the other region. Default: its inter-broker credentials."),
+    string("region.sasl.mechanism", None, Any, Fixed)
+        .used("Ours: SASL mechanism for region.sasl.jaas.config. Default: sasl.mechanism.inter.broker.protocol."),
     string(TROUBLE, None, Any, Cluster).used(
         "Ours: the current cross-region replication error. The controller sets it, and `ringlog region status` prints it.",
     ),

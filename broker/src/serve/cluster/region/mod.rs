@@ -1,8 +1,14 @@
 //! A cluster as one of two regions. Each shard of a follower asks where its peer's partitions are led, and [`fetchers`](super::fetchers)
-//! copy them. The active controller does the rest: it [leads](lead) topics and roles, and copies the groups' [`offsets`].
+//! copy them. The active controller does the rest: roles ([`lead`], [`promotion`]), [`topics`], group [`offsets`] and the status [`report`].
 
+pub(in crate::serve) mod catalog;
+mod checkpoint;
 mod lead;
 mod offsets;
+mod promotion;
+mod report;
+mod sample;
+mod topics;
 
 use super::Purpose;
 use crate::cluster::links::{Call, Lane, Outcome};
@@ -11,10 +17,12 @@ use crate::metadata::region::{self, PEER, PEER_ID, RegionRole, TROUBLE};
 use crate::metadata::{INTERNAL_TOPICS, MetadataImage};
 use crate::{Broker, PartitionKey, Store};
 use protocol::btree::CollectBTree;
+use protocol::messages::describe_configs::DescribeConfigsResource;
 use protocol::messages::{MetadataRequest, MetadataResponse};
-use protocol::{Uuid, VersionRange};
+use protocol::region::{RESOURCE_TYPE, Report};
+use protocol::{ErrorCode, Str, Uuid, VersionRange};
 use raft::Address;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Milliseconds between two looks at the peer, at least; each partition adds half a millisecond.
@@ -27,14 +35,46 @@ const LOOK_REFUSED_MS: u64 = 5_000;
 const CALL_MS: u64 = 5_000;
 /// Metadata names the ids of topics from this version on.
 const IDS_SINCE: i16 = 12;
+/// Addresses of the peer that are stored in the metadata.
+const STORED_BROKERS_MAX: usize = 32;
 
 /// What a call for the region is about.
 #[derive(Debug)]
 pub(in crate::serve) enum RegionCall {
     /// At that address.
     Look(Address),
-    Lead(lead::Asked),
+    /// With the [`Duties::run`] that made it.
+    Duty(u64, Duty),
+}
+
+/// What a call of the active controller is about.
+#[derive(Debug)]
+pub(in crate::serve) enum Duty {
+    /// The peer's own settings and those of these topics, by the cluster id that it had.
+    Settings(String, BTreeMap<String, Uuid>),
+    Promotion,
+    Depose,
+    Sample(sample::Asked),
     Offsets(offsets::Asked),
+}
+
+/// The active controller's state. It restarts with each controller epoch, peer and direction of replication.
+#[derive(Debug, Default)]
+struct Duties {
+    /// Counts restarts. Responses to an earlier run are dropped.
+    run: u64,
+    started_ms: u64,
+    controller_epoch: Option<i32>,
+    /// The restart waits for the next turn, because a duty's own change can be what outdates it.
+    is_outdated: bool,
+    lead: lead::Lead,
+    promotion: Option<promotion::Promotion>,
+    topics: topics::TopicSync,
+    sampler: sample::Sampler,
+    sample: Option<sample::Sample>,
+    offsets: offsets::OffsetCopy,
+    /// Each with the time at which it was computed or received.
+    reports: Vec<(u64, Report)>,
 }
 
 /// The other region as one of its brokers has described it.
@@ -42,6 +82,8 @@ pub(in crate::serve) enum RegionCall {
 pub(super) struct Peer {
     cluster_id: String,
     brokers: BTreeMap<i32, Address>,
+    /// Brokers that hold replicas, including those that are down.
+    replicas: BTreeSet<i32>,
     topics: BTreeMap<Uuid, PeerTopic>,
 }
 
@@ -66,8 +108,7 @@ pub(super) struct Region {
     turn: usize,
     /// Those at which another cluster answers.
     strangers: Vec<Address>,
-    lead: lead::Lead,
-    offsets: offsets::OffsetCopy,
+    duties: Duties,
 }
 
 impl Peer {
@@ -90,7 +131,9 @@ impl Peer {
                 PeerTopic { name, replication_factor: topic.partitions.first()?.replica_nodes.len(), leaders },
             ))
         });
+        let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
         Some(Peer {
+            replicas: partitions.flat_map(|it| it.replica_nodes.iter().copied()).collect_set(),
             cluster_id: answer.cluster_id.as_deref()?.to_owned(),
             brokers: brokers.flatten().collect_map(),
             topics: topics.collect_map(),
@@ -110,6 +153,20 @@ impl Peer {
     pub(super) fn has(&self, topic: Uuid) -> bool {
         self.topics.contains_key(&topic)
     }
+
+    fn partitions(&self) -> impl Iterator<Item = PartitionKey> {
+        self.topics
+            .iter()
+            .flat_map(|(&topic, it)| (0..).take(it.leaders.len()).map(move |index| PartitionKey { topic, index }))
+    }
+
+    /// The next value of [`region::PEER_BROKERS`]. A broker that is down stays for as long as it holds replicas.
+    fn brokers_to_store(&self, image: &MetadataImage) -> String {
+        let down = image.peer_brokers().filter(|(id, _)| self.replicas.contains(id));
+        let all = down.chain(self.brokers.clone()).collect_map();
+        let listed: Vec<String> = all.iter().take(STORED_BROKERS_MAX).map(|(id, at)| format!("{id}@{at}")).collect();
+        format!("{}/{}", self.cluster_id, listed.join(","))
+    }
 }
 
 impl Region {
@@ -124,8 +181,18 @@ impl Region {
     fn addresses(&self, image: &MetadataImage) -> Vec<Address> {
         let mut all: Vec<Address> = self.peer.iter().flat_map(|peer| peer.brokers.values()).cloned().collect();
         let named = image.region_value(PEER).and_then(region::parse_peers).unwrap_or_default();
-        all.extend(named.into_iter().filter(|address| !all.contains(address)).collect::<Vec<_>>());
+        for address in named.into_iter().chain(image.peer_brokers().map(|(_, address)| address)) {
+            if !all.contains(&address) {
+                all.push(address);
+            }
+        }
         all
+    }
+
+    /// The peer's broker whose turn it is.
+    fn current_broker(&self) -> Option<(i32, Address)> {
+        let brokers = &self.peer.as_ref()?.brokers;
+        brokers.iter().nth(self.turn.checked_rem(brokers.len())?).map(|(id, address)| (*id, address.clone()))
     }
 }
 
@@ -140,6 +207,10 @@ impl<S: Store> Broker<S> {
             .map(|key| self.image.region_value(key).filter(|_| role != RegionRole::First).map(str::to_owned));
         let is_known = id.is_some() && id.as_ref() == region.peer.as_ref().map(|peer| &peer.cluster_id);
         let is_other = std::mem::replace(&mut region.named, (peer, id)) != region.named && !is_known;
+        region.duties.is_outdated |= is_other || role.follows() != old.region_role().follows();
+        if self.image.region_value(TROUBLE) != old.region_value(TROUBLE) {
+            region.duties.offsets.due_ms = 0; // The report repeats it.
+        }
         if is_other {
             (region.peer, region.strangers, self.partitions.peer_heard_ms) = (None, Vec::new(), None);
             self.cluster.links.hang_up(|_, lane| lane.is_between_regions());
@@ -153,8 +224,9 @@ impl<S: Store> Broker<S> {
     pub(super) fn drive_region(&mut self, timer: &mut Timer) {
         let role = self.image.region_role();
         let leads = self.controller_host.controller().is_some();
-        if !leads || role == RegionRole::First {
-            self.cluster.region.lead = lead::Lead::default();
+        let (controller_epoch, duties) = (self.controller_epoch().filter(|_| leads), &mut self.cluster.region.duties);
+        if duties.is_outdated || duties.controller_epoch != controller_epoch {
+            *duties = Duties { run: duties.run + 1, started_ms: timer.now_ms, controller_epoch, ..Duties::default() };
         }
         if matches!(role, RegionRole::First | RegionRole::Yielding)
             || !(leads || role.follows())
@@ -166,18 +238,21 @@ impl<S: Store> Broker<S> {
         if timer.is_due(region.due_ms) {
             let addresses = region.addresses(&self.image);
             let Some(to) = region.turn.checked_rem(addresses.len()).map(|at| &addresses[at]) else { return };
-            let call =
-                Call::of(MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() });
-            let call = Call { versions: VersionRange::new(IDS_SINCE, call.versions.max), ..call };
             region.due_ms = u64::MAX;
-            self.call_region(to, Lane::Region, call, RegionCall::Look(to.clone()));
+            self.call_region(to, Lane::Region, metadata_call(), RegionCall::Look(to.clone()));
         }
         if leads {
             self.decide_promotion(timer);
         }
         if leads && role.follows() {
+            self.poll_catalog(timer);
+            self.sample_primary(timer);
             self.copy_offsets(timer);
         }
+    }
+
+    fn call_for(&mut self, duty: Duty, to: &Address, lane: Lane, call: Call) {
+        self.call_region(to, lane, call, RegionCall::Duty(self.cluster.region.duties.run, duty));
     }
 
     fn call_region(&mut self, to: &Address, lane: Lane, call: Call, about: RegionCall) {
@@ -185,10 +260,15 @@ impl<S: Store> Broker<S> {
     }
 
     pub(super) fn region_answered(&mut self, about: RegionCall, outcome: &Outcome<S::Chunk>) {
+        let duties = &self.cluster.region.duties;
         match about {
             RegionCall::Look(at) => self.looked(&at, outcome),
-            RegionCall::Lead(asked) => self.lead_answered(asked, outcome),
-            RegionCall::Offsets(asked) => self.offsets_answered(asked, outcome),
+            RegionCall::Duty(run, _) if run != duties.run || duties.is_outdated => {}
+            RegionCall::Duty(_, Duty::Settings(id, topics)) => self.settings_answered(&id, &topics, outcome),
+            RegionCall::Duty(_, Duty::Promotion) => self.peer_quorum_answered(outcome),
+            RegionCall::Duty(_, Duty::Depose) => self.depose_answered(outcome),
+            RegionCall::Duty(_, Duty::Sample(asked)) => self.sample_answered(asked, outcome),
+            RegionCall::Duty(_, Duty::Offsets(asked)) => self.offsets_answered(asked, outcome),
         }
     }
 
@@ -229,4 +309,21 @@ impl<S: Store> Broker<S> {
         region.peer = Some(Arc::new(peer));
         self.ask_peers_settings();
     }
+}
+
+fn metadata_call() -> Call {
+    let call = Call::of(MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() });
+    Call { versions: VersionRange::new(IDS_SINCE, call.versions.max), ..call }
+}
+
+fn private_resource(name: &'static str, lines: Vec<Str<'static>>) -> DescribeConfigsResource<'static> {
+    DescribeConfigsResource {
+        resource_type: RESOURCE_TYPE,
+        resource_name: name.into(),
+        configuration_keys: Some(lines),
+    }
+}
+
+fn error_name(code: i16) -> String {
+    ErrorCode::try_from(code).map_or_else(|_| format!("error {code}"), |code| code.to_string())
 }

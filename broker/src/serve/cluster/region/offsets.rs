@@ -1,202 +1,220 @@
-//! Copying the groups' offsets from the other region, round after round, by the requests of an administrator.
+//! Commits the group offsets of the newest [`Checkpoint`] that this region has reached. All requests go to local brokers, so it
+//! continues while the primary is down.
 //!
 //! ```text
-//! there: ListGroups ─► OffsetFetch        here: OffsetFetch, ListOffsets ─► OffsetCommit of what differs
+//! ListOffsets, DescribeLogDirs ─► DescribeProducers ─► OffsetFetch ─► OffsetCommit of what differs
 //! ```
-//! No offset is written beyond the end of the log here: after a promotion it would pass over new records. A group that has members
-//! here refuses the commit, and keeps its own offsets.
+//! No offset is committed beyond the local log end, where it would skip new records after a promotion. A group with local members
+//! rejects the commit and keeps its own offsets.
 
-use super::RegionCall;
+use super::checkpoint::{Checkpoint, GroupOffsets, Pending, Positions};
+use super::sample::{BY_NAME, ROUND_MS, fetched_offsets, list_ends, listed_offsets, offset_fetches};
+use super::{Duty, error_name};
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::controller::plan::auto_topic;
 use crate::io::Timer;
 use crate::metadata::{Coordinated, OFFSETS_TOPIC};
-use crate::partition::lookup::LATEST;
+use crate::partition::lookup::EARLIEST;
 use crate::replication::session::by_topic;
 use crate::{Broker, PartitionKey, Store};
-use protocol::VersionRange;
+use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
-use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::describe_producers::TopicRequest;
 use protocol::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use protocol::messages::offset_fetch::OffsetFetchRequestGroup;
 use protocol::messages::{
-    ListGroupsRequest, ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse, OffsetCommitRequest,
-    OffsetFetchRequest, OffsetFetchResponse,
+    DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeProducersRequest, DescribeProducersResponse,
+    ListOffsetsRequest, ListOffsetsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchResponse,
 };
-use raft::Address;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Milliseconds between two rounds, at least; each offset adds a tenth.
-const ROUND_MS: u64 = 1_000;
-/// All offsets are written again so often, in milliseconds, so that none expires here before it does there.
+/// All offsets are committed again at this interval, so that none expires here before it does in the primary.
 const RENEW_MS: u64 = 3_600_000;
-/// Groups of one OffsetFetch.
-const GROUPS_MAX: usize = 200;
-/// The versions of OffsetFetch that ask for several groups, and of OffsetCommit that have epochs; both name topics by name.
-const BY_NAME: VersionRange = VersionRange::new(8, 9);
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Committed {
-    offset: i64,
-    leader_epoch: i32,
-    metadata: Option<String>,
-}
-
-type Offsets = BTreeMap<PartitionKey, Committed>;
-
-/// What was asked.
 #[derive(Debug)]
 pub(in crate::serve) enum Asked {
-    Groups(Address),
-    There,
-    Here,
-    Ends,
-    Commit,
+    LogStarts,
+    HighWatermarks,
+    LastStable,
+    Tails,
+    Producers,
+    Offsets,
+    Commit(String),
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 enum Stage {
     #[default]
-    Resting,
-    Reading,
-    Measuring,
-    Writing,
+    Idle,
+    Positions,
+    Transactions,
+    /// With the checkpoint that is reached, and the [floors](Pending::floors) of later ones.
+    Comparing(Option<Checkpoint>, GroupOffsets),
+    /// With the time of the checkpoint, unless some of its groups have failed.
+    Committing(Option<u64>),
 }
 
 /// The state of the rounds.
 #[derive(Debug, Default)]
 pub(super) struct OffsetCopy {
     stage: Stage,
-    /// Calls of this stage that are not answered yet.
+    /// Outstanding calls of this stage.
     waiting: usize,
-    due_ms: u64,
+    pub(super) due_ms: u64,
     renew_ms: u64,
-    /// By group: what the peer has said in this round.
-    found: BTreeMap<String, Offsets>,
-    ends: BTreeMap<PartitionKey, i64>,
-    /// The same of this region.
-    here: BTreeMap<String, Offsets>,
+    /// Joins `pending` with the next round, so that positions are never older than a checkpoint that they are compared with.
+    incoming: Option<Checkpoint>,
+    pub(super) pending: Pending,
+    pub(super) positions: Positions,
+    local: GroupOffsets,
+    /// The time of the last checkpoint that was applied in full.
+    pub(super) applied_ms: Option<u64>,
+    /// Of the last commits, for the report.
+    pub(super) problems: Vec<String>,
+    pub(super) notes: Vec<String>,
+}
+
+impl OffsetCopy {
+    pub(super) fn enqueue(&mut self, checkpoint: Checkpoint) {
+        self.incoming = Some(checkpoint);
+    }
 }
 
 impl<S: Store> Broker<S> {
     /// Begins the next stage when the last one is over.
     pub(super) fn copy_offsets(&mut self, timer: &mut Timer) {
-        while self.cluster.region.offsets.waiting == 0 {
-            let copy = &mut self.cluster.region.offsets;
-            self.cluster.region.offsets.stage = match copy.stage {
-                Stage::Resting if !timer.is_due(copy.due_ms) => return,
-                Stage::Resting => {
-                    let brokers: Vec<Address> =
-                        self.cluster.region.peer.iter().flat_map(|peer| peer.brokers.values()).cloned().collect();
-                    for to in brokers {
-                        self.call_for_offsets(&to, Call::of(ListGroupsRequest::default()), Asked::Groups(to.clone()));
-                    }
-                    Stage::Reading
+        while self.cluster.region.duties.offsets.waiting == 0 {
+            let copy = &mut self.cluster.region.duties.offsets;
+            self.cluster.region.duties.offsets.stage = match std::mem::take(&mut copy.stage) {
+                Stage::Idle if copy.incoming.is_none() && !timer.is_due(copy.due_ms) => return,
+                Stage::Idle => {
+                    copy.due_ms = timer.now_ms + 2 * ROUND_MS + copy.positions.len() as u64 / 2;
+                    copy.incoming.take().into_iter().for_each(|checkpoint| copy.pending.push(checkpoint));
+                    copy.positions.clear();
+                    self.request_positions();
+                    Stage::Positions
                 }
-                Stage::Reading => {
-                    copy.due_ms =
-                        timer.now_ms + ROUND_MS + copy.found.values().map(Offsets::len).sum::<usize>() as u64 / 10;
-                    if timer.now_ms < copy.renew_ms {
-                        self.ask_own_offsets();
-                    } else {
+                Stage::Positions => {
+                    self.request_open_transactions();
+                    Stage::Transactions
+                }
+                Stage::Transactions => {
+                    let reached = copy.pending.take_reached(&copy.positions);
+                    let floors = copy.pending.floors(&copy.positions, timer.now_ms.saturating_sub(ROUND_MS));
+                    self.request_local_offsets(
+                        reached.iter().flat_map(|it| it.offsets.keys()).chain(floors.keys()).collect_set(),
+                    );
+                    Stage::Comparing(reached, floors)
+                }
+                Stage::Comparing(reached, floors) => {
+                    let taken_ms = reached.as_ref().filter(|it| !it.is_partial).map(|it| it.taken_ms);
+                    let mut offsets = reached.map(|it| it.offsets).unwrap_or_default();
+                    let has_offsets = offsets.values().chain(floors.values()).any(|it| !it.is_empty());
+                    raise_to_floors(&mut offsets, floors, &copy.local);
+                    if taken_ms.is_some() && timer.now_ms >= copy.renew_ms {
                         copy.renew_ms = timer.now_ms + RENEW_MS;
+                        copy.local.clear();
                     }
-                    self.ask_for_ends();
-                    Stage::Measuring
+
+                    (copy.problems, copy.notes) = Default::default();
+                    if has_offsets && self.image.topic(OFFSETS_TOPIC).is_none() {
+                        self.create_offsets_topic();
+                    }
+                    let is_sent = self.commit_offsets(offsets);
+                    Stage::Committing(taken_ms.filter(|_| is_sent))
                 }
-                Stage::Measuring => {
-                    self.commit_found();
-                    Stage::Writing
+                Stage::Committing(taken_ms) => {
+                    copy.applied_ms = taken_ms.or(copy.applied_ms);
+                    self.publish_report();
+                    Stage::Idle
                 }
-                Stage::Writing => Stage::Resting,
             };
         }
     }
 
-    fn call_for_offsets(&mut self, to: &Address, call: Call, asked: Asked) {
-        self.cluster.region.offsets.waiting += 1;
-        self.call_region(to, Lane::RegionOffsets, call, RegionCall::Offsets(asked));
+    /// False if the broker is down.
+    fn call_local(&mut self, broker: i32, call: Call, asked: Asked) -> bool {
+        let Some(to) = self.broker_address(broker) else { return false };
+        self.cluster.region.duties.offsets.waiting += 1;
+        self.call_for(Duty::Offsets(asked), &to, Lane::RegionLocal, call);
+        true
     }
 
-    fn ask_offsets(&mut self, to: &Address, groups: &[String], asked: fn() -> Asked) {
-        for groups in groups.chunks(GROUPS_MAX) {
-            let all_of = |id: &String| OffsetFetchRequestGroup {
-                group_id: id.clone().into(),
-                topics: None,
-                ..Default::default()
-            };
-            let call =
-                Call::of(OffsetFetchRequest { groups: groups.iter().map(all_of).collect(), ..Default::default() });
-            self.call_for_offsets(to, Call { versions: BY_NAME, ..call }, asked());
+    /// Partitions with their leader epochs, by leader.
+    fn local_leaders(&self, is_wanted: &dyn Fn(PartitionKey) -> bool) -> BTreeMap<i32, Vec<(PartitionKey, i32)>> {
+        let mut by_leader: BTreeMap<i32, Vec<_>> = BTreeMap::new();
+        for topic in self.image.topics().filter(|topic| !topic.internal) {
+            let keys = (0..).map(|index| PartitionKey { topic: topic.id, index });
+            for (key, state) in keys.zip(&topic.partitions).filter(|(key, _)| is_wanted(*key)) {
+                by_leader.entry(state.leader).or_default().push((key, state.leader_epoch));
+            }
+        }
+        by_leader
+    }
+
+    fn request_positions(&mut self) {
+        for (leader, partitions) in self.local_leaders(&|_| true) {
+            let request = list_ends(&partitions, &|id| self.topic_name(id));
+            let mut starts = request.clone();
+            starts.topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|it| it.timestamp = EARLIEST);
+            // Tails first: one that is truncated meanwhile must not count as replicated records.
+            self.call_local(leader, Call::of(DescribeLogDirsRequest { topics: None }), Asked::Tails);
+            self.call_local(leader, Call::of(starts), Asked::LogStarts);
+            self.call_local(leader, Call::of(request.clone()), Asked::HighWatermarks);
+            self.call_local(leader, Call::of(ListOffsetsRequest { isolation_level: 1, ..request }), Asked::LastStable);
         }
     }
 
-    /// Anybody may have changed or deleted them since the last round.
-    fn ask_own_offsets(&mut self) {
+    fn request_open_transactions(&mut self) {
+        let positions = &self.cluster.region.duties.offsets.positions;
+        let by_leader =
+            self.local_leaders(&|key| positions.get(&key).is_some_and(|it| it.last_stable < it.high_watermark));
+        for (leader, partitions) in by_leader {
+            let topics = by_topic(partitions.iter().map(|(key, _)| (*key, key.index)), |id, partition_indexes| {
+                TopicRequest { name: self.topic_name(id).into(), partition_indexes }
+            });
+            self.call_local(leader, Call::of(DescribeProducersRequest { topics }), Asked::Producers);
+        }
+    }
+
+    /// A local client may have changed or deleted them since the last round.
+    fn request_local_offsets(&mut self, groups: BTreeSet<&String>) {
         let mut by_leader: BTreeMap<i32, Vec<String>> = BTreeMap::new();
-        for group in self.cluster.region.offsets.found.keys() {
+        for group in groups {
             if let Some(home) = Coordinated::Groups.home(&self.image, group) {
                 by_leader.entry(home.leader).or_default().push(group.clone());
             }
         }
         for (leader, groups) in by_leader {
-            if let Some(to) = self.broker_address(leader) {
-                self.ask_offsets(&to, &groups, || Asked::Here);
-            }
+            offset_fetches(&groups).for_each(|call| _ = self.call_local(leader, call, Asked::Offsets));
         }
     }
 
-    fn ask_for_ends(&mut self) {
-        let found = &self.cluster.region.offsets.found;
-        let mut by_leader: BTreeMap<i32, BTreeSet<PartitionKey>> = BTreeMap::new();
-        for key in found.values().flat_map(Offsets::keys) {
-            let state = self.image.topic_by_id(key.topic).and_then(|topic| topic.partition(key.index));
-            state.map(|state| by_leader.entry(state.leader).or_default().insert(*key));
-        }
-        for (leader, keys) in by_leader {
-            let latest = |key: PartitionKey| {
-                (key, ListOffsetsPartition { partition_index: key.index, timestamp: LATEST, ..Default::default() })
-            };
-            let topics = by_topic(keys.into_iter().map(latest), |id, partitions| ListOffsetsTopic {
-                name: self.topic_name(id).into(),
-                partitions,
-            });
-            if let Some(to) = self.broker_address(leader) {
-                self.call_for_offsets(
-                    &to,
-                    Call::of(ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }),
-                    Asked::Ends,
-                );
-            }
-        }
-    }
-
-    fn commit_found(&mut self) {
-        let copy = &mut self.cluster.region.offsets;
-        let (found, ends) = (std::mem::take(&mut copy.found), std::mem::take(&mut copy.ends));
-        let here = std::mem::take(&mut copy.here);
-        if found.values().any(|offsets| !offsets.is_empty()) && self.image.topic(OFFSETS_TOPIC).is_none() {
-            return self.make_offsets_topic();
-        }
-        for (group, mut offsets) in found {
+    /// False if a group has no coordinator.
+    fn commit_offsets(&mut self, groups: GroupOffsets) -> bool {
+        let local = std::mem::take(&mut self.cluster.region.duties.offsets.local);
+        let mut is_sent = true;
+        for (group, mut offsets) in groups {
+            let positions = &self.cluster.region.duties.offsets.positions;
             offsets.retain(|key, committed| {
-                let Some(&end) = ends.get(key) else { return false };
+                let Some(end) = positions.get(key).and_then(|it| it.high_watermark) else { return false };
                 if committed.offset > end && !marks::planted!("region: copy an offset beyond the log") {
                     (committed.offset, committed.leader_epoch) = (end, -1);
                 }
-                here.get(&group).and_then(|here| here.get(key)) != Some(committed)
+                local.get(&group).and_then(|local| local.get(key)) != Some(committed)
             });
-            let home = Coordinated::Groups.home(&self.image, &group).filter(|_| !offsets.is_empty());
-            let Some(to) = home.and_then(|home| self.broker_address(home.leader)) else { continue };
-            let partitions = offsets.iter().map(|(key, committed)| {
+            if offsets.is_empty() {
+                continue;
+            }
+
+            let partitions = offsets.into_iter().map(|(key, committed)| {
                 let partition = OffsetCommitRequestPartition {
                     partition_index: key.index,
                     committed_offset: committed.offset,
                     committed_leader_epoch: committed.leader_epoch,
-                    committed_metadata: committed.metadata.clone().map(Into::into),
+                    committed_metadata: committed.metadata.map(Into::into),
                     ..Default::default()
                 };
-                (*key, partition)
+                (key, partition)
             });
             let topics = by_topic(partitions, |id, partitions| OffsetCommitRequestTopic {
                 name: self.topic_name(id).into(),
@@ -204,11 +222,13 @@ impl<S: Store> Broker<S> {
                 ..Default::default()
             });
             let call = Call::of(OffsetCommitRequest { group_id: group.clone().into(), topics, ..Default::default() });
-            self.call_for_offsets(&to, Call { versions: BY_NAME, ..call }, Asked::Commit);
+            let coordinator = Coordinated::Groups.home(&self.image, &group).map_or(-1, |home| home.leader);
+            is_sent &= self.call_local(coordinator, Call { versions: BY_NAME, ..call }, Asked::Commit(group));
         }
+        is_sent
     }
 
-    fn make_offsets_topic(&mut self) {
+    fn create_offsets_topic(&mut self) {
         let Some(controller) =
             self.controller_host.controller().filter(|it| it.newest().topic(OFFSETS_TOPIC).is_none())
         else {
@@ -217,63 +237,89 @@ impl<S: Store> Broker<S> {
         let mut plan = controller.plan();
         match plan.create_topic(&auto_topic(plan.image(), OFFSETS_TOPIC), controller.random()) {
             Ok(_) => _ = controller.stage(plan),
-            Err(why) => self.tell_once(format!(
-                "the offsets of groups are not copied; see offsets.topic.replication.factor: {why}"
-            )),
+            Err(why) => {
+                let problem =
+                    format!("the offsets of groups are not copied; see offsets.topic.replication.factor: {why}");
+                self.cluster.region.duties.offsets.problems.push(problem);
+            }
         }
         self.drive_controller();
         self.drain_quorum();
     }
 
     pub(super) fn offsets_answered(&mut self, asked: Asked, outcome: &Outcome<S::Chunk>) {
-        let (image, region) = (&self.image, &mut self.cluster.region);
-        region.offsets.waiting -= 1;
-        let key_of = |name: &str, index| image.topic(name).map(|topic| PartitionKey { topic: topic.id, index });
+        let (image, copy) = (&self.image, &mut self.cluster.region.duties.offsets);
+        copy.waiting -= 1;
+        let id_of = |name: &str| image.topic(name).map(|topic| topic.id);
+        let key_of = |name: &str, index| Some(PartitionKey { topic: id_of(name)?, index });
+        let listed = || listed_offsets(&outcome.read(ListOffsetsResponse::decode).unwrap_or_default(), &id_of);
         match asked {
-            Asked::Groups(to) => {
-                let listed = outcome.read(ListGroupsResponse::decode).unwrap_or_default().groups;
-                let groups: Vec<String> = listed.iter().map(|it| it.group_id.to_string()).collect();
-                self.ask_offsets(&to, &groups, || Asked::There);
-            }
-            Asked::There | Asked::Here => {
-                let side =
-                    if matches!(asked, Asked::Here) { &mut region.offsets.here } else { &mut region.offsets.found };
-                // A topic of the same name may be another one here.
-                let is_copy =
-                    |key: &PartitionKey| region.peer.as_ref().is_some_and(|peer| peer.topics.contains_key(&key.topic));
-                for group in outcome
-                    .read(OffsetFetchResponse::decode)
-                    .unwrap_or_default()
-                    .groups
-                    .iter()
-                    .filter(|it| it.error_code == 0)
-                {
-                    let all =
-                        group.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&topic.name, it)));
-                    let offsets = all.filter(|(_, it)| it.error_code == 0 && it.committed_offset >= 0).filter_map(
-                        |(name, it)| {
-                            let metadata = it.metadata.as_deref().map(str::to_owned);
-                            let committed = Committed {
-                                offset: it.committed_offset,
-                                leader_epoch: it.committed_leader_epoch,
-                                metadata,
-                            };
-                            Some((key_of(name, it.partition_index).filter(is_copy)?, committed))
-                        },
-                    );
-                    side.insert(group.group_id.to_string(), offsets.collect_map());
+            Asked::LogStarts => {
+                for (key, offset) in listed() {
+                    copy.positions.entry(key).or_default().log_start = Some(offset);
                 }
             }
-            Asked::Ends => {
-                for topic in outcome.read(ListOffsetsResponse::decode).unwrap_or_default().topics {
-                    let known = topic.partitions.iter().filter(|it| it.error_code == 0 && it.offset >= 0);
-                    region
-                        .offsets
-                        .ends
-                        .extend(known.filter_map(|it| Some((key_of(&topic.name, it.partition_index)?, it.offset))));
+            Asked::HighWatermarks => {
+                for (key, offset) in listed() {
+                    copy.positions.entry(key).or_default().high_watermark = Some(offset);
                 }
             }
-            Asked::Commit => {}
+            Asked::LastStable => {
+                for (key, offset) in listed() {
+                    copy.positions.entry(key).or_default().last_stable = Some(offset);
+                }
+            }
+            Asked::Tails => {
+                let dirs = outcome.read(DescribeLogDirsResponse::decode).unwrap_or_default().results;
+                for topic in dirs.iter().flat_map(|dir| &dir.topics) {
+                    for it in topic.partitions.iter().filter(|it| it.observed_end >= 0) {
+                        let Some(key) = key_of(&topic.name, it.partition_index) else { continue };
+                        let position = copy.positions.entry(key).or_default();
+                        position.is_compared = it.peer_end >= 0;
+                        position.tail = Some(it.tail_start).filter(|offset| *offset >= 0);
+                    }
+                }
+            }
+            Asked::Producers => {
+                for topic in outcome.read(DescribeProducersResponse::decode).unwrap_or_default().topics {
+                    for partition in &topic.partitions {
+                        let Some(key) = key_of(&topic.name, partition.partition_index) else { continue };
+                        let all =
+                            partition.active_producers.iter().map(|it| (it.producer_id, it.current_txn_start_offset));
+                        copy.positions.entry(key).or_default().open = all.filter(|(_, first)| *first >= 0).collect();
+                    }
+                }
+            }
+            Asked::Offsets => {
+                copy.local
+                    .extend(fetched_offsets(image, &outcome.read(OffsetFetchResponse::decode).unwrap_or_default()));
+            }
+            Asked::Commit(group) => {
+                let code = outcome.read(OffsetCommitResponse::decode).map_or(ErrorCode::RequestTimedOut.code(), |it| {
+                    let mut codes = it.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
+                    codes.find(|code| *code != 0).unwrap_or(0)
+                });
+                let not_copied = |why: &str| format!("the offsets of group {group:?} are not copied: {why}");
+                match ErrorCode::try_from(code) {
+                    Ok(ErrorCode::None) => {}
+                    Ok(ErrorCode::UnknownMemberId) => copy.notes.push(not_copied("it has members in the follower")),
+                    Ok(code) if code.is_retriable() => copy.stage = Stage::Committing(None),
+                    _ => copy.problems.push(not_copied(&format!("the follower returns {}", error_name(code)))),
+                }
+            }
+        }
+    }
+}
+
+/// Adds each floor above the offset that its group would otherwise have. Groups whose `local` offsets are unknown are left alone.
+fn raise_to_floors(offsets: &mut GroupOffsets, floors: GroupOffsets, local: &GroupOffsets) {
+    for (group, floors) in floors {
+        let Some(local) = local.get(&group) else { continue };
+        let offsets = offsets.entry(group).or_default();
+        for (key, floor) in floors {
+            if offsets.get(&key).or(local.get(&key)).is_none_or(|it| it.offset < floor.offset) {
+                offsets.insert(key, floor);
+            }
         }
     }
 }

@@ -1,0 +1,70 @@
+//! The private DescribeConfigs resources of cross-region replication ([`protocol::region`]).
+//!
+//! Any broker serves the catalog. A request for the status or with a report names no other resource, and is forwarded to the active
+//! controller. All need DESCRIBE_CONFIGS on the cluster; the status also needs DESCRIBE, and the others CLUSTER_ACTION.
+
+use super::description::Entry;
+use crate::controller::plan::Rejection;
+use crate::request::{Disconnect, Request};
+use crate::serve::region_catalog;
+use crate::{Broker, Store};
+use protocol::ErrorCode;
+use protocol::messages::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse, DescribeConfigsResult,
+};
+use protocol::region::{CATALOG, REPORT, RESOURCE_TYPE, STATUS};
+use security::acl::Operation;
+
+pub(super) fn is_for_controller(body: &DescribeConfigsRequest<'_>) -> bool {
+    matches!(&body.resources[..], [it] if it.resource_type == RESOURCE_TYPE && [REPORT, STATUS].contains(&&*it.resource_name))
+}
+
+pub(super) fn describe<'a, S: Store>(
+    broker: &mut Broker<S>,
+    request: &Request<S::Chunk>,
+    resource: &DescribeConfigsResource<'a>,
+) -> DescribeConfigsResult<'a> {
+    let (access, name) = (broker.access(request), &*resource.resource_name);
+    let needed = if name == STATUS { Operation::Describe } else { Operation::ClusterAction };
+    if !access.may_on_cluster(Operation::DescribeConfigs) || !access.may_on_cluster(needed) {
+        return result(resource, Err(&ErrorCode::ClusterAuthorizationFailed.into()));
+    }
+
+    let lines = resource.configuration_keys.as_deref().unwrap_or_default();
+    let lines = match name {
+        CATALOG => region_catalog(&broker.image, access, lines),
+        STATUS => broker.region_reports().iter().flat_map(|report| report.encode(usize::MAX)).collect(),
+        REPORT if request.client.is_at_controller => {
+            broker.receive_region_report(lines);
+            Vec::new()
+        }
+        _ => return result(resource, Err(&ErrorCode::InvalidRequest.into())),
+    };
+    result(resource, Ok(lines))
+}
+
+/// Responds to a forwarded request that no controller has served.
+pub(crate) fn refuse<S: Store>(
+    broker: &mut Broker<S>,
+    request: &Request<S::Chunk>,
+    why: &Rejection,
+) -> Result<(), Disconnect> {
+    let body = request.body(DescribeConfigsRequest::decode)?;
+    let results = body.resources.iter().map(|resource| result(resource, Err(why))).collect();
+    let response = DescribeConfigsResponse { throttle_time_ms: 0, results };
+    broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
+    Ok(())
+}
+
+fn result<'a>(
+    resource: &DescribeConfigsResource<'a>,
+    lines: Result<Vec<String>, &Rejection>,
+) -> DescribeConfigsResult<'a> {
+    DescribeConfigsResult {
+        error_code: lines.as_ref().map_or_else(|why| why.code.code(), |_| 0),
+        error_message: lines.as_ref().err().map(|why| why.message.clone().into()),
+        resource_type: resource.resource_type,
+        resource_name: resource.resource_name.clone(),
+        configs: lines.into_iter().flatten().map(|line| Entry { name: line.into(), ..Default::default() }).collect(),
+    }
+}

@@ -1,0 +1,147 @@
+//! The catalog tells a follower which of the primary's topics have changed, and which it is not permitted to see.
+//!
+//! Each topic has a digest of its settings, and falls into a bucket by its id. The follower sends the metadata version and the bucket
+//! digests that it knows, and gets the buckets that differ. The primary keeps no state, so any of its brokers can respond.
+//!
+//! ```text
+//! request:  VERSION, DIGEST × 64
+//! response: cluster ID · version VERSION · [undescribed] · (bucket INDEX · (topic ID DIGEST NAME)*)*
+//! ```
+
+use crate::access::Access;
+use crate::metadata::{MetadataImage, TopicImage};
+use protocol::region::RETENTION_KEYS;
+use protocol::{Str, Uuid};
+use security::acl::{Operation, Resource};
+use std::collections::BTreeMap;
+
+const BUCKETS: usize = 64;
+/// The digest of a topic for which the follower lacks a permission.
+pub(super) const DENIED: u64 = 0;
+
+/// A follower's copy.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Catalog {
+    pub(super) cluster_id: String,
+    version: i64,
+    /// The follower lacks DESCRIBE on the cluster, so ListGroups silently omits groups.
+    pub(super) is_undescribed: bool,
+    /// Name and digest.
+    pub(super) topics: BTreeMap<Uuid, (String, u64)>,
+}
+
+impl Catalog {
+    pub(super) fn request(&self) -> Vec<Str<'static>> {
+        let digests = bucket_digests(self.topics.iter().map(|(id, (_, digest))| (*id, *digest)));
+        [self.version.to_string()].into_iter().chain(digests.map(|it| it.to_string())).map(Into::into).collect()
+    }
+
+    /// Applies the response to [`Catalog::request`]. True if topics changed.
+    pub(super) fn apply<'a>(&mut self, lines: impl Iterator<Item = &'a str>) -> bool {
+        let (mut is_replaced, mut topics) = ([false; BUCKETS], Vec::new());
+        self.is_undescribed = false;
+        for line in lines {
+            match line.splitn(4, ' ').collect::<Vec<_>>()[..] {
+                ["cluster", ..] => line["cluster".len()..].trim_start().clone_into(&mut self.cluster_id),
+                ["version", version] => self.version = version.parse().unwrap_or(0),
+                ["undescribed"] => self.is_undescribed = true,
+                ["bucket", index] if let Ok(index @ ..BUCKETS) = index.parse() => is_replaced[index] = true,
+                ["topic", id, digest, name]
+                    if let (Ok(id), Ok(digest)) = (id.parse::<Uuid>(), digest.parse::<u64>()) =>
+                {
+                    topics.push((id, (name.to_owned(), digest)));
+                }
+                _ => {}
+            }
+        }
+        self.topics.retain(|id, _| !is_replaced[bucket_of(*id)]);
+        self.topics.extend(topics);
+        is_replaced.contains(&true)
+    }
+
+    pub(super) fn digest(&self, id: Uuid) -> Option<u64> {
+        self.topics.get(&id).map(|(_, digest)| *digest)
+    }
+}
+
+/// The primary's response. The caller has checked CLUSTER_ACTION, which permits replicating any topic.
+pub(crate) fn respond(image: &MetadataImage, access: Access<'_>, request: &[Str<'_>]) -> Vec<String> {
+    let access = access.quietly();
+    let mut lines =
+        vec![format!("cluster {}", image.cluster_id().unwrap_or_default()), format!("version {}", image.version())];
+    if !access.may_on_cluster(Operation::Describe) {
+        lines.push("undescribed".to_owned());
+    }
+    if request.first().is_some_and(|version| version.parse() == Ok(image.version())) {
+        return lines;
+    }
+
+    let defaults = defaults_digest(image);
+    let digest = |topic: &TopicImage| {
+        let may = |operation| access.may(operation, Resource::Topic, &topic.name);
+        let words = topic.overrides.iter().flat_map(|(key, value)| [key, value]);
+        let digest = words.fold(defaults, |digest, word| hash(digest, word.as_bytes())).max(DENIED + 1);
+        if may(Operation::Describe) && may(Operation::DescribeConfigs) { digest } else { DENIED }
+    };
+    let topics: Vec<_> = image.topics().filter(|it| !it.internal).map(|it| (it.id, digest(it), &*it.name)).collect();
+    lines.extend(changed_buckets(&topics, request));
+    lines
+}
+
+/// A digest of the replicated settings that topics inherit from the broker.
+pub(super) fn defaults_digest(image: &MetadataImage) -> u64 {
+    let (keys, none) = (RETENTION_KEYS.into_iter().filter_map(crate::config::topic::find), Default::default());
+    keys.fold(0xcbf2_9ce4_8422_2325, |digest, key| hash(digest, image.layers().topic_value(key, &none).0.as_bytes()))
+}
+
+fn changed_buckets(topics: &[(Uuid, u64, &str)], request: &[Str<'_>]) -> Vec<String> {
+    let digests = bucket_digests(topics.iter().map(|(id, digest, _)| (*id, *digest)));
+    let mut lines = Vec::new();
+    for index in (0..BUCKETS).filter(|at| request.get(at + 1).is_none_or(|known| known.parse() != Ok(digests[*at]))) {
+        lines.push(format!("bucket {index}"));
+        let members = topics.iter().filter(|(id, ..)| bucket_of(*id) == index);
+        lines.extend(members.map(|(id, digest, name)| format!("topic {id} {digest} {name}")));
+    }
+    lines
+}
+
+fn bucket_of(id: Uuid) -> usize {
+    usize::from(id.0[15]) % BUCKETS
+}
+
+fn bucket_digests(topics: impl Iterator<Item = (Uuid, u64)>) -> [u64; BUCKETS] {
+    let mut digests = [0; BUCKETS];
+    topics.for_each(|(id, digest)| digests[bucket_of(id)] ^= hash(digest, &id.0));
+    digests
+}
+
+/// FNV-1a, with a terminator that UTF-8 never contains.
+fn hash(seed: u64, bytes: &[u8]) -> u64 {
+    bytes.iter().chain(&[0xff]).fold(seed, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the number of lines transferred.
+    fn sync(catalog: &mut Catalog, topics: &[(Uuid, u64, &str)]) -> usize {
+        let lines = changed_buckets(topics, &catalog.request());
+        catalog.apply(lines.iter().map(String::as_str).chain(["bucket 64", "topic x y z", "cluster", ""]));
+        assert!(catalog.topics.iter().map(|(id, (name, digest))| (*id, *digest, &**name)).eq(topics.iter().copied()));
+        lines.len()
+    }
+
+    #[test]
+    fn only_changed_buckets_are_transferred() {
+        let mut topics: Vec<_> = (1..=640_u128).map(|n| (Uuid(n.to_be_bytes()), 7, "t")).collect();
+        let mut catalog = Catalog::default();
+        assert_eq!(sync(&mut catalog, &topics), BUCKETS + 640);
+        assert_eq!(sync(&mut catalog, &topics), 0);
+
+        topics[5].1 = DENIED;
+        assert_eq!(sync(&mut catalog, &topics), 1 + 10);
+        topics.remove(9);
+        assert_eq!(sync(&mut catalog, &topics), 1 + 9);
+    }
+}

@@ -1,0 +1,78 @@
+//! Decides a failover. It is granted only if the primary's quorum stays silent; a rejected request or handshake is not silence.
+
+use super::Duty;
+use crate::cluster::links::{Call, Lane, Outcome};
+use crate::io::Timer;
+use crate::metadata::region::{ROLE, RegionRole};
+use crate::{Broker, Store};
+use protocol::ErrorCode;
+use protocol::messages::describe_quorum::{PartitionData, TopicData};
+use protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
+
+/// Longer than an election takes in the primary.
+const SILENCE_MS: u64 = 5_000;
+const PROBE_INTERVAL_MS: u64 = 500;
+
+/// A failover that is being decided.
+#[derive(Debug)]
+pub(super) struct Promotion {
+    started_ms: u64,
+    grant_ms: u64,
+    probe_ms: u64,
+}
+
+impl<S: Store> Broker<S> {
+    pub(super) fn decide_promotion(&mut self, timer: &mut Timer) {
+        let is_wanted =
+            self.controller_host.controller().is_some_and(|it| it.newest().region_role() == RegionRole::Promoting);
+        let (region, now_ms) = (&mut self.cluster.region, timer.now_ms);
+        if !is_wanted {
+            region.duties.promotion = None;
+            return;
+        }
+        let mut addresses = region.addresses(&self.image);
+        addresses.retain(|to| !region.strangers.contains(to));
+        let new = Promotion { started_ms: now_ms, grant_ms: now_ms + SILENCE_MS, probe_ms: now_ms };
+        let promotion = region.duties.promotion.get_or_insert(new);
+        // Time in which this node was paused does not count as silence.
+        promotion.grant_ms += now_ms.saturating_sub(promotion.probe_ms + PROBE_INTERVAL_MS);
+
+        if timer.is_due(promotion.grant_ms) || marks::planted!("region: promote without asking") {
+            match addresses.iter().find(|to| self.cluster.links.is_rejected(to, promotion.started_ms)) {
+                Some(to) => self.refuse_promotion(&format!("{to} is running, but TLS or authentication fails")),
+                None => self.change_region(RegionRole::Promoting, |plan| {
+                    plan.warn("this region is promoted: the followed region's quorum does not respond".to_owned());
+                    plan.set_region(ROLE, RegionRole::Promoted.word());
+                }),
+            }
+        } else if timer.is_due(promotion.probe_ms) {
+            promotion.probe_ms = timer.after(PROBE_INTERVAL_MS);
+            for to in addresses {
+                let partitions = vec![PartitionData { partition_index: 0 }];
+                let topics = vec![TopicData { topic_name: raft::TOPIC.into(), partitions }];
+                self.call_for(Duty::Promotion, &to, Lane::RegionQuorum, Call::of(DescribeQuorumRequest { topics }));
+            }
+        }
+    }
+
+    pub(super) fn peer_quorum_answered(&mut self, outcome: &Outcome<S::Chunk>) {
+        let response = outcome.read(DescribeQuorumResponse::decode).unwrap_or_default();
+        let mut states = response.topics.iter().flat_map(|topic| &topic.partitions);
+        let denied = ErrorCode::ClusterAuthorizationFailed.code();
+        if response.error_code == denied || states.clone().any(|it| it.error_code == denied) {
+            self.refuse_promotion("the followed region is running, and denies this one DESCRIBE on its cluster");
+        } else if states.any(|it| it.error_code == 0 && it.leader_id >= 0) {
+            self.refuse_promotion("the followed region's quorum still responds");
+        }
+    }
+
+    fn refuse_promotion(&mut self, why: &str) {
+        if self.cluster.region.duties.promotion.take().is_some() {
+            marks::reached!("region: a promotion was refused");
+            self.change_region(RegionRole::Promoting, |plan| {
+                plan.warn(format!("this region is not promoted: {why}"));
+                plan.set_region(ROLE, RegionRole::Follower.word());
+            });
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The status [`Report`]. A follower's controller computes it after each round, and sends it to the primary's controller. Both keep it
+//! in memory only, for `ringlog region status`, metrics and the console.
+
+use super::checkpoint::Position;
+use super::{CALL_MS, Duties, Peer, Purpose, private_resource};
+use crate::cluster::links::{Call, Lane};
+use crate::metadata::MetadataImage;
+use crate::metadata::region::TROUBLE;
+use crate::{Broker, PartitionKey, Store};
+use protocol::Str;
+use protocol::messages::DescribeConfigsRequest;
+use protocol::region::{PartitionLag, REPORT, Report};
+use std::cmp::Reverse;
+
+/// Items of each list that are sent to the primary.
+const SENT_ITEMS_MAX: usize = 100;
+/// Lines that the primary reads of a report, which has four lists.
+const RECEIVED_LINES_MAX: usize = 5 * SENT_ITEMS_MAX;
+const PROBLEMS_MAX: usize = 1_000;
+const FOLLOWERS_MAX: usize = 16;
+/// The primary forgets a follower that has been silent for an hour.
+const FORGET_MS: u64 = 3_600_000;
+/// The report explains group offsets that lag by more than this.
+const OFFSETS_LATE_MS: u64 = 5_000;
+
+impl<S: Store> Broker<S> {
+    /// On the active controller: this region's report if it is a follower, else those of its followers.
+    pub fn region_reports(&self) -> Vec<Report> {
+        let aged = self.cluster.region.duties.reports.iter().map(|(ms, it)| (self.now.mono_ms.saturating_sub(*ms), it));
+        aged.filter(|(ms, _)| *ms < FORGET_MS).map(|(ms, report)| report.clone().aged(ms)).collect()
+    }
+
+    /// Records that the primary deleted before this shard had replicated them.
+    pub fn region_skipped_records(&self) -> u64 {
+        self.partitions.region_skipped_records
+    }
+
+    /// A follower has sent its report.
+    pub(crate) fn receive_region_report(&mut self, lines: &[Str<'_>]) {
+        let report = Report::decode(lines.iter().take(RECEIVED_LINES_MAX).map(|line| &**line)).pop();
+        let Some(report) = report.filter(|_| !self.image.region_role().follows()) else { return };
+        let reports = &mut self.cluster.region.duties.reports;
+        reports.retain(|(_, known)| known.follower != report.follower);
+        reports.truncate(FOLLOWERS_MAX - 1);
+        reports.insert(0, (self.now.mono_ms, report));
+    }
+
+    pub(super) fn publish_report(&mut self) {
+        let (region, now_ms) = (&mut self.cluster.region, self.now.mono_ms);
+        let report = region.duties.report(&self.image, now_ms);
+
+        // The controller has logged `region.trouble` when it set it.
+        let known = region.duties.reports.first().map_or(&[][..], |(_, last)| &last.problems);
+        for problem in report.problems.iter().take(SENT_ITEMS_MAX) {
+            if !known.contains(problem) && self.image.region_value(TROUBLE) != Some(problem) {
+                tracing::warn!("{problem}");
+            }
+        }
+
+        if let Some((_, to)) = region.current_broker().filter(|_| region.duties.topics.catalog.is_some()) {
+            let lines = report.encode(SENT_ITEMS_MAX).into_iter().map(Into::into).collect();
+            let request =
+                DescribeConfigsRequest { resources: vec![private_resource(REPORT, lines)], ..Default::default() };
+            self.cluster.links.call(&to, Lane::RegionReports, Call::of(request), Purpose::Nothing, now_ms + CALL_MS);
+        }
+        region.duties.reports = vec![(now_ms, report)];
+    }
+}
+
+impl Duties {
+    fn report(&self, image: &MetadataImage, now_ms: u64) -> Report {
+        let mut report = Report::new(image.cluster_id().unwrap_or_default());
+        let age = |ms: Option<u64>| now_ms.saturating_sub(ms.unwrap_or(self.started_ms));
+        report.age_ms = age(self.sample.as_ref().map(|sample| sample.taken_ms));
+        report.offsets_lag_ms = age(self.offsets.applied_ms);
+        report.notes.clone_from(&self.offsets.notes);
+
+        let trouble = image.region_value(TROUBLE).filter(|text| !text.is_empty());
+        let of_groups = self.sample.iter().flat_map(|sample| &sample.problems).chain(&self.offsets.problems).cloned();
+        let others = self.topics.problems().chain(of_groups).filter(|text| Some(&**text) != trouble);
+        report.problems = trouble.map(str::to_owned).into_iter().chain(others).take(PROBLEMS_MAX).collect();
+
+        let Some(primary) = self.sample.as_ref().map(|sample| &sample.primary) else { return report };
+        report.partitions = primary.partitions().count() as u64;
+        report.lagging = primary.partitions().filter_map(|key| self.lag(image, primary, key, now_ms)).collect();
+        report.lagging.sort_by_key(|it| Reverse((it.stall.is_some(), it.lag_ms, it.lag_records)));
+        for lag in &report.lagging {
+            report.stalled += u64::from(lag.stall.is_some());
+            report.lag_records = report.lag_records.saturating_add(lag.lag_records);
+            report.lag_ms = report.lag_ms.max(lag.lag_ms);
+        }
+
+        // Only the catalog tells a deleted topic from one that ACLs hide.
+        if let Some(catalog) = &self.topics.catalog {
+            let extra = image.topics().filter(|topic| !topic.internal && catalog.digest(topic.id).is_none());
+            report.extra_topics = extra.map(|topic| topic.name.to_string()).collect();
+        }
+        if report.offsets_lag_ms > OFFSETS_LATE_MS
+            && let Some((key, why)) = self.offsets.pending.newest().and_then(|it| it.blocker(&self.offsets.positions))
+            && let Some(topic) = primary.topics.get(&key.topic)
+        {
+            report.notes.push(format!("group offsets wait for {}-{}, which {why}", topic.name, key.index));
+        }
+        report
+    }
+
+    fn lag(&self, image: &MetadataImage, primary: &Peer, key: PartitionKey, now_ms: u64) -> Option<PartitionLag> {
+        let (pending, position) = (&self.offsets.pending, self.offsets.positions.get(&key));
+        // Without a pending checkpoint, the newest one has been reached.
+        let end = pending.newest().and_then(|it| it.ends.get(&key).copied());
+        let exists = image.topic_by_id(key.topic).is_some_and(|topic| topic.partition(key.index).is_some());
+        let (copied, stall) = match position {
+            _ if !exists => (Some(0), Some("does not exist in the follower")),
+            Some(Position { tail: Some(tail), .. }) => (Some(*tail), Some("has a divergent tail")),
+            Some(Position { high_watermark: Some(high), .. }) => {
+                (Some(*high), (end == Some(None)).then_some("has no reachable leader in the primary"))
+            }
+            _ => (None, Some("has no reachable leader in the follower")),
+        };
+
+        let lag_records = end.flatten().zip(copied).map_or(0, |(end, copied)| (end - copied).max(0).unsigned_abs());
+        (lag_records > 0 || stall.is_some()).then(|| PartitionLag {
+            topic: primary.topics[&key.topic].name.clone(),
+            partition: key.index,
+            primary_end: end.flatten().unwrap_or(-1),
+            lag_records,
+            lag_ms: copied
+                .and_then(|offset| pending.first_seen_ms(key, offset))
+                .map_or(0, |ms| now_ms.saturating_sub(ms)),
+            stall: stall.map(str::to_owned),
+        })
+    }
+}

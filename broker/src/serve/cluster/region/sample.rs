@@ -1,0 +1,244 @@
+//! Takes [`Checkpoint`]s of the primary, over connections of their own, so that end offsets never queue behind records.
+//!
+//! ```text
+//! ListGroups, OffsetFetch ─► Metadata, ListTransactions ─► ListOffsets
+//! ```
+
+use super::checkpoint::{Checkpoint, Committed, GroupOffsets};
+use super::{Duty, Peer, error_name, metadata_call};
+use crate::cluster::links::{Call, Lane, Outcome};
+use crate::io::Timer;
+use crate::metadata::{MetadataImage, OFFSETS_TOPIC};
+use crate::partition::lookup::LATEST;
+use crate::replication::session::by_topic;
+use crate::{Broker, PartitionKey, Store};
+use protocol::btree::CollectBTree;
+use protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::offset_fetch::OffsetFetchRequestGroup;
+use protocol::messages::{
+    ListGroupsRequest, ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse, ListTransactionsRequest,
+    ListTransactionsResponse, MetadataResponse, OffsetFetchRequest, OffsetFetchResponse,
+};
+use protocol::{ErrorCode, Uuid, VersionRange};
+use raft::Address;
+use std::collections::BTreeMap;
+
+/// The shortest pause between rounds. Each partition adds a quarter of a millisecond, and each group offset a tenth.
+pub(super) const ROUND_MS: u64 = 1_000;
+/// Groups per OffsetFetch.
+const GROUPS_MAX: usize = 200;
+/// The versions of OffsetFetch that take several groups, and of OffsetCommit that have epochs. Both identify topics by name.
+pub(super) const BY_NAME: VersionRange = VersionRange::new(8, 9);
+
+#[derive(Debug)]
+pub(in crate::serve) enum Asked {
+    Groups(Address),
+    Offsets,
+    Topics,
+    Transactions,
+    Ends,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+enum Stage {
+    #[default]
+    Idle,
+    Offsets,
+    Topics,
+    Ends,
+}
+
+/// One round.
+#[derive(Debug, Default)]
+pub(super) struct Sampler {
+    stage: Stage,
+    /// Outstanding calls of this stage.
+    waiting: usize,
+    due_ms: u64,
+    checkpoint: Checkpoint,
+    /// The brokers that responded in the first stage.
+    responsive: Vec<Address>,
+    /// Read after the offsets, so that it has every topic with output.
+    primary: Option<Peer>,
+    problems: Vec<String>,
+}
+
+/// What the last round found, for the report.
+#[derive(Debug)]
+pub(super) struct Sample {
+    pub(super) primary: Peer,
+    pub(super) taken_ms: u64,
+    pub(super) problems: Vec<String>,
+}
+
+impl<S: Store> Broker<S> {
+    /// Begins the next stage when the last one is over.
+    pub(super) fn sample_primary(&mut self, timer: &mut Timer) {
+        while self.cluster.region.duties.sampler.waiting == 0 {
+            let region = &mut self.cluster.region;
+            let (sampler, Some(peer)) = (&mut region.duties.sampler, &region.peer) else { return };
+            let mut calls = Vec::new();
+            sampler.stage = match sampler.stage {
+                Stage::Idle if !timer.is_due(sampler.due_ms) => return,
+                Stage::Idle => {
+                    for to in peer.brokers.values() {
+                        calls.push((to.clone(), Call::of(ListGroupsRequest::default()), Asked::Groups(to.clone())));
+                    }
+                    Stage::Offsets
+                }
+                Stage::Offsets => {
+                    calls.extend(sampler.responsive.first().map(|to| (to.clone(), metadata_call(), Asked::Topics)));
+                    for to in &sampler.responsive {
+                        let request =
+                            ListTransactionsRequest { state_filters: vec!["Ongoing".into()], ..Default::default() };
+                        calls.push((to.clone(), Call::of(request), Asked::Transactions));
+                    }
+                    Stage::Topics
+                }
+                Stage::Topics => {
+                    sampler.primary.take_if(|primary| primary.cluster_id != peer.cluster_id);
+                    calls = sampler.request_ends();
+                    Stage::Ends
+                }
+                Stage::Ends => {
+                    let Sampler { mut checkpoint, primary, problems, .. } = std::mem::take(sampler);
+                    let offsets: usize = checkpoint.offsets.values().map(BTreeMap::len).sum();
+                    sampler.due_ms = timer.now_ms + ROUND_MS + (checkpoint.ends.len() / 4 + offsets / 10) as u64;
+                    if let Some(primary) = primary {
+                        // A local topic of the same name may be a different one.
+                        checkpoint.offsets.values_mut().for_each(|it| it.retain(|key, _| primary.has(key.topic)));
+                        checkpoint.taken_ms = timer.now_ms;
+                        region.duties.offsets.enqueue(checkpoint);
+                        region.duties.sample = Some(Sample { primary, taken_ms: timer.now_ms, problems });
+                    }
+                    Stage::Idle
+                }
+            };
+            calls.into_iter().for_each(|(to, call, asked)| self.call_for_sample(&to, call, asked));
+        }
+    }
+
+    fn call_for_sample(&mut self, to: &Address, call: Call, asked: Asked) {
+        self.cluster.region.duties.sampler.waiting += 1;
+        self.call_for(Duty::Sample(asked), to, Lane::RegionOffsets, call);
+    }
+
+    pub(super) fn sample_answered(&mut self, asked: Asked, outcome: &Outcome<S::Chunk>) {
+        let Sampler { waiting, checkpoint, responsive, primary, problems, .. } =
+            &mut self.cluster.region.duties.sampler;
+        *waiting -= 1;
+        match asked {
+            Asked::Groups(to) => {
+                let response = outcome.read(ListGroupsResponse::decode);
+                checkpoint.is_partial |= !response.as_ref().is_ok_and(|it| it.error_code == 0);
+                let Ok(response) = response else { return };
+                responsive.push(to.clone());
+                let groups: Vec<String> = response.groups.iter().map(|it| it.group_id.to_string()).collect();
+                offset_fetches(&groups).for_each(|call| self.call_for_sample(&to, call, Asked::Offsets));
+            }
+            Asked::Offsets => {
+                let response = outcome.read(OffsetFetchResponse::decode);
+                checkpoint.is_partial |= response.is_err();
+                let response = response.unwrap_or_default();
+                for group in response.groups.iter().filter(|it| it.error_code != 0) {
+                    if ErrorCode::try_from(group.error_code).is_ok_and(ErrorCode::is_retriable) {
+                        checkpoint.is_partial = true;
+                    } else {
+                        let (id, error) = (&*group.group_id, error_name(group.error_code));
+                        problems
+                            .push(format!("the offsets of group {id:?} are not copied: the primary returns {error}"));
+                    }
+                }
+                checkpoint.offsets.extend(fetched_offsets(&self.image, &response));
+            }
+            Asked::Topics => {
+                let response = outcome.read(MetadataResponse::decode).unwrap_or_default();
+                *primary = Peer::of(&response);
+                let coordinators = response.topics.iter().filter(|it| it.name.as_deref() == Some(OFFSETS_TOPIC));
+                checkpoint.is_partial |= coordinators.flat_map(|it| &it.partitions).any(|it| it.leader_id < 0);
+            }
+            Asked::Transactions => {
+                let listed = outcome.read(ListTransactionsResponse::decode).unwrap_or_default().transaction_states;
+                checkpoint.ongoing.extend(listed.iter().map(|it| it.producer_id));
+            }
+            Asked::Ends => {
+                let ids = primary.iter().flat_map(|it| &it.topics).map(|(id, topic)| (&*topic.name, *id)).collect_map();
+                let response = outcome.read(ListOffsetsResponse::decode).unwrap_or_default();
+                for (key, offset) in listed_offsets(&response, &|name| ids.get(name).copied()) {
+                    checkpoint.ends.entry(key).and_modify(|end| *end = Some(offset));
+                }
+            }
+        }
+    }
+}
+
+impl Sampler {
+    fn request_ends(&mut self) -> Vec<(Address, Call, Asked)> {
+        let Some(primary) = &self.primary else { return Vec::new() };
+        let mut by_leader: BTreeMap<i32, Vec<(PartitionKey, i32)>> = BTreeMap::new();
+        for key in primary.partitions() {
+            self.checkpoint.ends.insert(key, None);
+            if let Some((leader, epoch)) = primary.leader(key) {
+                by_leader.entry(leader).or_default().push((key, epoch));
+            }
+        }
+        let calls = by_leader.iter().map(|(leader, partitions)| {
+            let request = list_ends(partitions, &|id| primary.topics[&id].name.clone());
+            (primary.brokers[leader].clone(), Call::of(request), Asked::Ends)
+        });
+        calls.collect()
+    }
+}
+
+/// Requests the high watermarks of partitions at these leader epochs.
+pub(super) fn list_ends(
+    partitions: &[(PartitionKey, i32)],
+    name: &dyn Fn(Uuid) -> String,
+) -> ListOffsetsRequest<'static> {
+    let latest = partitions.iter().map(|&(key, current_leader_epoch)| {
+        let partition_index = key.index;
+        (key, ListOffsetsPartition { partition_index, current_leader_epoch, timestamp: LATEST, ..Default::default() })
+    });
+    let topics = by_topic(latest, |id, partitions| ListOffsetsTopic { name: name(id).into(), partitions });
+    ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }
+}
+
+pub(super) fn listed_offsets(
+    response: &ListOffsetsResponse<'_>,
+    id: &dyn Fn(&str) -> Option<Uuid>,
+) -> Vec<(PartitionKey, i64)> {
+    let topics = response.topics.iter().filter_map(|topic| Some((id(&topic.name)?, &topic.partitions)));
+    let offsets = topics.flat_map(|(topic, partitions)| {
+        let known = partitions.iter().filter(|it| it.error_code == 0 && it.offset >= 0);
+        known.map(move |it| (PartitionKey { topic, index: it.partition_index }, it.offset))
+    });
+    offsets.collect()
+}
+
+/// Requests all offsets of these groups.
+pub(super) fn offset_fetches(groups: &[String]) -> impl Iterator<Item = Call> {
+    groups.chunks(GROUPS_MAX).map(|groups| {
+        let group =
+            |id: &String| OffsetFetchRequestGroup { group_id: id.clone().into(), topics: None, ..Default::default() };
+        let request = OffsetFetchRequest { groups: groups.iter().map(group).collect(), ..Default::default() };
+        Call { versions: BY_NAME, ..Call::of(request) }
+    })
+}
+
+/// The offsets in topics that exist locally. A group that failed has no entry.
+pub(super) fn fetched_offsets(image: &MetadataImage, response: &OffsetFetchResponse<'_>) -> GroupOffsets {
+    let mut offsets = GroupOffsets::new();
+    for group in response.groups.iter().filter(|it| it.error_code == 0) {
+        let topics = group.topics.iter().filter_map(|it| Some((image.topic(&it.name)?.id, &it.partitions)));
+        let of_group = offsets.entry(group.group_id.to_string()).or_default();
+        for (topic, partitions) in topics {
+            let known = partitions.iter().filter(|it| it.error_code == 0 && it.committed_offset >= 0);
+            of_group.extend(known.map(|it| {
+                let (offset, leader_epoch) = (it.committed_offset, it.committed_leader_epoch);
+                let metadata = it.metadata.as_deref().map(str::to_owned);
+                (PartitionKey { topic, index: it.partition_index }, Committed { offset, leader_epoch, metadata })
+            }));
+        }
+    }
+    offsets
+}

@@ -165,3 +165,37 @@ groups:
         annotations:
           summary: "Consumer lag is not being monitored for cluster {{ $labels.cluster }}."
           action: "The node's log says why. With ACLs, the nodes must be super users."
+      - alert: RinglogRegionNotReplicating
+        expr: ringlog_region_problems > 0 or ringlog_region_stalled_partitions > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reports topics or groups that are not replicated to the follower region."
+          action: "`ringlog region status` lists each with the reason."
+      - alert: RinglogRegionDisconnected
+        expr: ringlog_region_silent_seconds > 60
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no contact with the other region."
+          action: "Check the WAN link and the other region. If the primary is lost, run `ringlog region failover` on the follower."
+      - alert: RinglogRegionLags
+        expr: ringlog_region_lag_seconds > 60 or ringlog_region_group_offsets_lag_seconds > 120
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reports that the follower region is over a minute behind."
+          action: "`ringlog region status` names the partitions. Compare the produce rate with the link's bandwidth."
+      - alert: RinglogRegionSkippedRecords
+        expr: increase(ringlog_region_skipped_records_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The primary region deleted records before {{ $labels.instance }} replicated them."
+          action: "The node's log has the offsets. Keep retention longer than the longest outage of the link."
+      - alert: RinglogRegionTransitionStuck
+        expr: ringlog_region_role{role!~"first|follower"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The region of {{ $labels.instance }} is still {{ $labels.role }}."
+          action: "Finish the switchover or failback; see `ringlog region status`."

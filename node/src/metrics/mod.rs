@@ -3,6 +3,7 @@
 
 mod families;
 mod probe;
+mod regions;
 mod summary;
 mod ways;
 
@@ -184,6 +185,7 @@ impl Node for Observed {
         let Some((running, readings)) = read else { return };
         if ours {
             families::ours(&readings, running, &self.certificates(), out);
+            regions::families(&readings, out);
         }
         if jmx {
             families::of_jmx(&readings, out);

@@ -51,6 +51,8 @@ pub struct ShardReading {
     pub is_stranded: bool,
     pub records_set_aside: u64,
     pub repairs_completed: u64,
+    pub regions: Vec<protocol::region::Report>,
+    pub region_skipped_records: u64,
 }
 
 pub(super) struct Probes(pub(super) Vec<Way>);

@@ -26,6 +26,7 @@ pub(super) fn of(readings: &Readings, running: &Running, certificates: &[(String
         note(true, false, format!("broker {id} is down, or cut off from the controller"));
     }
     note(under_replicated > 0, false, format!("under-replicated partitions: {under_replicated}"));
+    super::regions::problems(readings).into_iter().for_each(|text| note(true, false, text));
     for folder in &folders {
         let percent = folder.free_bytes * 100 / folder.total_bytes.max(1);
         note(!folder.is_online, true, format!("log directory {} is offline; see Log", folder.path));

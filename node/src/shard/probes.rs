@@ -53,6 +53,8 @@ impl Shard {
             is_stranded: self.broker.is_stranded(),
             records_set_aside: self.broker.records_set_aside(),
             repairs_completed: self.broker.repairs_completed(),
+            regions: self.broker.region_reports(),
+            region_skipped_records: self.broker.region_skipped_records(),
             cpu_seconds: cpu.map_or(0.0, |it| Duration::from(it).as_secs_f64()),
         }
     }

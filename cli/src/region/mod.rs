@@ -1,16 +1,23 @@
 //! `ringlog region`: a cluster that follows another one. The commands set the cluster's `region.*` keys, and watch what its controller
 //! and its partitions' leaders make of them.
 
-mod promote;
+mod failover;
+mod primary;
+mod report;
 mod state;
+mod switchover;
+mod verify;
 
 use crate::client::{Client, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
 use clap::{Args, Subcommand};
+use primary::{HOW_TO_REACH, Primary, PrimaryArgs};
 use state::{PEER, PEER_ID, ROLE, State, TROUBLE};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use verify::ExtraTopics;
 
 /// Pause between two looks at a region that is expected to change.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -33,11 +40,14 @@ enum RegionCommand {
         /// Brokers of the region to follow, at its inter-broker listener.
         #[arg(long, value_name = "HOST:PORT,…", required_unless_present = "cut_tail")]
         from: Option<String>,
+        /// A file of client properties with which this command reaches that region [default: --command-config].
+        #[arg(long, value_name = "FILE", requires = "from")]
+        from_config: Option<PathBuf>,
         /// Truncate divergent records, which the followed region lacks, so that replication can resume.
         #[arg(long)]
         cut_tail: bool,
     },
-    /// Print each partition's replication lag. Exits with 1 if one is stalled.
+    /// Print replication lag and what is not being replicated, in either region. Exits with 1 if this region is stalled.
     Status {
         #[command(flatten)]
         cluster: ClusterArgs,
@@ -48,12 +58,33 @@ enum RegionCommand {
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
-    /// Fail over: make the follower at -b writable, and report missing records. The other region becomes its follower once it is reachable.
+    /// Swap the roles of the follower at -b and its primary. Either nothing is lost or the primary stays the primary.
+    Switchover {
+        #[command(flatten)]
+        cluster: ClusterArgs,
+        #[command(flatten)]
+        primary: PrimaryArgs,
+        /// Keep topics that only the follower has, such as those that the primary deleted. They are replicated back.
+        #[arg(long)]
+        keep_extra_topics: bool,
+    },
+    /// Make the follower at -b writable after its primary has failed, and report the loss. Refused while the primary responds.
+    Failover {
+        #[command(flatten)]
+        cluster: ClusterArgs,
+        #[command(flatten)]
+        primary: PrimaryArgs,
+        /// Skip all checks. A live primary keeps taking records until this region reaches it, and they are lost too.
+        #[arg(long)]
+        force: bool,
+    },
+    /// The same as `failover`; with --force, a switchover if the primary responds.
     Promote {
         #[command(flatten)]
         cluster: ClusterArgs,
-        /// Switch over even while the followed region's quorum responds. If that one can be reached, it is made read-only first, and either
-        /// nothing is lost or nothing changes.
+        #[command(flatten)]
+        primary: PrimaryArgs,
+        /// Switch over if the primary's quorum responds, keeping extra topics. Otherwise fail over, even with offline partitions.
         #[arg(long)]
         force: bool,
     },
@@ -62,9 +93,11 @@ enum RegionCommand {
 /// Does what was asked.
 pub fn run(args: &RegionArgs, io: &mut Io<'_>) -> Outcome {
     match &args.command {
-        RegionCommand::Add { cluster, from, cut_tail } => {
+        RegionCommand::Add { cluster, from, from_config, cut_tail } => {
             let mut client = cluster.connect(io)?;
-            from.iter().try_for_each(|from| add(&mut client, cluster, from, io))?;
+            from.iter().try_for_each(|from| {
+                add(&mut client, &primary::args_for(from, from_config.as_ref(), cluster), from, io)
+            })?;
             if *cut_tail { cut(&mut client, io) } else { Ok(()) }
         }
         RegionCommand::Status { cluster, all, output } => {
@@ -75,13 +108,71 @@ pub fn run(args: &RegionArgs, io: &mut Io<'_>) -> Outcome {
             }
             if state.is_well() { Ok(()) } else { Err(Failure::failed("")) }
         }
-        RegionCommand::Promote { cluster, force } => promote::run(&mut cluster.connect(io)?, cluster, *force, io),
+        RegionCommand::Switchover { cluster, primary, keep_extra_topics } => {
+            let extra = if *keep_extra_topics { ExtraTopics::Keep } else { ExtraTopics::Refuse };
+            promote(cluster, primary, Promotion::Switchover(extra), io)
+        }
+        RegionCommand::Failover { cluster, primary, force: true } => promote(cluster, primary, Promotion::Forced, io),
+        RegionCommand::Promote { cluster, primary, force: true } => promote(cluster, primary, Promotion::Either, io),
+        RegionCommand::Failover { cluster, primary, .. } | RegionCommand::Promote { cluster, primary, .. } => {
+            promote(cluster, primary, Promotion::Failover, io)
+        }
     }
 }
 
-/// A client of the other region, with the settings of this one's.
-fn connect_to(peer: &str, cluster: &ClusterArgs, io: &mut Io<'_>) -> Result<Client, Failure> {
-    ClusterArgs { bootstrap_server: Some(peer.to_owned()), ..cluster.clone() }.connect(io)
+/// How a region may become the primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Promotion {
+    Switchover(ExtraTopics),
+    Failover,
+    /// A switchover if the primary responds, else a failover.
+    Either,
+    /// A failover without checks.
+    Forced,
+}
+
+fn promote(cluster: &ClusterArgs, primary: &PrimaryArgs, how: Promotion, io: &mut Io<'_>) -> Outcome {
+    let client = &mut cluster.connect(io)?;
+    let state = State::of(client)?;
+    match how {
+        Promotion::Failover if state.yields() => {
+            Err(Failure::failed("this region waits for its follower's promotion")
+                .hint("--force makes it writable again"))
+        }
+        // If the follower has been promoted meanwhile, both regions would take records.
+        Promotion::Switchover(_) if state.yields() => {
+            match State::of(&mut *alive(primary.reach(cluster, &state, io)?)?)? {
+                other if other.follows() => switchover::take_back(client, io),
+                _ => Err(Failure::failed("not promoted: the other region is already the primary")
+                    .hint("make this one its follower with `ringlog region add`, then switch over")),
+            }
+        }
+        _ if state.yields() => switchover::take_back(client, io),
+        _ if !state.follows() => Err(Failure::failed("this region is already writable, and follows no other")),
+        Promotion::Switchover(extra) => {
+            switchover::run(client, &mut *alive(primary.reach(cluster, &state, io)?)?, extra, io)
+        }
+        Promotion::Failover => {
+            failover::check_known(&state)?;
+            let primary = primary.reach(cluster, &state, io)?;
+            failover::run(client, state, primary, io)
+        }
+        Promotion::Either => match primary.reach(cluster, &state, io)? {
+            Primary::Alive(mut primary) => switchover::run(client, &mut primary, ExtraTopics::Keep, io),
+            other => failover::run(client, state, other, io),
+        },
+        Promotion::Forced => failover::force(client, state, io),
+    }
+}
+
+fn alive(primary: Primary) -> Result<Box<Client>, Failure> {
+    match primary {
+        Primary::Alive(client) => Ok(client),
+        Primary::Rejects(failure) => Err(switchover::refusal(&failure).hint(HOW_TO_REACH)),
+        Primary::Silent(failure) => {
+            Err(switchover::refusal(&failure).hint(HOW_TO_REACH).hint("if it is down, use `ringlog region failover`"))
+        }
+    }
 }
 
 /// Looks at the region until it `is_there`; the last look, and whether it was.
@@ -97,9 +188,11 @@ fn watch(client: &mut Client, mut is_there: impl FnMut(&State) -> bool) -> Resul
     }
 }
 
-fn add(client: &mut Client, cluster: &ClusterArgs, from: &str, io: &mut Io<'_>) -> Outcome {
-    let mut peer = connect_to(from, cluster, io).map_err(|failure| {
-        failure.hint("--from names brokers of the region to follow, at their inter.broker.listener.name")
+fn add(client: &mut Client, primary: &ClusterArgs, from: &str, io: &mut Io<'_>) -> Outcome {
+    let mut peer = primary.connect(io).map_err(|failure| {
+        failure
+            .hint("--from names brokers of the region to follow, at their inter.broker.listener.name")
+            .hint("--from-config gives the client properties for it, if they differ")
     })?;
     let (here, there) = (client.metadata(Topics::All)?, peer.metadata(Topics::All)?);
     if here.id == there.id {

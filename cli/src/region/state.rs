@@ -1,5 +1,6 @@
 //! How a region stands: its keys, and what the leader of each partition knows of the other region.
 
+use super::report;
 use crate::client::{Client, Error, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -9,6 +10,7 @@ use protocol::btree::CollectBTree;
 use protocol::messages::describe_configs::DescribeConfigsResource;
 use protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::{DescribeConfigsRequest, DescribeLogDirsRequest, IncrementalAlterConfigsRequest};
+use protocol::region::Report;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -16,6 +18,7 @@ pub(super) const ROLE: &str = "region.role";
 pub(super) const PEER: &str = "region.peer";
 pub(super) const PEER_ID: &str = "region.peer.id";
 pub(super) const TROUBLE: &str = "region.trouble";
+const PEER_BROKERS: &str = "region.peer.brokers";
 const GENERATION: &str = "region.generation";
 /// The resource type of brokers.
 const BROKER: i8 = 4;
@@ -35,6 +38,11 @@ pub(super) struct Copy {
     /// From this offset on it has what the other region lacks.
     pub(super) tail: Option<i64>,
     silent_ms: Option<i64>,
+    /// The high watermark there, as the controller measured it. On a saturated link this is far newer than `peer_end`.
+    measured_end: Option<i64>,
+    lag_ms: Option<u64>,
+    /// The other region is known not to have its topic.
+    is_extra: bool,
 }
 
 /// One look.
@@ -43,6 +51,8 @@ pub(super) struct State {
     values: BTreeMap<String, String>,
     /// In order; none unless it follows.
     pub(super) copies: Vec<Copy>,
+    /// A follower's own, or those of a primary's followers.
+    reports: Vec<Report>,
 }
 
 /// Sets keys of all brokers.
@@ -78,11 +88,15 @@ pub(super) fn yields_at(client: &mut Client, broker: i32) -> bool {
 }
 
 impl Copy {
-    fn lag(&self) -> Option<i64> {
-        self.peer_end.filter(|_| self.tail.is_none()).map(|end| (end - self.end).max(0))
+    fn end_there(&self) -> Option<i64> {
+        self.peer_end.max(self.measured_end)
     }
 
-    fn is_cut_off(&self) -> bool {
+    fn lag(&self) -> Option<i64> {
+        self.end_there().filter(|_| self.tail.is_none() && !self.is_offline).map(|end| (end - self.end).max(0))
+    }
+
+    pub(super) fn is_cut_off(&self) -> bool {
         self.silent_ms.is_none_or(|ms| ms > SILENT_MS)
     }
 
@@ -92,6 +106,8 @@ impl Copy {
             _ if self.is_offline => "no leader answers".to_owned(),
             (Some(tail), _) => format!("has a tail from offset {tail} on that the other region lacks"),
             _ if self.is_cut_off() => "the other region does not answer".to_owned(),
+            _ if self.is_extra => "is deleted there, or was never there".to_owned(),
+            (_, None) if self.measured_end.is_some() => "waits for its first fetch".to_owned(),
             (_, None) => "has no leader in the other region, or is not there or deleted there".to_owned(),
             _ => return None,
         })
@@ -111,7 +127,7 @@ impl State {
             .iter()
             .flat_map(|it| &it.configs)
             .filter_map(|it| Some((it.name.to_string(), it.value.as_deref()?.to_owned())));
-        let mut state = State { values: values.collect_map(), copies: Vec::new() };
+        let mut state = State { values: values.collect_map(), copies: Vec::new(), reports: report::fetch(client) };
         if !state.follows() {
             return Ok(state);
         }
@@ -139,7 +155,43 @@ impl State {
             }
         }
         state.copies = copies.into_values().map(|(_, copy)| copy).collect();
+        state.merge_report();
         Ok(state)
+    }
+
+    fn merge_report(&mut self) {
+        let Some(report) = self.report().cloned() else { return };
+        let extra = report.extra_topics.iter().collect_set();
+        for copy in &mut self.copies {
+            copy.is_extra = copy.peer_end.is_none() && extra.contains(&copy.topic);
+            copy.lag_ms = copy.lag().map(|_| 0);
+        }
+        for lag in report.lagging.iter().filter(|lag| !extra.contains(&lag.topic)) {
+            if let Some(copy) = self.copy_mut(&lag.topic, lag.partition) {
+                copy.measured_end = Some(lag.primary_end).filter(|end| *end >= 0);
+                copy.lag_ms = Some(if copy.lag() == Some(0) { 0 } else { lag.lag_ms });
+            }
+        }
+    }
+
+    /// A follower's own report.
+    pub(super) fn report(&self) -> Option<&Report> {
+        self.reports.first().filter(|_| self.follows())
+    }
+
+    /// [`State::trouble`], and the other problems in the report.
+    pub(super) fn problems(&self) -> impl Iterator<Item = &str> {
+        let reported = self.report().into_iter().flat_map(|report| &report.problems).map(String::as_str);
+        self.trouble().into_iter().chain(reported.filter(|text| Some(*text) != self.trouble()))
+    }
+
+    /// The configured addresses of the other region, then those that the controller has discovered.
+    pub(super) fn peer_addresses(&self) -> Vec<&str> {
+        let named: Vec<&str> = self.value(PEER).unwrap_or_default().split(',').collect();
+        let stored = self.value(PEER_BROKERS).and_then(|value| value.rsplit_once('/'));
+        let list = stored.filter(|(id, _)| Some(*id) == self.value(PEER_ID)).map_or("", |(_, list)| list);
+        let discovered = list.split(',').filter_map(|entry| Some(entry.split_once('@')?.1));
+        named.iter().copied().chain(discovered.filter(|address| !named.contains(address))).collect()
     }
 
     pub(super) fn value(&self, key: &str) -> Option<&str> {
@@ -156,8 +208,8 @@ impl State {
     }
 
     pub(super) fn is_well(&self) -> bool {
-        let is_ready = (self.has_begun() || !self.follows()) && self.trouble().is_none() && !self.yields();
-        is_ready && self.copies.iter().all(|copy| copy.trouble().is_none())
+        let is_ready = (self.has_begun() || !self.follows()) && self.problems().next().is_none() && !self.yields();
+        is_ready && self.copies.iter().all(|copy| copy.trouble().is_none() || (copy.is_extra && !copy.is_cut_off()))
     }
 
     /// It is read-only, so that its follower can be promoted.
@@ -171,10 +223,15 @@ impl State {
     }
 
     pub(super) fn copy(&self, topic: &str, partition: i32) -> Option<&Copy> {
-        self.copies
-            .binary_search_by_key(&(topic, partition), |copy| (&copy.topic, copy.partition))
-            .ok()
-            .map(|at| &self.copies[at])
+        self.index_of(topic, partition).map(|at| &self.copies[at])
+    }
+
+    pub(super) fn copy_mut(&mut self, topic: &str, partition: i32) -> Option<&mut Copy> {
+        self.index_of(topic, partition).map(|at| &mut self.copies[at])
+    }
+
+    fn index_of(&self, topic: &str, partition: i32) -> Option<usize> {
+        self.copies.binary_search_by_key(&(topic, partition), |copy| (&copy.topic, copy.partition)).ok()
     }
 
     /// When the other region was last heard from.
@@ -189,7 +246,7 @@ impl State {
     pub(super) fn print(&self, all: bool, io: &mut Io<'_>) -> Outcome {
         let peer = format!("cluster {} at {}", self.value(PEER_ID).unwrap_or("?"), self.value(PEER).unwrap_or("?"));
         match self.value(ROLE) {
-            None => return Ok(writeln!(io.out, "this region takes records, and follows no other")?),
+            None => writeln!(io.out, "this region takes records, and follows no other")?,
             Some("promoted") => {
                 writeln!(io.out, "this region takes records; {peer} becomes its follower once it is reached")?
             }
@@ -201,9 +258,9 @@ impl State {
             Some("follower") => writeln!(io.out, "this region is read-only, and follows {peer}")?,
             Some(role) => writeln!(io.out, "this region is read-only, and follows {peer}; it is {role}")?,
         }
-        self.trouble().map_or(Ok(()), |trouble| writeln!(io.out, "{trouble}"))?;
+        self.problems().try_for_each(|problem| writeln!(io.out, "{problem}"))?;
         if !self.follows() {
-            return Ok(());
+            return self.reports.iter().try_for_each(|it| report::print_follower(it, io));
         } else if self.copies.is_empty() {
             return Ok(writeln!(
                 io.out,
@@ -217,21 +274,23 @@ impl State {
         }
         let behind = counted(self.copies.iter().filter_map(Copy::lag).sum::<i64>().unsigned_abs(), "offset");
         writeln!(io.out, "{}, {behind} behind; {}", counted(self.copies.len() as u64, "partition"), self.heard())?;
+        self.report().map_or(Ok(()), |it| report::print_times(it, io))?;
         let shown: Vec<&Copy> =
             self.copies.iter().filter(|copy| all || copy.lag() != Some(0) || copy.trouble().is_some()).collect();
         if !shown.is_empty() {
             writeln!(io.out)?;
             let mut table = Table::new(&["PARTITION", "END", "END THERE", "LAG", "STATE"]);
             for copy in shown {
-                let state = copy.trouble().unwrap_or_else(|| "copying".to_owned());
-                table.row(vec![copy.name(), cell(copy.known_end()), cell(copy.peer_end), cell(copy.lag()), state]);
+                let mut state = copy.trouble().unwrap_or_else(|| "copying".to_owned());
+                state.extend(copy.lag_ms.filter(|ms| *ms > 0).map(|ms| format!(" ({} s behind)", report::seconds(ms))));
+                table.row(vec![copy.name(), cell(copy.known_end()), cell(copy.end_there()), cell(copy.lag()), state]);
             }
             table.print(io.out)?;
         }
         if self
             .copies
             .iter()
-            .any(|copy| !copy.is_offline && !copy.is_cut_off() && copy.peer_end.or(copy.tail).is_none())
+            .any(|copy| !copy.is_offline && !copy.is_cut_off() && copy.end_there().or(copy.tail).is_none())
         {
             writeln!(io.out, "\nwhat the other region does not have stays until you delete its topic here")?;
         }
@@ -252,7 +311,19 @@ impl State {
             "lost: all that the other region has from the offsets below on, and topics that were not copied yet"
         )?;
         writeln!(io.out, "{known} known to be missing; it was {}", self.heard())?;
-        self.trouble().map_or(Ok(()), |trouble| writeln!(io.out, "{trouble}"))?;
+        self.problems().try_for_each(|problem| writeln!(io.out, "{problem}"))?;
+        if let Some(report) = self.report() {
+            let behind = report::seconds(report.offsets_lag_ms.saturating_sub(report.age_ms));
+            writeln!(
+                io.out,
+                "group offsets date from {behind} s before the last contact; consumers repeat what they processed after that"
+            )?;
+            for it in
+                report.lagging.iter().filter(|it| self.copy(&it.topic, it.partition).is_none_or(|copy| copy.is_extra))
+            {
+                writeln!(io.out, "{}-{} was never copied, and is lost", it.topic, it.partition)?;
+            }
+        }
         writeln!(io.out)?;
         let mut table = Table::new(&["PARTITION", "LOST FROM", "KNOWN LOST"]);
         self.copies
@@ -268,20 +339,21 @@ impl State {
     pub(super) fn document(&self) -> Value {
         let copies = self.copies.iter().map(|copy| {
             json!({
-                "topic": copy.topic, "partition": copy.partition, "end": copy.known_end(), "peer_end": copy.peer_end, "lag": copy.lag(),
-                "tail_from": copy.tail, "peer_silent_ms": copy.silent_ms, "trouble": copy.trouble(),
+                "topic": copy.topic, "partition": copy.partition, "end": copy.known_end(), "peer_end": copy.end_there(), "lag": copy.lag(),
+                "tail_from": copy.tail, "peer_silent_ms": copy.silent_ms, "trouble": copy.trouble(), "lag_ms": copy.lag_ms,
             })
         });
         json!({
             "schema": "ringlog.region.status/v1", "role": self.value(ROLE).unwrap_or("first"), "takes_records": !self.follows() && !self.yields(), "trouble": self.trouble(),
 
             "peer": self.value(PEER), "peer_cluster_id": self.value(PEER_ID), "partitions": Value::from_iter(copies),
+            "replication": Value::from_iter(self.reports.iter().map(report::document)),
         })
     }
 }
 
 impl Copy {
-    fn name(&self) -> String {
+    pub(super) fn name(&self) -> String {
         format!("{}-{}", self.topic, self.partition)
     }
 

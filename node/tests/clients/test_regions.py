@@ -1,8 +1,11 @@
 """A second cluster follows the first over QUIC: the same records, offsets and groups' offsets; promotion, and the way back."""
 import contextlib
 import json
+import re
+import urllib.request
 
 import pytest
+import servers
 import transactors
 from clusters import LONG_TIMEOUTS, Cluster, Load, Node, over_quic
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
@@ -31,6 +34,14 @@ class Region(Cluster):
 
     def status(self):
         return json.loads(self.region("status", "-o", "json", code=None).out)
+
+    def replication(self):
+        """The controller's report."""
+        return wait_for(lambda: self.status()["replication"])[0]
+
+    def commit(self, name, topic, offset):
+        with self.group(name) as consumer:
+            consumer.commit(offsets=[TopicPartition(topic, 0, offset)], asynchronous=False)
 
     def log(self, topic, partition=0):
         known = self.partitions(topic)
@@ -222,3 +233,92 @@ def test_a_follower_says_why_it_cannot_copy_and_is_not_promoted_with_nothing(tmp
         first.start().create("t", 1, 1)
         wait_for(lambda: "which is not the other region" in (second.status()["trouble"] or ""))
         assert second.partitions("t") == []
+
+
+def test_a_follower_deletes_only_what_its_primary_has_deleted(tmp_path):
+    eager = {"log.retention.check.interval.ms": 50, "log.initial.task.delay.ms": 0}
+    lazy = {"log.retention.check.interval.ms": 3_600_000, "log.initial.task.delay.ms": 3_600_000}
+    with Region(tmp_path, "first", 1, **lazy) as first, Region(tmp_path, "second", 1, **eager) as second:
+        first.start().create("t", 1, 1, config={"retention.ms": "1"})
+        assert first.write("t", VALUES) == []
+        first.commit("g", "t", 1)
+        second.start().region("add", "--from", first.all)
+        wait_for(lambda: second.committed("g", "t") == 1)
+        assert second.read("t") == {0: VALUES}
+
+        assert b"nothing is lost" in second.region("switchover").out
+        wait_for(lambda: first.log("t") is None)  # Offset 0 is out of range.
+
+
+@pytest.mark.full
+def test_a_switchover_verifies_both_regions_and_survives_the_loss_of_the_named_broker(tmp_path):
+    with regions(tmp_path, 3, 1, **LONG_TIMEOUTS) as (first, second):
+        for topic in ("t", "gone"):
+            first.create(topic, 1)
+        assert first.write("t", VALUES) == []
+        first.commit("g", "t", 100)
+        second.region("add", "--from", first[1].address)
+        wait_for(lambda: second.committed("g", "t") == 100)
+        ours("topics", "delete", "gone", "-b", first.all)
+        first[1].stop()
+        second[1].stop()
+        second.start()
+
+        wait_for(lambda: (ran := second.region("status", code=None)).code == 0 and b"is deleted there" in ran.out)
+        assert "quorum still responds" in second.region("failover", code=1).err
+        assert "quorum still responds" in second.region("promote", "--force", "--from", first[1].address, code=1).err
+        assert "has deleted topic gone" in second.region("switchover", code=1).err
+        ours("topics", "delete", "gone", "-b", second.all)
+        with second.group("g") as consumer:
+            consumer.subscribe(["t"])
+            assert consumer.poll(60).value() == VALUES[100]
+            first.commit("g", "t", 200)
+            assert "stop its members" in second.region("switchover", code=1).err
+
+        assert first.write("t", [b"last"]) == []
+        ours("configs", "set", "topic", "t", "retention.ms=123456789", "-b", first.all)
+        assert b"nothing is lost" in second.region("switchover").out
+        assert (second.read("t"), second.committed("g", "t")) == ({0: [*VALUES, b"last"]}, 200)
+        assert b"123456789" in ours("topics", "describe", "t", "-b", second.all).out
+
+
+@pytest.mark.full
+def test_group_offsets_wait_for_missing_output_and_both_regions_report_it(tmp_path):
+    listener = f"127.0.0.1:{servers.free_port()}"
+
+    def metric(name):
+        with urllib.request.urlopen(f"http://{listener}/metrics?families=ringlog", timeout=60) as response:
+            return float(re.search(rf"(?m)^ringlog_region_{name}\S* (\S+)", response.read().decode())[1])
+
+    with Region(tmp_path, "first", 1) as first, Region(tmp_path, "second", 1, **{"metrics.listener": listener}) as second:
+        for topic in ("in", "out", "open"):
+            first.start().create(topic, 1, 1)
+        assert first.write("in", VALUES) == []
+        producer = begin(first, "open")
+        first.commit("job", "in", 100)
+        second.start().region("add", "--from", first.all)
+        wait_for(lambda: second.committed("job", "in") == 100)
+        producer.commit_transaction(60)  # It has not delayed the offset until its timeout.
+
+        second[1].stop()
+        assert first.write("in", VALUES) == []
+        admin = AdminClient(first.client)
+        next(iter(admin.delete_records([TopicPartition("in", 0, 350)]).values())).result(30)
+        # The follower's old topic blocks the new one.
+        ours("topics", "delete", "out", "-b", first.all)
+        first.create("out", 1, 1)
+        assert first.write("out", VALUES) == []
+        first.commit("job", "in", 600), first.commit("new", "in", 600)
+        second.start()[1].says("deleted the records 300 to 349 before they were replicated")
+
+        for region in (second, first):
+            wait_for(lambda region=region: "wait for out-0" in str(region.replication()["notes"]))
+            wait_for(lambda region=region: [(it["topic"], it["lag"], it["lag_ms"] > 0) for it in region.replication()["lagging"]] == [("out", 300, True)])
+            assert b"another topic of that name" in region.region("status", code=int(region is second)).out
+        assert [metric(name) for name in ("skipped_records", "problems", "stalled", "partition_lag_records")] == [50, 1, 1, 300]
+        wait_for(lambda: second.committed("new", "in") == second.committed("job", "in") == 350)  # The log start offset.
+
+        first[1].kill()
+        assert "region failover" in second.region("switchover", code=1).err
+        assert b"out-0 was never copied" in second.region("failover").out
+        assert second.committed("job", "in") == 350

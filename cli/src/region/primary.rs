@@ -1,0 +1,94 @@
+//! Reaching the primary from the command, and telling a dead one from one that rejects the command.
+
+use super::state::{PEER_ID, State};
+use crate::client::{Client, Error, Topics};
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::io::Io;
+use crate::options::ClusterArgs;
+use clap::Args;
+use protocol::ErrorCode;
+use protocol::messages::DescribeQuorumRequest;
+use protocol::messages::describe_quorum::{PartitionData, TopicData};
+use std::path::PathBuf;
+
+/// Brokers that are tried if they respond without a quorum.
+const ATTEMPTS_MAX: usize = 3;
+
+pub(super) const HOW_TO_REACH: &str =
+    "--from and --from-config give this command the other region's addresses and client properties";
+
+/// How the command reaches the primary.
+#[derive(Clone, Debug, Args)]
+pub(super) struct PrimaryArgs {
+    /// Brokers of the primary, at any listener [default: those that the follower replicates from].
+    #[arg(long, value_name = "HOST:PORT,…")]
+    from: Option<String>,
+    /// A file of client properties for the primary [default: --command-config].
+    #[arg(long, value_name = "FILE")]
+    from_config: Option<PathBuf>,
+}
+
+/// What the command sees of the primary.
+pub(super) enum Primary {
+    /// Its quorum responds.
+    Alive(Box<Client>),
+    /// A broker is running, and rejects the command.
+    Rejects(Failure),
+    /// It may be dead, or only out of the command's reach.
+    Silent(Failure),
+}
+
+impl PrimaryArgs {
+    pub(super) fn reach(&self, cluster: &ClusterArgs, state: &State, io: &mut Io<'_>) -> Result<Primary, Failure> {
+        let addresses = self.from.clone().unwrap_or_else(|| state.peer_addresses().join(","));
+        let (mut settings, _) = args_for(&addresses, self.from_config.as_ref(), cluster).settings(io, &[])?;
+        let mut silence = Failure::failed("the other region's quorum does not respond");
+        for _ in 0..ATTEMPTS_MAX {
+            let mut client = match Client::connect(settings.clone()) {
+                Ok(client) => client,
+                Err(error) => return Ok(classify(error)),
+            };
+            let address = client.home()?.address().clone();
+            match check_quorum(&mut client, state).map_err(classify) {
+                Ok(()) => return Ok(Primary::Alive(Box::new(client))),
+                Err(Primary::Silent(failure)) => silence = failure,
+                Err(rejects) => return Ok(rejects),
+            }
+
+            settings.bootstrap.retain(|other| *other != address);
+            if settings.bootstrap.is_empty() {
+                break;
+            }
+        }
+        Ok(Primary::Silent(silence))
+    }
+}
+
+/// The options for the other region: this one's, unless it has a `config` of its own.
+pub(super) fn args_for(addresses: &str, config: Option<&PathBuf>, cluster: &ClusterArgs) -> ClusterArgs {
+    let command_config = config.or(cluster.command_config.as_ref()).cloned();
+    ClusterArgs { bootstrap_server: Some(addresses.to_owned()), command_config, ..cluster.clone() }
+}
+
+fn classify(error: Error) -> Primary {
+    let failure = Failure::from(error);
+    if failure.exit == Exit::Denied { Primary::Rejects(failure) } else { Primary::Silent(failure) }
+}
+
+fn check_quorum(client: &mut Client, state: &State) -> Result<(), Error> {
+    let what = || "the other region's quorum".to_owned();
+    let partitions = vec![PartitionData { partition_index: 0 }];
+    let request =
+        DescribeQuorumRequest { topics: vec![TopicData { topic_name: "__cluster_metadata".into(), partitions }] };
+    let answer = client.any_within(&request, client.settings().connect_timeout)?;
+
+    let id = client.metadata(Topics::None)?.id;
+    if id.as_deref() != state.value(PEER_ID) {
+        let message = Some(format!("cluster {} responds in its place", id.unwrap_or_default()));
+        return Err(Error::Refused { what: what(), code: ErrorCode::InconsistentClusterId, message });
+    }
+    let response = answer.read();
+    Error::check(response.error_code, None, what)?;
+    response.topics.iter().flat_map(|it| &it.partitions).try_for_each(|it| Error::check(it.error_code, None, what))
+}

@@ -1,0 +1,72 @@
+//! Fetches and prints the controller's [`Report`]s.
+
+use crate::client::Client;
+use crate::failure::Outcome;
+use crate::io::Io;
+use crate::progress::counted;
+use crate::table::Table;
+use protocol::messages::DescribeConfigsRequest;
+use protocol::messages::describe_configs::DescribeConfigsResource;
+use protocol::region::{RESOURCE_TYPE, Report, STATUS};
+use serde_json::{Value, json};
+
+/// There are none from an older release, or while no controller is active.
+pub(super) fn fetch(client: &mut Client) -> Vec<Report> {
+    let resource = DescribeConfigsResource {
+        resource_type: RESOURCE_TYPE,
+        resource_name: STATUS.into(),
+        configuration_keys: None,
+    };
+    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+    let Ok(answer) = client.any_within(&request, client.settings().connect_timeout) else { return Vec::new() };
+    Report::decode(answer.read().results.iter().flat_map(|it| &it.configs).map(|it| &*it.name))
+}
+
+/// A follower as its primary shows it.
+pub(super) fn print_follower(report: &Report, io: &mut Io<'_>) -> Outcome {
+    let (partitions, behind) = (counted(report.partitions, "partition"), counted(report.lag_records, "offset"));
+    writeln!(io.out, "\nfollower {}: {partitions}, {} stalled, {behind} behind", report.follower, report.stalled)?;
+    print_times(report, io)?;
+    report.problems.iter().try_for_each(|problem| writeln!(io.out, "it reports: {problem}"))?;
+    if !report.extra_topics.is_empty() {
+        writeln!(io.out, "topics that only it has: {}", report.extra_topics.join(", "))?;
+    }
+    if report.lagging.is_empty() {
+        return Ok(());
+    }
+
+    let mut table = Table::new(&["PARTITION", "LAG", "SECONDS", "STATE"]);
+    for it in &report.lagging {
+        let state = it.stall.as_deref().unwrap_or("copying").to_owned();
+        table.row(vec![
+            format!("{}-{}", it.topic, it.partition),
+            it.lag_records.to_string(),
+            seconds(it.lag_ms),
+            state,
+        ]);
+    }
+    writeln!(io.out)?;
+    Ok(table.print(io.out)?)
+}
+
+pub(super) fn print_times(report: &Report, io: &mut Io<'_>) -> Outcome {
+    let [records, offsets, age] = [report.lag_ms, report.offsets_lag_ms, report.age_ms].map(seconds);
+    writeln!(io.out, "records lag by {records} s, group offsets by {offsets} s; the primary was measured {age} s ago")?;
+    Ok(report.notes.iter().try_for_each(|note| writeln!(io.out, "{note}"))?)
+}
+
+pub(super) fn document(report: &Report) -> Value {
+    let lagging = report.lagging.iter().map(|it| {
+        json!({"topic": it.topic, "partition": it.partition, "lag": it.lag_records, "lag_ms": it.lag_ms, "trouble": it.stall})
+    });
+    json!({
+        "follower_cluster_id": report.follower, "age_ms": report.age_ms, "partitions": report.partitions,
+        "stalled_partitions": report.stalled, "lag": report.lag_records, "lag_ms": report.lag_ms,
+        "group_offsets_lag_ms": report.offsets_lag_ms, "lagging": Value::from_iter(lagging),
+        "problems": report.problems, "notes": report.notes, "extra_topics": report.extra_topics,
+    })
+}
+
+pub(super) fn seconds(ms: u64) -> String {
+    format!("{:.1}", ms as f64 / 1e3)
+}

@@ -1,0 +1,112 @@
+//! `ringlog region switchover`: swaps the roles of two live regions. Either nothing is lost, or the primary stays the primary.
+
+use super::failover::FORCE;
+use super::state::{self, PEER, PEER_ID, ROLE, State};
+use super::verify::{self, Differences, ExtraTopics};
+use super::{PATIENCE, PAUSE, watch};
+use crate::client::{Client, Topics};
+use crate::failure::{Failure, Outcome};
+use crate::io::Io;
+use std::time::{Duration, Instant};
+
+/// The regions must be equal in two comparisons this far apart, so that requests in flight have taken effect.
+const CONFIRM: Duration = Duration::from_secs(1);
+/// The follower may report an obstacle for this long after the operator has removed it.
+const STALE: Duration = Duration::from_secs(2);
+/// Differences that are printed.
+const SHOWN_MAX: usize = 10;
+
+pub(super) fn run(client: &mut Client, primary: &mut Client, extra: ExtraTopics, io: &mut Io<'_>) -> Outcome {
+    preflight(client, primary, extra).map_err(|failure| refusal(&failure).hint("nothing was changed").hint(FORCE))?;
+
+    let here = client.metadata(Topics::None)?;
+    let own: Vec<String> = here.brokers.iter().map(|broker| broker.address.to_string()).collect();
+    let values = [(ROLE, "yielding"), (PEER, &own.join(",")), (PEER_ID, here.id.as_deref().unwrap_or_default())];
+    state::set(primary, &values).map_err(|failure| {
+        Failure::failed(format!("not promoted: the other region could not be made read-only: {failure}"))
+            .hint("after a timeout it may be read-only all the same; check `ringlog region status` there")
+    })?;
+    io.notice("the other region is read-only; waiting for its last records. If you interrupt this, run it again");
+    let equal = await_equal(client, primary, extra).map_err(|failure| give_back(primary, &failure))?;
+    equal.notices.iter().for_each(|notice| io.notice(notice));
+
+    state::set(client, &[(ROLE, "promoted")])
+        .map_err(|failure| failure.hint("both regions may be read-only; run this command again"))?;
+    writeln!(io.out, "promoted: this region takes records")?;
+    let is_refused = |state: &State| state.trouble().is_some_and(|text| text.contains("refuses to become"));
+    let (state, _) = watch(client, |state| state.value(ROLE).is_none() || is_refused(state))?;
+    if state.value(ROLE).is_none() {
+        return Ok(writeln!(io.out, "nothing is lost, and the other region follows this one")?);
+    }
+    io.notice(state.trouble().unwrap_or("see `ringlog region status` in the other region"));
+    Ok(writeln!(io.out, "nothing is lost; the other region is read-only, but does not replicate this one yet")?)
+}
+
+/// Makes a primary writable again after an interrupted switchover. Its controller then finds its follower where it was.
+pub(super) fn take_back(client: &mut Client, io: &mut Io<'_>) -> Outcome {
+    state::set(client, &[(ROLE, "promoted")])?;
+    watch(client, |state| !state.yields())?;
+    Ok(writeln!(io.out, "this region takes records again")?)
+}
+
+/// Finds what waiting cannot fix, before the primary stops taking records.
+fn preflight(client: &mut Client, primary: &mut Client, extra: ExtraTopics) -> Outcome {
+    let begun = Instant::now();
+    loop {
+        let obstacles = verify::compare(client, primary, extra)?.obstacles;
+        if obstacles.is_empty() {
+            return Ok(());
+        } else if begun.elapsed() > STALE {
+            return Err(listed(&obstacles));
+        }
+        std::thread::sleep(PAUSE);
+    }
+}
+
+/// Waits for as long as the differences shrink.
+fn await_equal(client: &mut Client, primary: &mut Client, extra: ExtraTopics) -> Result<Differences, Failure> {
+    let (mut least, mut progressed, mut was_equal) = ((u64::MAX, 0), Instant::now(), false);
+    loop {
+        let failure = match verify::check_read_only(primary).and_then(|()| verify::compare(client, primary, extra)) {
+            Ok(found) if found.obstacles.is_empty() && found.pending.is_empty() => {
+                if std::mem::replace(&mut was_equal, true) {
+                    return Ok(found);
+                }
+                std::thread::sleep(CONFIRM);
+                continue;
+            }
+            Ok(found) => {
+                if (found.missing_records, found.pending.len()) < least {
+                    (least, progressed) = ((found.missing_records, found.pending.len()), Instant::now());
+                }
+                listed(&[found.obstacles, found.pending].concat())
+            }
+            Err(failure) => failure,
+        };
+
+        if progressed.elapsed() > PATIENCE {
+            return Err(Failure::failed(format!("no progress in {} seconds: {failure}", PATIENCE.as_secs())));
+        }
+        was_equal = false;
+        std::thread::sleep(PAUSE);
+    }
+}
+
+/// Lets the primary take records again after a `failure`.
+fn give_back(primary: &mut Client, failure: &Failure) -> Failure {
+    let outcome = match state::set(primary, &[(ROLE, "promoted")]) {
+        Ok(()) => "takes records again",
+        Err(_) => "stays read-only until `ringlog region switchover` there or here",
+    };
+    refusal(failure).hint(format!("the other region {outcome}; see `ringlog region status`")).hint(FORCE)
+}
+
+pub(super) fn refusal(failure: &Failure) -> Failure {
+    Failure::failed(format!("not promoted: {failure}"))
+}
+
+fn listed(differences: &[String]) -> Failure {
+    let (shown, rest) = differences.split_at(differences.len().min(SHOWN_MAX));
+    let more = if rest.is_empty() { String::new() } else { format!("\n  and {} more", rest.len()) };
+    Failure::failed(shown.join("\n  ") + &more)
+}

@@ -226,6 +226,9 @@ impl Plan {
             ("max.incremental.fetch.session.cache.slots", pick(rng, &[0, 1_000, 1_000])),
         ];
         let mut statics: Values = numbers.into_iter().map(|(key, value)| (key.to_owned(), value.to_string())).collect();
+        if self.far_nodes > 0 {
+            statics.insert("transaction.state.log.replication.factor".to_owned(), voters.len().to_string());
+        }
         if self.has(Feature::Rules) {
             statics.extend(
                 [

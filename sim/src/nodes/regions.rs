@@ -2,6 +2,8 @@
 //! take records; the line returns, and the old region keeps its tail until that is cut. Then the same the other way round,
 //! and last a change of parts with the line whole.
 
+mod job;
+
 use super::actor::{Actor, PATIENCE_MS};
 use super::nemesis;
 use super::scene::Scene;
@@ -43,6 +45,8 @@ struct Shared {
     /// No write begins, and so many are under way.
     is_paused: Cell<bool>,
     writing: Cell<u32>,
+    /// Where the exactly-once job runs.
+    job_side: Cell<Option<usize>>,
 }
 
 pub(super) async fn tell(mut me: Actor) -> Checked {
@@ -65,6 +69,8 @@ pub(super) async fn tell(mut me: Actor) -> Checked {
     for side in [0, 1] {
         Actor::spawn(&scene, &format!("the writer of region {side}"), |me| write(me, side, Rc::clone(&shared)));
     }
+    Actor::spawn(&scene, "the job", |me| job::run(me, Rc::clone(&shared)));
+    Actor::spawn(&scene, "the auditor", |me| job::audit(me, Rc::clone(&shared)));
     Actor::spawn(&scene, "the nemesis", nemesis::strike);
     me.sleep_about(1_000).await;
     set(&mut me, 1, &[(ROLE, "follower"), (PEER, &addresses(&scene, 0))], RegionRole::follows).await?;
@@ -102,15 +108,24 @@ fn addresses(scene: &Scene, side: usize) -> String {
 /// The region `first` is followed, through faults and an outage of the line.
 async fn follow(me: &mut Actor, first: usize, shared: &Shared) -> Checked {
     let (scene, second) = (Rc::clone(&me.scene), 1 - first);
+    shared.job_side.set(Some(first));
+    change_retention(me, first).await?;
     me.sleep(scene.plan.seconds * 100).await;
     line(&scene, |link| link.is_cut = true);
     let outage_ms = me.pick(&[100, 2_000, 12_000]);
+    change_retention(me, first).await?;
     me.sleep(outage_ms).await;
     line(&scene, |link| link.is_cut = false);
     me.sleep_about(1_000).await;
     rest(me, shared).await;
     let log = level(me).await?;
     has_all(&log, shared, first)?;
+    me.until(PATIENCE_MS, |scene| {
+        let retention = [0, 1].map(|side| Some(image(scene, side)?.topic(TOPIC)?.settings.retention_ms));
+        ensure!(retention[0] == retention[1], "settings differ: retention.ms is {retention:?}");
+        Ok(())
+    })
+    .await?;
     let deadline = me.now().plus_millis(PATIENCE_MS);
     loop {
         let offsets = [committed(me, first).await?, committed(me, second).await?];
@@ -121,9 +136,14 @@ async fn follow(me: &mut Actor, first: usize, shared: &Shared) -> Checked {
         me.sleep(300).await;
     }
     // To the follower, an offset beyond the end is like one whose records are still on their way.
-    let end = log.keys().filter(|(partition, _)| *partition == 0).count() as i64;
-    for (offset, copy) in [(0, 0), (end + 1_000, end), (end, end)] {
-        while committed(me, first).await? != Some(offset) || committed(me, second).await? != Some(copy) {
+    for step in 0..3 {
+        loop {
+            // The marker of a transaction that times out can still move the end.
+            let end = whole(me, first).await?.keys().filter(|(partition, _)| *partition == 0).count() as i64;
+            let (offset, copy) = [(0, 0), (end + 1_000, end), (end, end)][step];
+            if committed(me, first).await? == Some(offset) && committed(me, second).await? == Some(copy) {
+                break;
+            }
             ensure!(me.now() < deadline, "offset ahead: region {second} does not come to {copy} for {offset}");
             commit(me, first, offset).await?;
             me.sleep(500).await;
@@ -175,6 +195,7 @@ async fn change_parts(me: &mut Actor, old: usize, shared: &Shared) -> Checked {
         Ok(())
     })
     .await?;
+    shared.job_side.set(None);
     me.sleep(4_000).await;
     rest(me, shared).await;
     let (kept, taken) = (whole(me, old).await?, whole(me, new).await?);
@@ -198,6 +219,15 @@ async fn change_parts(me: &mut Actor, old: usize, shared: &Shared) -> Checked {
     shared.is_read_only[old].set(true);
     go_on(&scene, shared);
     Ok(())
+}
+
+/// The value is too large for anything to expire.
+async fn change_retention(me: &mut Actor, side: usize) -> Checked {
+    let value = Some(((1 << 40) + me.rng.below(1_000)).to_string().into());
+    let configs = vec![AlterableConfig { name: "retention.ms".into(), config_operation: 0, value }];
+    let resources = vec![AlterConfigsResource { resource_type: 2, resource_name: TOPIC.into(), configs }];
+    let to = me.pick(&ids(&me.scene, side));
+    me.ask(to, 1, &IncrementalAlterConfigsRequest { resources, validate_only: false }).await.map(drop)
 }
 
 /// Writes to a region whatever its role is, and commits how far that has got.
@@ -441,9 +471,11 @@ async fn read(me: &mut Actor, side: usize) -> Checked<Option<Log>> {
     Ok(Some(log))
 }
 
-async fn coordinator(me: &mut Actor, side: usize) -> Checked<Option<i32>> {
+async fn find_coordinator(me: &mut Actor, side: usize, key: &str, key_type: i8) -> Checked<Option<i32>> {
     let to = me.pick(&ids(&me.scene, side));
-    let Some(answer) = me.ask(to, 3, &FindCoordinatorRequest { key: GROUP.into(), ..Default::default() }).await? else {
+    let Some(answer) =
+        me.ask(to, 3, &FindCoordinatorRequest { key: key.into(), key_type, ..Default::default() }).await?
+    else {
         return Ok(None);
     };
     let found = answer.read::<FindCoordinatorRequest<'_>>(WHO)?;
@@ -451,7 +483,7 @@ async fn coordinator(me: &mut Actor, side: usize) -> Checked<Option<i32>> {
 }
 
 async fn commit(me: &mut Actor, side: usize, committed_offset: i64) -> Checked {
-    let Some(to) = coordinator(me, side).await? else { return Ok(()) };
+    let Some(to) = find_coordinator(me, side, GROUP, 0).await? else { return Ok(()) };
     let partitions = vec![OffsetCommitRequestPartition { committed_offset, ..Default::default() }];
     let topics = vec![OffsetCommitRequestTopic { name: TOPIC.into(), partitions, ..Default::default() }];
     me.ask(to, 8, &OffsetCommitRequest { group_id: GROUP.into(), topics, ..Default::default() }).await.map(drop)
@@ -459,7 +491,7 @@ async fn commit(me: &mut Actor, side: usize, committed_offset: i64) -> Checked {
 
 /// The group's offset in a region, if its coordinator says it.
 async fn committed(me: &mut Actor, side: usize) -> Checked<Option<i64>> {
-    let Some(to) = coordinator(me, side).await? else { return Ok(None) };
+    let Some(to) = find_coordinator(me, side, GROUP, 0).await? else { return Ok(None) };
     let topics = Some(vec![OffsetFetchRequestTopic { name: TOPIC.into(), partition_indexes: vec![0] }]);
     let Some(answer) =
         me.ask(to, 7, &OffsetFetchRequest { group_id: GROUP.into(), topics, ..Default::default() }).await?

@@ -169,7 +169,9 @@ impl Broker {
         let upstream = format!("quic://{}", self.address);
         self.address.set_port(free_port().map_err(|e| BrokerError::file(Path::new("a free port on 127.0.0.1"), e))?);
         let (program, listen) = (tools.ringlog.display().to_string(), self.address.to_string());
-        let words = [&program, "gateway", "--listen", &listen, "--upstream", &upstream].map(str::to_owned);
+        let state = self.folder().join("gateway").display().to_string();
+        let words = [&program, "gateway", "--state-dir", &state, "--listen", &listen, "--upstream", &upstream]
+            .map(str::to_owned);
         self.gateway =
             Some(spawn(&confined(words.into(), cpu, None), &self.folder.path().join("gateway.log"), "the gateway")?);
         self.wait_for_port()

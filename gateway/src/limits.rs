@@ -37,7 +37,7 @@ pub(crate) const LEASE_RENEWAL_S: u64 = 3600;
 
 /// The ping interval of an idle connection. Only a packet provokes the ICMP message that reveals a killed broker.
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(1);
-/// ICMP is unauthenticated, so it counts only if the broker then stays silent for a round trip plus this, which covers a delayed ACK.
+/// ICMP is unauthenticated, so it counts only if the broker then leaves a ping unanswered. This covers a delayed ACK.
 pub(crate) const REFUSAL_GRACE: Duration = Duration::from_millis(50);
 /// The pause after a full send buffer, if there is no file descriptor left to wait with.
 pub(crate) const SEND_AGAIN: Duration = Duration::from_millis(1);

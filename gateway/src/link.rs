@@ -306,7 +306,7 @@ async fn handshake(
 async fn close_when_refused(connection: quinn::Connection, udp: Arc<Udp>, address: Address) {
     while udp.refused().await.is_ok() {
         let received = connection.stats().udp_rx.datagrams;
-        sleep(connection.rtt() + REFUSAL_GRACE).await;
+        sleep(KEEP_ALIVE + connection.rtt() * 2 + REFUSAL_GRACE).await;
         if connection.stats().udp_rx.datagrams == received && connection.close_reason().is_none() {
             log_loss(&address, PORT_CLOSED);
             return connection.close(code(CloseCode::NoError), b"");

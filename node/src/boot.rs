@@ -211,7 +211,7 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     match shards.serve() {
         Ok(contents) => {
             if let Some((probes, stages)) = shards.observed.take() {
-                observed.attach(&config, &settings, probes, stages);
+                observed.attach_with(&config, &settings, probes, shards.supplements.clone(), stages);
             }
             if config.is_in_kafkas_place {
                 print(&format!("{}\n", report.in_kafkas_words()));
@@ -304,6 +304,9 @@ fn settings(
         }
     }
     config.security.fill(&mut broker.security);
+    broker.security.region_login = crate::config::protection::Security::region_login(&broker.statics)
+        .map_err(|error| std::io::Error::other(error.why))
+        .map_err(system("read region.sasl.jaas.config"))?;
     broker.security.first_users =
         first_users::read(&config.data_dirs).map_err(system("read the users of --add-scram"))?;
     broker.security.kafkas_first_users = first_users::of_kafka(&config.data_dirs, config.cluster.is_none());

@@ -97,6 +97,7 @@ pub struct Shard {
     start_trouble: Option<String>,
     /// Where operators look.
     probes: Option<Receiver<crate::metrics::Probe>>,
+    pub(crate) supplement: crate::metrics::SupplementSlot,
     pushes: Option<SyncSender<Box<broker::api::telemetry::Pushed>>>,
 }
 
@@ -140,6 +141,7 @@ impl Shard {
             outside: Box::new(drop),
             start_trouble: None,
             probes: None,
+            supplement: Arc::default(),
             pushes: None,
         };
         let now = shard.clock(shard.io.now());

@@ -12,7 +12,7 @@ use crate::driver::{self, Kind, OpenError, Rings};
 use crate::endpoints::{Bound, ControllerSockets, ShardSockets};
 use crate::links::{self, Links};
 use crate::live::{Live, Outside};
-use crate::metrics::Probe;
+use crate::metrics::{Probe, SupplementSlot};
 use crate::output;
 use crate::quic::{Linking, Quic};
 use crate::recover::{self, Found, RecoverError};
@@ -146,6 +146,7 @@ pub struct Shards {
     /// The highest producer id in any log.
     producer_id: Option<i64>,
     live: Live,
+    pub(crate) supplements: Vec<SupplementSlot>,
     /// How each is asked for its counts, and how far all are; once they are up.
     pub observed: Option<(Vec<crate::metrics::Way>, Arc<Stages>)>,
     /// What the driver said of itself.
@@ -216,6 +217,7 @@ impl Shards {
             ending: None,
             producer_id: None,
             live: settings.live.clone(),
+            supplements: Vec::new(),
             observed: None,
             caps: Caps::default(),
         };
@@ -225,8 +227,11 @@ impl Shards {
             let (to_shard, inbox) = channel();
             let (probe, probed) = channel();
             probes.push(probe);
+            let supplement = SupplementSlot::default();
+            shards.supplements.push(Arc::clone(&supplement));
             let member = Member {
                 probed,
+                supplement,
                 shard,
                 settings: settings.clone(),
                 links,
@@ -439,6 +444,7 @@ struct Member {
     linking: Option<Linking>,
     inbox: Receiver<Order>,
     probed: Receiver<Probe>,
+    supplement: SupplementSlot,
     to_main: Sender<Report>,
 }
 
@@ -453,7 +459,8 @@ impl Member {
     }
 
     fn work(self) -> Result<(), ShardsError> {
-        let Member { shard, settings, links, sockets, controller, quic, linking, inbox, probed, to_main } = self;
+        let Member { shard, settings, links, sockets, controller, quic, linking, inbox, probed, supplement, to_main } =
+            self;
         if let Some(cores) = &settings.cores
             && let Err(error) = sys::pin_to(cores[shard])
         {
@@ -485,6 +492,7 @@ impl Member {
         let outside = to_main.clone();
         // Main is gone only when the process is.
         shard.tell_outside(move |change| drop(outside.send(Report::Outside(change))));
+        shard.supplement = supplement;
         shard.observe(probed, settings.pushes.clone());
         if settings.share_connections {
             shard.share_connections();

@@ -87,6 +87,27 @@ impl Client {
         Ok(Client { settings, way, connections, home, brokers: BTreeMap::new(), endpoints: Endpoints::Brokers })
     }
 
+    /// Connects to all bootstrap addresses at once, each with the full timeout. Yields the outcomes as they arrive.
+    pub(crate) fn connect_each(settings: &Settings) -> std::sync::mpsc::Receiver<Result<Client, Error>> {
+        let (sender, outcomes) = std::sync::mpsc::channel();
+        if settings.quic.is_some() {
+            _ = sender.send(Client::connect(settings.clone()));
+            return outcomes;
+        }
+        for address in &settings.bootstrap {
+            let (sender, mut single) = (sender.clone(), settings.clone());
+            let all = std::mem::replace(&mut single.bootstrap, vec![address.clone()]);
+            std::thread::spawn(move || {
+                let mut outcome = Client::connect(single);
+                if let Ok(client) = &mut outcome {
+                    client.settings.bootstrap = all;
+                }
+                _ = sender.send(outcome);
+            });
+        }
+        outcomes
+    }
+
     /// What the client was made with.
     pub fn settings(&self) -> &Settings {
         &self.settings

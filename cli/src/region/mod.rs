@@ -17,7 +17,7 @@ use primary::{HOW_TO_REACH, Primary, PrimaryArgs};
 use state::{PEER, PEER_ID, ROLE, State, TROUBLE};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use verify::ExtraTopics;
+use verify::Tolerance;
 
 /// Pause between two looks at a region that is expected to change.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -109,8 +109,8 @@ pub fn run(args: &RegionArgs, io: &mut Io<'_>) -> Outcome {
             if state.is_well() { Ok(()) } else { Err(Failure::failed("")) }
         }
         RegionCommand::Switchover { cluster, primary, keep_extra_topics } => {
-            let extra = if *keep_extra_topics { ExtraTopics::Keep } else { ExtraTopics::Refuse };
-            promote(cluster, primary, Promotion::Switchover(extra), io)
+            let tolerance = if *keep_extra_topics { Tolerance::ExtraTopics } else { Tolerance::Strict };
+            promote(cluster, primary, Promotion::Switchover(tolerance), io)
         }
         RegionCommand::Failover { cluster, primary, force: true } => promote(cluster, primary, Promotion::Forced, io),
         RegionCommand::Promote { cluster, primary, force: true } => promote(cluster, primary, Promotion::Either, io),
@@ -123,7 +123,7 @@ pub fn run(args: &RegionArgs, io: &mut Io<'_>) -> Outcome {
 /// How a region may become the primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Promotion {
-    Switchover(ExtraTopics),
+    Switchover(Tolerance),
     Failover,
     /// A switchover if the primary responds, else a failover.
     Either,
@@ -140,17 +140,19 @@ fn promote(cluster: &ClusterArgs, primary: &PrimaryArgs, how: Promotion, io: &mu
                 .hint("--force makes it writable again"))
         }
         // If the follower has been promoted meanwhile, both regions would take records.
-        Promotion::Switchover(_) if state.yields() => {
-            match State::of(&mut *alive(primary.reach(cluster, &state, io)?)?)? {
-                other if other.follows() => switchover::take_back(client, io),
-                _ => Err(Failure::failed("not promoted: the other region is already the primary")
-                    .hint("make this one its follower with `ringlog region add`, then switch over")),
+        Promotion::Switchover(_) | Promotion::Either if state.yields() => {
+            match primary.reach(cluster, &state, io)? {
+                Primary::Silent(_) if how == Promotion::Either => {
+                    io.notice("the other region does not respond; make sure that it was not promoted")
+                }
+                other => switchover::check_still_follows(client, &mut *alive(other)?)?,
             }
+            switchover::take_back(client, io)
         }
         _ if state.yields() => switchover::take_back(client, io),
         _ if !state.follows() => Err(Failure::failed("this region is already writable, and follows no other")),
-        Promotion::Switchover(extra) => {
-            switchover::run(client, &mut *alive(primary.reach(cluster, &state, io)?)?, extra, io)
+        Promotion::Switchover(tolerance) => {
+            switchover::run(client, &mut *alive(primary.reach(cluster, &state, io)?)?, tolerance, io)
         }
         Promotion::Failover => {
             failover::check_known(&state)?;
@@ -158,7 +160,7 @@ fn promote(cluster: &ClusterArgs, primary: &PrimaryArgs, how: Promotion, io: &mu
             failover::run(client, state, primary, io)
         }
         Promotion::Either => match primary.reach(cluster, &state, io)? {
-            Primary::Alive(mut primary) => switchover::run(client, &mut primary, ExtraTopics::Keep, io),
+            Primary::Alive(mut primary) => switchover::run(client, &mut primary, Tolerance::LaterStarts, io),
             other => failover::run(client, state, other, io),
         },
         Promotion::Forced => failover::force(client, state, io),

@@ -1,7 +1,7 @@
 //! Reaching the primary from the command, and telling a dead one from one that rejects the command.
 
 use super::state::{PEER_ID, State};
-use crate::client::{Client, Error, Topics};
+use crate::client::{Cause, Client, Error, Topics};
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::io::Io;
@@ -42,26 +42,21 @@ pub(super) enum Primary {
 impl PrimaryArgs {
     pub(super) fn reach(&self, cluster: &ClusterArgs, state: &State, io: &mut Io<'_>) -> Result<Primary, Failure> {
         let addresses = self.from.clone().unwrap_or_else(|| state.peer_addresses().join(","));
-        let (mut settings, _) = args_for(&addresses, self.from_config.as_ref(), cluster).settings(io, &[])?;
-        let mut silence = Failure::failed("the other region's quorum does not respond");
-        for _ in 0..ATTEMPTS_MAX {
-            let mut client = match Client::connect(settings.clone()) {
-                Ok(client) => client,
-                Err(error) => return Ok(classify(error)),
-            };
-            let address = client.home()?.address().clone();
-            match check_quorum(&mut client, state).map_err(classify) {
-                Ok(()) => return Ok(Primary::Alive(Box::new(client))),
-                Err(Primary::Silent(failure)) => silence = failure,
-                Err(rejects) => return Ok(rejects),
+        let (settings, _) = args_for(&addresses, self.from_config.as_ref(), cluster).settings(io, &[])?;
+        let mut verdict = Primary::Silent(Failure::failed("the other region's quorum does not respond"));
+        let mut attempts = 0;
+        for outcome in Client::connect_each(&settings) {
+            attempts += usize::from(outcome.is_ok());
+            match outcome.and_then(|mut client| check_quorum(&mut client, state).map(|()| client)) {
+                Ok(client) => return Ok(Primary::Alive(Box::new(client))),
+                Err(error) if matches!(verdict, Primary::Silent(_)) => verdict = classify(error),
+                Err(_) => {}
             }
-
-            settings.bootstrap.retain(|other| *other != address);
-            if settings.bootstrap.is_empty() {
+            if attempts == ATTEMPTS_MAX {
                 break;
             }
         }
-        Ok(Primary::Silent(silence))
+        Ok(verdict)
     }
 }
 
@@ -72,8 +67,12 @@ pub(super) fn args_for(addresses: &str, config: Option<&PathBuf>, cluster: &Clus
 }
 
 fn classify(error: Error) -> Primary {
+    // A load balancer accepts connections for dead brokers, and closes them during the TLS or SASL handshake.
+    let is_eof =
+        |cause: &Cause| matches!(cause, Cause::Security(it) if it.to_string().contains("closed the connection"));
+    let is_closed = matches!(&error, Error::Unreachable(it) if it.attempts.iter().all(|(_, cause)| is_eof(cause)));
     let failure = Failure::from(error);
-    if failure.exit == Exit::Denied { Primary::Rejects(failure) } else { Primary::Silent(failure) }
+    if failure.exit == Exit::Denied && !is_closed { Primary::Rejects(failure) } else { Primary::Silent(failure) }
 }
 
 fn check_quorum(client: &mut Client, state: &State) -> Result<(), Error> {

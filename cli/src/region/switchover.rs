@@ -2,7 +2,7 @@
 
 use super::failover::FORCE;
 use super::state::{self, PEER, PEER_ID, ROLE, State};
-use super::verify::{self, Differences, ExtraTopics};
+use super::verify::{self, Differences, Tolerance};
 use super::{PATIENCE, PAUSE, watch};
 use crate::client::{Client, Topics};
 use crate::failure::{Failure, Outcome};
@@ -16,10 +16,18 @@ const STALE: Duration = Duration::from_secs(2);
 /// Differences that are printed.
 const SHOWN_MAX: usize = 10;
 
-pub(super) fn run(client: &mut Client, primary: &mut Client, extra: ExtraTopics, io: &mut Io<'_>) -> Outcome {
-    preflight(client, primary, extra).map_err(|failure| refusal(&failure).hint("nothing was changed").hint(FORCE))?;
+pub(super) fn run(client: &mut Client, primary: &mut Client, tolerance: Tolerance, io: &mut Io<'_>) -> Outcome {
+    let (here, before) = (client.metadata(Topics::None)?, State::of(primary)?);
+    check_no_third(&before, here.id.as_deref())?;
+    preflight(client, primary, tolerance).map_err(|failure| {
+        // An interrupted run has left both regions read-only.
+        if before.yields() {
+            give_back(primary, &failure)
+        } else {
+            refusal(&failure).hint("nothing was changed").hint(FORCE)
+        }
+    })?;
 
-    let here = client.metadata(Topics::None)?;
     let own: Vec<String> = here.brokers.iter().map(|broker| broker.address.to_string()).collect();
     let values = [(ROLE, "yielding"), (PEER, &own.join(",")), (PEER_ID, here.id.as_deref().unwrap_or_default())];
     state::set(primary, &values).map_err(|failure| {
@@ -27,7 +35,11 @@ pub(super) fn run(client: &mut Client, primary: &mut Client, extra: ExtraTopics,
             .hint("after a timeout it may be read-only all the same; check `ringlog region status` there")
     })?;
     io.notice("the other region is read-only; waiting for its last records. If you interrupt this, run it again");
-    let equal = await_equal(client, primary, extra).map_err(|failure| give_back(primary, &failure))?;
+    let equal = await_equal(client, primary, tolerance);
+    // Another follower's switchover may have begun at the same time.
+    let after = State::of(primary);
+    after.iter().try_for_each(|after| check_no_third(after, here.id.as_deref()))?;
+    let equal = equal.and_then(|equal| after.map(|_| equal)).map_err(|failure| give_back(primary, &failure))?;
     equal.notices.iter().for_each(|notice| io.notice(notice));
 
     state::set(client, &[(ROLE, "promoted")])
@@ -42,6 +54,28 @@ pub(super) fn run(client: &mut Client, primary: &mut Client, extra: ExtraTopics,
     Ok(writeln!(io.out, "nothing is lost; the other region is read-only, but does not replicate this one yet")?)
 }
 
+/// Fails if the `other` region follows or yields to a third cluster, which would be writable too.
+fn check_no_third(other: &State, own_id: Option<&str>) -> Outcome {
+    match other.value(PEER_ID) {
+        Some(third) if Some(third) != own_id && (other.follows() || other.yields()) => {
+            let relation = if other.follows() { "follows" } else { "is switching over to" };
+            Err(Failure::failed(format!("not promoted: the other region {relation} cluster {third}"))
+                .hint("make this region that cluster's follower with `ringlog region add`, then switch over"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Fails if the `follower` of an interrupted switchover has been promoted meanwhile.
+pub(super) fn check_still_follows(client: &mut Client, follower: &mut Client) -> Outcome {
+    let other = State::of(follower)?;
+    if !other.follows() {
+        return Err(Failure::failed("not promoted: the other region is already the primary")
+            .hint("make this one its follower with `ringlog region add`, then switch over"));
+    }
+    check_no_third(&other, client.metadata(Topics::None)?.id.as_deref())
+}
+
 /// Makes a primary writable again after an interrupted switchover. Its controller then finds its follower where it was.
 pub(super) fn take_back(client: &mut Client, io: &mut Io<'_>) -> Outcome {
     state::set(client, &[(ROLE, "promoted")])?;
@@ -50,12 +84,12 @@ pub(super) fn take_back(client: &mut Client, io: &mut Io<'_>) -> Outcome {
 }
 
 /// Finds what waiting cannot fix, before the primary stops taking records.
-fn preflight(client: &mut Client, primary: &mut Client, extra: ExtraTopics) -> Outcome {
+fn preflight(client: &mut Client, primary: &mut Client, tolerance: Tolerance) -> Outcome {
     let begun = Instant::now();
     loop {
-        let obstacles = verify::compare(client, primary, extra)?.obstacles;
+        let obstacles = verify::compare(client, primary, tolerance)?.obstacles;
         if obstacles.is_empty() {
-            return Ok(());
+            return [client, primary].into_iter().try_for_each(verify::check_settings_readable);
         } else if begun.elapsed() > STALE {
             return Err(listed(&obstacles));
         }
@@ -64,10 +98,11 @@ fn preflight(client: &mut Client, primary: &mut Client, extra: ExtraTopics) -> O
 }
 
 /// Waits for as long as the differences shrink.
-fn await_equal(client: &mut Client, primary: &mut Client, extra: ExtraTopics) -> Result<Differences, Failure> {
+fn await_equal(client: &mut Client, primary: &mut Client, tolerance: Tolerance) -> Result<Differences, Failure> {
     let (mut least, mut progressed, mut was_equal) = ((u64::MAX, 0), Instant::now(), false);
     loop {
-        let failure = match verify::check_read_only(primary).and_then(|()| verify::compare(client, primary, extra)) {
+        let failure = match verify::check_read_only(primary).and_then(|()| verify::compare(client, primary, tolerance))
+        {
             Ok(found) if found.obstacles.is_empty() && found.pending.is_empty() => {
                 if std::mem::replace(&mut was_equal, true) {
                     return Ok(found);

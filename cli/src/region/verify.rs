@@ -23,11 +23,14 @@ type Offsets = BTreeMap<(String, i32), i64>;
 /// By key: the value, and whether it is an override.
 type Settings = BTreeMap<String, (String, bool)>;
 
-/// What a switchover does about topics that only the follower has.
+/// The differences that a switchover accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ExtraTopics {
-    Refuse,
-    Keep,
+pub(super) enum Tolerance {
+    Strict,
+    /// Topics that only the follower has.
+    ExtraTopics,
+    /// Also logs that start later in the follower, since followers of release 19c43844 applied retention themselves.
+    LaterStarts,
 }
 
 /// The result of one comparison.
@@ -58,12 +61,23 @@ pub(super) fn check_read_only(primary: &mut Client) -> Outcome {
     }
 }
 
+/// Fails without DESCRIBE_CONFIGS on a topic, which [`compare`] notices only once no records are missing.
+pub(super) fn check_settings_readable(client: &mut Client) -> Outcome {
+    let cluster = client.metadata(Topics::All)?;
+    let topics: Vec<_> = cluster.topics.iter().filter(|it| !it.is_internal).collect();
+    Ok(topics.chunks(BATCH).try_for_each(|topics| settings(client, topics).map(drop))?)
+}
+
 /// The follower is read first throughout, so it never appears to be ahead of a primary that is still changing.
-pub(super) fn compare(follower: &mut Client, primary: &mut Client, extra: ExtraTopics) -> Result<Differences, Failure> {
+pub(super) fn compare(
+    follower: &mut Client,
+    primary: &mut Client,
+    tolerance: Tolerance,
+) -> Result<Differences, Failure> {
     let (state, mut found) = (State::of(follower)?, Differences::default());
     let (here, there) = (follower.metadata(Topics::All)?, primary.metadata(Topics::All)?);
     found.check_replication(&state, &there);
-    let shared = found.compare_topics(&here, &there, extra);
+    let shared = found.compare_topics(&here, &there, tolerance);
     if !found.obstacles.is_empty() {
         return Ok(found);
     }
@@ -79,7 +93,7 @@ pub(super) fn compare(follower: &mut Client, primary: &mut Client, extra: ExtraT
         let is_compared = state.copy(&place.0, place.1).is_some_and(|copy| copy.peer_end.is_some());
         match [&own_starts, &own_ends, &starts, &stable, &ends].map(|offsets| offsets.get(&place).copied()) {
             [Some(own_start), Some(own_end), Some(start), Some(stable), Some(end)] => {
-                found.compare_log(&name, (own_start, own_end), (start, end));
+                found.compare_log(&name, (own_start, own_end), (start, end), tolerance);
                 found
                     .pending
                     .extend((stable < end).then(|| format!("{name} has an open transaction at offset {stable}")));
@@ -112,11 +126,13 @@ impl Differences {
         if !state.has_begun() || (!state.copies.is_empty() && state.copies.iter().all(|copy| copy.is_cut_off())) {
             self.obstacles.push("this region's nodes do not reach the other region".to_owned());
         }
-        self.obstacles.extend(state.problems().filter(|text| text.contains(" not copied")).map(str::to_owned));
+        let is_obstacle = |text: &&str| text.contains(" not copied") || text.contains("this region needs");
+        self.obstacles.extend(state.problems().filter(is_obstacle).map(str::to_owned));
 
         let visible: usize = there.topics.iter().filter(|it| !it.is_internal).map(|it| it.partitions.len()).sum();
         if state.report().is_some_and(|report| report.partitions > visible as u64) {
-            self.pending.push("this command lacks DESCRIBE on some of the other region's topics".to_owned());
+            let text = "this command lacks DESCRIBE on some of the other region's topics, or one was just deleted";
+            self.obstacles.push(text.to_owned());
         }
         let coordinators = there.topic("__consumer_offsets").into_iter().flat_map(|topic| &topic.partitions);
         for offline in coordinators.filter(|partition| partition.leader.is_none()) {
@@ -125,14 +141,14 @@ impl Differences {
     }
 
     /// Returns the primary's topics that the follower has with all their partitions.
-    fn compare_topics<'a>(&mut self, here: &Cluster, there: &'a Cluster, extra: ExtraTopics) -> Vec<&'a Topic> {
+    fn compare_topics<'a>(&mut self, here: &Cluster, there: &'a Cluster, tolerance: Tolerance) -> Vec<&'a Topic> {
         for Topic { name, .. } in here.topics.iter().filter(|it| !it.is_internal && there.topic(&it.name).is_none()) {
             let fact = format!("the other region has deleted topic {name}, or never had it");
-            match extra {
-                ExtraTopics::Refuse => {
+            match tolerance {
+                Tolerance::Strict => {
                     self.obstacles.push(format!("{fact}; delete it here, or pass --keep-extra-topics"))
                 }
-                ExtraTopics::Keep => {
+                Tolerance::ExtraTopics | Tolerance::LaterStarts => {
                     self.notices.push(format!("{fact}; it is replicated back there unless you delete it"))
                 }
             }
@@ -151,9 +167,15 @@ impl Differences {
         shared
     }
 
-    fn compare_log(&mut self, name: &str, (own_start, own_end): (i64, i64), (start, end): (i64, i64)) {
+    fn compare_log(
+        &mut self,
+        name: &str,
+        (own_start, own_end): (i64, i64),
+        (start, end): (i64, i64),
+        tolerance: Tolerance,
+    ) {
         let starts = || format!("{name} starts at offset {own_start} here and at {start} there");
-        if own_start > start {
+        if own_start > start && tolerance != Tolerance::LaterStarts {
             let fix = "delete the topic here to replicate it again, or delete those records there";
             self.obstacles.push(format!("{}; {fix}", starts()));
         } else if own_end != end {
@@ -161,6 +183,8 @@ impl Differences {
             self.pending.push(format!("{name} ends at offset {own_end} here and at {end} there"));
         } else if own_start < start {
             self.pending.push(starts());
+        } else if own_start > start {
+            self.notices.push(format!("{}; the records between have expired here, and will there", starts()));
         }
     }
 
@@ -290,7 +314,10 @@ mod tests {
         for (own, expected) in
             [((5, 9), (0, 0)), ((5, 8), (0, 1)), ((5, 10), (0, 1)), ((4, 9), (0, 1)), ((6, 9), (1, 0))]
         {
-            assert_eq!(check(|it| it.compare_log("t-0", own, (5, 9))), expected, "{own:?}");
+            assert_eq!(check(|it| it.compare_log("t-0", own, (5, 9), Tolerance::Strict)), expected, "{own:?}");
+        }
+        for (own, expected) in [((6, 9), (0, 0)), ((6, 8), (0, 1))] {
+            assert_eq!(check(|it| it.compare_log("t-0", own, (5, 9), Tolerance::LaterStarts)), expected, "{own:?}");
         }
     }
 

@@ -34,8 +34,6 @@ pub struct Security {
     pub to_brokers: Protection,
     /// What it shows to controllers.
     pub to_controllers: Protection,
-    /// Its SASL credentials for another region, if they differ from those for brokers.
-    pub region_login: Option<Arc<Credentials>>,
 }
 
 /// TLS of one listener.
@@ -61,12 +59,21 @@ impl Security {
         self.certified.iter().find(|it| it.name == name)?.acceptor.clone()
     }
 
+    /// The credentials for another region: `region.sasl.*`, read as a client's `sasl.*`.
+    pub(crate) fn region_login(values: &Values) -> Result<Option<Arc<Credentials>>, SettingError> {
+        let Some(jaas) = values.get(REGION_JAAS) else { return Ok(None) };
+        let mechanism = values.get(REGION_MECHANISM).or(values.get("sasl.mechanism.inter.broker.protocol"));
+        let mut values = values.clone();
+        values.insert("sasl.jaas.config".to_owned(), jaas.clone());
+        values.extend(mechanism.map(|name| ("sasl.mechanism".to_owned(), name.clone())));
+        Ok(Some(Arc::new(Credentials::of_client(Keys::new(&values))?)))
+    }
+
     /// Tells the broker.
     pub fn fill(&self, settings: &mut SecuritySettings) {
         settings.listeners.clone_from(&self.listeners);
         (settings.broker_login, settings.controller_login) =
             (self.to_brokers.login.clone(), self.to_controllers.login.clone());
-        settings.region_login.clone_from(&self.region_login);
         settings.node_user = self.to_controllers.login.as_ref().and_then(|login| login.as_user());
     }
 }
@@ -146,25 +153,13 @@ pub(super) fn plan(
         };
         read().map_err(|SettingError { key, why }| from.unfit(&key, why))?;
     }
-    security.region_login = region_login(from, &values)?;
+    Security::region_login(&values).map_err(|SettingError { key, why }| {
+        from.unfit([REGION_JAAS, REGION_MECHANISM].into_iter().find(|own| own.ends_with(&key)).unwrap_or(&key), why)
+    })?;
     warnings.dedup();
     notices.extend(warnings.into_iter().map(|SettingError { key, why }| from.warning(&key, why)));
     warn_of_access(from, &SecuritySettings::new(&values), &security, notices);
     Ok(security)
-}
-
-/// Reads `region.sasl.*` as a client's `sasl.*`.
-fn region_login(from: &Gathered, values: &Values) -> Result<Option<Arc<Credentials>>, ConfigError> {
-    let Some(jaas) = values.get(REGION_JAAS) else { return Ok(None) };
-    let mechanism = values.get(REGION_MECHANISM).or(values.get("sasl.mechanism.inter.broker.protocol"));
-    let mut values = values.clone();
-    values.insert("sasl.jaas.config".to_owned(), jaas.clone());
-    values.extend(mechanism.map(|name| ("sasl.mechanism".to_owned(), name.clone())));
-
-    let credentials = Credentials::of_client(Keys::new(&values)).map_err(|SettingError { key, why }| {
-        from.unfit([REGION_JAAS, REGION_MECHANISM].into_iter().find(|own| own.ends_with(&key)).unwrap_or(&key), why)
-    })?;
-    Ok(Some(Arc::new(credentials)))
 }
 
 /// Refuses keys for a listener that no node can have. The same file may be given to nodes with other listeners.

@@ -1,6 +1,6 @@
 //! The metrics of this node: by our names, and by those that Strimzi's rules give Kafka's beans. docs/metrics.md lists them.
 
-use super::probe::{Readings, ShardReading};
+use super::probe::{Readings, ShardReading, Supplement};
 use super::{Observed, Running};
 use broker::counters::{Appended, BOUNDS_US, ReplicaReading, TopicCounts};
 use console::exposition::Kind::{Counter, Gauge, Histogram, Untyped};
@@ -79,7 +79,7 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
         }
     }
     type OfShard = fn(&ShardReading) -> f64;
-    let each: [Family<OfShard>; 20] = [
+    let each: [Family<OfShard>; 18] = [
         ("shard_cpu_seconds_total", Counter, "CPU time of the shard's thread.", |it| it.cpu_seconds),
         ("connections", Gauge, "Open connections of clients and of other brokers.", |it| it.connections as f64),
         ("received_bytes_total", Counter, "Bytes received from clients and brokers.", |it| {
@@ -107,6 +107,14 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
         ("throttled_seconds_total", Counter, "Time that clients were throttled by quotas.", |it| {
             it.counters.throttled_ms as f64 / 1e3
         }),
+        ("memory_wanted_bytes", Gauge, "Memory that disk reads are waiting for.", |it| it.memory_bytes[2] as f64),
+    ];
+    for (name, kind, help, value) in each {
+        out.family(&format!("ringlog_{name}"), kind, help);
+        readings.shards.iter().enumerate().for_each(|(shard, it)| _ = out.series(&[("shard", &shard)], value(it)));
+    }
+    type OfSupplement = fn(&Supplement) -> f64;
+    let each: [Family<OfSupplement>; 2] = [
         (
             "set_aside_records_total",
             Counter,
@@ -116,11 +124,10 @@ pub(super) fn ours(readings: &Readings, running: &Running, certificates: &[(Stri
         ("replica_repairs_total", Counter, "Replicas repaired, or verified after a failed read.", |it| {
             it.repairs_completed as f64
         }),
-        ("memory_wanted_bytes", Gauge, "Memory that disk reads are waiting for.", |it| it.memory_bytes[2] as f64),
     ];
     for (name, kind, help, value) in each {
         out.family(&format!("ringlog_{name}"), kind, help);
-        readings.shards.iter().enumerate().for_each(|(shard, it)| _ = out.series(&[("shard", &shard)], value(it)));
+        readings.supplements.iter().enumerate().for_each(|(shard, it)| _ = out.series(&[("shard", &shard)], value(it)));
     }
     for (name, help, is_budget) in [
         ("ringlog_memory_bytes", "Buffer memory in use.", false),

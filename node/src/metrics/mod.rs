@@ -8,6 +8,7 @@ mod summary;
 mod ways;
 
 pub use probe::{Probe, ShardReading, Way};
+pub(crate) use probe::{Supplement, SupplementSlot};
 
 use crate::config::Config;
 use crate::config::console::Port;
@@ -129,7 +130,19 @@ impl Started {
         probes: Vec<probe::Way>,
         stages: Arc<Stages>,
     ) {
-        let (probes, broker): (_, &BrokerSettings) = (Arc::new(Probes(probes)), &settings.broker);
+        self.attach_with(config, settings, probes, Vec::new(), stages);
+    }
+
+    /// The same, with each shard's [`Supplement`].
+    pub(crate) fn attach_with(
+        &self,
+        config: &Config,
+        settings: &crate::shards::ShardSettings,
+        probes: Vec<probe::Way>,
+        supplements: Vec<SupplementSlot>,
+        stages: Arc<Stages>,
+    ) {
+        let (probes, broker): (_, &BrokerSettings) = (Arc::new(Probes(probes, supplements)), &settings.broker);
         let ways = ways::of(config, broker, &probes, settings.data_dirs[0].join(".ringlog/console-token"));
         let budgets = [settings.limits.budget_bytes, settings.log_limits.tail_cache_bytes, settings.cold_bytes];
         let connections_max = settings.live.admission.limits_of(std::net::Ipv4Addr::UNSPECIFIED.into()).0;

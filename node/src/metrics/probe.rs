@@ -11,8 +11,8 @@ use protocol::sickness::Sickness;
 use protocol::{ApiKey, Uuid};
 use std::collections::BTreeMap;
 use std::net::TcpListener;
-use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use transport::Tally;
 
@@ -48,18 +48,28 @@ pub struct ShardReading {
     /// What connections and tails hold, and what reads from disk wait for.
     pub memory_bytes: [usize; 3],
     pub cpu_seconds: f64,
-    pub is_stranded: bool,
-    pub records_set_aside: u64,
-    pub repairs_completed: u64,
-    pub regions: Vec<protocol::region::Report>,
-    pub region_skipped_records: u64,
 }
 
-pub(super) struct Probes(pub(super) Vec<Way>);
+/// Readings that [`ShardReading`] has no field for, since adding one would break its struct literals.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Supplement {
+    pub(crate) is_stranded: bool,
+    pub(crate) records_set_aside: u64,
+    pub(crate) repairs_completed: u64,
+    pub(crate) regions: Vec<protocol::region::Report>,
+    pub(crate) region_skipped_records: u64,
+}
+
+/// A shard updates its slot before it responds to [`Probe::Read`].
+pub(crate) type SupplementSlot = Arc<Mutex<Supplement>>;
+
+pub(super) struct Probes(pub(super) Vec<Way>, pub(super) Vec<SupplementSlot>);
 
 /// Of all shards; at least one.
 pub(super) struct Readings {
     pub(super) shards: Vec<ShardReading>,
+    /// One for each shard.
+    pub(super) supplements: Vec<Supplement>,
     /// Those of topics that the image has.
     pub(super) replicas: Vec<ReplicaReading>,
 }
@@ -100,7 +110,9 @@ impl Probes {
                 replicas.extend(part.into_iter().filter(|it| shards[0].image.topic_by_id(it.key.topic).is_some()));
             }
         }
-        Some(Readings { shards, replicas })
+        let supplement = |shard: usize| Some(self.1.get(shard)?.lock().ok()?.clone());
+        let supplements = (0..shards.len()).map(|shard| supplement(shard).unwrap_or_default()).collect();
+        Some(Readings { shards, supplements, replicas })
     }
 }
 
@@ -121,7 +133,7 @@ impl Readings {
     /// Each way in which a node can be sick: its label, whether it holds, and its description.
     pub(super) fn sickness(&self) -> [(&'static str, bool, &'static str); 5] {
         let health = self.image().health();
-        let is_isolated = health.has_lost_controller && self.shards.iter().any(|shard| shard.is_stranded);
+        let is_isolated = health.has_lost_controller && self.supplements.iter().any(|shard| shard.is_stranded);
         let of = |cause: Sickness| (cause.label(), health.suffers(cause), cause.description());
         [
             of(Sickness::DiskHanging),

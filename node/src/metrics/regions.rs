@@ -12,7 +12,7 @@ const LATE_MS: u64 = 60_000;
 const SHOWN_MAX: usize = 5;
 
 pub(super) fn families(readings: &Readings, out: &mut Exposition<'_>) {
-    let (role, reports) = (readings.image().region_role(), &readings.shards[0].regions);
+    let (role, reports) = (readings.image().region_role(), &readings.supplements[0].regions);
     out.family("ringlog_region_role", Gauge, "This cluster's role in cross-region replication.")
         .series(&[("role", &role.word().unwrap_or("first"))], 1);
     out.family(
@@ -20,7 +20,7 @@ pub(super) fn families(readings: &Readings, out: &mut Exposition<'_>) {
         Counter,
         "Records that the primary deleted before they were replicated.",
     )
-    .series(&[], readings.sum(|it| it.region_skipped_records));
+    .series(&[], readings.supplements.iter().map(|it| it.region_skipped_records).sum::<u64>());
     let problems: usize = reports.iter().map(|it| it.problems.len()).sum();
     out.family("ringlog_region_problems", Gauge, "Replication problems that `ringlog region status` lists.")
         .series(&[], problems.max(trouble(readings).iter().count()));
@@ -62,7 +62,7 @@ pub(super) fn problems(readings: &Readings) -> Vec<String> {
     if readings.image().region_role() == RegionRole::Yielding {
         problems.push("this region is read-only for a switchover; see `ringlog region status`".to_owned());
     }
-    for report in &readings.shards[0].regions {
+    for report in &readings.supplements[0].regions {
         let mut note = |text: &str| problems.push(format!("follower region {}: {text}", report.follower));
         report.problems.iter().filter(|it| trouble(readings) != Some(it)).take(SHOWN_MAX).for_each(|it| note(it));
         if report.stalled > 0 {

@@ -1,7 +1,7 @@
 //! What other threads ask of a shard for operators, answered between two turns' work.
 
 use super::Shard;
-use crate::metrics::{Probe, ShardReading};
+use crate::metrics::{Probe, ShardReading, Supplement};
 use broker::api::telemetry::Pushed;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender};
@@ -20,7 +20,10 @@ impl Shard {
         while let Some(probe) = self.probes.as_ref().and_then(|probes| probes.try_recv().ok()) {
             // Who has asked may have given up.
             match probe {
-                Probe::Read(answer) => drop(answer.send(self.reading())),
+                Probe::Read(answer) => {
+                    self.update_supplement();
+                    drop(answer.send(self.reading()));
+                }
                 Probe::Replicas(after, answer) => drop(answer.send(self.broker.replicas(after, REPLICAS_AT_ONCE))),
                 Probe::Listen(listener) if matches!(self.phase, super::Phase::Serving) => {
                     match self.io.with_driver(|driver| driver.adopt_listener(listener)) {
@@ -32,6 +35,19 @@ impl Shard {
                 }
                 Probe::Listen(_) => {}
             }
+        }
+    }
+
+    fn update_supplement(&self) {
+        let supplement = Supplement {
+            is_stranded: self.broker.is_stranded(),
+            records_set_aside: self.broker.records_set_aside(),
+            repairs_completed: self.broker.repairs_completed(),
+            regions: self.broker.region_reports(),
+            region_skipped_records: self.broker.region_skipped_records(),
+        };
+        if let Ok(mut slot) = self.supplement.lock() {
+            *slot = supplement;
         }
     }
 
@@ -50,11 +66,6 @@ impl Shard {
             connections: counts.connections,
             connections_by_listener: self.broker.connections_by_listener(),
             memory_bytes: [wires, store.logs.held_bytes(), self.wanted_bytes],
-            is_stranded: self.broker.is_stranded(),
-            records_set_aside: self.broker.records_set_aside(),
-            repairs_completed: self.broker.repairs_completed(),
-            regions: self.broker.region_reports(),
-            region_skipped_records: self.broker.region_skipped_records(),
             cpu_seconds: cpu.map_or(0.0, |it| Duration::from(it).as_secs_f64()),
         }
     }

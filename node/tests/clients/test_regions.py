@@ -2,6 +2,8 @@
 import contextlib
 import json
 import re
+import socketserver
+import threading
 import urllib.request
 
 import pytest
@@ -283,7 +285,7 @@ def test_a_switchover_verifies_both_regions_and_survives_the_loss_of_the_named_b
 
 
 @pytest.mark.full
-def test_group_offsets_wait_for_missing_output_and_both_regions_report_it(tmp_path):
+def test_a_blocked_topic_holds_no_group_offsets_and_both_regions_report_it(tmp_path):
     listener = f"127.0.0.1:{servers.free_port()}"
 
     def metric(name):
@@ -312,13 +314,80 @@ def test_group_offsets_wait_for_missing_output_and_both_regions_report_it(tmp_pa
         second.start()[1].says("deleted the records 300 to 349 before they were replicated")
 
         for region in (second, first):
-            wait_for(lambda region=region: "wait for out-0" in str(region.replication()["notes"]))
             wait_for(lambda region=region: [(it["topic"], it["lag"], it["lag_ms"] > 0) for it in region.replication()["lagging"]] == [("out", 300, True)])
             assert b"another topic of that name" in region.region("status", code=int(region is second)).out
         assert [metric(name) for name in ("skipped_records", "problems", "stalled", "partition_lag_records")] == [50, 1, 1, 300]
-        wait_for(lambda: second.committed("new", "in") == second.committed("job", "in") == 350)  # The log start offset.
+        wait_for(lambda: second.committed("new", "in") == second.committed("job", "in") == 600)
 
         first[1].kill()
         assert "region failover" in second.region("switchover", code=1).err
         assert b"out-0 was never copied" in second.region("failover").out
-        assert second.committed("job", "in") == 350
+        assert second.committed("job", "in") == 600
+
+
+@pytest.mark.full
+def test_group_offsets_wait_for_missing_output_and_both_regions_report_it(tmp_path):
+    with regions(tmp_path, 1, 1) as (first, second):
+        for topic in ("in", "out"):
+            first.create(topic, 1, 1)
+            assert first.write(topic, VALUES) == []
+        first.commit("job", "in", 100), first.commit("ahead", "in", 200)
+        second.region("add", "--from", first.all)
+        wait_for(lambda: (second.committed("job", "in"), second.committed("ahead", "in")) == (100, 200))
+
+        # A divergent tail stalls the output.
+        ours("configs", "unset", "broker", "default", "region.role", "-b", second.all)
+        wait_for(lambda: second.write("out", [b"tail"], **{"enable.idempotence": False}) == [])
+        assert first.write("out", VALUES) == []
+        admin = AdminClient(first.client)
+        next(iter(admin.delete_records([TopicPartition("in", 0, 150)]).values())).result(30)
+        floors = {"job": 150, "new": 150, "ahead": 200}
+        for group in floors:
+            first.commit(group, "in", 300)
+        second.region("add", "--from", first.all)
+        for region in (second, first):
+            wait_for(lambda region=region: "wait for out-0" in str(region.replication()["notes"]))
+        wait_for(lambda: {group: second.committed(group, "in") for group in floors} == floors)
+
+        first[1].kill()
+        second.region("failover")
+        assert second.committed("job", "in") == 150
+
+
+@pytest.mark.full
+def test_switchovers_leave_exactly_one_region_writable(tmp_path):
+    def interrupt(primary, address, cluster_id):
+        ours("configs", "set", "broker", "default", "region.role=yielding", f"region.peer={address}", f"region.peer.id={cluster_id}", "-b", primary.all)
+        wait_for(lambda: not primary.status()["takes_records"])
+
+    with regions(tmp_path, 1, 1) as (first, second), Region(tmp_path, "third", 1) as third:
+        first.create("gone", 1, 1)
+        for follower in (second, third.start()):
+            follower.region("add", "--from", first.all)
+        ours("topics", "delete", "gone", "-b", first.all)
+        interrupt(first, second.all, "second")
+        assert "is switching over to cluster second" in third.region("switchover", code=1).err
+        assert "takes records again" in second.region("switchover", code=1).err
+        wait_for(lambda: first.status()["role"] == "first")
+
+        second.region("switchover", "--keep-extra-topics")
+        assert "follows cluster second" in third.region("promote", "--force", code=1).err
+        interrupt(first, second.all, "second")
+        assert "already the primary" in first.region("promote", "--force", code=1).err
+        assert [it.status()["takes_records"] for it in (first, second, third)] == [False, True, False]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("protocol", ["SASL_PLAINTEXT", "SASL_SSL"])
+def test_a_load_balancer_without_brokers_does_not_block_a_failover(tmp_path, protocol):
+    class Closes(socketserver.BaseRequestHandler):
+        def handle(self):
+            self.request.recv(65536)
+
+    config = tmp_path / "primary.properties"
+    config.write_text(f"security.protocol={protocol}\nsasl.mechanism=PLAIN\nsasl.username=a\nsasl.password=b\n")
+    with regions(tmp_path, 1, 1) as (first, second), socketserver.TCPServer(("127.0.0.1", 0), Closes) as balancer:
+        second.region("add", "--from", first.all)
+        first[1].kill()
+        threading.Thread(target=balancer.handle_request, daemon=True).start()
+        assert b"promoted" in second.region("failover", "--from", f"127.0.0.1:{balancer.server_address[1]}", "--from-config", config).out

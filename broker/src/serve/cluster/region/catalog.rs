@@ -24,7 +24,7 @@ pub(super) const DENIED: u64 = 0;
 pub(super) struct Catalog {
     pub(super) cluster_id: String,
     version: i64,
-    /// The follower lacks DESCRIBE on the cluster, so ListGroups silently omits groups.
+    /// The follower lacks DESCRIBE both on the cluster and on all groups, so ListGroups silently omits groups.
     pub(super) is_undescribed: bool,
     /// Name and digest.
     pub(super) topics: BTreeMap<Uuid, (String, u64)>,
@@ -69,7 +69,7 @@ pub(crate) fn respond(image: &MetadataImage, access: Access<'_>, request: &[Str<
     let access = access.quietly();
     let mut lines =
         vec![format!("cluster {}", image.cluster_id().unwrap_or_default()), format!("version {}", image.version())];
-    if !access.may_on_cluster(Operation::Describe) {
+    if !access.may_on_cluster(Operation::Describe) && !access.may(Operation::Describe, Resource::Group, "*") {
         lines.push("undescribed".to_owned());
     }
     if request.first().is_some_and(|version| version.parse() == Ok(image.version())) {

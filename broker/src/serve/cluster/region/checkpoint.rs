@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Checkpoints kept while the follower lags.
 const PENDING_MAX: usize = 32;
+/// The one reason for a wait that needs no operator.
+pub(super) const LAGS: &str = "lags";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Committed {
@@ -24,7 +26,7 @@ pub(super) struct Checkpoint {
     pub(super) offsets: GroupOffsets,
     /// Producers with an ongoing transaction. The markers of their earlier transactions lie below `ends` too.
     pub(super) ongoing: BTreeSet<i64>,
-    /// The high watermark of every partition; `None` if its leader did not respond.
+    /// The high watermark of every partition that can be replicated; `None` if its leader did not respond.
     pub(super) ends: BTreeMap<PartitionKey, Option<i64>>,
     /// A group coordinator did not respond, so `offsets` may lack groups.
     pub(super) is_partial: bool,
@@ -69,7 +71,7 @@ impl Checkpoint {
             return Some("is not being replicated");
         };
         if *high < end {
-            return Some("lags");
+            return Some(LAGS);
         }
 
         // Offsets can become visible before their transaction's other markers are written, and a failover aborts a transaction

@@ -110,7 +110,7 @@ impl<S: Store> Broker<S> {
                     let mut offsets = reached.map(|it| it.offsets).unwrap_or_default();
                     let has_offsets = offsets.values().chain(floors.values()).any(|it| !it.is_empty());
                     raise_to_floors(&mut offsets, floors, &copy.local);
-                    if taken_ms.is_some() && timer.now_ms >= copy.renew_ms {
+                    if has_offsets && timer.now_ms >= copy.renew_ms {
                         copy.renew_ms = timer.now_ms + RENEW_MS;
                         copy.local.clear();
                     }
@@ -311,15 +311,34 @@ impl<S: Store> Broker<S> {
     }
 }
 
-/// Adds each floor above the offset that its group would otherwise have. Groups whose `local` offsets are unknown are left alone.
+/// Gives each held offset its `local` value, so that it is renewed too, and at least its floor. Groups whose `local` offsets are
+/// unknown are left alone.
 fn raise_to_floors(offsets: &mut GroupOffsets, floors: GroupOffsets, local: &GroupOffsets) {
     for (group, floors) in floors {
         let Some(local) = local.get(&group) else { continue };
         let offsets = offsets.entry(group).or_default();
         for (key, floor) in floors {
-            if offsets.get(&key).or(local.get(&key)).is_none_or(|it| it.offset < floor.offset) {
-                offsets.insert(key, floor);
-            }
+            let current = offsets.get(&key).or(local.get(&key)).filter(|it| it.offset >= floor.offset).cloned();
+            offsets.insert(key, current.unwrap_or(floor));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::checkpoint::Committed;
+    use super::*;
+
+    #[test]
+    fn held_offsets_are_kept_for_renewal_and_raised_to_their_floor() {
+        let key = PartitionKey { topic: protocol::Uuid::ZERO, index: 0 };
+        let at = |offset| {
+            GroupOffsets::from([("g".into(), [(key, Committed { offset, leader_epoch: -1, metadata: None })].into())])
+        };
+        for (local, expected) in [(7, 7), (3, 5)] {
+            let mut offsets = GroupOffsets::new();
+            raise_to_floors(&mut offsets, at(5), &at(local));
+            assert_eq!(offsets, at(expected));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The status [`Report`]. A follower's controller computes it after each round, and sends it to the primary's controller. Both keep it
 //! in memory only, for `ringlog region status`, metrics and the console.
 
-use super::checkpoint::Position;
+use super::checkpoint::{LAGS, Position};
 use super::{CALL_MS, Duties, Peer, Purpose, private_resource};
 use crate::cluster::links::{Call, Lane};
 use crate::metadata::MetadataImage;
@@ -22,6 +22,8 @@ const FOLLOWERS_MAX: usize = 16;
 const FORGET_MS: u64 = 3_600_000;
 /// The report explains group offsets that lag by more than this.
 const OFFSETS_LATE_MS: u64 = 5_000;
+/// A stalled partition that holds them back for longer is a problem.
+const OFFSETS_HELD_MS: u64 = 300_000;
 
 impl<S: Store> Broker<S> {
     /// On the active controller: this region's report if it is a follower, else those of its followers.
@@ -99,15 +101,18 @@ impl Duties {
             && let Some((key, why)) = self.offsets.pending.newest().and_then(|it| it.blocker(&self.offsets.positions))
             && let Some(topic) = primary.topics.get(&key.topic)
         {
-            report.notes.push(format!("group offsets wait for {}-{}, which {why}", topic.name, key.index));
+            let is_held = report.offsets_lag_ms > OFFSETS_HELD_MS && why != LAGS;
+            let list = if is_held { &mut report.problems } else { &mut report.notes };
+            list.push(format!("group offsets wait for {}-{}, which {why}", topic.name, key.index));
         }
         report
     }
 
     fn lag(&self, image: &MetadataImage, primary: &Peer, key: PartitionKey, now_ms: u64) -> Option<PartitionLag> {
         let (pending, position) = (&self.offsets.pending, self.offsets.positions.get(&key));
+        let blocked = self.sample.as_ref().and_then(|it| it.blocked.get(&key).copied());
         // Without a pending checkpoint, the newest one has been reached.
-        let end = pending.newest().and_then(|it| it.ends.get(&key).copied());
+        let end = pending.newest().and_then(|it| it.ends.get(&key).copied()).or(blocked.map(|(end, _)| Some(end)));
         let exists = image.topic_by_id(key.topic).is_some_and(|topic| topic.partition(key.index).is_some());
         let (copied, stall) = match position {
             _ if !exists => (Some(0), Some("does not exist in the follower")),
@@ -126,6 +131,7 @@ impl Duties {
             lag_records,
             lag_ms: copied
                 .and_then(|offset| pending.first_seen_ms(key, offset))
+                .or(blocked.map(|(_, ms)| ms))
                 .map_or(0, |ms| now_ms.saturating_sub(ms)),
             stall: stall.map(str::to_owned),
         })

@@ -69,6 +69,8 @@ pub(super) struct Sample {
     pub(super) primary: Peer,
     pub(super) taken_ms: u64,
     pub(super) problems: Vec<String>,
+    /// Partitions of blocked topics, which checkpoints omit: the high watermark, and when it was first seen above 0.
+    pub(super) blocked: BTreeMap<PartitionKey, (i64, u64)>,
 }
 
 impl<S: Store> Broker<S> {
@@ -108,8 +110,19 @@ impl<S: Store> Broker<S> {
                         // A local topic of the same name may be a different one.
                         checkpoint.offsets.values_mut().for_each(|it| it.retain(|key, _| primary.has(key.topic)));
                         checkpoint.taken_ms = timer.now_ms;
+
+                        let known = region.duties.sample.take().map(|it| it.blocked).unwrap_or_default();
+                        let mut blocked = BTreeMap::new();
+                        checkpoint.ends.retain(|key, end| {
+                            let name = &primary.topics[&key.topic].name;
+                            let is_blocked = region.duties.topics.is_blocked(key.topic, name, &self.image);
+                            if is_blocked && let Some(end @ 1..) = *end {
+                                blocked.insert(*key, (end, known.get(key).map_or(timer.now_ms, |(_, ms)| *ms)));
+                            }
+                            !is_blocked
+                        });
                         region.duties.offsets.enqueue(checkpoint);
-                        region.duties.sample = Some(Sample { primary, taken_ms: timer.now_ms, problems });
+                        region.duties.sample = Some(Sample { primary, taken_ms: timer.now_ms, problems, blocked });
                     }
                     Stage::Idle
                 }

@@ -57,6 +57,12 @@ impl TopicSync {
         batch.map(|id| (peer.topics[&id].name.clone(), id)).collect_map()
     }
 
+    /// Whether a topic cannot be created here until the operator frees its name or grants a permission.
+    pub(super) fn is_blocked(&self, id: Uuid, name: &str, image: &MetadataImage) -> bool {
+        let is_denied = || self.catalog.as_ref().is_some_and(|it| it.digest(id) == Some(DENIED));
+        image.topic_by_id(id).is_none() && (image.topic(name).is_some() || is_denied())
+    }
+
     /// Everything that is not being replicated, with the reason.
     pub(super) fn problems(&self) -> impl Iterator<Item = String> {
         let denied = self.catalog.iter().flat_map(|it| it.topics.values()).filter(|(_, digest)| *digest == DENIED);

@@ -1,4 +1,4 @@
-//! Kafka's wire format: messages, headers, error codes, record batches, compression.
+//! Kafka's wire format: messages, headers, error codes. Record batches and compression are re-exported from `records`.
 //!
 //! Pure: no clock, no I/O, no unsafe. What a request *means* is the broker's business; which of the versions in
 //! [`VERSIONS`] are advertised is the broker's choice.
@@ -9,14 +9,12 @@
 //! frame ◄─ Writer ◄───────┘
 //! ```
 //!
-//! Messages are generated from readable tables in `protocol/schema` by `cargo xtask codegen`; `protocol/README.md`
+//! Messages are generated from readable tables in `kafka/protocol/schema` by `cargo xtask codegen`; `kafka/protocol/README.md`
 //! describes their language.
 
-pub mod batch;
-pub mod btree;
 pub mod client;
-pub mod compress;
-pub mod crc;
+pub mod cluster_probe;
+pub mod decision_times;
 pub mod error;
 pub mod error_code;
 mod field_reader;
@@ -40,6 +38,7 @@ pub use error_code::ErrorCode;
 pub use header::{RequestHeader, ResponseHeader};
 pub use messages::keys::{ApiKey, VERSIONS, legacy, supported};
 pub use reader::Reader;
+pub use records::{batch, btree, compress, crc};
 pub use types::{Bytes, Records, Str};
 pub use uuid::Uuid;
 pub use version::{ApiVersionRow, VersionRange};

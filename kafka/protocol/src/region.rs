@@ -3,6 +3,8 @@
 //! The payload is lines of text, carried as configuration keys in a request and as entry names in a response. Readers skip lines that
 //! they do not know. Kafka and older releases reject the resource type, so callers must be able to do without.
 
+use crate::batch::Marker;
+
 /// The resource type.
 pub const RESOURCE_TYPE: i8 = 70;
 /// The resource that lists changed topics to a follower region.
@@ -11,6 +13,20 @@ pub const CATALOG: &str = "catalog";
 pub const REPORT: &str = "report";
 /// The resource that returns the active controller's reports: its own in a follower, its followers' in a primary.
 pub const STATUS: &str = "status";
+
+/// A follower's replica of its primary's `__transaction_state`.
+pub const SHADOW_TRANSACTIONS: &str = "__ringlog_region_transactions";
+/// The same of `__consumer_offsets`.
+pub const SHADOW_OFFSETS: &str = "__ringlog_region_offsets";
+/// What the setting `region.cut` begins with during a failover. The reason for a delay may follow.
+pub const CUT_PENDING: &str = "pending";
+/// Its value after a failover without caveats. Any other value lists them.
+pub const CUT_CONSISTENT: &str = "consistent";
+/// Compaction spares the records that a failover has aborted for this long, or for `delete.retention.ms` if that is less.
+pub const SET_ASIDE_MS: u64 = 3_600_000;
+
+/// A revocation has no coordinator. In place of that epoch it has this, less its distance from the first record that it aborts.
+const REVOCATION_EPOCH: i32 = -2;
 
 /// Longer lines are truncated.
 const LINE_CHARS_MAX: usize = 1_000;
@@ -50,6 +66,8 @@ pub struct Report {
     pub notes: Vec<String>,
     /// Topics that only the follower has, usually because the primary deleted them.
     pub extra_topics: Vec<String>,
+    /// The follower has everything that the primary committed before this round. `None` unless it replicates the transaction log.
+    pub round: Option<u64>,
 }
 
 /// A partition that lags or is stalled.
@@ -90,6 +108,7 @@ impl Report {
             format!("follower {follower}"),
             format!("totals {age_ms} {offsets_lag_ms} {partitions} {stalled} {lag_records} {lag_ms}"),
         ];
+        lines.extend(self.round.map(|round| format!("round {round}")));
         for it in self.lagging.iter().take(items_max) {
             let PartitionLag { topic, partition, primary_end, lag_records, lag_ms, stall } = it;
             let stall = stall.as_deref().unwrap_or_default();
@@ -132,6 +151,7 @@ impl Report {
                     stall: words.next().filter(|text| !text.is_empty()).map(str::to_owned),
                 });
             }
+            "round" => self.round = Some(rest.parse().ok()?),
             "problem" => self.problems.push(rest.to_owned()),
             "note" => self.notes.push(rest.to_owned()),
             "extra" => self.extra_topics.push(rest.to_owned()),
@@ -139,6 +159,18 @@ impl Report {
         }
         Some(())
     }
+}
+
+/// The abort marker at `offset` with which a promoted region revokes a producer's records from `first` on, even committed ones.
+pub fn revocation(first: i64, offset: i64) -> Marker {
+    let distance = offset.saturating_sub(first).try_into().unwrap_or(i32::MAX);
+    Marker { is_commit: false, coordinator_epoch: REVOCATION_EPOCH.saturating_sub(distance) }
+}
+
+/// The inverse of [`revocation`]. `None` for an ordinary marker, and if the distance did not fit.
+pub fn revoked_from(marker: Marker, offset: i64) -> Option<i64> {
+    let is_revocation = !marker.is_commit && (i32::MIN + 1..REVOCATION_EPOCH).contains(&marker.coordinator_epoch);
+    is_revocation.then(|| offset.saturating_sub((REVOCATION_EPOCH - marker.coordinator_epoch).into()).max(0))
 }
 
 /// Lines contain group ids, which clients choose, and end up on terminals.
@@ -155,7 +187,8 @@ mod tests {
         let stall = Some("has no leader".to_owned());
         let lag = PartitionLag { topic: "t".into(), partition: 1, primary_end: -1, lag_records: 2, lag_ms: 3, stall };
         let lagging = vec![PartitionLag { stall: None, ..lag.clone() }, lag];
-        let report = Report { lagging, stalled: 1, problems: vec!["a b".into()], ..Report::new("west") }.aged(7);
+        let report =
+            Report { lagging, stalled: 1, round: Some(4), problems: vec!["a b".into()], ..Report::new("west") }.aged(7);
 
         let lines = report.encode(usize::MAX);
         let noise = ["", "lag t x", "totals 1", "future 1"];

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use criterion::measurement::WallTime;
 use criterion::{BenchmarkGroup, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use protocol::batch::{BatchBuilder, BatchError, BatchView, Depth, Limits, ProduceRules, validate_produce};
-use protocol::compress::{Codec, compress, decompress_capped};
+use records::batch::{BatchBuilder, BatchError, BatchView, Depth, Limits, ProduceRules, validate_produce};
+use records::compress::{Codec, compress, decompress_capped};
 
 /// Plain bytes of a batch, by default `max.message.bytes` less a little.
 const BATCH_BYTES: usize = 1_000_000;

@@ -1,5 +1,5 @@
 //! CRC-32C: `crc-fast` against the `crc32c` crate, at the sizes of a header, a small batch, a usual batch and a large one.
-//! `protocol::crc` rests on this table.
+//! `records::crc` rests on this table.
 
 use std::hint::black_box;
 use std::time::Duration;
@@ -16,7 +16,7 @@ fn crc(criterion: &mut Criterion) {
         // Odd on purpose: where a batch's checksummed bytes begin in a request is up to the topic's name.
         let bytes = &data[data.len() - size - 21..data.len() - 21];
         group.throughput(Throughput::Bytes(size as u64));
-        group.bench_function(BenchmarkId::new("ours", size), |b| b.iter(|| protocol::crc::crc32c(black_box(bytes))));
+        group.bench_function(BenchmarkId::new("ours", size), |b| b.iter(|| records::crc::crc32c(black_box(bytes))));
         group.bench_function(BenchmarkId::new("crc-fast", size), |b| {
             b.iter(|| crc_fast::crc32_iscsi(black_box(bytes)));
         });

@@ -21,7 +21,7 @@ pub struct InFlight {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AnswerError {
     /// It answers another request.
-    #[error("an answer to request {got}, expected {expected}")]
+    #[error("a response with correlation id {got}, expected {expected}")]
     OtherRequest {
         /// The number that it has.
         got: i32,
@@ -29,7 +29,7 @@ pub enum AnswerError {
         expected: i32,
     },
     /// Its bytes are not what the API and version say.
-    #[error("an answer that cannot be read: {0}")]
+    #[error("a malformed response: {0}")]
     Unreadable(#[from] DecodeError),
 }
 

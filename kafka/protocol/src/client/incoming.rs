@@ -22,7 +22,7 @@ pub struct Incoming {
 
 /// A length that no answer has. Whatever follows it on the connection is no frame either.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a frame of {got} bytes is no answer (at most {max})")]
+#[error("a frame of {got} bytes is not a valid response (at most {max})")]
 pub struct FrameLengthError {
     /// What was announced.
     pub got: u32,

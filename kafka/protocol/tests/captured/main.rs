@@ -1,7 +1,7 @@
 //! Frames that unmodified clients sent to Kafka 4.3.1, and its answers: each decodes to its last byte, and encodes to the same.
 //!
 //! What would break without it: agreement with ourselves and with one other crate instead of with clients. Round trips
-//! cannot see a field that both sides of us misread. The frames are recorded by `node/tests/clients/capture.py`, which says
+//! cannot see a field that both sides of us misread. The frames are recorded by `testing/clients/capture.py`, which says
 //! how they were chosen.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]

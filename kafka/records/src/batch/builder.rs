@@ -13,7 +13,7 @@ use super::{MAGIC, NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUEN
 /// A batch in the making: describe it, [`append`](Self::append) the records, [`build`](Self::build).
 ///
 /// ```
-/// use protocol::batch::{BatchBuilder, BatchView};
+/// use records::batch::{BatchBuilder, BatchView};
 /// let mut builder = BatchBuilder::new().producer(7, 0, 42);
 /// builder.append(1_700_000_000_000, Some(b"key"), Some(b"value"), &[]);
 /// let bytes = builder.build();
@@ -55,6 +55,13 @@ impl BatchBuilder {
             record_count: 0,
         };
         BatchBuilder { header, codec: Codec::None, level: None, bytes: vec![0; HEADER_LEN] }
+    }
+
+    /// Allocates room for `bytes` of encoded records at once, so that appending does not move them.
+    #[must_use]
+    pub fn reserve(mut self, bytes: usize) -> Self {
+        self.bytes.reserve_exact(bytes);
+        self
     }
 
     /// Compresses the records with `codec`; `level` as in [`compress::compress`].

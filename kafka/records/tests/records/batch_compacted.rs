@@ -1,7 +1,7 @@
 //! Batches as compaction leaves them: gaps between offsets, or no records at all. Readers have to take them as they are.
 #![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
-use protocol::batch::{BatchBuilder, BatchError, BatchView, Limits, iter_batches};
+use records::batch::{BatchBuilder, BatchError, BatchView, Limits, iter_batches};
 
 #[test]
 fn gaps_between_offsets() {
@@ -20,7 +20,7 @@ fn gaps_between_offsets() {
 #[test]
 fn an_emptied_batch_keeps_its_producer() {
     let bytes = BatchBuilder::new().position(7, 0).producer(3, 1, 20).build();
-    assert_eq!(bytes.len(), protocol::batch::HEADER_LEN);
+    assert_eq!(bytes.len(), records::batch::HEADER_LEN);
     let (batch, _) = BatchView::parse(&bytes).unwrap();
     batch.check_crc().unwrap();
     assert_eq!((batch.record_count(), batch.producer_id(), batch.last_sequence()), (0, 3, 20));
@@ -33,7 +33,7 @@ fn an_offset_outside_the_batch_is_a_flaw() {
     let mut builder = BatchBuilder::new();
     builder.append(0, None, None, &[]);
     let mut bytes = builder.build();
-    let offset_delta = protocol::batch::HEADER_LEN + 3;
+    let offset_delta = records::batch::HEADER_LEN + 3;
     bytes[offset_delta] = 2;
     let (batch, _) = BatchView::parse(&bytes).unwrap();
     let records = batch.records(&Limits::default()).unwrap();

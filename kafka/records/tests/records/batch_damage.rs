@@ -4,11 +4,11 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
 use crate::batch_support::Rng;
-use protocol::batch::{
+use records::batch::{
     BatchBuilder, BatchError, BatchHeader, BatchView, Depth, HEADER_LEN, Header, Limits, ProduceRules, iter_batches,
     layout, patch, set_log_append_time, validate_produce,
 };
-use protocol::compress::Codec;
+use records::compress::Codec;
 
 fn batch(codec: Codec, records: usize) -> Vec<u8> {
     let mut rng = Rng(records as u64);
@@ -95,7 +95,7 @@ fn no_input_panics() {
             set_log_append_time(&mut bytes, 5);
             let attributes = layout::ATTRIBUTES + 1;
             bytes[attributes] &= !8;
-            let crc = protocol::crc::crc32c(&bytes[layout::ATTRIBUTES..]);
+            let crc = records::crc::crc32c(&bytes[layout::ATTRIBUTES..]);
             bytes[layout::CRC..layout::ATTRIBUTES].copy_from_slice(&crc.to_be_bytes());
         }
         let deep = validate_produce(&bytes, &rules);

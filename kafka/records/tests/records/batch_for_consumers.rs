@@ -4,11 +4,11 @@
 
 use crate::batch_support::Rng;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
-use protocol::batch::{
+use records::batch::{
     Attributes, BatchBuilder, BatchView, Depth, Limits, ProduceRules, for_consumers, layout, set_log_append_time,
     set_max_timestamp, validate_produce,
 };
-use protocol::compress::{Codec, compress};
+use records::compress::{Codec, compress};
 use std::io::Write;
 
 const RECORDS: i64 = 600;

@@ -4,8 +4,8 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
 use crate::batch_support::hex;
-use protocol::batch::{BatchBuilder, BatchView, ControlRecord, EndTxnMarker, Header, Limits, TimestampType};
-use protocol::compress::Codec;
+use records::batch::{BatchBuilder, BatchView, ControlRecord, EndTxnMarker, Header, Limits, TimestampType};
+use records::compress::Codec;
 
 /// The uncompressed batch, field by field.
 const PLAIN: &str = "

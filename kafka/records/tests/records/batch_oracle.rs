@@ -10,8 +10,8 @@ use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::{
     Compression, Record as Theirs, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
 };
-use protocol::batch::{BatchBuilder, BatchView, Depth, Header, Limits, ProduceRules, validate_produce};
-use protocol::compress::Codec;
+use records::batch::{BatchBuilder, BatchView, Depth, Header, Limits, ProduceRules, validate_produce};
+use records::compress::Codec;
 
 const CODECS: [(Codec, Compression); 5] = [
     (Codec::None, Compression::None),
@@ -122,7 +122,7 @@ fn to_theirs(index: usize, sample: &Sample) -> Theirs {
     }
 }
 
-fn from_ours(record: &protocol::batch::Record<'_>) -> Sample {
+fn from_ours(record: &records::batch::Record<'_>) -> Sample {
     let header =
         |header: Header<'_>| (String::from_utf8(header.key.to_vec()).unwrap(), header.value.map(<[u8]>::to_vec));
     Sample {

@@ -4,11 +4,11 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
 use crate::batch_support::Rng;
-use protocol::batch::{
+use records::batch::{
     Attributes, BatchBuilder, BatchError, Depth, Limits, ProduceRules, TimestampWindow, layout, patch,
     set_log_append_time, validate_produce,
 };
-use protocol::compress::Codec;
+use records::compress::Codec;
 
 const NONE: i16 = 0;
 const UNKNOWN_SERVER_ERROR: i16 = -1;
@@ -33,7 +33,7 @@ fn with(at: usize, field: &[u8]) -> Vec<u8> {
 }
 
 fn sealed(mut bytes: Vec<u8>) -> Vec<u8> {
-    let crc = protocol::crc::crc32c(&bytes[layout::ATTRIBUTES..]);
+    let crc = records::crc::crc32c(&bytes[layout::ATTRIBUTES..]);
     bytes[layout::CRC..layout::ATTRIBUTES].copy_from_slice(&crc.to_be_bytes());
     bytes
 }
@@ -185,7 +185,7 @@ fn compressed_records() {
         // About 100 KB of records: a cap below them stops the stream.
         let limits = Limits { decompressed_bytes_max: 50_000 };
         check(&batch, &ProduceRules { limits, ..deep }, MESSAGE_TOO_LARGE);
-        let exact = protocol::batch::BatchView::parse(&batch).unwrap().0.records(&Limits::default()).unwrap();
+        let exact = records::batch::BatchView::parse(&batch).unwrap().0.records(&Limits::default()).unwrap();
         let limits = Limits { decompressed_bytes_max: exact.bytes().len() };
         check(&batch, &ProduceRules { limits, ..deep }, NONE);
     }
@@ -195,11 +195,11 @@ fn compressed_records() {
 fn patching_keeps_the_checksum() {
     let mut batch = good();
     patch(&mut batch, 12_345_678_901, 17);
-    let (view, _) = protocol::batch::BatchView::parse(&batch).unwrap();
+    let (view, _) = records::batch::BatchView::parse(&batch).unwrap();
     view.check_crc().unwrap();
     assert_eq!((view.base_offset(), view.next_offset(), view.leader_epoch()), (12_345_678_901, 12_345_678_903, 17));
     set_log_append_time(&mut batch, 77_000);
-    let (view, _) = protocol::batch::BatchView::parse(&batch).unwrap();
+    let (view, _) = records::batch::BatchView::parse(&batch).unwrap();
     view.check_crc().unwrap();
     let records = view.records(&Limits::default()).unwrap();
     assert!(records.iter().all(|record| record.unwrap().timestamp == 77_000));

@@ -3,10 +3,10 @@
 //! loses a last value or a sequence number, or dates tombstones wrongly.
 #![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
-use protocol::batch::{
+use records::batch::{
     BatchBuilder, BatchView, Header, Limits, NO_TIMESTAMP, Thinned, Thinner, Walk, set_log_append_time,
 };
-use protocol::compress::Codec;
+use records::compress::Codec;
 
 const CASES: u64 = 600;
 

@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
 use crate::batch_support::{Rng, hex};
-use protocol::compress::{Codec, CompressError, compress, decompress_capped};
+use records::compress::{Codec, CompressError, compress, decompress_capped};
 
 const CODECS: [Codec; 4] = [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 

@@ -7,7 +7,7 @@ use std::io::{Read, Write};
 
 use crate::batch_support::Rng;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
-use protocol::compress::{Codec, Decoder, compress, decompress_capped};
+use records::compress::{Codec, Decoder, compress, decompress_capped};
 
 const CODECS: [Codec; 4] = [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 

@@ -1,4 +1,4 @@
-//! Record batches, legacy message sets and compression. Requests and responses are tested in `messages` and `captured`.
+//! Record batches, legacy message sets and compression. Requests and responses are tested in `protocol`.
 
 mod batch_compacted;
 mod batch_damage;

@@ -3,9 +3,9 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
-use protocol::batch::message_set::{Down, DownRules, First, Magic, Message, UpRules, down, messages, up};
-use protocol::batch::{BatchBuilder, BatchError, BatchView, Header, Limits, set_log_append_time};
-use protocol::compress::{Codec, Decoder, compress};
+use records::batch::message_set::{Down, DownRules, First, Magic, Message, UpRules, down, messages, up};
+use records::batch::{BatchBuilder, BatchError, BatchView, Header, Limits, set_log_append_time};
+use records::compress::{Codec, Decoder, compress};
 use std::io::Read;
 
 /// kafka-python 1.4.7, `LegacyRecordBatchBuilder(magic, codec)`: ("a", "one", 1000 ms), (null, "two", 999 ms), ("c", null,
@@ -82,9 +82,8 @@ fn records(batch: &[u8]) -> Vec<Shown> {
     assert!(rest.is_empty());
     view.check_crc().unwrap();
     let records = view.records(&Limits::default()).unwrap();
-    let row = |r: protocol::batch::Record<'_>| {
-        (r.offset, r.timestamp, r.key.map(<[u8]>::to_vec), r.value.map(<[u8]>::to_vec))
-    };
+    let row =
+        |r: records::batch::Record<'_>| (r.offset, r.timestamp, r.key.map(<[u8]>::to_vec), r.value.map(<[u8]>::to_vec));
     records.iter().map(|record| row(record.unwrap())).collect()
 }
 

@@ -1,0 +1,9 @@
+//! Kafka's record batch format, with its compression codecs and checksums: all that the storage engine knows of Kafka.
+//!
+//! Pure: no clock, no I/O, no unsafe. Requests and responses are in `protocol`, which re-exports these modules. [`btree`] is here
+//! because this is the lowest crate that its users share.
+
+pub mod batch;
+pub mod btree;
+pub mod compress;
+pub mod crc;

@@ -2,6 +2,8 @@
 //! left out is the network, the protocol and the broker. The log is in steady retention, so that its files are recycled, as
 //! fio's is written over.
 
+pub mod library;
+
 use crate::stats::Stats;
 use engine::io::posix::PosixDriver;
 use engine::io::uring::UringDriver;
@@ -13,6 +15,9 @@ use protocol::batch::{Attributes, BatchHeader};
 use std::collections::VecDeque;
 use std::path::Path;
 use std::time::{Duration, Instant};
+
+/// Two segments.
+const RETENTION_BYTES: u64 = 512 << 20;
 
 /// What to do.
 #[derive(Clone, Debug)]
@@ -125,8 +130,8 @@ impl Log {
         let mut set = LogSet::new(io.clone(), limits, 0, dirs);
         let config = LogConfig {
             durability: Durability::Fsync,
-            segment_bytes: 256 << 20,
-            retention_bytes: 512 << 20,
+            segment_bytes: RETENTION_BYTES / 2,
+            retention_bytes: RETENTION_BYTES as i64,
             file_delete_delay_ms: 500,
             ..LogConfig::default()
         };

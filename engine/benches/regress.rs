@@ -3,7 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a bench that fails should stop")]
 
-#[path = "../../protocol/benches/support/cpu_time.rs"]
+#[path = "../../kafka/protocol/benches/support/cpu_time.rs"]
 mod cpu_time;
 
 use cpu_time::CpuTime;
@@ -16,7 +16,7 @@ use engine::log::{
 use engine::mailbox::{mesh, ring};
 use engine::shard::Io;
 use engine::time::{Mono, Wall};
-use protocol::batch::BatchBuilder;
+use records::batch::BatchBuilder;
 use std::hint::black_box;
 use std::io;
 use std::path::PathBuf;

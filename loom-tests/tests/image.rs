@@ -1,5 +1,5 @@
 //! How the metadata image gets to the shards: a counted reference through a mailbox, one for each version, in order. The
-//! publisher edits in place what nobody else holds, and a copy otherwise (`Arc::make_mut` in `broker/src/metadata/image.rs`).
+//! publisher edits in place what nobody else holds, and a copy otherwise (`Arc::make_mut` in `kafka/broker/src/metadata/image.rs`).
 //! What would break: a shard sees half of two versions, misses one, or goes back.
 //!
 //! The mailbox is the engine's. The image is a small one of two cells that must agree, behind loom's `Arc` in place of

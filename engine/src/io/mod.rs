@@ -6,6 +6,7 @@
 
 #[cfg(feature = "glommio")]
 pub mod glommio;
+pub(crate) mod host;
 mod kernel;
 mod limits;
 pub mod posix;
@@ -15,6 +16,7 @@ pub mod sim;
 pub mod tokio_uring;
 pub mod uring;
 
+pub use host::is_fuse;
 pub use kernel::shared_datagrams::{SharedDatagrams, SteeringByte};
 
 use crate::mem::{Buf, Slice};

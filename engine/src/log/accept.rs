@@ -10,9 +10,9 @@ use super::scan::{ScanLimits, Stop, scan_segment};
 use super::verify::Promises;
 use super::{RecoverHints, tasks};
 use crate::shard::Io;
-use protocol::batch::layout::ATTRIBUTES;
-use protocol::batch::{Attributes, BatchHeader};
-use protocol::crc::crc32c;
+use records::batch::layout::ATTRIBUTES;
+use records::batch::{Attributes, BatchHeader};
+use records::crc::crc32c;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -84,7 +84,7 @@ async fn walk(io: &Io, dir: &Path, base: i64, hints: &RecoverHints) -> io::Resul
     }
     let (file, at, stop) = (path.display(), scanned.index.bytes, scanned.stop);
     Err(io::Error::other(format!(
-        "{file}: byte {at}: {stop}. The file is damaged or its end was never settled: `ringlog verify` says which"
+        "{file}: byte {at}: {stop}. The file is damaged or its tail was not recovered: `ringlog verify` says which"
     )))
 }
 
@@ -95,7 +95,7 @@ pub(super) fn without_records(offsets: &Range<i64>, leader_epoch: i32) -> Vec<u8
         let last_offset_delta = i32::try_from(offsets.end - base_offset - 1).unwrap_or(i32::MAX - 1);
         let mut header = BatchHeader {
             base_offset,
-            batch_length: (protocol::batch::HEADER_LEN - 12) as i32,
+            batch_length: (records::batch::HEADER_LEN - 12) as i32,
             leader_epoch,
             magic: 2,
             crc: 0,

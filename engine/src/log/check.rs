@@ -7,8 +7,8 @@ use super::index::{HeaderRule, IndexEntry, SegmentIndex, Start, chain};
 use super::limits::{BLOCK_BYTES, READ_BYTES};
 use super::scan::{Damage, Next, judge, read_at};
 use crate::shard::Io;
-use protocol::batch::BatchHeader;
-use protocol::batch::layout::HEADER_LEN;
+use records::batch::BatchHeader;
+use records::batch::layout::HEADER_LEN;
 use std::io;
 
 /// What a segment must hold.
@@ -260,7 +260,7 @@ pub(super) async fn check_segment(
 mod tests {
     use super::*;
     use crate::log::index::Indexed;
-    use protocol::batch::layout::{ATTRIBUTES, BASE_OFFSET, BATCH_LENGTH, CRC, LEADER_EPOCH, MAGIC};
+    use records::batch::layout::{ATTRIBUTES, BASE_OFFSET, BATCH_LENGTH, CRC, LEADER_EPOCH, MAGIC};
 
     const BATCHES: i64 = 40;
 
@@ -272,7 +272,7 @@ mod tests {
         header[LEADER_EPOCH..16].copy_from_slice(&epoch.to_be_bytes());
         header[MAGIC] = 2;
         bytes[..HEADER_LEN].copy_from_slice(&header);
-        let crc = protocol::crc::crc32c(&bytes[ATTRIBUTES..]);
+        let crc = records::crc::crc32c(&bytes[ATTRIBUTES..]);
         bytes[CRC..CRC + 4].copy_from_slice(&crc.to_be_bytes());
         bytes
     }

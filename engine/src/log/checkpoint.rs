@@ -176,7 +176,7 @@ mod tests {
         let mut file = envelope::seal(Kind::Checkpoint, &payload);
         file[8] = 1;
         let end = file.len() - 4;
-        let crc = protocol::crc::crc32c(&file[..end]);
+        let crc = records::crc::crc32c(&file[..end]);
         file[end..].copy_from_slice(&crc.to_le_bytes());
         let entries = vec![CheckpointEntry { header_proof: None, ..checkpoint.entries[0] }];
         assert_eq!(CheckpointFile::from_file(&file), Ok((CheckpointFile { entries, ..checkpoint }, None)));

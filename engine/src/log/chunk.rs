@@ -16,7 +16,7 @@ use super::limits::{
 };
 use super::peek::Peek;
 use crate::mem::{Buf, Lease, Slice, Tail, allocated_bytes};
-use protocol::batch::layout::HEADER_LEN;
+use records::batch::layout::HEADER_LEN;
 use std::collections::VecDeque;
 use std::ops::Range;
 
@@ -143,7 +143,7 @@ impl TailMemory {
             Body::Leased(lease) if in_place => (chunk.tail.accept(lease), 0),
             body => (chunk.tail.append(body.bytes()), batch.len),
         };
-        protocol::batch::patch(chunk.tail.unpublished_mut(), batch.base_offset, batch.leader_epoch);
+        records::batch::patch(chunk.tail.unpublished_mut(), batch.base_offset, batch.leader_epoch);
         chunk.tail.publish();
         if chunk.marks.last().is_none_or(|&(_, at)| placed.start - at >= CHUNK_MARK_BYTES) {
             chunk.marks.push((batch.base_offset, placed.start));

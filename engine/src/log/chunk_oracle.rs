@@ -8,7 +8,7 @@ use super::limits::{BLOCK_BYTES, CHUNK_MIN};
 use super::peek::Peek;
 use crate::io::sim::Rng;
 use crate::mem::{Buf, Lease, Slice};
-use protocol::batch::layout;
+use records::batch::layout;
 use std::collections::BTreeMap;
 
 const SCRIPTS: u64 = if cfg!(miri) { 3 } else { 150 };
@@ -128,7 +128,7 @@ impl World {
             other => panic!("a batch is copied whole or not at all: {other:?}"),
         }
         self.held += appended.grown;
-        protocol::batch::patch(&mut batch.bytes, batch.base, 3);
+        records::batch::patch(&mut batch.bytes, batch.base, 3);
         if let Some((bytes, _)) = self.segments.get_mut(&self.active) {
             bytes.extend(&batch.bytes);
         }

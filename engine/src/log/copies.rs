@@ -4,7 +4,7 @@
 
 use super::envelope::{self, EnvelopeError, Kind};
 use super::kafka_files;
-use protocol::crc::crc32c;
+use records::crc::crc32c;
 
 /// Bytes of a seal's payload: topic id, partition, checksum.
 const TOPIC_LEN: usize = 24;

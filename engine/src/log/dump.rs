@@ -7,9 +7,9 @@ use super::envelope::{self, Kind};
 use super::index::SegmentIndex;
 use super::names::FileKind;
 use super::scan::{Next, Stop, judge};
-use protocol::batch::message_set::{front_of_stored, messages};
-use protocol::batch::{BatchHeader, BatchView, Limits, ProducerBatch};
-use protocol::compress::Codec;
+use records::batch::message_set::{front_of_stored, messages};
+use records::batch::{BatchHeader, BatchView, Limits, ProducerBatch};
+use records::compress::Codec;
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
 use std::path::Path;
@@ -18,8 +18,8 @@ use std::path::Path;
 const WINDOW: usize = 1 << 20;
 
 /// What can be shown, for people who name something else.
-pub const UNDERSTOOD: &str = "understood are segments (.log, .log.deleted, .log.cleaned, .log.swap), sealed indexes (.ridx), \
-                              snapshots (.rsnap), what is remembered of compaction (ringlog.compacted) and \
+pub const UNDERSTOOD: &str = "expected segments (.log, .log.deleted, .log.cleaned, .log.swap), sealed indexes (.ridx), \
+                              snapshots (.rsnap), compaction state (ringlog.compacted) or \
                               durable-offset checkpoints (.rckp)";
 
 /// How a dump ended.
@@ -43,7 +43,7 @@ pub enum DumpError {
     #[error(transparent)]
     Io(#[from] io::Error),
     /// The name says that it is something else.
-    #[error("this is no file that can be shown; {UNDERSTOOD}")]
+    #[error("unknown file type; {UNDERSTOOD}")]
     UnknownKind,
 }
 
@@ -155,7 +155,7 @@ fn dump_segment(path: &Path, base: i64, records: bool, out: &mut impl Write) -> 
                     wanted = needed.max(WINDOW);
                     break;
                 }
-                Next::Bad(_) if (window.len() - at) < protocol::batch::HEADER_LEN && at > 0 && remaining > 0 => {
+                Next::Bad(_) if (window.len() - at) < records::batch::HEADER_LEN && at > 0 && remaining > 0 => {
                     wanted = WINDOW;
                     break;
                 }
@@ -362,14 +362,14 @@ fn dump_checkpoint(file: &[u8], out: &mut impl Write) -> io::Result<DumpEnd> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use protocol::batch::{HEADER_LEN, layout};
+    use records::batch::{HEADER_LEN, layout};
 
     fn batch(base: i64) -> Vec<u8> {
         let mut bytes = vec![0; HEADER_LEN];
         bytes[layout::BASE_OFFSET..8].copy_from_slice(&base.to_be_bytes());
         bytes[layout::BATCH_LENGTH..12].copy_from_slice(&((HEADER_LEN - 12) as i32).to_be_bytes());
         bytes[layout::MAGIC] = 2;
-        let crc = protocol::crc::crc32c(&bytes[layout::ATTRIBUTES..]);
+        let crc = records::crc::crc32c(&bytes[layout::ATTRIBUTES..]);
         bytes[layout::CRC..layout::CRC + 4].copy_from_slice(&crc.to_be_bytes());
         bytes
     }

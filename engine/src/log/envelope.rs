@@ -2,7 +2,7 @@
 //!
 //! Bytes from disk are `&[u8]` until [`open`] has proven them; only then does anybody look inside.
 
-use protocol::crc::crc32c;
+use records::crc::crc32c;
 
 /// First bytes of every private file.
 pub(super) const MAGIC: [u8; 8] = *b"RINGLOG\0";

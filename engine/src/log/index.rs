@@ -3,8 +3,8 @@
 
 use super::envelope::{self, EnvelopeError, Kind};
 use super::epochs::Epochs;
-use protocol::batch::layout::{ATTRIBUTES, HEADER_LEN};
-use protocol::crc::crc32c;
+use records::batch::layout::{ATTRIBUTES, HEADER_LEN};
+use records::crc::crc32c;
 
 /// Everything worth knowing about a segment without reading it. `FORMAT.md` has the archive's layout.
 #[derive(Clone, Debug, PartialEq, Eq, rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]

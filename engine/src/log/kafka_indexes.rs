@@ -59,7 +59,7 @@ impl KafkaIndexes {
 mod tests {
     use super::*;
     use crate::log::index::Indexed;
-    use protocol::batch::layout::HEADER_LEN;
+    use records::batch::layout::HEADER_LEN;
 
     fn check(timestamps: impl Iterator<Item = i64>, bytes: u32, full_after: u64) {
         let (mut index, mut indexes) = (SegmentIndex::new(0), KafkaIndexes::EMPTY);

@@ -1,7 +1,7 @@
 //! Bounds of the log, and why they fit together.
 
 use crate::mem::BLOCK;
-use protocol::batch::layout::HEADER_LEN;
+use records::batch::layout::HEADER_LEN;
 
 /// The unit of direct writes, in bytes.
 pub(super) const BLOCK_BYTES: u64 = BLOCK as u64;

@@ -10,8 +10,8 @@ use super::scan::{ScanLimits, read_at, scan_segment};
 use super::writer::Mark;
 use super::{aside, names, tasks};
 use crate::shard::Io;
-use protocol::batch::BatchHeader;
-use protocol::batch::layout::HEADER_LEN;
+use records::batch::BatchHeader;
+use records::batch::layout::HEADER_LEN;
 use std::io;
 use std::path::Path;
 

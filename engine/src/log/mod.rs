@@ -84,7 +84,7 @@ pub use event::{Append, AppendError, AppendInfo, LeasedAppend, LogEvent, LogOffs
 pub use hand_back::{remove_at_once, remove_our_files, remove_private_folder};
 pub use index::{IndexEntry, SegmentIndex};
 pub use kafka_files::{base64_url, offsets as offsets_of_text, offsets_text, topic_id as topic_id_of_text};
-pub use names::{COPY, is_log_folder, log_of_folder, stray_folder};
+pub use names::{CATALOG, COPY, is_log_folder, log_of_folder, stray_folder};
 pub use reader::{Read, ReadPlan, TimeHit};
 pub use recovery::{
     Action, DataDir, DataDirError, FoundLog, Promised, RecoverError, RecoverHints, RecoveredLog, Repair, recover,

@@ -68,6 +68,8 @@ pub(super) const KAFKA_CLEANED: &str = "cleaner-offset-checkpoint";
 pub(super) const LOG_DIRS: &str = "log-dirs";
 /// What ends the name of a copy of one of Kafka's small files, inside [`PRIVATE`].
 pub const COPY: &str = ".rcpy";
+/// The topics of an embedded engine, relative to its directory. A broker rejects a directory that has this file.
+pub const CATALOG: &str = ".ringlog/catalog";
 
 /// What a file in a log folder is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

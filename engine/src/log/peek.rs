@@ -1,6 +1,6 @@
 //! The few header fields that the hot path walks by, read in place from bytes that were validated before.
 
-use protocol::batch::layout::{
+use records::batch::layout::{
     BASE_OFFSET, BATCH_LENGTH, HEADER_LEN, LAST_OFFSET_DELTA, LENGTH_PREFIX_LEN, MAX_TIMESTAMP,
 };
 

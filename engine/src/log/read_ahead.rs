@@ -15,7 +15,7 @@ use super::scheduler::Background;
 use crate::io::Op;
 use crate::mem::Buf;
 use crate::shard::{Class, Permit};
-use protocol::batch::layout::HEADER_LEN;
+use records::batch::layout::HEADER_LEN;
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::ops::Range;

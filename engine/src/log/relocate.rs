@@ -21,7 +21,7 @@ use super::{gaps, names};
 use crate::io::{Op, OpenMode};
 use crate::mem::{Buf, Slice};
 use crate::shard::Io;
-use protocol::batch::layout::HEADER_LEN;
+use records::batch::layout::HEADER_LEN;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -113,7 +113,7 @@ pub(super) async fn finish_segment(io: &Io, from: &Path, to: &Path, base: i64, c
     let known = SegmentIndex::from_file(&tasks::read_whole(io, &index, INDEX_BYTES_MAX).await?);
     let known = known.map_err(|error| invalid(format!("{}: {error}", index.display())))?;
     if !check.agrees(&known) {
-        return Err(invalid(format!("{}: its headers are not the ones that were sealed", index.display())));
+        return Err(invalid(format!("{}: its batch headers do not match the sealed index", index.display())));
     }
     cut(io, &names::segment(to, base), check.position()).await?;
     copy_small(io, &index, &names::index(to, base), INDEX_BYTES_MAX).await

@@ -7,9 +7,9 @@ use super::limits::{BLOCK_BYTES, READ_BYTES};
 use crate::io::Op;
 use crate::mem::Buf;
 use crate::shard::Io;
-use protocol::batch::layout::HEADER_LEN;
-use protocol::batch::message_set::front_of_stored;
-use protocol::batch::{BatchHeader, BatchView};
+use records::batch::layout::HEADER_LEN;
+use records::batch::message_set::front_of_stored;
+use records::batch::{BatchHeader, BatchView};
 use std::fmt;
 use std::io;
 

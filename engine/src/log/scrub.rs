@@ -145,7 +145,7 @@ async fn load(io: &Io, path: &Path, segment: &PlanSegment) -> Result<SegmentInde
     let file = read_patiently(io, path, INDEX_BYTES_MAX).await.map_err(|error| error.to_string())?;
     let index = SegmentIndex::from_file(&file).map_err(|error| error.to_string())?;
     let is_of = index.base_offset == segment.base && index.bytes == segment.limit && index.end_offset == segment.end;
-    is_of.then_some(index).ok_or_else(|| "it is the index of something else".to_owned())
+    is_of.then_some(index).ok_or_else(|| "it does not match its segment".to_owned())
 }
 
 /// One that is gone was replaced by a newer one meanwhile.

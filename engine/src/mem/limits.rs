@@ -13,7 +13,7 @@ pub(super) const CLASS_MAX: usize = 4 << 20;
 pub(super) const CLASSES: usize = (CLASS_MAX / CLASS_MIN).trailing_zeros() as usize + 1;
 
 /// Most idle memory that one thread keeps, in bytes.
-pub(super) const POOL_BYTES_MAX: usize = 32 << 20;
+pub(super) const POOL_BYTES_MAX: usize = 16 << 20;
 
 /// From this size on memory is mapped on a huge-page boundary and the kernel asked for huge pages, in bytes.
 pub(super) const HUGE_PAGE: usize = 2 << 20;

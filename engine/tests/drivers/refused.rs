@@ -1,22 +1,40 @@
 //! A kernel that refuses io_uring is told apart from one that has none, so that `--io auto` can say why.
 
 use engine::io::uring::{UringDriver, UringRefused};
+use engine::{Engine, Error, IoMode, Wait};
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter, TargetArch};
 
 /// io_uring_setup on every 64-bit architecture that Linux got it on at once.
 const IO_URING_SETUP: i64 = 425;
 
 fn under_filter(errno: u32) -> UringRefused {
+    with_filter(errno, || UringDriver::new().err()).expect("the filter refuses the ring")
+}
+
+fn with_filter<T: Send + 'static>(errno: u32, run: fn() -> T) -> T {
     let arch: TargetArch = std::env::consts::ARCH.try_into().expect("an architecture that seccomp knows");
     let rules = [(IO_URING_SETUP, Vec::new())].into();
     let filter = SeccompFilter::new(rules, SeccompAction::Allow, SeccompAction::Errno(errno), arch);
     let program: BpfProgram = filter.expect("a valid filter").try_into().expect("it compiles");
-    // The filter binds the thread that installs it and nobody else.
+    // The filter binds the thread that installs it, and the threads that it starts.
     let refused = move || {
         seccompiler::apply_filter(&program).expect("the kernel takes filters");
-        UringDriver::new().err()
+        run()
     };
-    std::thread::spawn(refused).join().expect("it only asks").expect("the filter refuses the ring")
+    std::thread::spawn(refused).join().expect("the filtered thread passes")
+}
+
+#[test]
+fn the_library_falls_back_unless_io_uring_is_required() {
+    let appended = with_filter(1, || {
+        let dir = tempfile::tempdir().expect("a directory");
+        let required = Engine::builder().io(IoMode::Uring).open(&dir).wait();
+        assert!(matches!(required, Err(Error::UringUnavailable { .. })), "{required:?}");
+
+        let engine = Engine::open(&dir).wait()?;
+        engine.topic("t", 1).wait()?.partition(0)?.append("a").wait()
+    });
+    assert_eq!(appended.expect("the posix driver works"), 0);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use crate::compaction::{append_key, boot, often, read_all, world};
 use crate::rig::{Rig, UID};
 use engine::io::sim::SimWorld;
 use engine::log::{LogId, LogLimits, ReadError};
-use protocol::batch::{AbortedTransaction, BatchBuilder, ControlRecord, iter_batches};
+use records::batch::{AbortedTransaction, BatchBuilder, ControlRecord, iter_batches};
 
 fn in_transaction(offset: i64, producer: i64, value: &str) -> Vec<u8> {
     let mut builder = BatchBuilder::new().producer(producer, 0, 0).transactional().position(offset, 7);

@@ -5,8 +5,8 @@ use crate::rig::{Rig, limits, small};
 use engine::io::sim::{Rng, SimWorld};
 use engine::log::{Append, CompactionPace, LogConfig, LogId, LogLimits, Read, ReadError};
 use engine::mem::Slice;
-use protocol::batch::{BatchBuilder, BatchView, Limits, iter_batches};
-use protocol::compress::Codec;
+use records::batch::{BatchBuilder, BatchView, Limits, iter_batches};
+use records::compress::Codec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 

@@ -71,7 +71,7 @@ impl Model {
             let Some(&(_, last)) = found.last() else {
                 panic!("{label}: nothing at {at} of {offsets:?}: {:?}", rig.reports)
             };
-            let serials = slices.iter().flat_map(|slice| protocol::batch::iter_batches(slice));
+            let serials = slices.iter().flat_map(|slice| records::batch::iter_batches(slice));
             seen.extend(
                 serials.map(|view| view.unwrap()).map(|v| (v.base_offset(), v.last_offset(), v.max_timestamp())),
             );

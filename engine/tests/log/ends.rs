@@ -115,7 +115,7 @@ fn what_follows_a_lost_end_is_dropped_though_an_old_index_fits_the_file() {
     rig.shutdown();
     drop(boot(&world, &small()));
     let mut later = batch(14, 1, 1000, 1000);
-    protocol::batch::patch(&mut later, 14, 7);
+    records::batch::patch(&mut later, 14, 7);
     world.write_file("/data/t-0/00000000000000000014.log", &later).unwrap();
     world.kill();
     let mut rig = boot(&world, &small());

@@ -4,7 +4,7 @@
 use crate::rig::{Rig, UID, limits, on_every_driver, small};
 use engine::io::sim::{OpKind, SimWorld};
 use engine::log::{AppendError, LogConfig, LogEvent, LogId, LogLimits, ReadError, VerbatimError};
-use protocol::batch::{BatchBuilder, BatchView, iter_batches};
+use records::batch::{BatchBuilder, BatchView, iter_batches};
 use std::path::Path;
 
 /// Offset and leader epoch of a batch of one record.

@@ -402,7 +402,7 @@ fn files_are_what_kafka_reads() {
                 .into_iter()
                 .flat_map(|base| {
                     let mut bytes = batch(base, 2, 1000, 1000);
-                    protocol::batch::patch(&mut bytes, base, 7);
+                    records::batch::patch(&mut bytes, base, 7);
                     bytes
                 })
                 .collect();

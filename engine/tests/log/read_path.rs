@@ -105,7 +105,7 @@ fn truncated_records_are_not_served_from_the_cache() {
         rig.until_durable(id);
     }
     let slices = rig.fetch(id, 25, 1).unwrap();
-    assert_eq!(protocol::batch::BatchView::parse(&slices[0]).unwrap().0.max_timestamp(), 2000);
+    assert_eq!(records::batch::BatchView::parse(&slices[0]).unwrap().0.max_timestamp(), 2000);
 }
 
 #[test]
@@ -139,4 +139,21 @@ fn large_fetches_are_read_ahead_in_larger_steps() {
     }
     let reads = recording.take().direct_reads;
     assert!(reads.len() <= 8 && reads.iter().all(|bytes| *bytes <= 4 << 20), "{reads:?}");
+}
+
+#[test]
+fn the_read_cache_takes_its_memory_from_the_tails() {
+    let config = LogConfig { retention_ms: -1, ..LogConfig::default() };
+    let limits = LogLimits { tail_cache_bytes: 64 << 20, idle_ms: 60_000, journal_bytes: 0, ..quiet() };
+    let (mut rig, _) = boot(&SimWorld::new(1), &config, limits);
+    let id = rig.create("t-0", config);
+    for _ in 0..70 {
+        rig.append(id, 1, 1_000_000).unwrap();
+        rig.until_durable(id);
+    }
+    assert!(rig.set().held_bytes() > 40 << 20);
+
+    (0..20).for_each(|from| _ = fetch(&mut rig, id, from).unwrap());
+    let held = rig.set().held_bytes();
+    assert!((20 << 20..=36 << 20).contains(&held), "{held} bytes of tails beside a cache of 16 MiB");
 }

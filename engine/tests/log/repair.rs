@@ -5,7 +5,7 @@ use engine::io::sim::SimWorld;
 use engine::log::{
     Append, KnownTransactions, LogConfig, LogEvent, LogId, LogLimits, RepairError, RepairEvent, RepairPolicy,
 };
-use protocol::batch::{BatchBuilder, Marker, iter_batches};
+use records::batch::{BatchBuilder, Marker, iter_batches};
 use std::ops::Range;
 use std::path::Path;
 

@@ -5,7 +5,7 @@ use crate::compaction::{Model, append_key, boot, config, often, read_all, settle
 use crate::rig::Rig;
 use engine::io::sim::SimWorld;
 use engine::log::{Append, LogConfig, LogId, LogLimits};
-use protocol::batch::{BatchBuilder, iter_batches};
+use records::batch::{BatchBuilder, iter_batches};
 use std::path::Path;
 
 /// A folder with four segments of two batches each, all of one key, as Kafka leaves it but for compaction.

@@ -12,8 +12,8 @@ use engine::log::{
 };
 use engine::mem::Slice;
 use engine::shard::Io;
-use protocol::batch::layout::{ATTRIBUTES, HEADER_LEN};
-use protocol::batch::{AbortedTransaction, Attributes, BatchHeader, iter_batches};
+use records::batch::layout::{ATTRIBUTES, HEADER_LEN};
+use records::batch::{AbortedTransaction, Attributes, BatchHeader, iter_batches};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -335,7 +335,7 @@ pub(crate) fn batch(base: i64, records: i32, bytes: usize, timestamp: i64) -> Ve
     };
     let mut batch = header.encode().to_vec();
     batch.extend((0..body).map(|at| content(base ^ timestamp, at)));
-    header.crc = protocol::crc::crc32c(&batch[ATTRIBUTES..]);
+    header.crc = records::crc::crc32c(&batch[ATTRIBUTES..]);
     batch[..HEADER_LEN].copy_from_slice(&header.encode());
     batch
 }

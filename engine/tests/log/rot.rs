@@ -96,7 +96,7 @@ fn adopted() -> SimWorld {
     let mut first = Vec::new();
     for base in 0..10 {
         let mut bytes = batch(base, 1, 1000, 1000);
-        protocol::batch::patch(&mut bytes, base, 7);
+        records::batch::patch(&mut bytes, base, 7);
         first.extend(bytes);
     }
     world.write_file("/data/t-0/00000000000000000000.log", &first).unwrap();
@@ -285,11 +285,11 @@ fn a_folder_that_kafka_wrote_opens_and_serves() {
     let mut first = Vec::new();
     for base in 0..10 {
         let mut bytes = batch(base, 1, 900, 50);
-        protocol::batch::patch(&mut bytes, base, 7);
+        records::batch::patch(&mut bytes, base, 7);
         first.extend(bytes);
     }
     let mut second = batch(20, 1, 900, 60);
-    protocol::batch::patch(&mut second, 20, 7);
+    records::batch::patch(&mut second, 20, 7);
     world.write_file("/data/k-0/00000000000000000000.log", &first).unwrap();
     world.write_file("/data/k-0/00000000000000000020.log", &second).unwrap();
     for name in [
@@ -331,7 +331,7 @@ fn what_kafka_closed_cleanly_is_never_cut() {
         let mut bytes = Vec::new();
         for base in 0..10 {
             let mut batch = batch(base, 1, 1000, 1000);
-            protocol::batch::patch(&mut batch, base, 7);
+            records::batch::patch(&mut batch, base, 7);
             bytes.extend(batch);
         }
         bytes[5_000 + bit / 8] ^= 1 << (bit % 8);
@@ -374,7 +374,7 @@ fn an_old_message_that_cannot_be_converted_is_named() {
 #[test]
 fn a_bit_behind_the_end_changes_nothing() {
     let mut kept = batch(0, 1, 900, 50);
-    protocol::batch::patch(&mut kept, 0, 7);
+    records::batch::patch(&mut kept, 0, 7);
     for bit in 0..70 * 8 {
         let world = SimWorld::new(9);
         let mut file = [&kept[..], &[0; 5000]].concat();

@@ -3,7 +3,7 @@
 
 use crate::rig::{Rig, limits, on_every_driver, small};
 use engine::log::{Append, LogConfig, LogId, LogLimits};
-use protocol::batch::{BatchBuilder, patch, set_max_timestamp};
+use records::batch::{BatchBuilder, patch, set_max_timestamp};
 
 /// Records of one batch: so many milliseconds behind its first.
 const TIMES: [i64; 3] = [0, 7, 3];

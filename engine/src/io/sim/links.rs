@@ -1,8 +1,10 @@
 //! The ways between the machines of a world: how long packets take, how many are lost, and whether any get through.
 
 use super::rng::Rng;
+use crate::time::Mono;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
 
 /// A million, which odds are counted in.
 const MILLION: u64 = 1_000_000;
@@ -73,11 +75,40 @@ impl SimLink {
 
 /// Links by where they begin and end; one that nobody has changed is as usual.
 #[derive(Default)]
-pub(super) struct Links(BTreeMap<(usize, usize), SimLink>);
+pub(super) struct Links {
+    by_ends: BTreeMap<(usize, usize), SimLink>,
+    pub(super) bottlenecks: Vec<Bottleneck>,
+}
+
+/// A FIFO queue that everything from one set of machines to another passes through.
+pub(super) struct Bottleneck {
+    pub(super) from: Vec<usize>,
+    pub(super) to: Vec<usize>,
+    pub(super) bytes_per_s: u64,
+    pub(super) buffer: Duration,
+    pub(super) busy_until: Mono,
+}
+
+impl Bottleneck {
+    pub(super) fn is_full(&self, now: Mono) -> bool {
+        self.busy_until > now + self.buffer
+    }
+
+    /// Returns the time until these bytes have passed.
+    pub(super) fn enqueue(&mut self, bytes: usize, now: Mono) -> Duration {
+        self.busy_until =
+            self.busy_until.max(now) + Duration::from_nanos(bytes as u64 * 1_000_000_000 / self.bytes_per_s);
+        self.busy_until.since(now)
+    }
+}
 
 impl Links {
     pub(super) fn link(&mut self, from: usize, to: usize) -> &mut SimLink {
         let usual = || if from == to { SimLink::loopback() } else { SimLink::default() };
-        self.0.entry((from, to)).or_insert_with(usual)
+        self.by_ends.entry((from, to)).or_insert_with(usual)
+    }
+
+    pub(super) fn bottleneck(&mut self, from: usize, to: usize) -> Option<&mut Bottleneck> {
+        self.bottlenecks.iter_mut().rfind(|it| it.from.contains(&from) && it.to.contains(&to))
     }
 }

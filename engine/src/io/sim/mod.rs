@@ -74,6 +74,15 @@ impl SimWorld {
         change(self.world.borrow_mut().links.link(self.machine, other.machine));
     }
 
+    /// Makes all traffic from the machines `from` to the machines `to` share this bandwidth. Datagrams that would queue for longer than
+    /// `buffer` are dropped. Connections have a fixed window instead of congestion control, and lose nothing.
+    pub fn limit_bandwidth(&self, from: &[SimWorld], to: &[SimWorld], bytes_per_s: u64, buffer: std::time::Duration) {
+        assert!(bytes_per_s > 0, "a link without bandwidth is cut");
+        let [from, to] = [from, to].map(|side| side.iter().map(|it| it.machine).collect());
+        let bottleneck = links::Bottleneck { from, to, bytes_per_s, buffer, busy_until: self.now() };
+        self.world.borrow_mut().links.bottlenecks.push(bottleneck);
+    }
+
     fn here(&self) -> Ref<'_, Machine> {
         Ref::map(self.world.borrow(), |world| &world.machines[self.machine])
     }

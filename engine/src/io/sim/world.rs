@@ -330,11 +330,16 @@ impl World {
         if is_lost || link.is_cut || self.links.link(caller, called).blocks_calls {
             return;
         }
+        let queued = match self.links.bottleneck(from, to) {
+            Some(bottleneck) if bottleneck.is_full(self.now) => return,
+            Some(bottleneck) => bottleneck.enqueue(packet.bytes.len(), self.now),
+            None => Duration::ZERO,
+        };
         if link.doubles(&mut self.rng) {
-            let at = self.later(link.latency_ns.clone());
+            let at = self.later(link.latency_ns.clone()) + queued;
             self.plan(at, Event::Packet(to, packet.clone()));
         }
-        let at = self.later(link.latency_ns);
+        let at = self.later(link.latency_ns) + queued;
         self.plan(at, Event::Packet(to, packet));
     }
 
@@ -342,10 +347,12 @@ impl World {
     fn send_on(&mut self, conn: ConnId) {
         let Some((from, to)) = self.net.way_of(conn) else { return };
         while let Some(mut parcel) = self.net.next_parcel(conn) {
+            let mut queued = Duration::ZERO;
             if let Parcel::Bytes(bytes) = &mut parcel {
                 self.links.link(from, to).garble(bytes, &mut self.rng);
+                queued = self.links.bottleneck(from, to).map_or(queued, |it| it.enqueue(bytes.len(), self.now));
             }
-            let at = self.arrival(from, to);
+            let at = self.arrival(from, to) + queued;
             let Some(arrives) = self.net.send_on(conn, parcel, at) else { return };
             self.plan(arrives, Event::Arrival(conn));
             // There is room for more now.

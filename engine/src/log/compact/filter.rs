@@ -7,7 +7,7 @@ use super::throttle::Throttle;
 use crate::log::limits::CLEAN_RECORDS;
 use crate::shard::Io;
 use crate::time::Wall;
-use protocol::batch::{BatchError, BatchView, Limits, Opened, Thinned, Thinner, Walk};
+use records::batch::{BatchError, BatchView, Limits, Opened, Thinned, Thinner, Walk};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// First offsets of aborted transactions, by producer and offset of the marker.

@@ -14,7 +14,7 @@ use crate::log::limits::{CLEAN_SEGMENTS_MAX, INDEX_BYTES_MAX};
 use crate::log::{names, tasks};
 use crate::shard::Io;
 use crate::time::{Mono, Wall};
-use protocol::batch::{BatchError, Thinned};
+use records::batch::{BatchError, Thinned};
 use std::cell::Cell;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ use std::rc::Rc;
 #[derive(Debug, thiserror::Error)]
 pub(in crate::log) enum CleanError {
     /// Its segments left service, or the shard ends.
-    #[error("given up: the log changed meanwhile")]
+    #[error("aborted: the log changed during compaction")]
     Stopped,
     /// The device or file system answered with an error.
     #[error("{file}: {error}")]

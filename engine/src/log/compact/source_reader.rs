@@ -10,8 +10,8 @@ use crate::log::scan::{Next, judge, read_at};
 use crate::log::tasks::read_whole;
 use crate::mem::Buf;
 use crate::shard::Io;
-use protocol::batch::BatchView;
-use protocol::batch::layout::HEADER_LEN;
+use records::batch::BatchView;
+use records::batch::layout::HEADER_LEN;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 

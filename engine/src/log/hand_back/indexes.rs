@@ -49,7 +49,7 @@ pub(super) fn times(index: &SegmentIndex) -> Vec<u8> {
 mod tests {
     use super::*;
     use crate::log::index::Indexed;
-    use protocol::batch::layout::HEADER_LEN;
+    use records::batch::layout::HEADER_LEN;
 
     /// A segment at offset 1000 of batches with ten records and 100 bytes each, all of them indexed.
     fn segment(timestamps: &[i64]) -> SegmentIndex {

@@ -8,7 +8,7 @@ use crate::log::recovery::RecoveredLog;
 use crate::log::scan::{ScanLimits, scan_segment};
 use crate::log::{names, old_messages};
 use crate::shard::Io;
-use protocol::batch::{Limits, for_consumers};
+use records::batch::{Limits, for_consumers};
 use std::io;
 
 impl RecoveredLog {

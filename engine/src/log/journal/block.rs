@@ -9,7 +9,7 @@
 use crate::log::envelope::MAGIC;
 use crate::log::limits::BLOCK_BYTES;
 use crate::mem::{Buf, Slice};
-use protocol::crc::crc32c;
+use records::crc::crc32c;
 
 const VERSION: u16 = 1;
 const KIND: u16 = 4;

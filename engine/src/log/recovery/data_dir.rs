@@ -9,7 +9,7 @@ use crate::log::journal::{ReplayError, load, replay};
 use crate::log::limits::STATE_BYTES_MAX;
 use crate::log::{kafka_files, names, set, tasks};
 use crate::shard::{Io, side_by_side};
-use protocol::btree::CollectBTree;
+use records::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
@@ -288,7 +288,7 @@ impl Checkpoints {
             match CheckpointFile::from_file(&file) {
                 Ok((file, wrong)) => {
                     if let Some((at, reason)) = wrong {
-                        tracing::warn!(file = %path.display(), at, reason, "checkpoint taken from its other copy");
+                        tracing::warn!(file = %path.display(), at, reason, "checkpoint read from its other copy");
                         let reason = format!("checkpoint, byte {at}, {reason}: its other copy is taken");
                         checkpoints.report.push(Repair::rebuild(path.clone(), reason));
                     }

@@ -30,8 +30,8 @@ use super::{kafka_files, tasks};
 use crate::io::OpenMode;
 use crate::shard::Io;
 use crate::time::Wall;
-use protocol::batch::ProducerBatch;
-use protocol::btree::CollectBTree;
+use records::batch::ProducerBatch;
+use records::btree::CollectBTree;
 use segments::Found;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -403,8 +403,8 @@ async fn newest_snapshot(
         let file = tasks::read_whole(io, &path, STATE_BYTES_MAX).await?;
         match envelope::open(Kind::Snapshot, &file).map(|payload| payload.split_first_chunk::<8>()) {
             Ok(Some((offset, state))) if i64::from_le_bytes(*offset) == upto => newest = Some((upto, state.to_vec())),
-            Ok(_) => report.push(Repair::rebuild(path, "a snapshot of another offset: an older one is taken")),
-            Err(error) => report.push(Repair::rebuild(path, format!("snapshot, {error}: an older one is taken"))),
+            Ok(_) => report.push(Repair::rebuild(path, "snapshot has the wrong offset: an older one is used")),
+            Err(error) => report.push(Repair::rebuild(path, format!("snapshot, {error}: an older one is used"))),
         }
     }
     Ok((newest, kept))

@@ -11,7 +11,7 @@ use crate::log::old_messages;
 use crate::log::scan::{Damage, ScanLimits, Scanned, Stop, read_begun, scan_segment};
 use crate::log::{names, tasks};
 use crate::shard::Io;
-use protocol::batch::{BatchView, ProducerBatch};
+use records::batch::{BatchView, ProducerBatch};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 

@@ -9,7 +9,7 @@
 //! | known to be committed | COMMIT, unless one follows before its producer's next aborted or open transaction |
 //! | unknown | ABORT, unless the next marker is one, or its epoch shows that it ends this transaction (KIP-890) |
 
-use protocol::batch::{AbortedTransaction, BatchView, Marker, ProducerBatch};
+use records::batch::{AbortedTransaction, BatchView, Marker, ProducerBatch};
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::path::Path;
@@ -176,7 +176,7 @@ impl LostMarkers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use protocol::batch::BatchBuilder;
+    use records::batch::BatchBuilder;
 
     const COMMIT: bool = true;
     const ABORT: bool = false;

@@ -20,7 +20,7 @@ mod window;
 use super::compact::pass::CleanError;
 use super::config::LogId;
 use super::shortage::Shortage;
-use protocol::batch::ProducerBatch;
+use records::batch::ProducerBatch;
 use std::cell::RefCell;
 use std::io;
 use std::ops::Range;

@@ -17,7 +17,7 @@ use crate::log::limits::{INDEX_BYTES_MAX, SEGMENT_BYTES_MAX};
 use crate::log::shortage::Shortage;
 use crate::log::{names, tasks};
 use crate::shard::Io;
-use protocol::batch::{BatchView, iter_batches};
+use records::batch::{BatchView, iter_batches};
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;

@@ -4,8 +4,8 @@ use super::RepairError;
 use super::window::Window;
 use crate::log::index::{Indexed, SegmentIndex, epoch_at};
 use crate::log::scan::Damage;
-use protocol::batch::BatchHeader;
-use protocol::batch::layout::HEADER_LEN;
+use records::batch::BatchHeader;
+use records::batch::layout::HEADER_LEN;
 use std::ops::Range;
 
 /// What is known of a segment, apart from its file.

@@ -8,7 +8,7 @@
 //! 3. Provisionally: the rebuilt segment will be checked against the chained checksum of its headers.
 
 use super::survey::{Expected, Hole};
-use protocol::batch::{BatchView, iter_batches};
+use records::batch::{BatchView, iter_batches};
 
 /// The unfilled rest of a hole.
 #[derive(Clone, Debug)]

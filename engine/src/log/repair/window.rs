@@ -7,8 +7,8 @@ use crate::log::limits::{BLOCK_BYTES, READ_BYTES, REPAIR_BAD_BLOCKS_MAX, REPAIR_
 use crate::log::scan::read_at;
 use crate::log::shortage::Shortage;
 use crate::shard::Io;
-use protocol::batch::layout::{HEADER_LEN, MAGIC};
-use protocol::batch::{BatchHeader, BatchView};
+use records::batch::layout::{HEADER_LEN, MAGIC};
+use records::batch::{BatchHeader, BatchView};
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;

@@ -10,7 +10,7 @@ use crate::log::space::{RollQuestion, should_roll};
 use crate::log::state::{Cut, Health, Log, Segment, SegmentIndexState};
 use crate::mem::Lease;
 use crate::time::Wall;
-use protocol::batch::layout::HEADER_LEN;
+use records::batch::layout::HEADER_LEN;
 
 impl LogSet {
     /// Copies one validated batch to the log's end and patches base offset and leader epoch in the copy. Synchronous;
@@ -105,8 +105,10 @@ impl LogSet {
     }
 
     fn tail_budget(&self) -> usize {
+        // The read cache takes its memory from the tails' oldest chunks, whose buffers it then reuses.
+        let beside_reads = TAIL_BYTES_BASE.saturating_sub(self.read_cache.borrow().held_bytes());
         // Unwritten chunks, which may be half empty, must not push out what consumers are about to fetch.
-        let base = TAIL_BYTES_BASE.max(TAIL_BYTES_BASE / 2 + 2 * self.unwritten as usize);
+        let base = beside_reads.max(TAIL_BYTES_BASE / 2 + 2 * self.unwritten as usize);
         self.limits.tail_cache_bytes.min(base + self.log_count * TAIL_BYTES_PER_LOG)
     }
 
@@ -201,7 +203,7 @@ impl Log {
     fn remember(&mut self, batch: &Facts, body: Body<'_>, info: &AppendInfo, chunk_len: usize) -> Appended {
         let mut header = [0; HEADER_LEN];
         header.copy_from_slice(&body.bytes()[..HEADER_LEN]);
-        protocol::batch::patch(&mut header, batch.base_offset, batch.leader_epoch);
+        records::batch::patch(&mut header, batch.base_offset, batch.leader_epoch);
         let appended = self.tail.append(info.segment, info.position, batch, body, chunk_len);
         let len = batch.len;
         let indexed = Indexed {

@@ -26,8 +26,8 @@ use crate::log::state::{Health, Log, Segment, SegmentIndexState};
 use crate::log::{names, tasks};
 use crate::shard::Io;
 use crate::time::{Mono, Wall};
-use protocol::batch::AbortedTransaction;
-use protocol::btree::CollectBTree;
+use records::batch::AbortedTransaction;
+use records::btree::CollectBTree;
 use std::cell::Cell;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -38,6 +38,10 @@ pub(super) struct Compacting {
     /// When to look for a log; none while it is switched off.
     at: Option<Mono>,
     running: Option<LogId>,
+    /// The other logs that were due at the last scan, dirtiest last.
+    due: Vec<LogId>,
+    /// The owner allowed no work on the last log, so the next of `due` is offered without a scan.
+    was_declined: bool,
     /// Between two looks.
     backoff_ms: Option<u64>,
     keys_bytes: usize,
@@ -87,6 +91,8 @@ pub(super) enum Step {
 impl Compacting {
     pub(super) fn new(now: Mono, limits: &LogLimits) -> Compacting {
         Compacting {
+            due: Vec::new(),
+            was_declined: false,
             at: limits.clean_backoff_ms.map(|ms| now.plus_millis(ms)),
             running: None,
             backoff_ms: limits.clean_backoff_ms,
@@ -138,22 +144,26 @@ impl LogSet {
         // Something is always left to breathe: a look may find the same log again.
         let next = self.now.plus_millis(backoff_ms.max(1));
         self.compacting.at = Some(next);
-        let Some(id) = self.dirtiest() else { return };
+        if !std::mem::take(&mut self.compacting.was_declined) {
+            self.compacting.due = self.due_for_compaction();
+        }
+        let Some(id) = self.compacting.due.pop().filter(|id| self.log(*id).is_some()) else { return };
         if let Some(log) = self.log_mut(id) {
             log.compaction.retry_at = next;
         }
         self.events.push_back(LogEvent::Uncompacted { id });
     }
 
-    /// The log with the largest dirty part among those that are due.
-    fn dirtiest(&self) -> Option<LogId> {
+    /// The logs that are due, by rising dirty ratio.
+    fn due_for_compaction(&self) -> Vec<LogId> {
         let due = |(at, log): (usize, &Option<Box<Log>>)| {
             let log = log.as_deref().filter(|log| log.compaction.retry_at <= self.now)?;
             let dirty = log.dirty(i64::MAX, self.wall).filter(|dirty| dirty.is_due(&log.config))?;
             Some((LogId(at as u32), dirty.ratio))
         };
-        let due = self.logs.iter().enumerate().filter_map(due);
-        due.max_by(|(_, a), (_, b)| a.total_cmp(b)).map(|(id, _)| id)
+        let mut due: Vec<_> = self.logs.iter().enumerate().filter_map(due).collect();
+        due.sort_by(|(_, a), (_, b)| a.total_cmp(b));
+        due.into_iter().map(|(id, _)| id).collect()
     }
 
     /// Compacts the log as far as `terms` allow, in the background: the answer to [`LogEvent::Uncompacted`]. Nothing happens
@@ -164,7 +174,12 @@ impl LogSet {
         }
         let (io, wall, now) = (self.io.clone(), self.wall, self.now);
         let Some(log) = self.log(id) else { return };
-        let Some(dirty) = log.dirty(terms.upto, wall) else { return };
+        let Some(dirty) = log.dirty(terms.upto, wall) else {
+            // This log waits for its `retry_at`. After a backoff it would be the dirtiest again, and starve all others.
+            self.compacting.at = self.compacting.at.map(|at| at.min(now));
+            self.compacting.was_declined = true;
+            return;
+        };
         let stop = Rc::new(Cell::new(false));
         let keys = Keys::new(io.random(), (dirty.upto - dirty.from).unsigned_abs(), self.compacting.keys_bytes);
         let bytes_per_s = Rc::clone(&self.compacting.bytes_per_s);
@@ -342,7 +357,7 @@ impl LogSet {
                 tracing::warn!(%log, wait_ms, "not compacted: the disk has no space for the compacted segments; will retry");
             }
             error => {
-                tracing::error!(%log, wait_ms, %error, "not compacted; it is served as it is, and tried again later")
+                tracing::error!(%log, wait_ms, %error, "compaction failed and will be retried; the log is still served")
             }
         }
     }

@@ -47,7 +47,9 @@ impl LogSet {
             self.give_back_files();
         }
         let Some(log) = self.any_log_mut(id) else { return };
-        let appended = log.writer_mut(trouble.base).map_or(0, |writer| writer.appended);
+        // What the segment already holds needs no more space.
+        let unwritten =
+            log.writer_mut(trouble.base).map_or(0, |writer| writer.appended.saturating_sub(writer.written()));
         let cutting = match log.health {
             Health::Cutting { to, why: Cut::Asked, started: false } => Some(to),
             Health::Switching { .. } => log.truncate_to,
@@ -57,7 +59,7 @@ impl LogSet {
             LogSet::restart_relocation(log);
             log.truncate_to = cutting;
             let needed = match shortage {
-                Shortage::Room => grow_to(0, appended, &log.config).min(appended.max(1 << 20)),
+                Shortage::Room => grow_to(0, unwritten, &log.config).min(unwritten.max(1 << 20)),
                 Shortage::Files | Shortage::Memory => 0,
             };
             log.health = Health::Draining(Lack { shortage, needed });

@@ -55,7 +55,7 @@ use crate::mem::Gauge;
 use crate::shard::{Class, Io};
 use crate::time::{Mono, Wall};
 use outcome::Outcome;
-use protocol::btree::CollectBTree;
+use records::btree::CollectBTree;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};

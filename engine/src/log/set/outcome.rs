@@ -148,7 +148,7 @@ impl LogSet {
             // Without a prepared file the roll makes its own, and meets the same trouble if it is still there.
             Err(error) => {
                 log.prepare_retry_at = retry_at;
-                tracing::debug!(log = %log.name.dir.display(), %error, "no segment was prepared ahead");
+                tracing::debug!(log = %log.name.dir.display(), %error, "the next segment was not preallocated");
             }
         }
     }

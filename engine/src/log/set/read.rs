@@ -41,6 +41,7 @@ impl LogSet {
     /// that nothing at or past the offset is there any more.
     pub fn read_disk(&mut self, plan: ReadPlan) -> impl Future<Output = Result<Vec<Slice>, ReadError>> + 'static {
         self.rounds.handle_other_io(self.now);
+        self.evict_over_budget();
         self.reader(plan.id).read(plan)
     }
 

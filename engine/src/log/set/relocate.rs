@@ -604,7 +604,7 @@ impl Log {
             let check = moving.copies.get(&segment.base).and_then(|copy| copy.check.as_ref());
             let agrees = check.map_or(segment.bytes == 0, |check| check.agrees(index));
             if !agrees {
-                return Some(format!("{}: what was read of it is not what was written", segment.path.display()));
+                return Some(format!("{}: corrupt data was read from it", segment.path.display()));
             }
         }
         None

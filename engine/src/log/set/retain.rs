@@ -61,7 +61,7 @@ impl LogSet {
     }
 
     /// Not while the set ends: its last checkpoint says what is there, so nothing leaves beside it.
-    pub(super) fn check_retention(&mut self) {
+    pub(crate) fn check_retention(&mut self) {
         if self.closing.get() {
             return;
         }

@@ -9,7 +9,7 @@ use crate::log::group_commit::GroupCommit;
 use crate::log::state::Log;
 use crate::log::writer::WriterFile;
 use crate::time::Wall;
-use protocol::batch::BatchView;
+use records::batch::BatchView;
 
 impl LogSet {
     /// Copies a batch to the log with the base offset and leader epoch that it has: at the log's end or anywhere above. Its checksum

@@ -1,0 +1,118 @@
+//! The one error type of the library API.
+
+use super::limits::TOPIC_NAME_BYTES_MAX;
+use crate::log::{DataDirError, ReadError, Shortage};
+use std::io;
+use std::ops::{Range, RangeInclusive};
+use std::path::{Path, PathBuf};
+
+/// The result of an engine operation.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// Why an operation failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "each variant's summary explains its fields")]
+pub enum Error {
+    /// Another [`Engine`](crate::Engine), in this or another process, has the directory open.
+    #[error("{path} is already open, in this or another process; close it there first")]
+    AlreadyOpen { path: PathBuf },
+    /// The directory belongs to a Ringlog or Kafka broker, running or not.
+    #[error("{path} is a broker's log directory; use a Kafka client, or choose another directory")]
+    BrokerDirectory { path: PathBuf },
+    /// The directory has files, but no catalog of an engine.
+    #[error(
+        "{path} is not empty and has no .ringlog/catalog; choose an empty directory, or if this is a copy, include .ringlog in it"
+    )]
+    NotEmpty { path: PathBuf },
+    /// The engine's directory has an entry that the engine did not create, under a name that it would use or delete.
+    #[error("{path} has a name that the engine reserves; move it out of the directory")]
+    ForeignEntry { path: PathBuf },
+    /// The directory was created with another number of shards.
+    #[error("{path} was created with a shard count of {stored}, not {requested}; pass that count, or leave it unset")]
+    ShardCountMismatch { path: PathBuf, stored: usize, requested: usize },
+    /// [`IoMode::Uring`](crate::IoMode::Uring) cannot be used here.
+    #[error("io_uring is unavailable: {reason}; IoMode::Posix works without it")]
+    UringUnavailable { reason: String },
+    /// The argument or option `name` is outside its range.
+    #[error("{name} is {value}, but must be in {allowed:?}")]
+    InvalidArgument { name: &'static str, value: usize, allowed: RangeInclusive<usize> },
+    /// The name breaks Kafka's rules for topics.
+    #[error(
+        "invalid topic name {name:?}: use 1 to {TOPIC_NAME_BYTES_MAX} ASCII letters, digits, '.', '_' or '-', \
+         other than \".\", \"..\" and \"__cluster_metadata\""
+    )]
+    InvalidTopicName { name: String },
+    /// The topic was created with another number of partitions.
+    #[error("topic {topic} was created with a partition count of {stored}, not {requested}; pass that count")]
+    PartitionCountMismatch { topic: String, stored: usize, requested: usize },
+    /// The batch has no records.
+    #[error("a batch needs at least one record")]
+    EmptyBatch,
+    /// The record or batch takes more than `max` bytes, counting 16 bytes of framing per record.
+    #[error("the append takes {bytes} bytes with its framing, and the limit is {max}; split it")]
+    TooLarge { bytes: usize, max: usize },
+    /// Retention has deleted `offset`, or it is beyond the end of the partition.
+    #[error("offset {offset} is out of range: {partition} has offsets {available:?}")]
+    OffsetOutOfRange { partition: String, offset: u64, available: Range<u64> },
+    /// Disk space, inodes or a quota ran out. Nothing was stored, and the operation works again once there is space.
+    #[error("{path}: the disk is full; free some space or lower the retention, then retry")]
+    DiskFull { path: PathBuf },
+    /// File descriptors or kernel memory ran out. The batch was not stored, and appends work again once there are enough.
+    #[error("{path}: {reason}; retry, and raise the limit (ulimit -n for open files) if this persists")]
+    ResourceExhausted { path: PathBuf, reason: String },
+    /// A write failed, or recovery found corruption. The partition takes no appends until it is reopened intact.
+    #[error("{partition} is read-only: {reason}; fix the cause, then reopen the engine")]
+    #[non_exhaustive]
+    ReadOnly { partition: String, reason: String },
+    /// Stored data is damaged or missing. It is never returned or overwritten.
+    #[error("corrupt data: {reason}")]
+    #[non_exhaustive]
+    Corrupt { reason: String },
+    /// Any other error from the operating system.
+    #[error("{path}: {error}")]
+    Io { path: PathBuf, error: io::Error },
+    /// The [`Engine`](crate::Engine) was closed or dropped, or one of its threads panicked.
+    #[error("the engine is closed; keep the Engine alive while its topics and partitions are in use")]
+    Closed,
+}
+
+impl Error {
+    pub(super) fn io(path: &Path, error: io::Error) -> Error {
+        let path = path.to_owned();
+        match error.kind() {
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Error::DiskFull { path },
+            _ => Error::Io { path, error },
+        }
+    }
+
+    pub(super) fn shortage(path: &Path, shortage: Shortage) -> Error {
+        let path = path.to_owned();
+        match shortage {
+            Shortage::Room => Error::DiskFull { path },
+            Shortage::Files | Shortage::Memory => Error::ResourceExhausted { path, reason: shortage.to_string() },
+        }
+    }
+
+    pub(super) fn scan(error: DataDirError) -> Error {
+        match error {
+            DataDirError::Io { path, error } => Error::io(&path, error),
+            other => Error::corrupt(other),
+        }
+    }
+
+    pub(super) fn read(error: ReadError) -> Error {
+        match error {
+            ReadError::Io { file, message } => Error::io(&file, io::Error::other(message)),
+            other => Error::corrupt(other),
+        }
+    }
+
+    pub(super) fn corrupt(reason: impl ToString) -> Error {
+        Error::Corrupt { reason: reason.to_string() }
+    }
+}
+
+pub(super) fn check_range(name: &'static str, value: usize, allowed: RangeInclusive<usize>) -> Result<()> {
+    if allowed.contains(&value) { Ok(()) } else { Err(Error::InvalidArgument { name, value, allowed }) }
+}

@@ -1,0 +1,133 @@
+//! The handle of a partition, and the caller's half of an append: backpressure and encoding.
+
+use super::limits::{BATCH_BYTES_MAX, BATCH_OVERHEAD_BYTES, RECORD_OVERHEAD_BYTES};
+use super::reader::End;
+use super::reply::Pending;
+use super::shard::{Batch, Request, ShardHandle};
+use super::{Error, Reader, Result, Start};
+use crate::log::LogId;
+use records::batch::BatchBuilder;
+use std::fmt;
+use std::ops::Range;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::UNIX_EPOCH;
+
+/// An append-only log of records, with consecutive offsets from 0. Clones are cheap, and usable on any thread.
+#[derive(Clone)]
+pub struct Partition {
+    /// `<topic>-<index>`.
+    pub(super) name: Arc<str>,
+    pub(super) log: LogId,
+    pub(super) shard: Arc<ShardHandle>,
+}
+
+impl Partition {
+    /// Appends one record, and returns its offset once it is durable. Concurrent appends share their flushes.
+    ///
+    /// # Errors
+    /// Those of [`submit`](Partition::submit) and of its [`Ack`]. An append that is cancelled may still be stored.
+    pub async fn append(&self, value: impl AsRef<[u8]>) -> Result<u64> {
+        let ack = self.submit(&[value.as_ref()]).await?;
+        Ok(ack.await?.start)
+    }
+
+    /// Queues a batch of records without waiting for the disk. The returned [`Ack`] tells when it is durable.
+    ///
+    /// A batch is atomic, also across a crash, and batches are stored in the order in which these calls return. The call waits
+    /// while the shard's [write buffer](crate::Builder::write_buffer_bytes) is full. If it is cancelled, nothing is stored.
+    ///
+    /// ```
+    /// # use engine::{Engine, Wait};
+    /// # let dir = tempfile::tempdir()?;
+    /// # let engine = Engine::open(&dir).wait()?;
+    /// # let partition = engine.topic("ledger", 1).wait()?.partition(0)?;
+    /// let first = partition.submit(&["debit", "credit"]).wait()?;
+    /// let second = partition.submit(&["fee"]).wait()?;
+    /// assert_eq!(first.wait()?, 0..2);
+    /// assert_eq!(second.wait()?, 2..3);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::EmptyBatch`], [`Error::TooLarge`] above 16 MiB, or [`Error::Closed`].
+    pub async fn submit(&self, values: &[impl AsRef<[u8]>]) -> Result<Ack> {
+        let bytes =
+            values.iter().map(|value| value.as_ref().len() + RECORD_OVERHEAD_BYTES).fold(0, usize::saturating_add);
+        if values.is_empty() {
+            return Err(Error::EmptyBatch);
+        }
+        if bytes > BATCH_BYTES_MAX {
+            return Err(Error::TooLarge { bytes, max: BATCH_BYTES_MAX });
+        }
+
+        // The permit comes first, so that waiting callers hold no copy.
+        let permit = self.shard.budget.acquire(bytes + BATCH_OVERHEAD_BYTES).await?;
+
+        let timestamp_ms = UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64);
+        let mut builder = BatchBuilder::new().reserve(bytes);
+        for value in values {
+            builder.append(timestamp_ms, None, Some(value.as_ref()), &[]);
+        }
+        let batch = Batch { records: builder.record_count(), bytes: builder.build(), timestamp_ms, permit };
+        self.shard.send(|reply| Request::Append { log: self.log, batch, reply }).map(Ack)
+    }
+
+    /// The offsets that can be read: from the oldest retained record to the end of the durable ones.
+    pub async fn offsets(&self) -> Result<Range<u64>> {
+        self.shard.send(|reply| Request::Offsets { log: self.log, reply })?.await
+    }
+
+    /// Reads from an offset or [`Start::Earliest`], to the end that the partition has when the reader is first used.
+    pub fn read(&self, start: impl Into<Start>) -> Reader {
+        Reader::new(self.clone(), start.into(), End::Current)
+    }
+
+    /// As [`read`](Partition::read), but waits for new records instead of ending.
+    ///
+    /// ```
+    /// # use engine::{Engine, Wait};
+    /// # use std::time::Duration;
+    /// # let dir = tempfile::tempdir()?;
+    /// # let engine = Engine::open(&dir).wait()?;
+    /// # let partition = engine.topic("news", 1).wait()?.partition(0)?;
+    /// let mut tail = partition.tail(partition.offsets().wait()?.end);
+    /// assert!(tail.recv().wait_timeout(Duration::from_millis(10)).is_none());
+    ///
+    /// partition.append("extra").wait()?;
+    /// assert_eq!(tail.recv().wait()?.unwrap().value, b"extra");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn tail(&self, start: impl Into<Start>) -> Reader {
+        Reader::new(self.clone(), start.into(), End::Never)
+    }
+}
+
+impl fmt::Debug for Partition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Partition").field(&self.name).finish()
+    }
+}
+
+/// Resolves to the offsets of a submitted batch once it is durable. Dropping it does not cancel the append.
+///
+/// # Errors
+/// After [`Error::DiskFull`] or [`Error::ResourceExhausted`] the batch is not stored, but later batches may be, so check every
+/// `Ack`. After other errors, such as [`Error::ReadOnly`], reopening shows whether it was stored.
+#[must_use = "the batch is not known to be durable until its Ack resolves"]
+pub struct Ack(Pending<Range<u64>>);
+
+impl Future for Ack {
+    type Output = Result<Range<u64>>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        Pin::new(&mut self.0).poll(context)
+    }
+}
+
+impl fmt::Debug for Ack {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Ack").finish_non_exhaustive()
+    }
+}

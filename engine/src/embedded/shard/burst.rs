@@ -1,0 +1,77 @@
+//! Keeps a burst of appends in one write.
+//!
+//! A pipelining caller responds to sixteen acknowledgements with sixteen appends, microseconds apart. The shard is faster, so it would
+//! write and flush each as it arrives. It therefore polls briefly for the rest. A caller with one append in flight never waits.
+//! The log's own group commit covers only small writes, and waits on a timer.
+
+use crate::embedded::limits::{BURST_BYTES_MAX, BURST_DURATION_MAX, BURST_GAP_MAX};
+use crate::time::Mono;
+
+#[derive(Default)]
+pub(super) struct Burst {
+    /// Acknowledgements that no append has followed yet.
+    expected: usize,
+    /// Appended in this turn.
+    bytes: usize,
+    /// When this turn first waited.
+    waiting_since: Option<Mono>,
+    /// When the wait for the next append began.
+    gap_since: Option<Mono>,
+}
+
+impl Burst {
+    pub(super) fn handle_append(&mut self, bytes: usize) {
+        self.expected = self.expected.saturating_sub(1);
+        self.bytes += bytes;
+        self.gap_since = None;
+    }
+
+    pub(super) fn handle_ack(&mut self) {
+        self.expected += 1;
+    }
+
+    pub(super) fn end_turn(&mut self) {
+        *self = Burst { expected: self.expected, ..Burst::default() };
+    }
+
+    /// Whether the shard should poll its empty inbox again before it writes.
+    pub(super) fn should_wait(&mut self, now: Mono) -> bool {
+        if self.expected == 0 || !(1..BURST_BYTES_MAX).contains(&self.bytes) {
+            return false;
+        }
+        let (waited, gap) = (now - *self.waiting_since.get_or_insert(now), now - *self.gap_since.get_or_insert(now));
+        if waited >= BURST_DURATION_MAX || gap >= BURST_GAP_MAX {
+            self.expected = 0;
+        }
+        self.expected > 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after(acks: usize, appends: &[usize]) -> Burst {
+        let mut burst = Burst::default();
+        (0..acks).for_each(|_| burst.handle_ack());
+        appends.iter().for_each(|bytes| burst.handle_append(*bytes));
+        burst
+    }
+
+    #[test]
+    fn only_a_small_incomplete_burst_waits() {
+        assert!(after(3, &[100, 100]).should_wait(Mono(0)));
+        assert!(!after(3, &[]).should_wait(Mono(0)));
+        assert!(!after(1, &[100]).should_wait(Mono(0)));
+        assert!(!after(3, &[BURST_BYTES_MAX]).should_wait(Mono(0)));
+    }
+
+    #[test]
+    fn a_pause_or_a_long_trickle_ends_the_wait() {
+        let (mut paused, mut trickle) = (after(9, &[100]), after(9, &[100]));
+        assert!(paused.should_wait(Mono(0)) && trickle.should_wait(Mono(0)));
+        assert!(!paused.should_wait(Mono(0) + BURST_GAP_MAX));
+        trickle.handle_append(100);
+        assert!(!trickle.should_wait(Mono(0) + BURST_DURATION_MAX));
+    }
+}

@@ -1,0 +1,130 @@
+//! What an application sees of a disk that is stuck, full, failing or corrupt.
+
+use super::{assert_error, open, topic, until, values};
+use engine::{Engine, Error, IoMode, Retention, Wait};
+use faultfs::{Fault, FaultFs, OpKind};
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+use tempfile::tempdir;
+
+fn on_faulty_disk(test: impl FnOnce(&FaultFs)) {
+    if skips::require(skips::Need::Fuse) {
+        let (backing, point) = (tempdir().unwrap(), tempdir().unwrap());
+        test(&FaultFs::mount(backing.path(), point.path()).unwrap());
+    }
+}
+
+#[test]
+fn a_stuck_flush_holds_back_acks_readers_and_then_writers() {
+    on_faulty_disk(|disk| {
+        let (_engine, partition) = open(disk.path());
+        partition.append("a").wait().unwrap();
+        let stuck = disk.inject(OpKind::Sync, "t-0/*.log", Fault::Stuck);
+
+        let batch = ["x".repeat(100_000)];
+        let submit = |_| partition.submit(&batch).wait_timeout(Duration::ZERO);
+        let mut acks: Vec<_> = (0..50).map_while(submit).map(Result::unwrap).collect();
+        until(|| disk.struck(stuck) > 0);
+        let (visible, early_ack) = (partition.offsets().wait(), (&mut acks[0]).wait_timeout(Duration::ZERO));
+        disk.lift(stuck);
+
+        assert_eq!(acks.len(), 11, "the write buffer is 1 MiB");
+        assert_eq!(visible.unwrap(), 0..1);
+        assert!(early_ack.is_none());
+        assert_eq!(partition.append(&batch[0]).wait().unwrap(), 12, "the cancelled batch is not stored");
+    });
+}
+
+#[test]
+fn a_full_disk_rejects_appends_until_there_is_space() {
+    on_faulty_disk(|disk| {
+        let (_engine, partition) = open(disk.path());
+        partition.append("a").wait().unwrap();
+        disk.set_room(Some(0));
+        let acks: Vec<_> = (0..20).map(|_| partition.submit(&[[7; 100_000]]).wait().unwrap()).collect();
+        for ack in acks {
+            assert_error!(ack.wait(), Error::DiskFull { .. });
+        }
+        assert_eq!(values(&partition, 0), ["a"]);
+
+        disk.set_room(None);
+        until(|| partition.append("b").wait().is_ok());
+        assert_eq!(values(&partition, 0), ["a", "b"]);
+    });
+}
+
+#[test]
+fn appends_resume_with_less_free_space_than_the_active_segment_takes() {
+    on_faulty_disk(|disk| {
+        let (_engine, partition) = open(disk.path());
+        partition.append(vec![7; 3 << 20]).wait().unwrap();
+        disk.set_room(Some(0));
+        until(|| matches!(partition.append(vec![7; 500_000]).wait(), Err(Error::DiskFull { .. })));
+
+        disk.set_room(Some(2 << 20));
+        until(|| partition.append("a").wait().is_ok());
+    });
+}
+
+#[test]
+fn the_reserve_lets_a_full_directory_be_opened_and_emptied() {
+    on_faulty_disk(|disk| {
+        open(disk.path()).1.append("a").wait().unwrap();
+        disk.set_room(Some(0));
+
+        let (engine, partition) = open(disk.path());
+        topic(&engine).set_retention(Retention::bytes(0)).wait().unwrap();
+        assert_eq!(partition.offsets().wait().unwrap(), 1..1);
+    });
+}
+
+#[test]
+fn a_failed_flush_makes_one_partition_read_only_until_reopened() {
+    on_faulty_disk(|disk| {
+        let (engine, partition) = open(disk.path());
+        partition.append("a").wait().unwrap();
+        disk.inject_once(OpKind::Sync, "t-0/*.log", Fault::Fails(libc::EIO));
+        for _ in 0..2 {
+            assert_error!(partition.append("b").wait(), Error::ReadOnly { .. });
+        }
+        assert_eq!(values(&partition, 0), ["a"]);
+        topic(&engine).partitions()[1].append("c").wait().unwrap();
+
+        assert_error!(engine.close().wait(), Error::Io { .. });
+        disk.cut_power().unwrap();
+        let (_engine, partition) = open(disk.path());
+        partition.append("d").wait().unwrap();
+        assert_eq!(values(&partition, 0), ["a", "d"]);
+    });
+}
+
+#[test]
+fn io_uring_is_refused_on_fuse() {
+    on_faulty_disk(|disk| {
+        assert_error!(Engine::builder().io(IoMode::Uring).open(disk.path()).wait(), Error::UringUnavailable { .. });
+    });
+}
+
+#[test]
+fn damaged_and_missing_files_are_reported() {
+    let dir = tempdir().unwrap();
+    open(&dir).1.append([7; 1000]).wait().unwrap();
+
+    flip_a_bit(&dir.path().join("t-0/00000000000000000000.log"));
+    assert_error!(open(&dir).1.read(0).recv().wait(), Error::Corrupt { .. });
+
+    fs::remove_dir_all(dir.path().join("t-0")).unwrap();
+    assert_error!(open(&dir).1.read(0).recv().wait(), Error::Corrupt { .. });
+    assert_error!(open(&dir).1.append("reuses no offset").wait(), Error::ReadOnly { .. });
+
+    flip_a_bit(&dir.path().join(".ringlog/catalog"));
+    assert_error!(Engine::open(&dir).wait(), Error::Corrupt { .. });
+}
+
+fn flip_a_bit(file: &Path) {
+    let mut bytes = fs::read(file).unwrap();
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    fs::write(file, bytes).unwrap();
+}

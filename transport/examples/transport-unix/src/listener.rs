@@ -1,0 +1,274 @@
+//! The listening side: a state machine around [`Wire`], which does the framing, the response order and the per-wire limits.
+//!
+//! To stay short, it visits every connection in each turn, has no idle timeout, and checks its budget only between frames.
+
+use engine::io::{ConnId as Socket, Done, ListenerId, Op, RecvInto, Token};
+use engine::time::Mono;
+use std::collections::{BTreeMap, VecDeque};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use transport::inbound::{Inbound, Whole};
+use transport::pace::Pace;
+use transport::replies::Answer;
+use transport::wire::Wire;
+use transport::{Admission, CloseReason, ConnId, Control, Event, Limits, ListenContext, Namespace, Tally, Transport};
+
+const NAMESPACE: Namespace = Namespace::new(1);
+/// ACLs and connection limits see every peer as the local host.
+const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+const ACCEPT_RETRY_MS: u64 = 100;
+const SEND_PIECES_MAX: usize = 64;
+const SEND_BYTES_SOFT: usize = 1 << 20;
+
+/// Makes the tokens of concurrent ops differ.
+enum Lane {
+    Accept,
+    Receive,
+    Send,
+    Close,
+}
+
+/// `number` is a listener's index, or a connection's number.
+fn token(number: u64, lane: Lane) -> Token {
+    NAMESPACE.token(number << 2 | lane as u64)
+}
+
+pub(crate) struct UnixTransport {
+    limits: Limits,
+    admission: Arc<Admission>,
+    listeners: Vec<(ListenerId, SocketAddr)>,
+    conns: BTreeMap<ConnId, Conn>,
+    accepted_count: u64,
+    events: VecDeque<Event>,
+    ops: VecDeque<(Token, Op)>,
+    tally: Tally,
+    is_pressed: bool,
+    is_stopping: bool,
+}
+
+struct Conn {
+    number: u64,
+    socket: Socket,
+    local: SocketAddr,
+    wire: Wire,
+    phase: Phase,
+    is_receiving: bool,
+    is_sending: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Phase {
+    Open,
+    /// Sends the responses that are due, then shuts down.
+    Flushing,
+    /// Shuts down at once.
+    Aborting,
+    ShuttingDown,
+    /// The socket is closed once its ops have returned.
+    ShutDown,
+}
+
+impl UnixTransport {
+    pub(crate) fn new(context: &ListenContext, listeners: Vec<(ListenerId, SocketAddr)>) -> UnixTransport {
+        let mut transport = UnixTransport {
+            limits: context.limits.clone(),
+            admission: Arc::clone(&context.admission),
+            listeners,
+            conns: BTreeMap::new(),
+            accepted_count: 0,
+            events: VecDeque::new(),
+            ops: VecDeque::new(),
+            tally: Tally::default(),
+            is_pressed: false,
+            is_stopping: false,
+        };
+        (0..transport.listeners.len() as u64).for_each(|index| transport.accept(index));
+        transport
+    }
+
+    fn accept(&mut self, index: u64) {
+        let op = Op::Accept { listener: self.listeners[index as usize].0, peer: None, local: None };
+        self.ops.push_back((token(index, Lane::Accept), op));
+    }
+
+    fn open(&mut self, socket: Socket, mut local: SocketAddr) {
+        // A listener without an advertised host advertises `local`, which a wildcard would make useless.
+        if local.ip().is_unspecified() {
+            local.set_ip(PEER.ip());
+        }
+        self.accepted_count += 1;
+        let (number, conn) = (self.accepted_count, NAMESPACE.conn_id(self.accepted_count));
+        let admitted =
+            if self.is_stopping { Err(CloseReason::Stopping) } else { self.admission.enter_at(PEER.ip(), Some(local)) };
+        if let Err(reason) = admitted {
+            self.events.push_back(Event::Refused { peer: PEER, reason });
+            return self.ops.push_back((token(number, Lane::Close), Op::CloseConn { conn: socket }));
+        }
+
+        let (wire, phase) = (Wire::new(Inbound::new(self.limits.frame_bytes_max), Pace::default()), Phase::Open);
+        self.conns.insert(conn, Conn { number, socket, local, wire, phase, is_receiving: false, is_sending: false });
+        self.events.push_back(Event::Opened { conn, peer: PEER, local, subject: None });
+    }
+
+    /// Queues the ops that each connection is ready for, and forgets the connections that have ended.
+    fn advance(&mut self) {
+        let has_room = !self.is_pressed && self.spent_bytes() < self.limits.budget_bytes;
+        self.conns.retain(|_, conn| {
+            let mut submit = |lane, op| self.ops.push_back((token(conn.number, lane), op));
+            if conn.phase <= Phase::Flushing && !conn.is_sending && !conn.wire.is_flushed() {
+                conn.is_sending = true;
+                let bufs = conn.wire.next_send(SEND_PIECES_MAX, SEND_BYTES_SOFT);
+                submit(Lane::Send, Op::Send { conn: conn.socket, bufs });
+            }
+
+            let may_receive = conn.wire.is_within(&self.limits) && (has_room || conn.wire.inbound.is_begun());
+            match conn.phase {
+                Phase::Open if self.is_stopping && conn.wire.is_answered() => {
+                    conn.end(Phase::Flushing, CloseReason::Stopping, &mut self.events)
+                }
+                Phase::Open if may_receive && !conn.is_receiving && !self.is_stopping => {
+                    conn.is_receiving = true;
+                    submit(Lane::Receive, Op::Recv { conn: conn.socket, into: RecvInto::Any });
+                }
+                Phase::Flushing if conn.is_sending => {}
+                Phase::Flushing | Phase::Aborting => {
+                    conn.phase = Phase::ShuttingDown;
+                    submit(Lane::Close, Op::Shutdown { conn: conn.socket });
+                }
+                Phase::ShutDown if !conn.is_receiving && !conn.is_sending => {
+                    submit(Lane::Close, Op::CloseConn { conn: conn.socket });
+                    self.admission.leave_at(PEER.ip(), Some(conn.local), None);
+                    return false;
+                }
+                Phase::Open | Phase::ShuttingDown | Phase::ShutDown => {}
+            }
+            true
+        });
+    }
+
+    fn handle_conn(&mut self, id: ConnId, Done { op, result, .. }: Done, now: Mono) {
+        let Some(conn) = self.conns.get_mut(&id) else { unreachable!("a connection outlives its ops") };
+        match op {
+            Op::Recv { .. } => conn.is_receiving = false,
+            Op::Send { .. } => conn.is_sending = false,
+            _ => return conn.phase = Phase::ShutDown,
+        }
+
+        let outcome = match (op, result) {
+            (_, Err(error)) => Err(CloseReason::Io(error)),
+            (Op::Send { .. }, Ok(bytes)) => {
+                self.tally.sent_bytes += u64::from(bytes);
+                conn.wire.sent(bytes as usize);
+                Ok(())
+            }
+            (Op::Recv { into: RecvInto::Buf(buf), .. }, Ok(bytes @ 1..)) => {
+                self.tally.received_bytes += u64::from(bytes);
+                let cut = |inbound: &mut Inbound, frames: &mut _| inbound.push(buf.as_slice(), frames);
+                conn.wire.arrive(cut, &mut Vec::new(), false, &self.limits, &mut self.tally, now).1
+            }
+            _ => Err(conn.wire.inbound.at_end()),
+        };
+        conn.deliver(&self.limits, &mut self.events);
+        if let Err(reason) = outcome {
+            conn.end(Phase::Aborting, reason, &mut self.events);
+        }
+    }
+}
+
+impl Conn {
+    fn deliver(&mut self, limits: &Limits, events: &mut VecDeque<Event>) {
+        while self.phase == Phase::Open
+            && let Some((seq, whole)) = self.wire.next_frame(limits)
+        {
+            let Whole::Frame(frame) = whole else { unreachable!("no frame is placed") };
+            events.push_back(Event::Frame { conn: NAMESPACE.conn_id(self.number), seq, frame });
+        }
+    }
+
+    fn end(&mut self, phase: Phase, reason: CloseReason, events: &mut VecDeque<Event>) {
+        if self.phase == Phase::Open {
+            events.push_back(Event::Closed { conn: NAMESPACE.conn_id(self.number), peer: PEER, reason });
+        }
+        self.phase = self.phase.max(phase);
+    }
+}
+
+impl Transport for UnixTransport {
+    fn namespace(&self) -> Namespace {
+        NAMESPACE
+    }
+
+    fn handle(&mut self, done: Done, now: Mono) {
+        let number = Namespace::payload(done.token) >> 2;
+        match done {
+            Done { op: Op::Accept { .. }, result: Ok(socket), .. } => {
+                self.open(Socket(socket), self.listeners[number as usize].1);
+                self.accept(number);
+            }
+            // Out of descriptors, an immediate retry would spin.
+            Done { op: Op::Accept { .. }, result: Err(error), token } => {
+                self.events.push_back(Event::AcceptFailed(error));
+                self.ops.push_back((token, Op::Timer { at: now.plus_millis(ACCEPT_RETRY_MS) }));
+            }
+            Done { op: Op::Timer { .. }, .. } => self.accept(number),
+            Done { op: Op::CloseConn { .. }, .. } => {}
+            done => self.handle_conn(NAMESPACE.conn_id(number), done, now),
+        }
+    }
+
+    fn next_deadline(&self) -> Option<Mono> {
+        (!self.events.is_empty()).then_some(Mono(0))
+    }
+
+    fn tick(&mut self, _: Mono) {}
+
+    fn poll_event(&mut self) -> Option<Event> {
+        self.events.pop_front()
+    }
+
+    fn answer(&mut self, id: ConnId, seq: u64, answer: Answer) {
+        let Some(conn) = self.conns.get_mut(&id).filter(|conn| conn.phase == Phase::Open) else { return };
+        if let Some(reason) = conn.wire.answer(seq, answer) {
+            conn.end(Phase::Flushing, CloseReason::Requested(reason), &mut self.events);
+        }
+    }
+
+    fn control(&mut self, id: ConnId, control: Control) {
+        let Some(conn) = self.conns.get_mut(&id) else { return };
+        match conn.wire.control(control, &self.limits) {
+            Ok(()) => conn.deliver(&self.limits, &mut self.events),
+            Err(reason) => conn.end(Phase::Flushing, reason, &mut self.events),
+        }
+    }
+
+    fn poll_op(&mut self) -> Option<(Token, Op)> {
+        if self.ops.is_empty() {
+            self.advance();
+        }
+        self.ops.pop_front()
+    }
+
+    fn set_read_pressure(&mut self, on: bool) {
+        self.is_pressed = on;
+    }
+
+    fn stop(&mut self) {
+        self.is_stopping = true;
+    }
+
+    fn close_all(&mut self) {
+        self.conns.values_mut().for_each(|conn| conn.end(Phase::Aborting, CloseReason::Stopping, &mut self.events));
+    }
+
+    fn connection_count(&self) -> usize {
+        self.conns.len()
+    }
+
+    fn tally(&self) -> Tally {
+        self.tally
+    }
+
+    fn spent_bytes(&self) -> usize {
+        self.conns.values().map(|conn| conn.wire.cost_bytes()).sum()
+    }
+}

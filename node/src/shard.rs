@@ -16,9 +16,8 @@ mod peers;
 mod probes;
 mod reads;
 mod stop;
-mod transports;
 
-pub use cluster::ControllerQuic;
+pub use crate::transports::ControllerQuic;
 
 use crate::cluster::dial::Dialer;
 use crate::cold::{ColdRead, ColdReads, LOOK_AGAIN_MS, WAIT_MS, Wait};
@@ -34,7 +33,7 @@ use broker::controller::plan::TakeOver;
 use broker::io::ReplyPart;
 use broker::store::LogId;
 use broker::{Broker, Effect, Input, Now, Responses};
-use engine::io::{Done, ListenerId, Owner};
+use engine::io::{Done, Owner};
 use engine::log::{LogEvent, ShutdownError};
 use engine::mailbox::Parking;
 use engine::mem::Slice;
@@ -43,15 +42,13 @@ use engine::time::Mono;
 use protocol::Uuid;
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender};
 use stop::Phase;
 use transport::replies::Answer;
-use transport::{ConnId, Transport};
-use transport_quic::{QuicDialer, QuicTransport};
-use transport_tcp::TcpTransport;
-use transports::Transports;
+use transport::{Binding, Event, ListenContext, Namespace, Transport, TransportSet};
 
 /// What the loop does after a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,9 +64,9 @@ pub enum Turn {
 /// One core of the broker.
 pub struct Shard {
     io: Io,
-    transports: Transports,
-    /// On shard 0 of a cluster's controller.
-    controller: Option<cluster::ControllerPort>,
+    pub(crate) transports: TransportSet,
+    /// Empty, except on shard 0 of a controller.
+    pub(crate) controller: TransportSet,
     dialer: Dialer,
     broker: Broker<EngineStore>,
     links: Links,
@@ -86,11 +83,13 @@ pub struct Shard {
     peer_log: PeerLog,
     /// Of records, in answers.
     fetched: Fetched,
-    /// Connections that came before the metadata was known here.
+    /// Connections that came before the metadata was known here, or before their transport was open.
     early: Vec<Arrival>,
     /// How often somebody had asked for the counts when they were last logged.
     counts_told: usize,
     dones: Vec<Done>,
+    /// Empty between turns; kept for its capacity.
+    events: VecDeque<Event>,
     /// Takes what is to be done outside the shards.
     outside: Box<dyn FnMut(Outside)>,
     /// Why a log did not take what the start had to write.
@@ -110,9 +109,9 @@ struct Fetched {
 
 impl Shard {
     /// A shard whose broker has adopted its partitions.
-    pub fn new(
+    pub fn with_transports(
         io: Io,
-        tcp: TcpTransport,
+        transports: TransportSet,
         broker: Broker<EngineStore>,
         links: Links,
         stages: Arc<Stages>,
@@ -123,8 +122,8 @@ impl Shard {
         let mut shard = Shard {
             dialer: Dialer::new(io.clone(), Rc::clone(&found)),
             io,
-            transports: Transports { tcp, quic: None },
-            controller: None,
+            transports,
+            controller: TransportSet::default(),
             broker,
             links,
             stages,
@@ -138,6 +137,7 @@ impl Shard {
             early: Vec::new(),
             counts_told,
             dones,
+            events: VecDeque::new(),
             outside: Box::new(drop),
             start_trouble: None,
             probes: None,
@@ -152,7 +152,7 @@ impl Shard {
     /// Lets connections be dealt out among the shards that say so, and move between them, where the driver can do that.
     pub fn share_connections(&mut self) {
         if self.io.with_driver(|driver| driver.hands_over()) {
-            self.transports.tcp.share(usize::from(self.links.me().0));
+            self.transports.iter_mut().for_each(|transport| transport.share(usize::from(self.links.me().0)));
         }
     }
 
@@ -161,14 +161,16 @@ impl Shard {
         self.outside = Box::new(outside);
     }
 
-    /// Accepts connections of `listener`.
-    pub fn listen(&mut self, listener: ListenerId) {
-        self.listen_with(listener, None);
-    }
-
-    /// The same, where they may have to speak TLS.
-    pub fn listen_with(&mut self, listener: ListenerId, tls: Option<security::tls::config::Acceptor>) {
-        self.transports.tcp.listen_with(listener, tls);
+    /// Opens the broker's listeners, unless the shard is draining already.
+    pub(crate) fn open_listeners(
+        &mut self,
+        bindings: &mut [Box<dyn Binding>],
+        context: &ListenContext,
+    ) -> io::Result<()> {
+        if !matches!(self.phase, Phase::Serving | Phase::Leaving) {
+            return Ok(());
+        }
+        bindings.iter_mut().try_for_each(|binding| binding.listen(context, &mut self.transports))
     }
 
     /// Which one it is.
@@ -176,11 +178,9 @@ impl Shard {
         usize::from(self.links.me().0)
     }
 
-    /// Serves the clients of `quic`, which has all its sockets, unless the shard stops already.
-    pub fn listen_quic(&mut self, quic: QuicTransport) {
-        if matches!(self.phase, Phase::Serving) {
-            self.transports.quic = Some(quic);
-        }
+    /// Whether no stop has begun.
+    pub(crate) fn is_serving(&self) -> bool {
+        matches!(self.phase, Phase::Serving)
     }
 
     /// True once the metadata is known here, or known to be unusable: before, every topic would look unknown.
@@ -259,8 +259,10 @@ impl Shard {
         for done in dones.drain(..) {
             match done.token.owner() {
                 Owner::Log => self.log_done(done),
-                Owner::Net if QuicDialer::is_mine(done.token) => self.link_done(done, now),
-                Owner::Net => self.transports.of_op(done.token).handle(done, now),
+                Owner::Net => match Namespace::of_op(done.token) {
+                    Namespace::DIALER => self.dialer.transport.handle(done, now),
+                    namespace => self.transports.owner(namespace).handle(done, now),
+                },
                 Owner::Node => self.controller_done(done, now),
                 Owner::Task => unreachable!("tasks get theirs from Io"),
             }
@@ -340,8 +342,10 @@ impl Shard {
         }
         self.controller_events(mono, now);
         self.dialer.tick(mono);
-        while let Some(event) = self.transports.poll_event() {
-            self.transport_event(event, now);
+        while self.transports.iter_mut().any(|transport| transport.poll_events(&mut self.events)) {
+            while let Some(event) = self.events.pop_front() {
+                self.transport_event(event, now);
+            }
         }
         loop {
             let Some(input) = self.found.borrow_mut().pop_front() else { break };
@@ -421,7 +425,7 @@ impl Shard {
             Effect::NoReply { conn, seq } => self.answer(conn, seq, Answer::Silence),
             Effect::Close { conn, seq, reason } => self.answer(conn, seq, Answer::Close(reason)),
             Effect::Control { conn, control } => self.control(conn, control),
-            Effect::Move { conn, to } => self.move_connection(ConnId(conn.0), to),
+            Effect::Move { conn, to } => self.move_connection(conn, to),
             Effect::Send { to, msg } => self.links.send(to, msg),
             Effect::ReadDisk { ticket, log, range, may_be_empty } => {
                 let wait = if may_be_empty { Wait::Until(self.io.now().plus_millis(WAIT_MS)) } else { Wait::Endless };

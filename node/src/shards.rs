@@ -6,20 +6,20 @@
 //!  shard:   driver ─► Up          ► scan (shard 0) ─► Scanned     ► recover ─► Adopted  ► Serving ─► Finished
 //! ```
 
-use crate::cluster::refusals::Refusals;
 use crate::cold::ColdReads;
 use crate::driver::{self, Kind, OpenError, Rings};
-use crate::endpoints::{Bound, ControllerSockets, ShardSockets};
+use crate::endpoints::{Bound, ControllerSockets};
 use crate::links::{self, Links};
 use crate::live::{Live, Outside};
 use crate::metrics::{Probe, SupplementSlot};
 use crate::output;
-use crate::quic::{Linking, Quic};
+use crate::quic::Quic;
 use crate::recover::{self, Found, RecoverError};
 use crate::service::{self, State};
-use crate::shard::{ControllerQuic, Shard};
+use crate::shard::Shard;
 use crate::stages::{DRAIN_MS, STUCK_MS, Stages};
 use crate::sys::{self, Signal, Signals};
+use crate::transports::{self, Bindings};
 use broker::{BrokerSettings, ShardId};
 use engine::io::{Caps, Waker};
 use engine::log::{LogLimits, ShutdownError};
@@ -31,9 +31,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
-use transport::Limits;
-use transport_quic::{QuicTransport, Server};
-use transport_tcp::TcpTransport;
+use transport::{Limits, ListenContext, Role};
 
 /// What the shards are to be.
 #[derive(Clone, Debug)]
@@ -199,15 +197,14 @@ impl Shards {
         quic: &Quic,
         signals: Signals,
     ) -> Result<Shards, ShardsError> {
-        Shards::spawn(settings, sockets, controller, quic, signals)?.open_logs()
+        let bindings = transports::bindings(settings, sockets, controller, quic, &[]).map_err(system("listen"))?;
+        Shards::spawn(settings, bindings, signals)?.open_logs()
     }
 
     /// Starts the threads, and waits until each has its I/O driver.
     pub(crate) fn spawn(
         settings: &ShardSettings,
-        sockets: &[Bound],
-        mut controller: Option<ControllerSockets>,
-        quic: &Quic,
+        bindings: Vec<Bindings>,
         signals: Signals,
     ) -> Result<Spawned, ShardsError> {
         let (to_main, reports) = channel();
@@ -222,8 +219,7 @@ impl Shards {
             caps: Caps::default(),
         };
         let mut probes = Vec::new();
-        for (shard, links) in links::mesh(settings.shards).into_iter().enumerate() {
-            let sockets = ShardSockets::of(sockets, shard).map_err(system("share a socket"))?;
+        for (shard, (links, bindings)) in links::mesh(settings.shards).into_iter().zip(bindings).enumerate() {
             let (to_shard, inbox) = channel();
             let (probe, probed) = channel();
             probes.push(probe);
@@ -235,10 +231,7 @@ impl Shards {
                 shard,
                 settings: settings.clone(),
                 links,
-                sockets,
-                controller: controller.take(),
-                quic: quic.servers.get(shard).cloned(),
-                linking: quic.links.clone(),
+                bindings,
                 inbox,
                 to_main: to_main.clone(),
             };
@@ -436,12 +429,7 @@ struct Member {
     shard: usize,
     settings: ShardSettings,
     links: Links,
-    sockets: ShardSockets,
-    /// On shard 0 of a cluster's controller.
-    controller: Option<ControllerSockets>,
-    /// Its server, and its number there.
-    quic: Option<(Server, usize)>,
-    linking: Option<Linking>,
+    bindings: Bindings,
     inbox: Receiver<Order>,
     probed: Receiver<Probe>,
     supplement: SupplementSlot,
@@ -459,8 +447,7 @@ impl Member {
     }
 
     fn work(self) -> Result<(), ShardsError> {
-        let Member { shard, settings, links, sockets, controller, quic, linking, inbox, probed, supplement, to_main } =
-            self;
+        let Member { shard, settings, links, mut bindings, inbox, probed, supplement, to_main } = self;
         if let Some(cores) = &settings.cores
             && let Err(error) = sys::pin_to(cores[shard])
         {
@@ -486,9 +473,11 @@ impl Member {
         let broker = io.block_on(async move { recover::open(&task_io, me, &task_settings, *found).await }, |_| {})?;
         report(Report::Adopted(broker.highest_producer_id()))?;
         let Ok(Order::Serve(producer_id)) = inbox.recv() else { return Err(ShardsError::Gone) };
-        let transport = TcpTransport::new(settings.limits.clone(), Arc::clone(&settings.live.admission));
+        let (limits, admission) = (settings.limits.clone(), Arc::clone(&settings.live.admission));
+        let context = ListenContext { io: io.clone(), role: Role::Broker, limits, admission };
         let cold = ColdReads::new(settings.cold_bytes);
-        let mut shard = Shard::new(io.clone(), transport, broker, links, Arc::clone(&stages), cold);
+        let mut shard =
+            Shard::with_transports(io.clone(), transports::initial(&context), broker, links, Arc::clone(&stages), cold);
         let outside = to_main.clone();
         // Main is gone only when the process is.
         shard.tell_outside(move |change| drop(outside.send(Report::Outside(change))));
@@ -497,7 +486,7 @@ impl Member {
         if settings.share_connections {
             shard.share_connections();
         }
-        link_up(&mut shard, &io, &settings, controller, linking).map_err(system("listen for other nodes"))?;
+        link_up(&mut shard, &io, &settings, &mut bindings).map_err(system("listen for other nodes"))?;
         let failed = if settings.broker.cluster.is_some() { ShardsError::Cluster } else { ShardsError::Metadata };
         let check = |shard: &Shard| shard.failure().map_or(Ok(()), |reason| Err(failed(reason.to_owned())));
         let loaded =
@@ -526,17 +515,10 @@ impl Member {
             }
         }
         if shard.run_until(|_| stages.is_open()) {
-            for (listener, named) in sockets.tcp.into_iter().zip(&settings.broker.listeners) {
-                let id = io.with_driver(|driver| driver.adopt_listener(listener)).map_err(system("listen"))?;
-                shard.listen_with(id, settings.security.acceptor(&named.name));
-            }
-            if let Some((server, number)) = quic {
-                let mut quic = QuicTransport::new(settings.limits, settings.live.admission, &server, number, None);
-                for (socket, address) in sockets.udp {
-                    let id = io.with_driver(|driver| driver.adopt_datagrams(socket)).map_err(system("listen"))?;
-                    quic.listen(id, address);
-                }
-                shard.listen_quic(quic);
+            shard.open_listeners(&mut bindings, &context).map_err(system("listen"))?;
+            // Again, for the transports that were just added.
+            if settings.share_connections {
+                shard.share_connections();
             }
             report(Report::Serving(shard.contents()))?;
         }
@@ -547,27 +529,12 @@ impl Member {
 }
 
 /// Gives a shard its ways to and from other nodes.
-fn link_up(
-    shard: &mut Shard,
-    io: &Io,
-    settings: &ShardSettings,
-    controller: Option<ControllerSockets>,
-    linking: Option<Linking>,
-) -> io::Result<()> {
-    if let Some(ControllerSockets { tcp, udp }) = controller {
-        let mut quic = None;
-        if let (Some((socket, address)), Some(linking)) = (udp, &linking) {
-            let mut refusals = Refusals::default();
-            refusals.watch(&socket)?;
-            let socket = (io.with_driver(|driver| driver.adopt_datagrams(socket))?, address);
-            quic = Some(ControllerQuic { server: linking.controller.clone(), socket, refusals, seed: None });
-        }
-        let tls =
-            settings.broker.cluster.as_ref().and_then(|it| settings.security.acceptor(&it.controller_listener_name));
-        shard.listen_as_controller(io.with_driver(|driver| driver.adopt_listener(tcp))?, tls, quic);
+fn link_up(shard: &mut Shard, io: &Io, settings: &ShardSettings, bindings: &mut Bindings) -> io::Result<()> {
+    if shard.number() == 0 && settings.broker.cluster.as_ref().is_some_and(|cluster| cluster.controller.is_some()) {
+        shard.open_controller(bindings)?;
     }
-    if let Some(linking) = linking {
-        shard.link_over(linking.open(io, shard.number())?);
+    if let Some(dialer) = transports::dialer(bindings, io)? {
+        shard.dial_with(dialer);
     }
     shard.link_with([&settings.security.to_brokers, &settings.security.to_controllers].map(|it| it.tls.clone()));
     Ok(())

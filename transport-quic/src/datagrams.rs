@@ -1,5 +1,6 @@
 //! Datagrams: those of a receive to the shards that have their connections, and here to connections or to new ones.
 
+use crate::NAMESPACE;
 use crate::connection::Connection;
 use crate::endpoint::QuicTransport;
 use crate::handshakes::Welcome;
@@ -11,11 +12,7 @@ use engine::io::{Datagrams, Done};
 use engine::time::Mono;
 use quinn_proto::{DatagramEvent, Incoming, Transmit};
 use std::net::SocketAddr;
-use transport::Event;
-
-/// Datagrams that reached a shard which does not have their connection.
-#[derive(Debug)]
-pub struct Stray(Batch);
+use transport::{Event, Stray};
 
 impl QuicTransport {
     /// Takes the completion of an op.
@@ -29,7 +26,9 @@ impl QuicTransport {
                 for batch in sorted(steering, socket, &datagrams, bytes) {
                     match batch {
                         (owner, batch) if owner == steering.me => batches.push(batch),
-                        stray if strays.len() < STRAYS_MAX => strays.push_back((stray.0, Stray(stray.1))),
+                        stray if strays.len() < STRAYS_MAX => {
+                            strays.push_back((stray.0, Stray::new(NAMESPACE, stray.1)))
+                        }
                         _ => {}
                     }
                 }
@@ -54,7 +53,7 @@ impl QuicTransport {
     /// Takes datagrams that another shard received for this one.
     pub fn take_stray(&mut self, stray: Stray, now: Mono) {
         self.shared.now = now;
-        self.take(stray.0);
+        self.take(stray.open());
         self.watch_budget();
     }
 

@@ -99,7 +99,7 @@ impl QuicDialer {
         let first_ids = Mutex::new(Ids::new(steering, seed.map(|seed| seed.map(|byte| !byte))));
         QuicDialer {
             endpoint: Endpoint::new(Arc::new(config), None, true, seed),
-            sockets: Sockets::of_dialer(),
+            sockets: Sockets::new(transport::Namespace::DIALER),
             congestion,
             first_ids: Arc::new(move || first_ids.lock().unwrap_or_else(PoisonError::into_inner).generate_cid()),
             frame_bytes_max,
@@ -186,20 +186,19 @@ impl QuicDialer {
             }
         });
         let Some((Datagrams { peer, ecn, each, .. }, mut bytes)) = arrived else { return };
+        let (instant, ecn) = (self.clock.instant(now), sockets::ecn_of(ecn));
+        let mut line: Option<&mut Line> = None;
         while !bytes.is_empty() {
             let datagram = bytes.split_to(each.clamp(1, bytes.len()));
             self.packets.clear();
-            let event = self.endpoint.handle(
-                self.clock.instant(now),
-                peer,
-                None,
-                sockets::ecn_of(ecn),
-                datagram,
-                &mut self.packets,
-            );
-            if let Some(DatagramEvent::ConnectionEvent(handle, event)) = event
-                && let Some(line) = self.lines.values_mut().find(|line| line.handle == handle)
-            {
+            let event = self.endpoint.handle(instant, peer, None, ecn, datagram, &mut self.packets);
+            let Some(DatagramEvent::ConnectionEvent(handle, event)) = event else { continue };
+
+            // The datagrams of one receive nearly always belong to one connection.
+            if line.as_ref().is_none_or(|line| line.handle != handle) {
+                line = self.lines.values_mut().find(|line| line.handle == handle);
+            }
+            if let Some(line) = &mut line {
                 line.quic.handle_event(event);
                 (line.heard, line.is_touched) = (now, true);
             }

@@ -1,14 +1,15 @@
 //! The transport of one shard: an endpoint, its connections, and who of them has something to do.
 
+use crate::NAMESPACE;
 use crate::clock::Clock;
 use crate::connection::Connection;
-use crate::datagrams::Stray;
 use crate::limits::{DATAGRAM_BYTES, PLACED_MAX, SEND_DATAGRAMS, STALLED_CHECK_MS};
+use crate::refusals::Refusals;
 use crate::server::Server;
 use crate::shared::Shared;
 use crate::sockets::{self, Sockets};
 use crate::steering::Steering;
-use crate::wire_id::{QUIC_BIT, slot_in};
+use crate::wire_id::slot_in;
 use engine::io::{Done, Op, Token, UdpId};
 use engine::mem::Buf;
 use engine::time::Mono;
@@ -18,7 +19,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 use transport::replies::Answer;
-use transport::{Admission, CloseReason, ConnId, Control, Event, Limits, Tally, Transport};
+use transport::{Admission, CloseReason, ConnId, Control, Event, Limits, Namespace, Stray, Tally, Transport};
 
 /// The transport of one shard. Each wire is a connection to its user.
 ///
@@ -32,6 +33,7 @@ pub struct QuicTransport {
     pub(crate) endpoint: Endpoint,
     pub(crate) server: Server,
     pub(crate) sockets: Sockets,
+    refusals: Option<Refusals>,
     /// Connections that were admitted and are still here. Each has an equal part of the memory for windows, however many wires it has.
     sharing: usize,
     /// Something happened to these, by their slots.
@@ -67,7 +69,8 @@ impl QuicTransport {
             steering,
             endpoint: server.endpoint(steering, seed),
             server: server.clone(),
-            sockets: Sockets::default(),
+            sockets: Sockets::new(NAMESPACE),
+            refusals: None,
             sharing: 0,
             touched: VecDeque::new(),
             dirty: VecDeque::new(),
@@ -93,12 +96,17 @@ impl QuicTransport {
 
     /// True for the wires of this transport.
     pub fn has(conn: ConnId) -> bool {
-        conn.0 & QUIC_BIT != 0
+        Namespace::of_wire(conn) == NAMESPACE
     }
 
     /// Bytes that all wires hold: requests without an answer and answers that their peers have not acknowledged.
     pub fn spent_bytes(&self) -> usize {
         self.shared.budget.spent_bytes()
+    }
+
+    /// Ends a connection as soon as ICMP reports its peer's port as closed. `refusals` watches this transport's sockets.
+    pub fn watch(&mut self, refusals: Refusals) {
+        self.refusals = Some(refusals);
     }
 
     /// The machine at `peer` has said that nothing listens there: its connections have ended.
@@ -124,8 +132,20 @@ impl QuicTransport {
 }
 
 impl Transport for QuicTransport {
+    fn namespace(&self) -> Namespace {
+        NAMESPACE
+    }
+
     fn handle(&mut self, done: Done, now: Mono) {
-        self.completed(done, now);
+        let Some(refusals) = &self.refusals else { return self.completed(done, now) };
+
+        let mut peers = Vec::new();
+        let done =
+            refusals.sift_with(done, |peer| peers.push(peer), |token, op| self.sockets.ops.push_back((token, op)));
+        peers.into_iter().for_each(|peer| self.refused(peer));
+        if let Some(done) = done {
+            self.completed(done, now);
+        }
     }
 
     fn next_deadline(&self) -> Option<Mono> {
@@ -164,6 +184,16 @@ impl Transport for QuicTransport {
             let slot = self.touched.pop_front()?;
             self.settle(slot);
         }
+    }
+
+    fn poll_events(&mut self, batch: &mut VecDeque<Event>) -> bool {
+        while self.shared.events.is_empty()
+            && let Some(slot) = self.touched.pop_front()
+        {
+            self.settle(slot);
+        }
+        std::mem::swap(&mut self.shared.events, batch);
+        !batch.is_empty()
     }
 
     fn answer(&mut self, conn: ConnId, seq: u64, answer: Answer) {
@@ -252,6 +282,19 @@ impl Transport for QuicTransport {
 
     fn tally(&self) -> Tally {
         self.shared.tally
+    }
+
+    fn spent_bytes(&self) -> usize {
+        QuicTransport::spent_bytes(self)
+    }
+
+    fn poll_stray(&mut self) -> Option<(usize, Stray)> {
+        QuicTransport::poll_stray(self)
+    }
+
+    fn take_stray(&mut self, stray: Stray, now: Mono) {
+        marks::reached!("quic: datagrams came by way of another shard");
+        QuicTransport::take_stray(self, stray, now);
     }
 }
 

@@ -6,14 +6,16 @@
 //!
 //! Reading order: [`limits`] holds the bounds, [`tls`] and [`server`] say who a server is, [`steering`] which shard has a connection.
 //! [`stream`] is one wire, [`connection`] all wires of a client, [`endpoint`] all clients of a shard. [`dialer`] is the other side,
-//! for the links between nodes.
+//! on which [`links`] builds the links between nodes. [`binding`] opens both sides on a shard.
 
 pub mod buffers;
 pub mod congestion;
 pub mod mtu;
+pub mod refusals;
 pub mod tls;
 pub mod tuning;
 
+mod binding;
 mod clock;
 mod close;
 mod connection;
@@ -22,6 +24,7 @@ mod dialer;
 mod endpoint;
 mod handshakes;
 mod limits;
+mod links;
 mod pins;
 mod server;
 mod shared;
@@ -31,13 +34,17 @@ mod steering;
 mod stream;
 mod wire_id;
 
+pub use binding::{Linking, QuicBinding, bind};
 pub use close::CloseCode;
-pub use datagrams::Stray;
 pub use dialer::{Callee, Dialed, Greeting, QuicDialer};
 pub use endpoint::QuicTransport;
 pub use limits::{CONTROLLER_PING_MS, SHARDS_MAX};
+pub use links::{QUIC_FEATURE, QuicLinks};
 pub use server::{Handshake, Server};
 pub use steering::STEERING_BYTE;
+pub use transport::Stray;
+
+const NAMESPACE: transport::Namespace = transport::Namespace::new(4);
 
 /// ALPN name of a client's connection: each stream is one Kafka wire.
 pub const ALPN_CLIENT: &[u8] = b"kafka/1";

@@ -153,4 +153,4 @@ const _: () = assert!(SEND_DATAGRAMS * DATAGRAM_BYTES as usize <= DATAGRAM_ROOM,
 const _: () = assert!(HANDSHAKES_FREE < HANDSHAKES_MAX, "a Retry comes before silence");
 const _: () = assert!(HANDSHAKES_FREE_FROM_IP < HANDSHAKES_FROM_IP_MAX, "also for one address");
 const _: () = assert!((HANDSHAKE_MS as u32) < SILENCE_MS, "a handshake ends before the silence of its client counts");
-const _: () = assert!(WIRE_BITS + SLOT_BITS <= 24, "38 bits count wires: 5,000 a second for a year and a half");
+const _: () = assert!(WIRE_BITS + SLOT_BITS <= 24, "36 bits count wires: at 5,000 per second they wrap after 159 days");

@@ -3,12 +3,8 @@
 //! A line that fails or is slow to come has the peer asked over TCP whether it serves QUIC at all. One that does not, a Kafka or a node
 //! that has yet to be restarted, is linked by TCP. One that does never is: a blocked port or a wrong certificate is an error.
 
-use super::CONNECT_MS;
-use super::tcp::TcpLinks;
-use crate::cluster::refusals::Refusals;
-use crate::store::Mem;
-use broker::cluster::{ClusterInput, Destination, LinkId};
-use broker::metadata::features::RINGLOG_QUIC;
+use crate::refusals::Refusals;
+use crate::{CONTROLLER_PING_MS, Callee, Dialed, Greeting, QuicDialer};
 use engine::io::Done;
 use engine::mem::Slice;
 use engine::shard::Io;
@@ -16,14 +12,20 @@ use engine::time::Mono;
 use protocol::ApiKey;
 use protocol::client::{Answer, InFlight};
 use protocol::messages::ApiVersionsRequest;
-use raft::Address;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
-use transport_quic::{CONTROLLER_PING_MS, Callee, Dialed, Greeting, QuicDialer};
+use transport::limits::CONNECT_MS;
+use transport::{Destination, Dial, Dialer, LinkId, Sink};
+use transport_tcp::TcpDialer;
 
+/// The feature in ApiVersions by which a node says that it accepts links over QUIC.
+pub const QUIC_FEATURE: &str = "ringlog.quic";
+
+/// Operators set this logger's level under `node`.
+const LOGGER: &str = "node::cluster::dial::quic";
 /// Milliseconds that a handshake has before the peer is asked over TCP.
 const HEAD_START_MS: u64 = 150;
 /// Milliseconds that the peer has to respond over TCP. A machine that loses power meanwhile closes no connection.
@@ -36,10 +38,16 @@ const SILENT_MS: u64 = 1_000;
 const QUESTION: InFlight = InFlight { key: ApiKey::ApiVersions, version: 4, correlation_id: 0 };
 
 /// What comes of the links.
-pub(super) enum News {
-    Input(ClusterInput<Mem>),
-    /// This link is none of ours any more; these frames were to go over it.
-    NeedsTcp(LinkId, Destination, Vec<Vec<u8>>),
+enum News {
+    /// A response, or the end of a link.
+    Deliver(Sink, io::Result<Slice>),
+    NeedsTcp(LinkId, Link),
+}
+
+struct Link {
+    dial: Dial,
+    /// Frames that wait for the handshake.
+    unsent: Vec<Vec<u8>>,
 }
 
 /// What a task has found out for a line.
@@ -72,8 +80,7 @@ struct Attempt {
 
 struct Line {
     to: Destination,
-    /// With the frames that wait for the line.
-    links: BTreeMap<LinkId, Vec<Vec<u8>>>,
+    links: BTreeMap<LinkId, Link>,
     attempt: Option<Attempt>,
     /// The address that was dialed last.
     ip: Option<IpAddr>,
@@ -81,7 +88,7 @@ struct Line {
     _alive: Rc<()>,
 }
 
-/// See the module.
+/// A shard's links over QUIC, and over TCP to peers that do not serve QUIC.
 pub struct QuicLinks {
     io: Io,
     dialer: QuicDialer,
@@ -92,10 +99,12 @@ pub struct QuicLinks {
     line_count: u64,
     line_of: BTreeMap<LinkId, u64>,
     /// Numbered as their lines.
-    pub(super) questions: TcpLinks,
+    questions: TcpDialer,
+    /// The links to peers without QUIC.
+    fallback: TcpDialer,
     findings: Rc<RefCell<VecDeque<(u64, Finding)>>>,
     /// Peers of which the operator knows that they are linked by TCP.
-    without_quic: BTreeSet<Address>,
+    without_quic: BTreeSet<Destination>,
     news: VecDeque<News>,
 }
 
@@ -103,53 +112,19 @@ impl QuicLinks {
     /// Over a dialer that has its sockets.
     pub fn new(io: Io, dialer: QuicDialer, refusals: Refusals, greetings: (Option<Greeting>, Greeting)) -> QuicLinks {
         QuicLinks {
-            io,
+            io: io.clone(),
             dialer,
             refusals,
             greetings,
             lines: BTreeMap::new(),
             line_count: 0,
             line_of: BTreeMap::new(),
-            questions: TcpLinks::default(),
+            questions: TcpDialer::new(io.clone()),
+            fallback: TcpDialer::new(io),
             findings: Rc::default(),
             without_quic: BTreeSet::new(),
             news: VecDeque::new(),
         }
-    }
-
-    pub(super) fn has(&self, id: LinkId) -> bool {
-        self.line_of.contains_key(&id)
-    }
-
-    pub(super) fn connect(&mut self, id: LinkId, to: Destination) {
-        let mut known =
-            self.lines.iter().find(|(_, line)| line.to == to).map(|(number, line)| (*number, line.attempt.is_none()));
-        let is_silent = |heard: Mono| heard.plus_millis(ping_ms(&to) + SILENT_MS) < self.io.now();
-        if let Some((number, _)) =
-            known.take_if(|(number, is_up)| *is_up && self.dialer.heard(*number).is_some_and(is_silent))
-        {
-            self.fail(number, &io::Error::new(io::ErrorKind::TimedOut, "it has fallen silent"));
-        }
-        let (number, is_up) = known.unwrap_or_else(|| (self.begin(to), false));
-        if is_up {
-            self.dialer.open(number, id.0);
-        }
-        self.lines.get_mut(&number).map(|line| line.links.insert(id, Vec::new()));
-        self.line_of.insert(id, number);
-    }
-
-    pub(super) fn send(&mut self, id: LinkId, frame: Vec<u8>) {
-        let Some(&number) = self.line_of.get(&id) else { return };
-        match self.lines.get_mut(&number).filter(|line| line.attempt.is_some()) {
-            Some(line) => line.links.entry(id).or_default().push(frame),
-            None => self.dialer.send(number, id.0, frame),
-        }
-    }
-
-    pub(super) fn close(&mut self, id: LinkId) {
-        let Some(number) = self.line_of.remove(&id) else { return };
-        self.lines.get_mut(&number).map(|line| line.links.remove(&id));
-        self.dialer.close(number, id.0);
     }
 
     /// Takes the completion of one of [its ops](QuicDialer::is_mine).
@@ -177,12 +152,72 @@ impl QuicLinks {
         let has_news = !self.news.is_empty() || !self.findings.borrow().is_empty();
         due.chain([self.dialer.next_deadline(), has_news.then_some(Mono(0))]).flatten().min()
     }
+}
 
-    pub(super) fn poll(&mut self) -> Option<News> {
-        self.news.pop_front()
+impl Dialer for QuicLinks {
+    fn connect(&mut self, id: LinkId, dial: Dial) {
+        let mut known = self
+            .lines
+            .iter()
+            .find(|(_, line)| line.to == dial.to)
+            .map(|(number, line)| (*number, line.attempt.is_none()));
+        let is_silent = |heard: Mono| heard.plus_millis(ping_ms(&dial.to) + SILENT_MS) < self.io.now();
+        if let Some((number, _)) =
+            known.take_if(|(number, is_up)| *is_up && self.dialer.heard(*number).is_some_and(is_silent))
+        {
+            self.fail(number, &io::Error::new(io::ErrorKind::TimedOut, "it has fallen silent"));
+        }
+        let (number, is_up) = known.unwrap_or_else(|| (self.begin(&dial), false));
+        if is_up {
+            self.dialer.open(number, id.0);
+        }
+        self.lines.get_mut(&number).map(|line| line.links.insert(id, Link { dial, unsent: Vec::new() }));
+        self.line_of.insert(id, number);
     }
 
-    pub(super) fn tick(&mut self, now: Mono) {
+    fn send(&mut self, id: LinkId, frame: Vec<u8>) {
+        let Some(&number) = self.line_of.get(&id) else { return self.fallback.send(id, frame) };
+        match self.lines.get_mut(&number).filter(|line| line.attempt.is_some()).and_then(|line| line.links.get_mut(&id))
+        {
+            Some(link) => link.unsent.push(frame),
+            None => self.dialer.send(number, id.0, frame),
+        }
+    }
+
+    fn close(&mut self, id: LinkId) {
+        let Some(number) = self.line_of.remove(&id) else { return self.fallback.close(id) };
+        self.lines.get_mut(&number).map(|line| line.links.remove(&id));
+        self.dialer.close(number, id.0);
+    }
+
+    fn handle(&mut self, done: Done, now: Mono) {
+        QuicLinks::handle(self, done, now);
+    }
+
+    fn tick(&mut self, now: Mono) {
+        self.collect_news(now);
+        while let Some(news) = self.news.pop_front() {
+            match news {
+                News::Deliver(sink, received) => sink(received),
+                News::NeedsTcp(id, Link { dial, unsent }) => {
+                    self.fallback.connect(id, dial);
+                    unsent.into_iter().for_each(|frame| self.fallback.send(id, frame));
+                }
+            }
+        }
+    }
+
+    fn submit_ops(&mut self) {
+        QuicLinks::submit_ops(self);
+    }
+
+    fn next_deadline(&self) -> Option<Mono> {
+        QuicLinks::next_deadline(self)
+    }
+}
+
+impl QuicLinks {
+    fn collect_news(&mut self, now: Mono) {
         self.dialer.tick(now);
         while let Some(event) = self.dialer.poll_event() {
             match event {
@@ -192,10 +227,8 @@ impl QuicLinks {
                     Some(attempt) => attempt.failed(error),
                     None => self.fail(number, &error),
                 },
-                Dialed::Frame(id, frame) => {
-                    self.news.push_back(News::Input(ClusterInput::Frame(LinkId(id), Mem::Slice(frame))))
-                }
-                Dialed::Ended(id, error) => self.news.push_back(News::Input(ClusterInput::Closed(LinkId(id), error))),
+                Dialed::Frame(id, frame) => self.deliver(LinkId(id), Ok(frame)),
+                Dialed::Ended(id, error) => self.deliver(LinkId(id), Err(error)),
             }
         }
         for (number, finding) in self.findings.take() {
@@ -220,11 +253,17 @@ impl QuicLinks {
         attempts.into_iter().for_each(|number| self.advance(number, now));
     }
 
-    fn begin(&mut self, to: Destination) -> u64 {
+    fn deliver(&mut self, id: LinkId, received: io::Result<Slice>) {
+        if let Some(link) = self.line_of.get(&id).and_then(|number| self.lines.get(number)?.links.get(&id)) {
+            self.news.push_back(News::Deliver(Rc::clone(&link.dial.sink), received));
+        }
+    }
+
+    fn begin(&mut self, Dial { to, resolver, .. }: &Dial) -> u64 {
         self.line_count += 1;
         let (number, io, host, findings) =
-            (self.line_count, self.io.clone(), to.address.host.clone(), Rc::clone(&self.findings));
-        let (resolver, alive) = (self.questions.resolver.clone(), Rc::new(()));
+            (self.line_count, self.io.clone(), to.host.clone(), Rc::clone(&self.findings));
+        let (resolver, alive) = (resolver.clone(), Rc::new(()));
         let line = Rc::downgrade(&alive);
         self.io.spawn(async move {
             let tell = |finding| findings.borrow_mut().push_back((number, finding));
@@ -242,13 +281,15 @@ impl QuicLinks {
 
         let word = Word::AskAt(self.io.now().plus_millis(HEAD_START_MS));
         let attempt = Some(Attempt { addresses: None, until: None, failure: None, word });
-        self.lines.insert(number, Line { to, links: BTreeMap::new(), attempt, ip: None, _alive: alive });
+        self.lines.insert(number, Line { to: to.clone(), links: BTreeMap::new(), attempt, ip: None, _alive: alive });
         number
     }
 
     /// Takes the next steps towards a line.
     fn advance(&mut self, number: u64, now: Mono) {
-        let Some(Line { to, attempt: Some(attempt), ip: dialed, .. }) = self.lines.get_mut(&number) else { return };
+        let Some(Line { to, links, attempt: Some(attempt), ip: dialed, .. }) = self.lines.get_mut(&number) else {
+            return;
+        };
         if attempt.until.is_some_and(|until| until <= now) {
             self.dialer.hang_up(number);
             attempt.failed(io::ErrorKind::TimedOut.into());
@@ -261,7 +302,7 @@ impl QuicLinks {
             && let Some(ip) = attempt.addresses.as_mut().and_then(Vec::pop)
         {
             *dialed = Some(ip);
-            let (address, host) = (SocketAddr::new(ip, to.address.port), to.address.host.clone());
+            let (address, host) = (SocketAddr::new(ip, to.port), to.host.clone());
             match self
                 .dialer
                 .connect(number, Callee { address, host, greeting: greeting.clone(), ping_ms: ping_ms(to) })
@@ -273,10 +314,12 @@ impl QuicLinks {
         let has_failed = attempt.until.is_none() && attempt.addresses.is_some();
         let error = match (&attempt.word, &attempt.failure) {
             (Word::AskAt(at), _) if has_failed || *at <= now => {
+                // A line without links is removed at the end of the turn.
+                let Some(link) = links.values().next() else { return };
                 attempt.word = Word::Asked(now.plus_millis(RESPONSE_MS));
                 let (findings, id) = (Rc::clone(&self.findings), LinkId(number));
                 let tell = move |heard| findings.borrow_mut().push_back((number, Finding::Answer(heard)));
-                self.questions.connect(&self.io, id, to.clone(), tell);
+                self.questions.connect(id, Dial { sink: Rc::new(tell), ..link.dial.clone() });
                 return question().into_iter().for_each(|frame| self.questions.send(id, frame));
             }
             _ if !has_failed => return,
@@ -296,30 +339,27 @@ impl QuicLinks {
         marks::reached!("links: a line over QUIC was made");
         line.attempt = None;
         self.questions.close(LinkId(number));
-        if self.without_quic.remove(&line.to.address) {
-            tracing::info!("{} is linked by QUIC now", line.to.address);
+        if self.without_quic.remove(&line.to) {
+            tracing::info!(target: LOGGER, "{} is linked by QUIC now", line.to);
         }
-        for (id, frames) in &mut line.links {
+        for (id, link) in &mut line.links {
             self.dialer.open(number, id.0);
-            frames.drain(..).for_each(|frame| self.dialer.send(number, id.0, frame));
+            link.unsent.drain(..).for_each(|frame| self.dialer.send(number, id.0, frame));
         }
     }
 
     fn fall_back(&mut self, number: u64) {
         let Some(Line { to, links, .. }) = self.remove(number) else { return };
         marks::reached!("links: a peer without QUIC was linked by TCP");
-        if self.without_quic.insert(to.address.clone()) {
-            tracing::warn!(
-                "{} is linked by TCP, in plaintext, until it has inter.broker.transport=quic too",
-                to.address
-            );
+        if self.without_quic.insert(to.clone()) {
+            tracing::warn!(target: LOGGER, "{to} is linked by TCP, in plaintext, until it has inter.broker.transport=quic too");
         }
-        self.news.extend(links.into_iter().map(|(id, frames)| News::NeedsTcp(id, to.clone(), frames)));
+        self.news.extend(links.into_iter().map(|(id, link)| News::NeedsTcp(id, link)));
     }
 
     fn fail(&mut self, number: u64, error: &io::Error) {
-        let ids = self.remove(number).into_iter().flat_map(|line| line.links.into_keys());
-        self.news.extend(ids.map(|id| News::Input(ClusterInput::Closed(id, copy(error)))));
+        let links = self.remove(number).into_iter().flat_map(|line| line.links.into_values());
+        self.news.extend(links.map(|link| News::Deliver(link.dial.sink, Err(copy(error)))));
     }
 
     fn remove(&mut self, number: u64) -> Option<Line> {
@@ -364,7 +404,7 @@ fn question() -> Option<Vec<u8>> {
 
 fn serves_quic(frame: &[u8]) -> bool {
     let answer = Answer::<ApiVersionsRequest<'_>>::new(&QUESTION, frame.to_vec());
-    answer.is_ok_and(|answer| answer.read().supported_features.iter().any(|feature| feature.name == RINGLOG_QUIC))
+    answer.is_ok_and(|answer| answer.read().supported_features.iter().any(|feature| feature.name == QUIC_FEATURE))
 }
 
 #[cfg(test)]
@@ -374,7 +414,7 @@ mod tests {
     #[test]
     fn a_connection_outlives_the_addresses_that_it_does_not_use() {
         let [used, other] = [1, 2].map(|last| IpAddr::from([10, 0, 0, last]));
-        let to = Destination { address: Address { host: "node".to_owned(), port: 9092 }, is_controller: false };
+        let to = Destination { host: "node".to_owned(), port: 9092, is_controller: false };
         let attempt = Some(Attempt { addresses: Some(vec![other]), until: None, failure: None, word: Word::Serves });
         let mut line = Line { to, links: BTreeMap::new(), attempt, ip: Some(used), _alive: Rc::new(()) };
         assert!(!line.is_outdated(&[other, used]));

@@ -1,7 +1,7 @@
 //! How a node learns over QUIC that a peer's process has ended. Nobody closes a connection then, as the kernel does for TCP; but the
 //! peer's machine answers the next datagram with ICMP, and the kernel keeps that in the socket's queue of errors.
 
-use engine::io::{Done, Op};
+use engine::io::{Done, Op, Token};
 use engine::shard::Io;
 use nix::errno::Errno;
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, setsockopt, sockopt};
@@ -26,7 +26,16 @@ impl Refusals {
 
     /// Looks at the completion of an op on such a socket, names the peers that have `refused`, and gives back what the op's owner is
     /// to hear. An error in the queue fails whichever op comes next, so that one is made again.
-    pub fn sift(&self, io: &Io, mut done: Done, mut refused: impl FnMut(SocketAddr)) -> Option<Done> {
+    pub fn sift(&self, io: &Io, done: Done, refused: impl FnMut(SocketAddr)) -> Option<Done> {
+        self.sift_with(done, refused, |token, op| io.submit(token, op))
+    }
+
+    pub(crate) fn sift_with(
+        &self,
+        mut done: Done,
+        mut refused: impl FnMut(SocketAddr),
+        resubmit: impl FnOnce(Token, Op),
+    ) -> Option<Done> {
         let Err(error) = &done.result else { return Some(done) };
         let is_refusal = error.kind() == io::ErrorKind::ConnectionRefused;
         let mut had_errors = is_refusal;
@@ -39,7 +48,7 @@ impl Refusals {
         match done.op {
             Op::UdpRecv { .. } if had_errors => done.result = Err(io::ErrorKind::Interrupted.into()),
             Op::UdpSend { .. } if is_refusal => {
-                io.submit(done.token, done.op);
+                resubmit(done.token, done.op);
                 return None;
             }
             _ => {}

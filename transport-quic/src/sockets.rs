@@ -10,11 +10,12 @@ use quinn_proto::{EcnCodepoint, Transmit};
 use std::collections::VecDeque;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use transport::Namespace;
 
 /// What an op was for. Its token's payload:
 ///
 /// ```text
-///  1 | a dialer's (1) | kind (6) | socket (16) | which (32)
+///  namespace (3) | kind (5) | socket (16) | which (32)
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u64)]
@@ -29,23 +30,17 @@ enum Kind {
 
 const KINDS: [Kind; 5] = [Kind::Receive, Kind::Send, Kind::Cancel, Kind::Close, Kind::Resend];
 
-/// Set in the payload of all tokens of this transport, and of no other of the same owner.
-const QUIC_BIT: u64 = 1 << (Token::PAYLOAD_BITS - 1);
-
-/// Set beside it in those of a [`QuicDialer`](crate::QuicDialer).
-const DIALER_BIT: u64 = QUIC_BIT >> 1;
-
-fn token(mark: u64, kind: Kind, socket: usize, which: u32) -> Token {
-    Token::new(Owner::Net, QUIC_BIT | mark | (kind as u64) << 48 | (socket as u64) << 32 | u64::from(which))
+fn token(namespace: Namespace, kind: Kind, socket: usize, which: u32) -> Token {
+    namespace.token((kind as u64) << 48 | (socket as u64) << 32 | u64::from(which))
 }
 
 pub(crate) fn is_dialers(token: Token) -> bool {
-    is_ours(token) && token.payload() & DIALER_BIT != 0
+    is_ours(token) && Namespace::of_op(token) == Namespace::DIALER
 }
 
 /// True for the ops of this transport, among all of [`Owner::Net`].
 pub(crate) fn is_ours(token: Token) -> bool {
-    token.owner() == Owner::Net && token.payload() & QUIC_BIT != 0
+    token.owner() == Owner::Net && [crate::NAMESPACE, Namespace::DIALER].contains(&Namespace::of_op(token))
 }
 
 /// Datagrams of one peer that came together.
@@ -98,15 +93,14 @@ pub(crate) enum Outcome<'a> {
 #[derive(Default)]
 pub(crate) struct Sockets {
     sockets: Vec<Socket>,
-    /// [`DIALER_BIT`], or 0.
-    mark: u64,
+    namespace: Namespace,
     sent: u32,
     pub(crate) ops: VecDeque<(Token, Op)>,
 }
 
 impl Sockets {
-    pub(crate) fn of_dialer() -> Sockets {
-        Sockets { mark: DIALER_BIT, ..Sockets::default() }
+    pub(crate) fn new(namespace: Namespace) -> Sockets {
+        Sockets { namespace, ..Sockets::default() }
     }
 
     /// The first one of the family of `peer`.
@@ -136,14 +130,14 @@ impl Sockets {
         let which = (0..).find(|which| !socket.receives.contains(which)).unwrap_or(0);
         socket.receives.push(which);
         self.ops.push_back((
-            token(self.mark, Kind::Receive, at, which),
+            token(self.namespace, Kind::Receive, at, which),
             Op::UdpRecv { socket: socket.id, buf, datagrams: None },
         ));
     }
 
     /// Takes a completion; datagrams go to `take`, then their buffer receives again.
     pub(crate) fn handle(&mut self, done: engine::io::Done, now: Mono, take: impl FnOnce(Outcome<'_>)) {
-        let payload = done.token.payload() & !(QUIC_BIT | DIALER_BIT);
+        let payload = Namespace::payload(done.token);
         let (kind, at, which) = (KINDS[(payload >> 48) as usize], (payload >> 32) as usize & 0xFFFF, payload as u32);
         let socket = &mut self.sockets[at];
         match (kind, done.op) {
@@ -214,7 +208,7 @@ impl Sockets {
         socket.sending_bytes += cost_of(&bufs);
         self.sent = self.sent.wrapping_add(1);
         let op = Op::UdpSend { socket: socket.id, datagrams, bufs };
-        self.ops.push_back((token(self.mark, kind, at, self.sent), op));
+        self.ops.push_back((token(self.namespace, kind, at, self.sent), op));
     }
 
     /// When receives that failed are to be tried again.
@@ -240,8 +234,8 @@ impl Sockets {
                 socket.standing = Standing::Ending;
                 socket.retry_at = None;
                 for which in socket.receives.clone() {
-                    let op = Op::Cancel(token(self.mark, Kind::Receive, at, which));
-                    self.ops.push_back((token(self.mark, Kind::Cancel, at, which), op));
+                    let op = Op::Cancel(token(self.namespace, Kind::Receive, at, which));
+                    self.ops.push_back((token(self.namespace, Kind::Cancel, at, which), op));
                 }
                 self.close_idle(at);
             }
@@ -252,7 +246,7 @@ impl Sockets {
         let socket = &mut self.sockets[at];
         if socket.standing == Standing::Ending && socket.receives.is_empty() && socket.sending_bytes == 0 {
             socket.standing = Standing::Closing;
-            self.ops.push_back((token(self.mark, Kind::Close, at, 0), Op::UdpClose { socket: socket.id }));
+            self.ops.push_back((token(self.namespace, Kind::Close, at, 0), Op::UdpClose { socket: socket.id }));
         }
     }
 }

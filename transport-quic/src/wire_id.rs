@@ -3,14 +3,11 @@
 use crate::limits::{SLOT_BITS, WIRE_BITS, WIRES_MAX};
 use transport::ConnId;
 
-/// The id of a wire: `1 | 0 | number (38) | connection (18) | place on it (6)`. The 0 is left to the user, for a second transport.
+/// The id of a wire. Within the namespace: `number (36) | connection (18) | place on it (6)`.
 pub(crate) fn wire_id(number: u64, connection: usize, index: usize) -> ConnId {
     let place = (connection << WIRE_BITS | index) as u64;
-    ConnId(QUIC_BIT | (number << (SLOT_BITS + WIRE_BITS) & u64::MAX >> 2) | place)
+    crate::NAMESPACE.conn_id(number << (SLOT_BITS + WIRE_BITS) | place)
 }
-
-/// Set in the ids of all wires over QUIC, and in no other.
-pub(crate) const QUIC_BIT: u64 = 1 << 63;
 
 /// The connection that an id names.
 pub(crate) fn slot_in(id: ConnId) -> usize {

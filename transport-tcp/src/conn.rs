@@ -1,6 +1,6 @@
 //! One connection: its wire, and what is under way on its socket.
 
-use crate::moving::Moving;
+use crate::moving::Detached;
 use engine::io::ConnId as Socket;
 use engine::time::Mono;
 use security::tls::session::ServerSession;
@@ -66,8 +66,8 @@ pub(crate) struct Conn {
 }
 
 impl Conn {
-    pub(crate) fn new(id: ConnId, socket: Socket, moving: Moving) -> Conn {
-        let Moving { peer, local, inbound, pace, tls, moved_at } = moving;
+    pub(crate) fn new(id: ConnId, socket: Socket, moving: Detached) -> Conn {
+        let Detached { peer, local, inbound, pace, tls, moved_at } = moving;
         Conn {
             id,
             socket,

@@ -6,10 +6,11 @@ mod moves;
 mod read;
 mod tls;
 
+use crate::NAMESPACE;
 use crate::conn::{Conn, Phase};
 use crate::limits::{ACCEPT_RETRY_MS, PLACED_MAX, SEND_BYTES_SOFT, SEND_PIECES_MAX, SLOT_BITS, STALLED_CHECK_MS};
-use crate::moving::{Leaving, Moving};
-use engine::io::{ConnId as Socket, Done, ListenerId, Op, Owner, Token};
+use crate::moving::Detached;
+use engine::io::{ConnId as Socket, Done, ListenerId, Op, Token};
 use engine::mem::{Buf, Slice};
 use engine::time::Mono;
 use security::tls::config::Acceptor;
@@ -22,7 +23,9 @@ use std::sync::Arc;
 use transport::inbound::Whole;
 use transport::replies::Answer;
 use transport::wire::Wire;
-use transport::{Admission, Budget, CloseReason, ConnId, Control, Event, Limits, Tally, Transport};
+use transport::{
+    Admission, Budget, CloseReason, ConnId, Control, Event, Leaving, Limits, Moving, Namespace, Tally, Transport,
+};
 
 /// What an op was for; the upper part of its token's payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +45,7 @@ const KINDS: [Kind; 7] =
     [Kind::Accept, Kind::Recv, Kind::Send, Kind::Shutdown, Kind::Close, Kind::Refuse, Kind::Cancel];
 
 fn token(kind: Kind, index: usize) -> Token {
-    Token::new(Owner::Net, (kind as u64) << 32 | index as u64)
+    NAMESPACE.token((kind as u64) << 32 | index as u64)
 }
 
 fn kind_and_index(token: Token) -> (Kind, usize) {
@@ -162,6 +165,10 @@ impl TcpTransport {
 }
 
 impl Transport for TcpTransport {
+    fn namespace(&self) -> Namespace {
+        NAMESPACE
+    }
+
     fn handle(&mut self, done: Done, now: Mono) {
         self.now = now;
         let (kind, index) = kind_and_index(done.token);
@@ -215,6 +222,11 @@ impl Transport for TcpTransport {
     #[inline]
     fn poll_event(&mut self) -> Option<Event> {
         self.events.pop_front()
+    }
+
+    fn poll_events(&mut self, batch: &mut VecDeque<Event>) -> bool {
+        std::mem::swap(&mut self.events, batch);
+        !batch.is_empty()
     }
 
     fn answer(&mut self, id: ConnId, seq: u64, answer: Answer) {
@@ -308,6 +320,30 @@ impl Transport for TcpTransport {
     fn tally(&self) -> Tally {
         self.tally
     }
+
+    fn spent_bytes(&self) -> usize {
+        TcpTransport::spent_bytes(self)
+    }
+
+    fn share(&mut self, me: usize) {
+        TcpTransport::share(self, me);
+    }
+
+    fn move_to(&mut self, conn: ConnId, to: usize) {
+        TcpTransport::move_to(self, conn, to);
+    }
+
+    fn poll_leaving(&mut self) -> Option<Leaving> {
+        TcpTransport::poll_leaving(self)
+    }
+
+    fn adopt(&mut self, socket: Socket, moving: Moving, now: Mono) -> Option<ConnId> {
+        TcpTransport::adopt(self, socket, moving, now)
+    }
+
+    fn lose(&mut self, moving: &Moving) {
+        TcpTransport::lose(self, moving);
+    }
 }
 
 impl TcpTransport {
@@ -373,13 +409,13 @@ impl TcpTransport {
             self.events.push_back(Event::Refused { peer, reason });
             return self.refuse(socket);
         }
-        let moving = Moving::fresh(peer, local, self.listeners[listener].tls.as_ref(), &self.limits, now);
+        let moving = Detached::fresh(peer, local, self.listeners[listener].tls.as_ref(), &self.limits, now);
         if let Some(me) = self.me
             && let to = self.admission.deal(me)
             && to != me
         {
             self.tally.moved_away += 1;
-            return self.leaving.push_back(Leaving { to, conn: None, socket, moving });
+            return self.leaving.push_back(Leaving { to, conn: None, socket, moving: moving.into_moving() });
         }
         let is_handshaking = moving.is_handshaking();
         let conn = self.enter(socket, moving, now);
@@ -389,13 +425,13 @@ impl TcpTransport {
     }
 
     /// Gives a connection a slot.
-    fn enter(&mut self, socket: Socket, moving: Moving, now: Mono) -> ConnId {
+    fn enter(&mut self, socket: Socket, moving: Detached, now: Mono) -> ConnId {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.conns.push(None);
             self.conns.len() - 1
         });
         assert!(slot < 1 << SLOT_BITS, "descriptors run out long before slots");
-        let id = ConnId(self.opened << SLOT_BITS | slot as u64);
+        let id = NAMESPACE.conn_id(self.opened << SLOT_BITS | slot as u64);
         self.opened += 1;
         let mut conn = Conn::new(id, socket, moving);
         self.budget.account(0, conn.wire.cost_bytes());

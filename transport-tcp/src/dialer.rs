@@ -1,12 +1,8 @@
 //! Links over TCP, with or without TLS. Each has a task that receives and, while there is something to send, one that sends.
 
-use super::{CONNECT_MS, FRAME_BYTES_MAX, Resolver};
-use broker::cluster::{Destination, LinkId};
 use engine::io::{ConnId, Op, RecvInto};
 use engine::mem::{Buf, Slice};
 use engine::shard::Io;
-use protocol::client::Incoming;
-use raft::Address;
 use security::tls::config::Connector;
 use security::tls::session::ClientSession;
 use std::cell::{Cell, RefCell};
@@ -14,14 +10,15 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::{Rc, Weak};
+use transport::inbound::{Inbound, Whole};
+use transport::limits::{CONNECT_MS, RESPONSE_BYTES_MAX};
+use transport::resolver::Resolver;
+use transport::{Destination, Dial, Dialer, LinkId};
 
-/// Connections of one shard.
-#[derive(Default)]
-pub(super) struct TcpLinks {
+/// The links of one shard: one connection each.
+pub struct TcpDialer {
+    io: Io,
     links: BTreeMap<LinkId, Weak<Link>>,
-    /// Towards brokers, and towards controllers.
-    pub(super) tls: [Option<Connector>; 2],
-    pub(super) resolver: Resolver,
 }
 
 /// Held by its tasks; the socket is closed when the last one has ended.
@@ -42,12 +39,18 @@ impl Drop for Link {
     }
 }
 
-impl TcpLinks {
-    /// Opens a connection; its frames and its end are told.
-    pub(super) fn connect(&mut self, io: &Io, id: LinkId, to: Destination, tell: impl Fn(io::Result<Slice>) + 'static) {
+impl TcpDialer {
+    /// A dialer without links.
+    pub fn new(io: Io) -> TcpDialer {
+        TcpDialer { io, links: BTreeMap::new() }
+    }
+}
+
+impl Dialer for TcpDialer {
+    fn connect(&mut self, id: LinkId, Dial { to, tls, resolver, sink }: Dial) {
         let link = Rc::new(Link {
-            io: io.clone(),
-            resolver: self.resolver.clone(),
+            io: self.io.clone(),
+            resolver,
             conn: Cell::default(),
             tls: RefCell::default(),
             unsent: RefCell::default(),
@@ -55,24 +58,21 @@ impl TcpLinks {
             is_closed: Cell::default(),
         });
         self.links.insert(id, Rc::downgrade(&link));
-        let tls = self.tls[usize::from(to.is_controller)].clone();
-        io.spawn(async move {
-            if let Err(error) = link.run(&to.address, tls, |frame| tell(Ok(frame))).await {
-                tell(Err(error));
+        self.io.spawn(async move {
+            if let Err(error) = link.run(&to, tls, |frame| sink(Ok(frame))).await {
+                sink(Err(error));
             }
         });
     }
 
-    /// Sends a frame, once the connection is there.
-    pub(super) fn send(&self, id: LinkId, frame: Vec<u8>) {
+    fn send(&mut self, id: LinkId, frame: Vec<u8>) {
         if let Some(link) = self.links.get(&id).and_then(Weak::upgrade) {
             link.unsent.borrow_mut().push(frame.into());
             link.flush();
         }
     }
 
-    /// Ends a connection.
-    pub(super) fn close(&mut self, id: LinkId) {
+    fn close(&mut self, id: LinkId) {
         let Some(link) = self.links.remove(&id).and_then(|link| link.upgrade()) else { return };
         link.is_closed.set(true);
         if let Some(conn) = link.conn.get() {
@@ -82,7 +82,7 @@ impl TcpLinks {
 }
 
 impl Link {
-    async fn run(self: &Rc<Self>, to: &Address, tls: Option<Connector>, take: impl Fn(Slice)) -> io::Result<()> {
+    async fn run(self: &Rc<Self>, to: &Destination, tls: Option<Connector>, take: impl Fn(Slice)) -> io::Result<()> {
         let resolved = self.resolver.resolve(&self.io, &to.host).await?;
         let (conn, ip) = connect(&self.io, &resolved.addresses, to.port).await?;
         let session = tls.as_ref().map(|tls| tls.begin(&to.host)).transpose();
@@ -109,12 +109,16 @@ impl Link {
 
     /// Takes frames out of the records of TLS.
     async fn decrypt(self: &Rc<Self>, conn: ConnId, take: impl Fn(Slice)) -> io::Result<()> {
-        let mut incoming = Incoming::new(FRAME_BYTES_MAX);
+        let (mut inbound, mut wholes) = (Inbound::new(RESPONSE_BYTES_MAX), Vec::new());
         while !self.is_closed.get() {
             let (mut records, mut cut) = (self.receive(conn, RecvInto::Any).await?, Ok(()));
-            let frames = |mut plain: &[u8]| {
-                while cut.is_ok() && !plain.is_empty() {
-                    cut = incoming.take(&mut plain).map(|frame| frame.into_iter().for_each(|frame| take(frame.into())));
+            let frames = |plain: &[u8]| {
+                if cut.is_ok() {
+                    cut = inbound.push(plain, &mut wholes);
+                }
+                for whole in wholes.drain(..) {
+                    let Whole::Frame(frame) = whole else { unreachable!("no response is placed") };
+                    take(frame);
                 }
             };
             self.tls
@@ -122,7 +126,7 @@ impl Link {
                 .as_mut()
                 .map_or(Ok(()), |tls| tls.receive(records.as_mut_slice(), frames))
                 .map_err(io::Error::other)?;
-            cut.map_err(io::Error::other)?;
+            cut.map_err(|_| io::Error::other("what it sends is not Kafka's protocol"))?;
             self.flush();
         }
         Ok(())
@@ -141,7 +145,7 @@ impl Link {
         let mut rest = Slice::empty();
         while !self.is_closed.get() {
             let wanted = 4 + rest.first_chunk().map_or(0, |length| u32::from_be_bytes(*length) as usize);
-            if wanted > FRAME_BYTES_MAX {
+            if wanted > RESPONSE_BYTES_MAX {
                 return Err(io::Error::other("what it sends is not Kafka's protocol in plaintext"));
             } else if rest.len() >= wanted {
                 take(rest.slice(4..wanted));

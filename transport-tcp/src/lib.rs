@@ -2,16 +2,23 @@
 //!
 //! [`TcpTransport`] is a machine without I/O: sockets are the engine's ops, which it hands out by
 //! [`TcpTransport::poll_op`] and takes back in [`TcpTransport::handle`]. It knows nothing of what a frame means; requests
-//! and answers are the `broker` crate's, listeners and log lines the `node` crate's.
+//! and answers are the `broker` crate's, log lines the `node` crate's.
 //!
 //! How frames are cut out of bytes and answers are kept in order is the `transport` crate's, which other transports share.
 //!
-//! Reading order: [`conn`] is one connection, [`moving`] its way to another shard, [`connections`] all of them.
+//! Reading order: [`conn`] is one connection, [`moving`] its way to another shard, [`connections`] all of them. [`dialer`] is
+//! the other side, for links between nodes, and [`binding`] opens both on a shard.
 
+mod binding;
 mod conn;
 mod connections;
+mod dialer;
 mod limits;
 mod moving;
 
+pub use binding::{TcpBinding, bind};
 pub use connections::TcpTransport;
-pub use moving::{Leaving, Moving};
+pub use dialer::TcpDialer;
+pub use transport::{Admission, CloseReason, ConnId, Event, Leaving, Limits, Moving, Sniffed, Tally};
+
+const NAMESPACE: transport::Namespace = transport::Namespace::new(0);

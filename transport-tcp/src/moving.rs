@@ -5,44 +5,29 @@
 //!  move_to ─► stop reading ─► cancel the receive ─► answers sent ─► Leaving ══ mail ══► adopt ─► read on
 //! ```
 
+use crate::NAMESPACE;
 use crate::conn::{Conn, Tls};
 use crate::limits::HANDSHAKE_MS;
-use engine::io::ConnId as Socket;
 use engine::time::Mono;
 use security::tls::config::Acceptor;
 use std::net::SocketAddr;
-use transport::Limits;
 use transport::inbound::Inbound;
 use transport::pace::Pace;
 use transport::wire::Wire;
+use transport::{Limits, Moving, Parcel};
 
 /// Everything that is known of a connection without requests, but its socket.
 #[derive(Debug)]
-pub struct Moving {
-    /// The other side.
-    pub peer: SocketAddr,
-    /// Our address as the peer reached it.
-    pub local: SocketAddr,
+pub(crate) struct Detached {
+    pub(crate) peer: SocketAddr,
+    pub(crate) local: SocketAddr,
     pub(crate) inbound: Inbound,
     pub(crate) pace: Pace,
     pub(crate) tls: Option<Box<Tls>>,
     pub(crate) moved_at: Mono,
 }
 
-/// A connection that another shard is to have.
-#[derive(Debug)]
-pub struct Leaving {
-    /// Which shard.
-    pub to: usize,
-    /// Its id here, if it was opened here.
-    pub conn: Option<transport::ConnId>,
-    /// To be released by the driver. Nothing is pending on it.
-    pub socket: Socket,
-    /// The rest.
-    pub moving: Moving,
-}
-
-impl Moving {
+impl Detached {
     /// A connection that was accepted just now.
     pub(crate) fn fresh(
         peer: SocketAddr,
@@ -50,20 +35,32 @@ impl Moving {
         tls: Option<&Acceptor>,
         limits: &Limits,
         now: Mono,
-    ) -> Moving {
+    ) -> Detached {
         let handshake_until = Some(now.plus_millis(HANDSHAKE_MS));
         let tls = tls.map(|tls| Box::new(Tls { session: tls.begin(), handshake_until, unread: Vec::new() }));
-        Moving { peer, local, inbound: Inbound::new(limits.frame_bytes_max), pace: Pace::default(), tls, moved_at: now }
+        Detached {
+            peer,
+            local,
+            inbound: Inbound::new(limits.frame_bytes_max),
+            pace: Pace::default(),
+            tls,
+            moved_at: now,
+        }
     }
 
     /// Whether the transport that adopts it is yet to report it as opened.
-    pub fn is_handshaking(&self) -> bool {
+    pub(crate) fn is_handshaking(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.handshake_until.is_some())
     }
 
+    pub(crate) fn into_moving(self) -> Moving {
+        let (peer, local, is_established) = (self.peer, self.local, !self.is_handshaking());
+        Moving { peer, local, is_established, state: Parcel::new(NAMESPACE, self) }
+    }
+
     /// What is left of a connection that is quiet.
-    pub(crate) fn of(conn: Conn) -> Moving {
+    pub(crate) fn of(conn: Conn) -> Detached {
         let Conn { peer, local, wire: Wire { inbound, pace, .. }, tls, moved_at, .. } = conn;
-        Moving { peer, local, inbound, pace, tls, moved_at }
+        Detached { peer, local, inbound, pace, tls, moved_at }
     }
 }

@@ -1,29 +1,44 @@
-//! What all transports share, whatever carries their bytes: frames out of pieces, answers in the order of their requests, how fast a
-//! peer must be, how many may come, what they may hold, and what is reported of them. Sockets, streams and their ops are the
-//! `transport-*` crates'.
+//! The interface that transports implement, and the parts that they share. Sockets are in the `transport-*` crates; `README.md`
+//! explains how to write one.
 //!
 //! A **wire** is an ordered sequence of Kafka's frames in each direction: one connection of TCP, one stream of QUIC.
 //!
-//! Reading order: [`limits`] holds the bounds, [`inbound`] turns received bytes into frames, [`pace`] says whether a frame comes on,
+//! The interface: a [`Plugin`] binds sockets, and gives each shard a [`Binding`]. That opens a [`Transport`], which serves accepted
+//! wires, and a [`Dialer`], which opens wires to other nodes.
+//!
+//! The shared parts: [`limits`] holds the bounds, [`inbound`] turns received bytes into frames, [`pace`] says whether a frame comes on,
 //! [`replies`] keeps answers in order. [`wire`] puts these together, and [`Budget`] bounds what all wires of a shard hold.
 
+#[cfg(feature = "conformance")]
+pub mod conformance;
 pub mod inbound;
 pub mod limits;
 pub mod pace;
 pub mod replies;
+pub mod resolver;
 pub mod wire;
 
 mod admission;
 mod budget;
+mod dialer;
 mod event;
+mod handoff;
+mod namespace;
+mod plugin;
+mod set;
 mod sniff;
 mod tally;
 mod transport;
 
 pub use admission::{Admission, ListenerLimits};
 pub use budget::Budget;
+pub use dialer::{Destination, Dial, Dialer, LinkId, Sink};
 pub use event::{CloseReason, ConnId, Event};
+pub use handoff::{Leaving, Moving, Parcel, Stray};
 pub use limits::Limits;
+pub use namespace::Namespace;
+pub use plugin::{Binding, ListenContext, Listener, Plugin, Role};
+pub use set::TransportSet;
 pub use sniff::Sniffed;
 pub use tally::Tally;
 pub use transport::{Control, Transport};

@@ -40,6 +40,12 @@ pub const FRAME_GRACE_MS: u64 = 30_000;
 /// three times what clients wait by default.
 pub const FRAME_BYTES_PER_MS_MIN: u64 = 16;
 
+/// A dialer's timeout for one address, in milliseconds. It allows for one retransmission of the first packet.
+pub const CONNECT_MS: u64 = 1_500;
+
+/// The longest response that a dialer accepts, in bytes. The first four bytes of HTTP, SSH and TLS all read as more.
+pub const RESPONSE_BYTES_MAX: usize = 320 << 20;
+
 const _: () = assert!(HEAD_MAX < EARLY_MAX, "a head is not a large frame");
 const _: () = assert!(STALLED_MS < FRAME_GRACE_MS, "short memory makes less patient");
 const _: () = assert!(EARLY_MAX < EARNED_AT && ROOM_FACTOR > 1, "rooms must grow");

@@ -3,7 +3,6 @@
 //! A lookup runs on its own thread and outlives the connection that started it. Each name has at most one in flight, and a pause after
 //! it, for the whole process. While DNS is slow, connections use the last known addresses, and are closed if those prove outdated.
 
-use crate::sys;
 use engine::shard::Io;
 use engine::time::Mono;
 use std::collections::HashMap;
@@ -20,6 +19,8 @@ const HEAD_START_MS: u64 = 50;
 /// A lookup of so many milliseconds is slow. It is below the quorum's request timeout, so that the error names DNS and not the peer.
 const SLOW_MS: u64 = 1_500;
 const POLL_MS: u64 = 5;
+/// The interval at which a lookup checks whether its thread has finished.
+const THREAD_POLL_MS: u64 = 2;
 /// The interval at which a connection to an unconfirmed address checks for a result.
 const CONFIRM_MS: u64 = 250;
 const WARN_AGAIN_MS: u64 = 60_000;
@@ -42,11 +43,11 @@ pub struct Resolver {
 
 /// Where to connect.
 #[derive(Clone, Debug)]
-pub(super) struct Resolved {
+pub struct Resolved {
     /// IPv4 first; never empty.
-    pub(super) addresses: Vec<IpAddr>,
+    pub addresses: Vec<IpAddr>,
     /// DNS has not confirmed them lately.
-    pub(super) is_stale: bool,
+    pub is_stale: bool,
 }
 
 #[derive(Default)]
@@ -74,13 +75,14 @@ impl Resolver {
     }
 
     /// Starts the first lookup of `host`, so that a failover does not have to wait for it.
-    pub(super) fn prefetch(&self, io: &Io, host: &str) {
+    pub fn prefetch(&self, io: &Io, host: &str) {
         if host.parse::<IpAddr>().is_err() && !self.entries().contains_key(host) {
             let _ = self.poll(io, host);
         }
     }
 
-    pub(super) async fn resolve(&self, io: &Io, host: &str) -> io::Result<Resolved> {
+    /// The addresses of `host`. Fails if it has none, or if its first lookup is slow.
+    pub async fn resolve(&self, io: &Io, host: &str) -> io::Result<Resolved> {
         if let Ok(ip) = host.parse() {
             return Ok(Resolved { addresses: vec![ip], is_stale: false });
         }
@@ -97,7 +99,7 @@ impl Resolver {
     }
 
     /// Waits, while the connection `is_open`, for addresses that are not stale. Another node may have a stale one now.
-    pub(super) async fn confirm(&self, io: &Io, host: &str, is_open: &dyn Fn() -> bool) -> Option<Vec<IpAddr>> {
+    pub async fn confirm(&self, io: &Io, host: &str, is_open: &dyn Fn() -> bool) -> Option<Vec<IpAddr>> {
         while is_open() {
             if let Some(Ok(Resolved { addresses, is_stale: false })) = self.poll(io, host) {
                 return Some(addresses);
@@ -155,7 +157,9 @@ impl Resolver {
         };
         entry.warn_at = now.plus_millis(WARN_AGAIN_MS);
         drop(entries);
+        // Operators set this logger's level under `node`.
         tracing::warn!(
+            target: "node::cluster::dial::resolver",
             "the DNS lookup of {host} {trouble}. Connections use its last known address meanwhile; check the name servers in \
              /etc/resolv.conf"
         );
@@ -166,10 +170,16 @@ impl Resolver {
     }
 }
 
-/// `getaddrinfo` blocks, so it runs neither on the shard nor on the driver's disk threads.
+/// `getaddrinfo` blocks, so it runs neither on the shard nor on the driver's disk threads. Its thread inherits the shard's signal mask.
 async fn ask_system(io: Io, host: String) -> io::Result<Vec<IpAddr>> {
     let (sender, receiver) = mpsc::channel();
-    sys::spawn_undisturbed("resolver", move || drop(sender.send((host, 0).to_socket_addrs())))?;
-    let found = crate::live::received(&io, receiver).await.ok_or(io::ErrorKind::Interrupted)??;
-    Ok(found.map(|address| address.ip()).collect())
+    let look_up = move || drop(sender.send((host, 0).to_socket_addrs()));
+    std::thread::Builder::new().name("resolver".to_owned()).spawn(look_up)?;
+    loop {
+        match receiver.try_recv() {
+            Ok(found) => return Ok(found?.map(|address| address.ip()).collect()),
+            Err(mpsc::TryRecvError::Empty) => io.sleep_until(io.now().plus_millis(THREAD_POLL_MS)).await,
+            Err(mpsc::TryRecvError::Disconnected) => return Err(io::ErrorKind::Interrupted.into()),
+        }
+    }
 }

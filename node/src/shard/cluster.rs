@@ -2,27 +2,25 @@
 //! own, so that it is open before and after those for clients, and no crowd of clients takes its memory or its connections.
 
 use super::Shard;
-use super::transports::Transports;
-use crate::cluster::dial::{QuicLinks, Resolver};
+use crate::cluster::dial::Resolver;
 use crate::cluster::files::Work;
 use crate::cluster::quorum_log::Membership;
-use crate::cluster::refusals::Refusals;
 use broker::cluster::ClusterEffect;
 use broker::{Client, Input, Now};
-use engine::io::{Done, ListenerId, Op, Owner, Token, UdpId};
+use engine::io::{Done, Op, Owner, Token};
 use engine::time::Mono;
-use security::tls::config::{Acceptor, Connector};
+use security::tls::config::Connector;
 use std::collections::HashMap;
-use std::net::SocketAddr;
+use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 use transport::replies::Answer;
-use transport::{Admission, ConnId, Control, Event, Limits, Transport};
-use transport_quic::{QuicTransport, Server};
-use transport_tcp::TcpTransport;
+use transport::{
+    Admission, Binding, ConnId, Control, Dialer, Event, Limits, ListenContext, Namespace, Role, Transport, TransportSet,
+};
 
-/// Set in the ids of the controller's connections, and left free by both transports.
-const CONTROLLER_BIT: u64 = 1 << 62;
+/// Set in the ids of the controller's connections.
+const CONTROLLER_BIT: u64 = Namespace::NODE_BIT;
 /// Longest request to a controller, in bytes: more than one batch of the metadata log can come of.
 const FRAME_BYTES_MAX: usize = 16 << 20;
 /// The controller's connections. A node has four, and one for each shard.
@@ -30,27 +28,14 @@ const CONNECTIONS_MAX: usize = 4_096;
 /// One that is silent for so many milliseconds is closed; nodes make another when they need it.
 const IDLE_MS: u64 = 60_000;
 
-/// Where a controller listens.
-pub(super) struct ControllerPort {
-    transports: Transports,
-    refusals: Refusals,
-}
-
-/// The same port for QUIC.
-pub struct ControllerQuic {
-    /// Who the controller is there.
-    pub server: Server,
-    /// Its socket, and where that is bound.
-    pub socket: (UdpId, SocketAddr),
-    /// Of that socket.
-    pub refusals: Refusals,
-    /// See [`QuicTransport::new`].
-    pub seed: Option<[u8; 32]>,
-}
-
 impl Shard {
-    /// Accepts the connections of other nodes at `listener`, and over `quic`. For shard 0.
-    pub fn listen_as_controller(&mut self, listener: ListenerId, tls: Option<Acceptor>, quic: Option<ControllerQuic>) {
+    /// Opens the controller's listeners. For shard 0, before the first turn.
+    pub(crate) fn open_controller(&mut self, bindings: &mut [Box<dyn Binding>]) -> io::Result<()> {
+        let context = self.controller_context();
+        bindings.iter_mut().try_for_each(|binding| binding.listen(&context, &mut self.controller))
+    }
+
+    pub(crate) fn controller_context(&self) -> ListenContext {
         let limits = Limits {
             frame_bytes_max: FRAME_BYTES_MAX,
             budget_bytes: 4 * FRAME_BYTES_MAX,
@@ -59,28 +44,22 @@ impl Shard {
             ..Limits::default()
         };
         let admission = Arc::new(Admission::new(CONNECTIONS_MAX, CONNECTIONS_MAX / 2, HashMap::new()));
-        let mut transports = Transports { tcp: TcpTransport::new(limits.clone(), Arc::clone(&admission)), quic: None };
-        transports.tcp.listen_with(listener, tls);
-        let refusals = quic.map(|ControllerQuic { server, socket: (socket, address), refusals, seed }| {
-            transports.quic.insert(QuicTransport::new(limits, admission, &server, 0, seed)).listen(socket, address);
-            refusals
-        });
-        self.controller = Some(ControllerPort { transports, refusals: refusals.unwrap_or_default() });
+        ListenContext { io: self.io.clone(), role: Role::Controller, limits, admission }
     }
 
-    /// Reaches other nodes over QUIC. Before the first turn.
-    pub fn link_over(&mut self, quic: QuicLinks) {
-        self.dialer.quic = Some(quic);
+    /// Reaches other nodes through `dialer`. Before the first turn.
+    pub fn dial_with(&mut self, dialer: Box<dyn Dialer>) {
+        self.dialer.transport = dialer;
     }
 
-    /// Speaks TLS over TCP to brokers, and to controllers, where there is a way for that. Before the first turn.
+    /// Speaks TLS to brokers, and to controllers, where there is a way for that. Before the first turn.
     pub fn link_with(&mut self, tls: [Option<Connector>; 2]) {
         self.dialer.speak(tls);
     }
 
-    /// Looks other nodes up with `resolver` instead of the system's. After [`Shard::link_over`], and before the first turn.
+    /// Looks other nodes up with `resolver` instead of the system's. Before the first turn.
     pub fn resolve_with(&mut self, resolver: Resolver) {
-        self.dialer.resolve_with(resolver);
+        self.dialer.resolver = resolver;
     }
 
     /// True once the other nodes send clients here; on a node that is alone, once it [is loaded](Shard::is_loaded).
@@ -118,11 +97,9 @@ impl Shard {
 
     /// Gives the broker what has happened at the controller's listener.
     pub(super) fn controller_events(&mut self, mono: Mono, now: Now) {
-        self.controller
-            .iter_mut()
-            .flat_map(|port| port.transports.iter_mut())
-            .for_each(|transport| transport.tick(mono));
-        while let Some(mut event) = self.controller.as_mut().and_then(|port| port.transports.poll_event()) {
+        self.controller.iter_mut().for_each(|transport| transport.tick(mono));
+        loop {
+            let Some(mut event) = self.controller.iter_mut().find_map(Transport::poll_event) else { break };
             if let Event::Opened { conn, .. } | Event::Frame { conn, .. } | Event::Closed { conn, .. } = &mut event {
                 conn.0 |= CONTROLLER_BIT;
             }
@@ -157,9 +134,9 @@ impl Shard {
 
     /// The controller's ops go under the node's tokens, which keeps them apart from those of the clients' transports.
     pub(super) fn submit_cluster_ops(&mut self) {
-        self.dialer.quic.iter_mut().for_each(QuicLinks::submit_ops);
+        self.dialer.transport.submit_ops();
         let own = |token: Token| Token::new(Owner::Node, token.payload());
-        for transport in self.controller.iter_mut().flat_map(|port| port.transports.iter_mut()) {
+        for transport in self.controller.iter_mut() {
             while transport.poll_large().is_some() {}
             while let Some((token, op)) = transport.poll_op() {
                 self.io.submit(own(token), if let Op::Cancel(other) = op { Op::Cancel(own(other)) } else { op });
@@ -168,37 +145,23 @@ impl Shard {
     }
 
     pub(super) fn controller_done(&mut self, done: Done, now: Mono) {
-        let Some(ControllerPort { transports, refusals }) = &mut self.controller else { return };
-        let refused = |peer| transports.quic.iter_mut().for_each(|quic| quic.refused(peer));
-        if let Some(done) = refusals.sift(&self.io, done, refused) {
-            let token = Token::new(Owner::Net, done.token.payload());
-            transports.of_op(token).handle(Done { token, ..done }, now);
-        }
-    }
-
-    pub(super) fn link_done(&mut self, done: Done, now: Mono) {
-        if let Some(quic) = &mut self.dialer.quic {
-            quic.handle(done, now);
-        }
+        let token = Token::new(Owner::Net, done.token.payload());
+        self.controller.owner(Namespace::of_op(token)).handle(Done { token, ..done }, now);
     }
 
     /// When the controller's listener or a link has something to do.
     pub(super) fn cluster_deadline(&self) -> Option<Mono> {
-        let listened =
-            self.controller.iter().flat_map(|port| port.transports.iter()).filter_map(Transport::next_deadline);
-        listened.chain(self.dialer.quic.as_ref().and_then(QuicLinks::next_deadline)).min()
+        self.controller.iter().filter_map(Transport::next_deadline).chain(self.dialer.transport.next_deadline()).min()
     }
 }
 
 /// The transport that has a connection of the broker, and the connection's id there.
 pub(super) fn wire<'a>(
-    clients: &'a mut Transports,
-    controller: &'a mut Option<ControllerPort>,
+    clients: &'a mut TransportSet,
+    controller: &'a mut TransportSet,
     conn: broker::ConnId,
 ) -> (&'a mut dyn Transport, ConnId) {
-    let (transports, conn) = match controller {
-        Some(port) if conn.0 & CONTROLLER_BIT != 0 => (&mut port.transports, ConnId(conn.0 ^ CONTROLLER_BIT)),
-        _ => (clients, ConnId(conn.0)),
-    };
-    (transports.of_wire(conn), conn)
+    let transports = if conn.0 & CONTROLLER_BIT == 0 { clients } else { controller };
+    let conn = ConnId(conn.0 & !CONTROLLER_BIT);
+    (transports.owner(Namespace::of_wire(conn)), conn)
 }

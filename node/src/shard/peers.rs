@@ -8,40 +8,37 @@ use broker::{Broker, Client, Input, Now, ShardId};
 use engine::io::Op;
 use engine::time::Mono;
 use std::net::SocketAddr;
-use transport::{CloseReason, ConnId, Event};
-use transport_quic::{QuicTransport, Stray};
-use transport_tcp::Leaving;
+use transport::{CloseReason, Event, Leaving, Stray, Transport};
 
 /// Of Produce requests up to so many bytes, the time of one in [`ALIKE`] is measured for `request_percentage`.
 const ALIKE_BYTES: usize = 2 << 10;
 const ALIKE: u64 = 31;
 
 impl Shard {
-    /// A wire over QUIC stays with the others of its connection; its requests cross.
-    pub(super) fn move_connection(&mut self, conn: ConnId, to: ShardId) {
-        if !QuicTransport::has(conn) {
-            self.transports.tcp.move_to(conn, usize::from(to.0));
-        }
+    pub(super) fn move_connection(&mut self, conn: broker::ConnId, to: ShardId) {
+        let (transport, conn) = super::cluster::wire(&mut self.transports, &mut self.controller, conn);
+        transport.move_to(conn, usize::from(to.0));
     }
 
     /// Datagrams that the kernel gave to the wrong shard go to the right one.
     pub(super) fn send_strays(&mut self) {
-        while let Some((to, stray)) = self.transports.quic.as_mut().and_then(QuicTransport::poll_stray) {
+        while let Some((to, stray)) = self.transports.iter_mut().find_map(Transport::poll_stray) {
             self.links.send_stray(shard_id(to), stray);
         }
     }
 
     /// Before this shard listens they are lost, and their client sends them again.
     pub(super) fn take_stray(&mut self, stray: Stray, now: Mono) {
-        if let Some(quic) = &mut self.transports.quic {
-            marks::reached!("quic: datagrams came by way of another shard");
-            quic.take_stray(stray, now);
+        if let Some(transport) = self.transports.get(stray.namespace) {
+            transport.take_stray(stray, now);
         }
     }
 
     /// Connections that other shards are to have leave.
     pub(super) fn send_connections(&mut self) {
-        while let Some(Leaving { to, conn, socket, moving }) = self.transports.tcp.poll_leaving() {
+        loop {
+            let leaving = self.transports.iter_mut().find_map(Transport::poll_leaving);
+            let Some(Leaving { to, conn, socket, moving }) = leaving else { break };
             let state = conn.and_then(|conn| self.broker.depart(broker::ConnId(conn.0)));
             let Some(socket) = self.io.with_driver(|driver| driver.release_conn(socket)) else {
                 unreachable!("only a driver that hands over shares its connections")
@@ -57,16 +54,20 @@ impl Shard {
     }
 
     pub(super) fn arrive(&mut self, arrival: Arrival, mono: Mono, now: Now) {
+        let Some(transport) = self.transports.get(arrival.moving.state.namespace) else {
+            return self.early.push(arrival);
+        };
+
         let Arrival { socket, moving, state } = arrival;
         let (peer, local, is_handshaking) = (moving.peer, moving.local, moving.is_handshaking());
         let socket = match self.io.with_driver(|driver| driver.adopt_conn(socket)) {
             Ok(socket) => socket,
             Err(error) => {
-                self.transports.tcp.lose(&moving);
+                transport.lose(&moving);
                 return tracing::error!(%peer, "a connection was lost between two shards: {error}");
             }
         };
-        if let Some(conn) = self.transports.tcp.adopt(socket, moving, mono).filter(|_| !is_handshaking) {
+        if let Some(conn) = transport.adopt(socket, moving, mono).filter(|_| !is_handshaking) {
             let conn = broker::ConnId(conn.0);
             let input = match state {
                 Some(state) => Input::Arrived { conn, state },

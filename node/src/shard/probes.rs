@@ -25,7 +25,7 @@ impl Shard {
                     drop(answer.send(self.reading()));
                 }
                 Probe::Replicas(after, answer) => drop(answer.send(self.broker.replicas(after, REPLICAS_AT_ONCE))),
-                Probe::Listen(listener) if matches!(self.phase, super::Phase::Serving) => {
+                Probe::Listen(listener) if self.is_serving() => {
                     match self.io.with_driver(|driver| driver.adopt_listener(listener)) {
                         Ok(id) => self.listen(id),
                         Err(error) => {
@@ -53,8 +53,7 @@ impl Shard {
 
     fn reading(&self) -> ShardReading {
         let (counts, store) = (self.counts(), self.broker.store());
-        let wires =
-            self.transports.tcp.spent_bytes().max(self.transports.quic.as_ref().map_or(0, |it| it.spent_bytes()));
+        let wires = self.transports.iter().map(|transport| transport.spent_bytes()).max().unwrap_or(0);
         let cpu = nix::time::clock_gettime(nix::time::ClockId::CLOCK_THREAD_CPUTIME_ID);
         ShardReading {
             image: Arc::clone(self.broker.image()),

@@ -187,11 +187,12 @@ pub fn tell_limits(sockets: &[Bound]) {
     let Some(udp) = sockets.iter().find_map(|bound| bound.ports[0].udp.as_ref()) else { return };
     if let Some(error) = &udp.unsteered {
         tracing::warn!(
+            target: "node::endpoints",
             "the kernel does not steer datagrams to their shards ({error}); shards forward them, which reduces throughput"
         );
     }
     if let Some(advice) = transport_quic::buffers::shortage(&udp.sockets[0]) {
-        tracing::info!("{advice}");
+        tracing::info!(target: "node::endpoints", "{advice}");
     }
 }
 
@@ -217,6 +218,11 @@ impl Bound {
     /// Where each core is reached, or all.
     pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
         self.ports.iter().map(|port| port.address)
+    }
+
+    /// Whether only QUIC serves it, so that all its traffic is encrypted.
+    pub(super) fn is_quic_only(&self) -> bool {
+        self.ports[0].tcp.is_none()
     }
 
     /// The ports of all cores.

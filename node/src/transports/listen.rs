@@ -3,18 +3,13 @@
 //! that a second broker on the port fails.
 
 use engine::io::SharedDatagrams;
-use socket2::{Domain, Socket, Type};
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
 use std::time::{Duration, Instant};
-use transport_quic::STEERING_BYTE;
 
 /// How long a port may stay taken after the process that had it was killed.
 const PREDECESSOR: Duration = Duration::from_millis(500);
-
-/// Connections that may wait until the backlog that was asked for is set.
-const BACKLOG: i32 = 128;
 
 /// Why there is no listening socket.
 #[derive(Debug, thiserror::Error)]
@@ -84,13 +79,7 @@ pub fn bind(address: SocketAddr) -> Result<TcpListener, ListenError> {
 
 /// Binds a datagram socket for each of `shards`, which gets the datagrams of its own connections.
 pub fn bind_datagrams(address: SocketAddr, shards: usize) -> Result<SharedDatagrams, ListenError> {
-    let bind = |address| patiently(|| SharedDatagrams::bind(address, shards, STEERING_BYTE));
-    let bound = match bind(address) {
-        Err(error) if address == everywhere(address.port()) && is_without_ipv6(&error) => {
-            bind((Ipv4Addr::UNSPECIFIED, address.port()).into())
-        }
-        bound => bound,
-    };
+    let bound = patiently(|| or_ipv4(address, |address| transport_quic::bind(address, shards)));
     bound.map_err(|error| refusal(address, io::Error::new(error.kind(), format!("UDP: {error}"))))
 }
 
@@ -124,25 +113,18 @@ fn patiently<T>(bind: impl Fn() -> io::Result<T>) -> io::Result<T> {
     }
 }
 
-/// All IPv6 addresses bring those of IPv4 along, whatever the system's default is (`net.ipv6.bindv6only`). A system without IPv6
-/// has the latter.
 pub(crate) fn bind_once(address: SocketAddr) -> io::Result<TcpListener> {
-    if address.ip() != IpAddr::from(Ipv6Addr::UNSPECIFIED) {
-        return TcpListener::bind(address);
-    }
-    match bind_both(address) {
-        Err(error) if is_without_ipv6(&error) => TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())),
-        bound => bound,
-    }
+    or_ipv4(address, transport_tcp::bind)
 }
 
-fn bind_both(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = Socket::new(Domain::IPV6, Type::STREAM, None)?;
-    socket.set_only_v6(false)?;
-    socket.set_reuse_address(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
-    Ok(socket.into())
+/// On a system without IPv6, `[::]` stands for all IPv4 addresses.
+fn or_ipv4<T>(address: SocketAddr, bind: impl Fn(SocketAddr) -> io::Result<T>) -> io::Result<T> {
+    match bind(address) {
+        Err(error) if address.ip() == Ipv6Addr::UNSPECIFIED && is_without_ipv6(&error) => {
+            bind((Ipv4Addr::UNSPECIFIED, address.port()).into())
+        }
+        bound => bound,
+    }
 }
 
 fn is_without_ipv6(error: &io::Error) -> bool {

@@ -1,22 +1,19 @@
 //! What a start prepares for QUIC: a certificate for each listener, each shard's place in a server, and the links between nodes. The
 //! sockets that are listened at are [`endpoints`](crate::endpoints)'.
 
-use crate::cluster::dial::{FRAME_BYTES_MAX, QuicLinks};
-use crate::cluster::refusals::Refusals;
+pub use transport_quic::Linking;
+
 use crate::config::Config;
 use crate::config::tls::LinkTls;
 use crate::endpoints::Bound;
 use crate::identity;
-use engine::io::SharedDatagrams;
-use engine::shard::Io;
 use security::Keys;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use transport_quic::congestion::Congestion;
 use transport_quic::tls::{self, ClientAuth, Identity, NodeTls, Policy, Renewed, Stores, TlsError};
-use transport_quic::{Greeting, Handshake, QuicDialer, STEERING_BYTE, Server};
+use transport_quic::{Greeting, Handshake, Server};
 
 /// In a data folder: the key and certificate of a broker that was given none.
 const MADE: &str = ".ringlog/quic.pem";
@@ -76,37 +73,6 @@ pub struct Renewable {
 impl std::fmt::Debug for Renewable {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.listener)
-    }
-}
-
-/// What every shard needs for links over QUIC.
-#[derive(Clone)]
-pub struct Linking {
-    /// Towards brokers, unless the node is only a controller, and towards controllers.
-    pub greetings: (Option<Greeting>, Greeting),
-    /// The node as a controller.
-    pub controller: Server,
-    /// How fast requests are sent.
-    pub congestion: Congestion,
-}
-
-impl Linking {
-    /// The links of shard `me`, each family of addresses by a socket of its own. A machine may lack one of them.
-    pub fn open(self, io: &Io, me: usize) -> io::Result<QuicLinks> {
-        let (mut dialer, mut refusals) =
-            (QuicDialer::new(me, self.congestion, FRAME_BYTES_MAX, None), Refusals::default());
-        let bind = |any: IpAddr| SharedDatagrams::bind(SocketAddr::new(any, 0), 1, STEERING_BYTE);
-        let bound = match (bind(Ipv4Addr::UNSPECIFIED.into()), bind(Ipv6Addr::UNSPECIFIED.into())) {
-            (Err(error), Err(_)) => return Err(error),
-            (v4, v6) => v4.into_iter().chain(v6),
-        };
-        for SharedDatagrams { sockets, address, .. } in bound {
-            for socket in sockets {
-                refusals.watch(&socket)?;
-                dialer.send_from(io.with_driver(|driver| driver.adopt_datagrams(socket))?, address);
-            }
-        }
-        Ok(QuicLinks::new(io.clone(), dialer, refusals, self.greetings))
     }
 }
 

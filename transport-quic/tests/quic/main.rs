@@ -1,5 +1,6 @@
 //! The QUIC transport, against scripted sockets and on the simulated network. Congestion control is tested in `congestion`.
 
+mod conformance;
 mod endings;
 mod network;
 mod pressure;

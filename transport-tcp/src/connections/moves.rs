@@ -3,10 +3,10 @@
 
 use super::{Kind, TcpTransport, token};
 use crate::conn::Phase;
-use crate::moving::{Leaving, Moving};
+use crate::moving::Detached;
 use engine::io::{ConnId as Socket, Op};
 use engine::time::Mono;
-use transport::ConnId;
+use transport::{ConnId, Leaving, Moving};
 
 impl TcpTransport {
     /// From now on connections are dealt out among the shards that said so, with the same [`Admission`], and may move
@@ -40,7 +40,7 @@ impl TcpTransport {
             self.refuse(socket);
             return None;
         }
-        Some(self.enter(socket, moving, now))
+        Some(self.enter(socket, moving.state.open(), now))
     }
 
     /// A connection that left another shard for this one never came.
@@ -73,6 +73,6 @@ impl TcpTransport {
         self.free.push(slot);
         self.forget_times_of_closed();
         let (id, socket) = (conn.id, conn.socket);
-        self.leaving.push_back(Leaving { to, conn: Some(id), socket, moving: Moving::of(conn) });
+        self.leaving.push_back(Leaving { to, conn: Some(id), socket, moving: Detached::of(conn).into_moving() });
     }
 }

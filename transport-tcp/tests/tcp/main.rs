@@ -1,5 +1,6 @@
 //! The TCP transport, against scripted sockets and on the simulated network.
 
+mod conformance;
 mod endings;
 mod moves;
 mod order;

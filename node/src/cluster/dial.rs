@@ -1,0 +1,92 @@
+//! Connects the broker's links to a transport's [`Dialer`](transport::Dialer). The sockets are in the transport crates.
+
+pub use crate::transports::QuicLinks;
+pub use transport::limits::RESPONSE_BYTES_MAX as FRAME_BYTES_MAX;
+pub use transport::resolver::{Lookup, Resolver};
+
+use super::Inbox;
+use crate::store::Mem;
+use broker::Input;
+use broker::cluster::{ClusterInput, Destination, LinkId};
+use broker::metadata::MetadataImage;
+use engine::shard::Io;
+use engine::time::Mono;
+use security::tls::config::Connector;
+use std::rc::Rc;
+use transport::Dial;
+
+/// The links of one shard. Their responses and failures go to the inbox.
+pub struct Dialer {
+    io: Io,
+    inbox: Inbox,
+    /// For brokers, and for controllers.
+    tls: [Option<Connector>; 2],
+    pub(crate) resolver: Resolver,
+    /// What carries the links. Replace it before the first one.
+    pub transport: Box<dyn transport::Dialer>,
+    /// Overrides `transport`.
+    #[deprecated(note = "set `transport`")]
+    pub quic: Option<QuicLinks>,
+}
+
+impl Dialer {
+    /// One that uses TCP.
+    #[expect(deprecated)]
+    pub fn new(io: Io, inbox: Inbox) -> Dialer {
+        let transport = crate::transports::default_dialer(&io);
+        Dialer { io, inbox, tls: [None, None], resolver: Resolver::default(), transport, quic: None }
+    }
+
+    /// Sets the TLS configuration for brokers, and for controllers.
+    pub fn speak(&mut self, tls: [Option<Connector>; 2]) {
+        self.tls = tls;
+    }
+
+    /// Looks up every node that a failover may make this one connect to.
+    pub(crate) fn prefetch(&self, image: &MetadataImage) {
+        let Some(cluster) = &image.settings().cluster else { return };
+        let prefetch = |host: &str| self.resolver.prefetch(&self.io, host);
+        cluster.voters.values().chain(&cluster.bootstrap_servers).for_each(|at| prefetch(&at.host));
+        image.members().controllers.values().flat_map(|it| &it.end_points).for_each(|at| prefetch(&at.host));
+        let brokers = image.brokers().into_iter().filter(|_| cluster.is_broker);
+        brokers
+            .filter_map(|id| image.endpoint(id, &cluster.inter_broker_listener_name))
+            .for_each(|at| prefetch(&at.host));
+    }
+
+    /// Opens a link.
+    pub fn connect(&mut self, id: LinkId, Destination { address, is_controller }: Destination) {
+        let inbox = Rc::clone(&self.inbox);
+        let sink = Rc::new(move |received| {
+            inbox.borrow_mut().push_back(Input::Cluster(match received {
+                Ok(frame) => ClusterInput::Frame(id, Mem::Slice(frame)),
+                Err(error) => ClusterInput::Closed(id, error),
+            }));
+        });
+
+        let to = transport::Destination { host: address.host, port: address.port, is_controller };
+        let dial =
+            Dial { to, tls: self.tls[usize::from(is_controller)].clone(), resolver: self.resolver.clone(), sink };
+        self.active().connect(transport::LinkId(id.0), dial);
+    }
+
+    /// Sends a frame, once the link is connected.
+    pub fn send(&mut self, id: LinkId, frame: Vec<u8>) {
+        self.active().send(transport::LinkId(id.0), frame);
+    }
+
+    /// Ends a link.
+    pub fn close(&mut self, id: LinkId) {
+        self.active().close(transport::LinkId(id.0));
+    }
+
+    /// Runs the transport's timers. Once per turn, after its completions.
+    pub fn tick(&mut self, now: Mono) {
+        self.active().tick(now);
+    }
+
+    #[expect(deprecated)]
+    fn active(&mut self) -> &mut dyn transport::Dialer {
+        self.quic.as_mut().map_or(&mut *self.transport, |quic| quic)
+    }
+}

@@ -1,0 +1,83 @@
+//! The built-in transports on sockets that a shard's driver already has: the simulator's, and the console's listener.
+
+use crate::cold::ColdReads;
+use crate::links::Links;
+use crate::shard::Shard;
+use crate::stages::Stages;
+use crate::store::EngineStore;
+use broker::Broker;
+use engine::io::{ListenerId, UdpId};
+use engine::shard::Io;
+use security::tls::config::Acceptor;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use transport::{ListenContext, TransportSet};
+use transport_quic::refusals::Refusals;
+use transport_quic::{QuicLinks, QuicTransport, Server};
+use transport_tcp::TcpTransport;
+
+/// The controller's QUIC listener.
+pub struct ControllerQuic {
+    /// Who the controller is there.
+    pub server: Server,
+    /// Its socket, and where that is bound.
+    pub socket: (UdpId, SocketAddr),
+    /// Of that socket.
+    pub refusals: Refusals,
+    /// See [`QuicTransport::new`].
+    pub seed: Option<[u8; 32]>,
+}
+
+impl Shard {
+    /// [`Shard::with_transports`] with TCP alone.
+    pub fn new(
+        io: Io,
+        tcp: TcpTransport,
+        broker: Broker<EngineStore>,
+        links: Links,
+        stages: Arc<Stages>,
+        cold: ColdReads,
+    ) -> Shard {
+        let mut transports = TransportSet::default();
+        transports.insert(tcp);
+        Shard::with_transports(io, transports, broker, links, stages, cold)
+    }
+
+    /// Accepts connections of `listener`. Panics if the shard has no TCP transport.
+    pub fn listen(&mut self, listener: ListenerId) {
+        self.listen_with(listener, None);
+    }
+
+    /// The same, with optional TLS.
+    pub fn listen_with(&mut self, listener: ListenerId, tls: Option<Acceptor>) {
+        let Some(tcp) = self.transports.find::<TcpTransport>() else { panic!("the shard has no TCP transport") };
+        tcp.listen_with(listener, tls);
+    }
+
+    /// Serves the clients of `quic`, which has all its sockets, unless the shard stops already.
+    pub fn listen_quic(&mut self, quic: QuicTransport) {
+        if self.is_serving() {
+            self.transports.insert(quic);
+        }
+    }
+
+    /// Accepts the connections of other nodes at `listener`, and over `quic`. For shard 0.
+    pub fn listen_as_controller(&mut self, listener: ListenerId, tls: Option<Acceptor>, quic: Option<ControllerQuic>) {
+        let ListenContext { limits, admission, .. } = self.controller_context();
+        let mut tcp = TcpTransport::new(limits.clone(), Arc::clone(&admission));
+        tcp.listen_with(listener, tls);
+        self.controller.insert(tcp);
+
+        if let Some(ControllerQuic { server, socket: (socket, address), refusals, seed }) = quic {
+            let mut quic = QuicTransport::new(limits, admission, &server, 0, seed);
+            quic.listen(socket, address);
+            quic.watch(refusals);
+            self.controller.insert(quic);
+        }
+    }
+
+    /// Reaches other nodes over QUIC. Before the first turn.
+    pub fn link_over(&mut self, quic: QuicLinks) {
+        self.dial_with(Box::new(quic));
+    }
+}

@@ -1,0 +1,90 @@
+//! UDP sockets, and how a shard opens QUIC on them.
+
+use crate::congestion::Congestion;
+use crate::refusals::Refusals;
+use crate::{Greeting, QuicDialer, QuicLinks, QuicTransport, STEERING_BYTE, Server};
+use engine::io::SharedDatagrams;
+use engine::shard::Io;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::sync::Arc;
+use transport::limits::RESPONSE_BYTES_MAX;
+use transport::{Binding, Dialer, ListenContext, Role, TransportSet};
+
+/// Binds one socket per shard. The kernel steers each datagram to the shard that has its connection.
+pub fn bind(address: SocketAddr, shard_count: usize) -> io::Result<SharedDatagrams> {
+    SharedDatagrams::bind(address, shard_count, STEERING_BYTE)
+}
+
+/// One shard's QUIC sockets and keys.
+pub struct QuicBinding {
+    /// The shard's number in the node.
+    pub shard: usize,
+    /// The broker's server, and the shard's number among those that share its ports.
+    pub server: Option<(Server, usize)>,
+    /// That server's sockets with their addresses, in the order of its listeners.
+    pub sockets: Vec<(UdpSocket, SocketAddr)>,
+    /// Set if links between nodes use QUIC.
+    pub linking: Option<Linking>,
+    /// The controller's socket, which needs `linking`.
+    pub controller: Option<(UdpSocket, SocketAddr)>,
+}
+
+impl Binding for QuicBinding {
+    fn listen(&mut self, context: &ListenContext, transports: &mut TransportSet) -> io::Result<()> {
+        let (server, number, sockets) = match (context.role, &self.server, &self.linking) {
+            (Role::Broker, Some((server, number)), _) => (server, *number, std::mem::take(&mut self.sockets)),
+            (Role::Controller, _, Some(linking)) => (&linking.controller, 0, Vec::from_iter(self.controller.take())),
+            _ => return Ok(()),
+        };
+
+        let mut quic = QuicTransport::new(context.limits.clone(), Arc::clone(&context.admission), server, number, None);
+        // A failover waits for the controller to notice a dead broker; nothing waits for a dead client.
+        if context.role == Role::Controller {
+            let mut refusals = Refusals::default();
+            sockets.iter().try_for_each(|(socket, _)| refusals.watch(socket))?;
+            quic.watch(refusals);
+        }
+        for (socket, address) in sockets {
+            quic.listen(context.io.with_driver(|driver| driver.adopt_datagrams(socket))?, address);
+        }
+        transports.insert(quic);
+        Ok(())
+    }
+
+    fn dialer(&mut self, io: &Io) -> io::Result<Option<Box<dyn Dialer>>> {
+        let Some(linking) = self.linking.clone() else { return Ok(None) };
+        Ok(Some(Box::new(linking.open(io, self.shard)?)))
+    }
+}
+
+/// What every shard needs for links over QUIC.
+#[derive(Clone)]
+pub struct Linking {
+    /// Towards brokers, unless the node is only a controller, and towards controllers.
+    pub greetings: (Option<Greeting>, Greeting),
+    /// The node as a controller.
+    pub controller: Server,
+    /// How fast requests are sent.
+    pub congestion: Congestion,
+}
+
+impl Linking {
+    /// The links of shard `me`, each family of addresses by a socket of its own. A machine may lack one of them.
+    pub fn open(self, io: &Io, me: usize) -> io::Result<QuicLinks> {
+        let (mut dialer, mut refusals) =
+            (QuicDialer::new(me, self.congestion, RESPONSE_BYTES_MAX, None), Refusals::default());
+        let bind = |any: IpAddr| bind(SocketAddr::new(any, 0), 1);
+        let bound = match (bind(Ipv4Addr::UNSPECIFIED.into()), bind(Ipv6Addr::UNSPECIFIED.into())) {
+            (Err(error), Err(_)) => return Err(error),
+            (v4, v6) => v4.into_iter().chain(v6),
+        };
+        for SharedDatagrams { sockets, address, .. } in bound {
+            for socket in sockets {
+                refusals.watch(&socket)?;
+                dialer.send_from(io.with_driver(|driver| driver.adopt_datagrams(socket))?, address);
+            }
+        }
+        Ok(QuicLinks::new(io.clone(), dialer, refusals, self.greetings))
+    }
+}

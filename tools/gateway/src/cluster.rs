@@ -1,5 +1,6 @@
 //! The brokers as the gateway knows them: those of the command line, and those that answers have named.
 
+use crate::identity::Identity;
 use crate::limits::{LEARN_AGAIN, LEARN_AGAIN_MAX};
 use crate::link::{Dialer, Link, LinkError, Stream};
 use crate::nodes::{NodeError, Nodes};
@@ -33,6 +34,7 @@ pub(crate) struct Cluster {
     /// The given broker that answered last.
     best: AtomicUsize,
     nodes: Mutex<Nodes>,
+    identity: Mutex<Identity>,
     /// Where listeners of new brokers go.
     listeners: UnboundedSender<(TcpListener, Target)>,
 }
@@ -43,11 +45,14 @@ impl Cluster {
         given: &[Upstream],
         dialer: Dialer,
         nodes: Nodes,
+        cluster_ids: &[String],
         listeners: UnboundedSender<(TcpListener, Target)>,
     ) -> Cluster {
         let given = given.iter().map(|upstream| Arc::new(Link::new(upstream.address.clone(), &dialer))).collect();
         let leased = nodes.leased();
-        let cluster = Cluster { dialer, given, best: AtomicUsize::new(0), nodes: Mutex::new(nodes), listeners };
+        let identity = Mutex::new(Identity::new(cluster_ids, nodes.recorded_cluster()));
+        let cluster =
+            Cluster { identity, dialer, given, best: AtomicUsize::new(0), nodes: Mutex::new(nodes), listeners };
         for (id, address) in leased {
             if let Err(error) = cluster.open_port(id, &address) {
                 tracing::warn!("{error}");
@@ -60,24 +65,85 @@ impl Cluster {
     pub(crate) async fn open(&self, target: Target) -> Result<Stream, LinkError> {
         match target {
             Target::Any => self.open_any().await,
-            Target::Node(id) => {
-                let link = self.nodes().link(id).ok_or(LinkError::Unknown { id })?;
-                link.open().await
-            }
+            Target::Node(id) => self.open_node(id).await,
         }
     }
 
+    /// A client may never bootstrap again, so a failure here must find out whether the broker or the upstream has moved.
+    async fn open_node(&self, id: i32) -> Result<Stream, LinkError> {
+        let link = self.nodes().link(id).ok_or(LinkError::Unknown { id })?;
+        let opened = link.open().await;
+        if !opened.as_ref().is_ok_and(|stream| self.identity().admit(&stream.line).is_ok()) {
+            let _ = self.learn_once().await;
+            let moved = self.nodes().link(id).filter(|current| !Arc::ptr_eq(current, &link));
+            if let Some(moved) = moved {
+                return self.admit(&moved, moved.open().await?);
+            }
+        }
+        self.admit(&link, opened?)
+    }
+
+    /// Prefers the current cluster. Another takes its place only if every given address leads elsewhere, as after a failover by DNS.
+    /// An address that does not respond may be a broker of the current cluster that is restarting.
     async fn open_any(&self) -> Result<Stream, LinkError> {
         let best = self.best.load(Ordering::Relaxed);
-        let mut last = Err(LinkError::Here("no broker was given".to_owned()));
+        let mut outcome = Err(LinkError::Here("no broker was given".to_owned()));
+        let mut reached = Vec::new();
         for at in (0..self.given.len()).map(|step| (best + step) % self.given.len()) {
-            last = self.given[at].open().await;
-            if last.is_ok() {
-                self.best.store(at, Ordering::Relaxed);
+            match self.given[at].open().await {
+                Ok(stream) => reached.push((at, stream)),
+                Err(error) => outcome = Err(error),
+            }
+            if self.identity().current().is_none() {
+                self.switch_to_first(&reached);
+            }
+            if self.has_current(&reached) {
                 break;
             }
         }
-        last
+        if reached.len() == self.given.len() && !self.has_current(&reached) {
+            self.switch_to_first(&reached);
+        }
+
+        for (at, stream) in reached {
+            let admitted = self.admit(&self.given[at], stream);
+            outcome = outcome.or_else(|_| admitted.inspect(|_| self.best.store(at, Ordering::Relaxed)));
+        }
+        outcome
+    }
+
+    fn has_current(&self, reached: &[(usize, Stream)]) -> bool {
+        reached.iter().any(|(_, stream)| self.identity().admit(&stream.line).is_ok())
+    }
+
+    /// Makes the first allowed cluster among `reached` the current one.
+    fn switch_to_first(&self, reached: &[(usize, Stream)]) {
+        let mut identity = self.identity();
+        // Another client may have rejected a connection meanwhile.
+        let open = reached.iter().filter(|(_, stream)| stream.refusal().is_none());
+        let mut clusters =
+            open.filter_map(|(at, stream)| Some((&self.given[*at].address, stream.line.cluster_id.as_deref()?)));
+        let Some((address, id)) = clusters.find(|(_, id)| identity.allows(id)) else { return };
+
+        // --cluster-id may have ruled out the recorded cluster, whose ports were reopened.
+        if identity.current().is_some() || self.nodes().recorded_cluster().is_some_and(|recorded| recorded != id) {
+            self.nodes().redirect_all(|| Link::new(address.clone(), &self.dialer));
+        }
+        match identity.switch(id) {
+            Some(previous) => {
+                tracing::warn!(
+                    "no upstream leads to cluster {previous} any more, so all clients move to cluster {id} at {address}. Use \
+                 --cluster-id to prevent this"
+                );
+            }
+            None => tracing::info!("serving cluster {id}"),
+        }
+        self.nodes().record_cluster(id);
+    }
+
+    fn admit(&self, link: &Link, stream: Stream) -> Result<Stream, LinkError> {
+        let admission = self.identity().admit(&stream.line);
+        link.enforce(stream, admission)
     }
 
     /// The given broker that answered last.
@@ -128,11 +194,13 @@ impl Cluster {
 
     /// One try of [`Cluster::learn`].
     pub(crate) async fn learn_once(&self) -> Result<(), LinkError> {
-        let mut stream = self.open(Target::Any).await?;
+        let mut stream = self.open_any().await?;
         // A broker that wants to know first who asks says nothing; then the first client's question names the brokers.
-        if let Err(why) =
-            timeout(self.dialer.connect_timeout, self.ask_for_brokers(&mut stream)).await.unwrap_or(Ok(()))
+        if !stream.line.refuses_metadata.load(Ordering::Relaxed)
+            && let Err(why) =
+                timeout(self.dialer.connect_timeout, self.ask_for_brokers(&mut stream)).await.unwrap_or(Ok(()))
         {
+            stream.line.refuses_metadata.store(!why.is::<NodeError>(), Ordering::Relaxed);
             tracing::debug!("the cluster's brokers are not known yet: {why}");
         }
         stream.refusal().inspect(|error| tracing::warn!("{error}")).map_or(Ok(()), Err)
@@ -170,6 +238,10 @@ impl Cluster {
         };
         // Who has not heard it by then learns it by hearing nothing.
         let _ = timeout(within, told).await;
+    }
+
+    fn identity(&self) -> MutexGuard<'_, Identity> {
+        self.identity.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn nodes(&self) -> MutexGuard<'_, Nodes> {

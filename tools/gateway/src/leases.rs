@@ -5,6 +5,7 @@
 //!
 //! ```text
 //! 127.0.0.1:9092.ports    upstream quic://a:9092 quic://b:9092
+//!                         cluster MkU3OEVBNTcwNTJENDM2Qg                once it is known
 //!                         broker 1 9094 1798547226 quic://a:9092     id, local port, renewal in Unix seconds, address
 //! ```
 
@@ -37,6 +38,8 @@ pub(crate) struct LeaseStore {
     dir: PathBuf,
     listen: SocketAddr,
     upstream: Vec<String>,
+    /// The cluster that the ports lead to.
+    pub(crate) cluster_id: Option<String>,
 }
 
 /// systemd's `StateDirectory=`, or the user's XDG state directory.
@@ -63,8 +66,9 @@ impl LeaseStore {
     pub(crate) fn open(dir: &Path, listen: SocketAddr, upstream: &[Upstream]) -> io::Result<(LeaseStore, Leases)> {
         fs::create_dir_all(dir).map_err(at(dir))?;
         let upstream = upstream.iter().map(|upstream| upstream.address.to_string()).collect();
-        let store = LeaseStore { dir: dir.to_owned(), listen, upstream };
-        let leases = store.read(listen)?;
+        let mut store = LeaseStore { dir: dir.to_owned(), listen, upstream, cluster_id: None };
+        let (leases, cluster_id) = store.read(listen)?;
+        store.cluster_id = cluster_id;
         store.save(&leases)?;
 
         if let Some(owner) = store.reserved()?.get(&listen.port()) {
@@ -81,6 +85,7 @@ impl LeaseStore {
     /// Replaces this gateway's file atomically and durably.
     pub(crate) fn save(&self, leases: &Leases) -> io::Result<()> {
         let mut text = format!("upstream {}\n", self.upstream.join(" "));
+        text.extend(self.cluster_id.iter().map(|id| format!("cluster {id}\n")));
         for (id, Lease { port, renewed_s, address }) in leases {
             // A broker chooses its host name, which may hold anything.
             let address = address.as_ref().map(Address::to_string).filter(|text| text.parse::<Upstream>().is_ok());
@@ -110,7 +115,7 @@ impl LeaseStore {
             let other = name.to_str().and_then(|name| name.strip_suffix(SUFFIX)?.parse().ok()).filter(overlaps);
             // Two cannot run on one port, so that is this gateway, perhaps before its host changed.
             let Some(other) = other.filter(|other| other.port() != self.listen.port()) else { continue };
-            for lease in self.read(other)?.values() {
+            for lease in self.read(other)?.0.values() {
                 reserved.extend([(lease.port, other), (other.port(), other)]);
             }
         }
@@ -121,26 +126,30 @@ impl LeaseStore {
         self.dir.join(format!("{listen}{SUFFIX}"))
     }
 
-    fn read(&self, listen: SocketAddr) -> io::Result<Leases> {
+    fn read(&self, listen: SocketAddr) -> io::Result<(Leases, Option<String>)> {
         let path = self.path(listen);
         let text = match fs::read_to_string(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Leases::new()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((Leases::new(), None)),
             result => result.map_err(at(&path))?,
         };
         let advice = "the file is corrupt; remove it, and restart that gateway's clients";
-        let mut leases =
+        let (mut leases, cluster_id) =
             self.parse(&text).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, advice)).map_err(at(&path))?;
         leases.retain(|_, lease| now_s().saturating_sub(lease.renewed_s) < LEASE_S);
-        Ok(leases)
+        Ok((leases, cluster_id))
     }
 
-    fn parse(&self, text: &str) -> Option<Leases> {
+    fn parse(&self, text: &str) -> Option<(Leases, Option<String>)> {
         let mut lines = text.lines();
         let mut upstream = lines.next()?.strip_prefix("upstream ")?.split(' ');
         let is_same_cluster = upstream.any(|address| self.upstream.iter().any(|own| own == address));
 
-        let mut leases = Leases::new();
+        let (mut leases, mut cluster_id) = (Leases::new(), None);
         for line in lines {
+            if let Some(id) = line.strip_prefix("cluster ") {
+                cluster_id = is_same_cluster.then(|| id.to_owned());
+                continue;
+            }
             let ["broker", id, port, renewed_s, address] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
             let address = address.parse().ok().filter(|_| is_same_cluster).map(|parsed: Upstream| parsed.address);
             leases.insert(
@@ -148,7 +157,7 @@ impl LeaseStore {
                 Lease { port: port.parse().ok()?, renewed_s: renewed_s.parse().ok()?, address },
             );
         }
-        Some(leases)
+        Some((leases, cluster_id))
     }
 }
 

@@ -12,6 +12,7 @@
 mod answers;
 mod cluster;
 mod fetch_walk;
+mod identity;
 mod leases;
 mod limits;
 mod link;

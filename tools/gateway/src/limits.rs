@@ -35,6 +35,11 @@ pub(crate) const LEASE_S: u64 = 7 * 24 * 3600;
 /// An unchanged lease is written at most this often, in seconds.
 pub(crate) const LEASE_RENEWAL_S: u64 = 3600;
 
+/// The ApiVersions response that names a broker's cluster has about a kilobyte.
+pub(crate) const PROBE_BYTES_MAX: usize = 64 << 10;
+/// Generated cluster ids have 22 characters.
+pub(crate) const CLUSTER_ID_CHARS_MAX: usize = 255;
+
 /// The ping interval of an idle connection. Only a packet provokes the ICMP message that reveals a killed broker.
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// ICMP is unauthenticated, so it counts only if the broker then leaves a ping unanswered. This covers a delayed ACK.

@@ -2,6 +2,7 @@
 //!
 //! A loss is said once, and so is that a broker cannot be reached, however many clients try.
 
+use crate::identity;
 use crate::limits::{ADDRESSES_MAX, CONNECTIONS_MAX, KEEP_ALIVE, REFUSAL_GRACE};
 use crate::socket::{endpoint_on, socket_to};
 use crate::trust::Trust;
@@ -51,7 +52,7 @@ pub enum LinkError {
         address: Address,
     },
     /// Somebody is there, and there is no connection.
-    #[error("{address} answers, and there is no connection: {why}")]
+    #[error("cannot connect to {address}: {why}")]
     Refused {
         /// The broker.
         address: Address,
@@ -91,6 +92,8 @@ pub(crate) struct Link {
     lines: Mutex<Lines>,
     /// Where its name led last.
     reached: std::sync::Mutex<Option<SocketAddr>>,
+    /// Why its last connection was not admitted.
+    rejected: std::sync::Mutex<Option<String>>,
 }
 
 #[derive(Clone, Debug)]
@@ -110,7 +113,10 @@ struct Lines {
 
 /// One QUIC connection with a socket of its own.
 #[derive(Debug)]
-struct Line {
+pub(crate) struct Line {
+    pub(crate) cluster_id: Option<String>,
+    /// The broker rejected the gateway's own Metadata request, as it does with SASL, and would log every further one.
+    pub(crate) refuses_metadata: AtomicBool,
     connection: quinn::Connection,
     endpoint: Endpoint,
     /// Its loss was said.
@@ -124,7 +130,7 @@ struct Line {
 pub(crate) struct Stream {
     pub(crate) send: SendStream,
     pub(crate) recv: RecvStream,
-    line: Arc<Line>,
+    pub(crate) line: Arc<Line>,
     address: Address,
 }
 
@@ -147,7 +153,13 @@ impl Link {
     /// Connects when the first client comes.
     pub(crate) fn new(address: Address, dialer: &Dialer) -> Link {
         let config = Config::new(&address, dialer);
-        Link { address, config, lines: Mutex::default(), reached: std::sync::Mutex::default() }
+        Link {
+            address,
+            config,
+            lines: Mutex::default(),
+            reached: std::sync::Mutex::default(),
+            rejected: std::sync::Mutex::default(),
+        }
     }
 
     /// Whether `named` is this broker. One without advertised.listeners names itself by the IP address that was reached, which its
@@ -159,7 +171,22 @@ impl Link {
 
     /// Why the last attempt to connect failed, unless another is in progress.
     pub(crate) fn failure(&self) -> Option<LinkError> {
-        self.lines.try_lock().ok()?.failed.as_ref().map(|(_, error)| error.clone())
+        let failed = self.lines.try_lock().ok()?.failed.as_ref().map(|(_, error)| error.clone());
+        let rejected = self.rejected.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        failed.or(rejected.map(|why| LinkError::Refused { address: self.address.clone(), why }))
+    }
+
+    /// Returns `stream` if it is admitted. Otherwise closes its connection, so that the next one resolves the name again.
+    pub(crate) fn enforce(&self, stream: Stream, admission: Result<(), String>) -> Result<Stream, LinkError> {
+        let mut rejected = self.rejected.lock().unwrap_or_else(PoisonError::into_inner);
+        let previous = std::mem::replace(&mut *rejected, admission.err());
+        let Some(why) = rejected.clone() else { return Ok(stream) };
+
+        stream.line.close();
+        if previous != *rejected {
+            tracing::warn!("{} gets no clients: {why}", self.address);
+        }
+        Err(LinkError::Refused { address: self.address.clone(), why })
     }
 
     /// A stream for one more client.
@@ -243,7 +270,7 @@ impl Link {
     pub(crate) async fn close(&self) -> Vec<Endpoint> {
         let lines = std::mem::take(&mut self.lines.lock().await.open);
         let close = |line: Arc<Line>| {
-            line.connection.close(code(CloseCode::NoError), b"");
+            line.close();
             line.endpoint.clone()
         };
         lines.into_iter().map(close).collect()
@@ -256,6 +283,11 @@ pub(crate) fn code(code: CloseCode) -> VarInt {
 }
 
 impl Line {
+    /// Disconnects its clients.
+    pub(crate) fn close(&self) {
+        self.connection.close(code(CloseCode::NoError), b"");
+    }
+
     /// Why the connection has ended, if it has. A broker judges our certificate when the handshake is over for us.
     fn refusal(&self, address: &Address) -> Option<LinkError> {
         Some(LinkError::Refused { address: address.clone(), why: why_refused(&self.connection.close_reason()?) })
@@ -291,9 +323,20 @@ async fn handshake(
     };
     match connected {
         Ok(connection) => {
+            let cluster_id = identity::probe(&connection).await.map_err(|error| match connection.close_reason() {
+                Some(reason) => refused(why_refused(&reason)),
+                None => refused(format!("its cluster id cannot be read: {error}")),
+            })?;
             let mut watcher = JoinSet::new();
             watcher.spawn(close_when_refused(connection.clone(), udp, address));
-            Ok(Line { connection, endpoint, is_told: AtomicBool::new(false), _watcher: watcher })
+            Ok(Line {
+                cluster_id,
+                refuses_metadata: AtomicBool::new(false),
+                connection,
+                endpoint,
+                is_told: AtomicBool::new(false),
+                _watcher: watcher,
+            })
         }
         Err(ConnectionError::TimedOut) => {
             Err(LinkError::NoAnswer { address, within: Duration::from_secs(begin.elapsed().as_secs()) })
@@ -353,5 +396,50 @@ impl Config {
             is_only_local: proof.is_only_local,
             within: dialer.connect_timeout,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quinn::udp::Transmit;
+    use quinn::{AsyncUdpSocket, ServerConfig, TransportConfig};
+    use transport_quic::tls::{Identity, NodeTls, Trusted, self_signed};
+
+    /// Provokes ICMP errors on an idle connection, until it is closed or has sent eight pings. Returns why it was closed.
+    async fn after_icmp_errors(keep_alive: Option<Duration>) -> Option<ConnectionError> {
+        let pem = self_signed(&["localhost".to_owned()]).unwrap().into_bytes();
+        let (identity, trusted) = (Identity::from_pem(&pem, &pem).unwrap(), Trusted::from_pem(&pem).unwrap());
+        let tls = NodeTls { identity, trusted, checks_names: true };
+        let server =
+            Endpoint::server(ServerConfig::with_crypto(tls.server(true).unwrap()), ([127, 0, 0, 1], 0).into()).unwrap();
+        let peer = server.local_addr().unwrap();
+
+        let (mut config, mut transport) = (ClientConfig::new(tls.client().unwrap()), TransportConfig::default());
+        transport.keep_alive_interval(keep_alive).mtu_discovery_config(None);
+        config.transport_config(Arc::new(transport));
+        let udp = socket_to(peer).unwrap();
+        let connecting = endpoint_on(Arc::clone(&udp)).unwrap().connect_with(config, peer, "localhost").unwrap();
+        let (connection, _accepted) =
+            tokio::try_join!(connecting, async { server.accept().await.unwrap().await }).unwrap();
+        let address = Address { host: "localhost".to_owned(), port: peer.port() };
+        tokio::spawn(close_when_refused(connection.clone(), Arc::clone(&udp), address));
+
+        // A connected socket keeps its port, and the kernel refuses datagrams to it from anywhere else.
+        let closed = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        closed.connect(peer).unwrap();
+        let destination = closed.local_addr().unwrap();
+        while connection.close_reason().is_none() && connection.stats().frame_tx.ping < 8 {
+            udp.try_send(&Transmit { destination, ecn: None, contents: b"x", segment_size: None, src_ip: None })
+                .unwrap();
+            sleep(REFUSAL_GRACE).await;
+        }
+        connection.close_reason()
+    }
+
+    #[tokio::test]
+    async fn an_icmp_error_closes_only_a_connection_that_stays_silent() {
+        let (answering, silent) = tokio::join!(after_icmp_errors(Some(KEEP_ALIVE / 4)), after_icmp_errors(None));
+        assert_eq!((answering, silent), (None, Some(ConnectionError::LocallyClosed)));
     }
 }

@@ -40,6 +40,8 @@ pub(crate) struct Nodes {
 struct Node {
     port: u16,
     link: Arc<Link>,
+    /// It belongs to a previous cluster, and the current one has not named a broker with its id.
+    is_redirected: bool,
 }
 
 impl Nodes {
@@ -52,6 +54,23 @@ impl Nodes {
     /// The brokers whose addresses are on record.
     pub(crate) fn leased(&self) -> Vec<(i32, Address)> {
         self.leases.iter().filter_map(|(id, lease)| Some((*id, lease.address.clone()?))).collect()
+    }
+
+    pub(crate) fn recorded_cluster(&self) -> Option<&str> {
+        self.store.as_ref()?.cluster_id.as_deref()
+    }
+
+    pub(crate) fn record_cluster(&mut self, id: &str) {
+        if let Some(store) = &mut self.store {
+            store.cluster_id = Some(id.to_owned());
+            // After a failure, which is logged, the next run learns the id from its upstream.
+            let _ = self.save();
+        }
+    }
+
+    /// After a switch to another cluster, every port leads to one of its brokers, so that clients can refresh their metadata.
+    pub(crate) fn redirect_all(&mut self, link: impl Fn() -> Link) {
+        self.known.values_mut().for_each(|node| (node.link, node.is_redirected) = (Arc::new(link()), true));
     }
 
     /// The way to a broker.
@@ -78,8 +97,13 @@ impl Nodes {
         link: impl FnOnce(Address) -> Arc<Link>,
     ) -> Result<(u16, Option<TcpListener>), NodeError> {
         if let Some(node) = self.known.get_mut(&id) {
+            let was_redirected = std::mem::take(&mut node.is_redirected);
             if !node.link.leads_to(&address) {
-                node.link = link(address);
+                let old = std::mem::replace(&mut node.link, link(address));
+                if was_redirected {
+                    // Its clients would keep their connections, and take the stand-in for this broker.
+                    tokio::spawn(async move { old.close().await });
+                }
             }
             return Ok((node.port, None));
         }
@@ -88,13 +112,13 @@ impl Nodes {
         }
         let link = link(address);
         let (port, listener) = self.listen(id, &link.address)?;
-        self.known.insert(id, Node { port, link });
+        self.known.insert(id, Node { port, link, is_redirected: false });
         Ok((port, Some(listener)))
     }
 
     /// Extends the lease of a known broker that a response has named, and records its current address.
     pub(crate) fn renew(&mut self, id: i32) {
-        let (Node { port, link }, old) = (&self.known[&id], &self.leases[&id]);
+        let (Node { port, link, .. }, old) = (&self.known[&id], &self.leases[&id]);
         if old.address.as_ref() != Some(&link.address) || now_s().abs_diff(old.renewed_s) >= LEASE_RENEWAL_S {
             self.leases.insert(id, Lease { port: *port, renewed_s: now_s(), address: Some(link.address.clone()) });
             // The port itself has not changed.

@@ -168,9 +168,7 @@ fn lowered(request: &InFlight, r: &mut Reader<'_>) -> Result<Option<Vec<u8>>, Re
         if let Some(ours) = readable(key) {
             row.max_version = row.max_version.min(ours.max);
         }
-        if key == ApiKey::SaslHandshake {
-            row.min_version = row.min_version.max(1);
-        }
+        // SaslHandshake keeps version 0, which the gateway refuses: librdkafka 2.0 requires it in the list, and then sends version 1.
     }
     answer.api_keys.retain(|row| row.min_version <= row.max_version);
     if answer.api_keys == before {

@@ -157,7 +157,17 @@ impl Gateway {
         policy: Policy,
         state_dir: Option<&Path>,
     ) -> Result<Gateway, StartError> {
-        Ok(Gateway::begin(settings, policy, state_dir, Clients::Others)?.0)
+        Gateway::start_for_clusters(settings, policy, state_dir, &[])
+    }
+
+    /// As [`Gateway::start_with_state`], but serves only one of these clusters. With none, it serves whichever the upstream leads to.
+    pub fn start_for_clusters(
+        settings: Settings,
+        policy: Policy,
+        state_dir: Option<&Path>,
+        cluster_ids: &[String],
+    ) -> Result<Gateway, StartError> {
+        Ok(Gateway::begin(settings, policy, state_dir, cluster_ids, Clients::Others)?.0)
     }
 
     /// A gateway for this program alone: `is_own` is asked about each connection that has sent something. Waits for a broker, and
@@ -172,7 +182,7 @@ impl Gateway {
         policy: Policy,
         is_own: fn(SocketAddr) -> bool,
     ) -> Result<Gateway, StartError> {
-        let (gateway, connected) = Gateway::begin(settings, policy, None, Clients::Own(is_own))?;
+        let (gateway, connected) = Gateway::begin(settings, policy, None, &[], Clients::Own(is_own))?;
         // Without an answer the thread has ended, which a client sees as well.
         connected.blocking_recv().unwrap_or(Ok(()))?;
         Ok(gateway)
@@ -183,6 +193,7 @@ impl Gateway {
         settings: Settings,
         policy: Policy,
         state_dir: Option<&Path>,
+        cluster_ids: &[String],
         clients: Clients,
     ) -> Result<(Gateway, oneshot::Receiver<Result<(), LinkError>>), StartError> {
         let Settings { listen, upstream, stores, congestion, connect_timeout } = settings;
@@ -197,7 +208,7 @@ impl Gateway {
         let runtime = runtime.map_err(system("start"))?;
         let (stop, stopping) = watch::channel(false);
         let (opened, listeners) = mpsc::unbounded_channel();
-        let cluster = Arc::new(Cluster::new(&upstream, dialer, nodes, opened.clone()));
+        let cluster = Arc::new(Cluster::new(&upstream, dialer, nodes, cluster_ids, opened.clone()));
         // It is taken as soon as the thread runs.
         let _ = opened.send((listener, Target::Any));
         let (first, connected) = oneshot::channel();

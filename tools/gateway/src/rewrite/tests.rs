@@ -126,7 +126,7 @@ fn versions_that_the_gateway_cannot_read_are_not_offered() {
         })
     };
     let newer = vec![row(0, 0, 99), row(3, 0, 13), row(1, 99, 100), row(17, 0, 1), row(2, 1, 99), row(500, 0, 1)];
-    let expect = vec![(0, 0, 13), (3, 0, 13), (17, 1, 1), (2, 1, 99), (500, 0, 1)];
+    let expect = vec![(0, 0, 13), (3, 0, 13), (17, 0, 1), (2, 1, 99), (500, 0, 1)];
     for version in 0..=4 {
         assert_eq!(lowered(version, version, &answer(0, newer.clone())), Some(expect.clone()), "{version}");
     }

@@ -10,9 +10,11 @@ use protocol::messages::fetch::{self, FetchableTopicResponse, PartitionData};
 use protocol::messages::find_coordinator::Coordinator;
 use protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, FetchRequest, FetchResponse, FindCoordinatorRequest,
-    FindCoordinatorResponse, ProduceRequest, ProduceResponse, produce,
+    FindCoordinatorResponse, MetadataRequest, ProduceRequest, ProduceResponse, produce,
 };
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 #[test]
 fn every_broker_has_an_address_of_its_own_and_keeps_it() {
@@ -42,6 +44,40 @@ fn a_broker_that_moves_keeps_its_address_at_the_gateway() {
     assert_eq!(Client::to(gateway.address()).cluster().1, named);
     assert_eq!(Client::to(named[1].1).cluster().0, 2);
     drop(moved);
+}
+
+#[test]
+fn a_moved_broker_is_found_without_a_bootstrap_once_the_upstream_serves_metadata() {
+    let peers = Peers::default();
+    let plan = |id| Plan { peers: peers.clone(), ..Plan::new(id) };
+    let rejected = Arc::new(AtomicUsize::new(0));
+    let count = Arc::clone(&rejected);
+    let first = plan(1).answering(move |request| {
+        let is_gateway = request.frame[10..].starts_with(b"ringlog-gateway");
+        (is_gateway && request.is::<MetadataRequest<'_>>()).then(|| {
+            count.fetch_add(1, Ordering::Relaxed);
+            Reply::Reset
+        })
+    });
+    let (first, second) = (first.start(), plan(2).start());
+    let gateway = crate::started(&format!("quic://{}", first.address)).unwrap();
+    let mut client = Client::to(gateway.address());
+    let port = client.cluster().1[1].1;
+
+    let unavailable = Plan { port: second.address.port(), alpn: b"other", ..Plan::new(2) };
+    drop(second);
+    let (_unavailable, _moved) = (unavailable.start(), plan(2).start());
+    for _ in 0..5 {
+        let _ = Client::to(port).end();
+    }
+    // The request at startup may overlap the first client's.
+    assert!((1..=2).contains(&rejected.load(Ordering::Relaxed)));
+
+    let restarted = Plan { port: first.address.port(), ..plan(1) };
+    drop(first);
+    let _restarted = restarted.start();
+    client.end().unwrap();
+    assert_eq!(Client::to(port).cluster().0, 2);
 }
 
 /// The address of broker 2, which answers of this broker name in all their ways.

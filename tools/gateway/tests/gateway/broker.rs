@@ -82,6 +82,7 @@ impl Peers {
 /// How a broker differs from others.
 pub(crate) struct Plan {
     pub(crate) id: i32,
+    pub(crate) cluster_id: Option<&'static str>,
     pub(crate) peers: Peers,
     /// 0 for any port.
     pub(crate) port: u16,
@@ -96,7 +97,16 @@ pub(crate) struct Plan {
 impl Plan {
     pub(crate) fn new(id: i32) -> Plan {
         let (peers, alpn) = (Peers::default(), transport_quic::ALPN_CLIENT);
-        Plan { id, peers, port: 0, streams: 64, alpn, name: "127.0.0.1", answer: Arc::new(|_| None) }
+        Plan {
+            id,
+            cluster_id: Some("east"),
+            peers,
+            port: 0,
+            streams: 64,
+            alpn,
+            name: "127.0.0.1",
+            answer: Arc::new(|_| None),
+        }
     }
 
     pub(crate) fn answering(self, answer: impl Fn(&Request) -> Option<Reply> + Send + Sync + 'static) -> Plan {
@@ -176,20 +186,22 @@ fn config(plan: &Plan, certificate: CertificateDer<'static>, key: Vec<u8>) -> Se
 async fn serve(endpoint: &Endpoint, plan: &Plan) {
     while let Some(incoming) = endpoint.accept().await {
         let answer = Arc::clone(&plan.answer);
-        let (id, peers) = (plan.id, plan.peers.clone());
+        let (id, cluster_id, peers) = (plan.id, plan.cluster_id, plan.peers.clone());
         tokio::spawn(async move {
             let Ok(connection) = incoming.await else { return };
-            streams(connection, id, peers, answer).await;
+            streams(connection, id, cluster_id, peers, answer).await;
         });
     }
 }
 
-async fn streams(connection: Connection, id: i32, peers: Peers, answer: Answer) {
+async fn streams(connection: Connection, id: i32, cluster_id: Option<&'static str>, peers: Peers, answer: Answer) {
     while let Ok((send, recv)) = connection.accept_bi().await {
         let (answer, peers) = (Arc::clone(&answer), peers.clone());
         tokio::spawn(async move {
             // An error is the client's end.
-            let _ = wire(send, recv, |request| answer(request).unwrap_or_else(|| usual(request, id, &peers))).await;
+            let _ =
+                wire(send, recv, |request| answer(request).unwrap_or_else(|| usual(request, id, cluster_id, &peers)))
+                    .await;
         });
     }
 }
@@ -220,7 +232,7 @@ async fn wire(
 }
 
 /// What every broker can say.
-fn usual(request: &Request, id: i32, peers: &Peers) -> Reply {
+fn usual(request: &Request, id: i32, cluster_id: Option<&'static str>, peers: &Peers) -> Reply {
     if request.is::<MetadataRequest<'_>>() {
         let brokers = peers.list().into_iter().map(|(node_id, address)| MetadataResponseBroker {
             node_id,
@@ -232,7 +244,8 @@ fn usual(request: &Request, id: i32, peers: &Peers) -> Reply {
         let answer = MetadataResponse { brokers: brokers.collect(), controller_id: id, ..Default::default() };
         request.answer(|w, version| answer.encode(w, version))
     } else if request.is::<ApiVersionsRequest<'_>>() {
-        request.answer(|w, version| ApiVersionsResponse::default().encode(w, version))
+        let supported_features = cluster_id.map(protocol::cluster_probe::encode).into_iter().collect();
+        request.answer(|w, version| ApiVersionsResponse { supported_features, ..Default::default() }.encode(w, version))
     } else if request.is::<HeartbeatRequest<'_>>() {
         request.answer(|w, version| HeartbeatResponse::default().encode(w, version))
     } else {

@@ -48,6 +48,10 @@ impl Client {
         (answer.controller_id, brokers.collect())
     }
 
+    pub(crate) fn is_served(&mut self) -> bool {
+        self.tcp.write_all(&frame(&MetadataRequest::default(), 9, 0)).is_ok() && self.receive().is_ok()
+    }
+
     /// Whether the other side has ended the connection, and how.
     pub(crate) fn end(&mut self) -> io::Result<()> {
         match self.tcp.read(&mut [0])? {

@@ -6,6 +6,7 @@ mod addresses;
 mod broker;
 mod client;
 mod ends;
+mod identity;
 mod known;
 mod large;
 mod log;

@@ -28,7 +28,11 @@ impl Host {
     }
 
     fn start(&self, port: u16, broker: &Broker) -> Result<Gateway, StartError> {
-        let upstream = gateway::parse_list(&format!("quic://{}", broker.address))?;
+        self.start_to(port, &format!("quic://{}", broker.address))
+    }
+
+    fn start_to(&self, port: u16, upstream: &str) -> Result<Gateway, StartError> {
+        let upstream = gateway::parse_list(upstream)?;
         let settings = Settings { listen: format!("{}:{port}", self.ip).parse().unwrap(), ..Settings::new(upstream) };
         Gateway::start_with_state(settings, Policy::default(), Some(self.state.path()))
     }
@@ -78,6 +82,16 @@ fn another_upstream_does_not_reopen_ports_to_the_old_cluster() {
     assert!(TcpStream::connect(known[0].1).is_err());
     assert_eq!(bootstrap(&gateway), known);
     assert_eq!(gateway.broker_at(known[1].1.port()).unwrap().port, new[1].address.port());
+}
+
+#[test]
+fn reopened_ports_lead_only_to_the_recorded_cluster() {
+    let (host, [first, second]) = (Host::new(), cluster());
+    let upstream = format!("quic://{},quic://{}", first.address, second.address);
+    let known = bootstrap(&host.start_to(PORT, &upstream).unwrap());
+    let _stranger = crate::identity::replace(first);
+    let _restarted = host.start_to(PORT, &upstream).unwrap();
+    assert_eq!([0, 1].map(|index| Client::to(known[index].1).is_served()), [false, true]);
 }
 
 #[test]

@@ -1,0 +1,91 @@
+//! Which cluster the gateway serves. Every connection reports its cluster id before it carries a client, and all that carry clients
+//! have the same. [`cluster`](crate::cluster) decides when to switch to another.
+
+use crate::limits::{CLUSTER_ID_CHARS_MAX, PROBE_BYTES_MAX};
+use crate::link::Line;
+use protocol::client::{Answer, InFlight};
+use protocol::messages::ApiVersionsRequest;
+use protocol::{ApiKey, cluster_probe};
+use std::sync::{Arc, Weak};
+
+/// The current cluster, and the connections to it.
+#[derive(Debug)]
+pub(crate) struct Identity {
+    /// From `--cluster-id`. Empty allows any.
+    allowed: Vec<String>,
+    current: Option<String>,
+    admitted: Vec<Weak<Line>>,
+}
+
+impl Identity {
+    /// `recorded` is the cluster of the previous run.
+    pub(crate) fn new(allowed: &[String], recorded: Option<&str>) -> Identity {
+        let allowed = allowed.iter().map(|id| printable(id)).collect();
+        let mut identity = Identity { allowed, current: None, admitted: Vec::new() };
+        identity.current = recorded.filter(|id| identity.allows(id)).map(str::to_owned);
+        identity
+    }
+
+    pub(crate) fn current(&self) -> Option<&str> {
+        self.current.as_deref()
+    }
+
+    pub(crate) fn allows(&self, id: &str) -> bool {
+        self.allowed.is_empty() || self.allowed.iter().any(|allowed| allowed == id)
+    }
+
+    /// Lets `line` carry clients until the next switch, or returns why it must not.
+    pub(crate) fn admit(&mut self, line: &Arc<Line>) -> Result<(), String> {
+        match (line.cluster_id.as_deref(), self.current()) {
+            (None, _) if self.allowed.is_empty() => {}
+            (None, _) => return Err("it reports no cluster id; upgrade it, or omit --cluster-id".to_owned()),
+            (Some(id), _) if !self.allows(id) => {
+                return Err(format!("it belongs to cluster {id}, but --cluster-id is {}", self.allowed.join(",")));
+            }
+            (Some(id), Some(current)) if id == current => {}
+            (Some(id), Some(current)) => {
+                return Err(format!(
+                    "it belongs to cluster {id} instead of {current}; check --upstream, DNS and advertised.listeners"
+                ));
+            }
+            (Some(id), None) => return Err(format!("no --upstream address has confirmed its cluster {id} yet")),
+        }
+
+        let line = Arc::downgrade(line);
+        self.admitted.retain(|other| other.strong_count() > 0 && !other.ptr_eq(&line));
+        self.admitted.push(line);
+        Ok(())
+    }
+
+    /// Disconnects all clients from the previous cluster, if there is one, and returns its id.
+    pub(crate) fn switch(&mut self, id: &str) -> Option<String> {
+        assert!(self.allows(id) && self.current() != Some(id), "a switch is to another allowed cluster");
+        let previous = self.current.replace(id.to_owned())?;
+        self.admitted.drain(..).filter_map(|line| line.upgrade()).for_each(|line| line.close());
+        Some(previous)
+    }
+}
+
+/// Asks a broker for its cluster id, on a stream of its own.
+pub(crate) async fn probe(
+    connection: &quinn::Connection,
+) -> Result<Option<String>, Box<dyn std::error::Error + Send + Sync>> {
+    let request = ApiVersionsRequest {
+        client_software_name: cluster_probe::CLIENT_SOFTWARE_NAME.into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+    };
+    let asked = InFlight { key: ApiKey::ApiVersions, version: 3, correlation_id: 0 };
+    let frame = asked.frame("ringlog-gateway", |w| request.encode(w, asked.version))?;
+    let (mut send, mut recv) = connection.open_bi().await?;
+    send.write_all(&frame).await?;
+    send.finish()?;
+
+    let mut frame = recv.read_to_end(PROBE_BYTES_MAX).await?;
+    let response = Answer::<ApiVersionsRequest<'_>>::new(&asked, frame.split_off(4.min(frame.len())))?;
+    Ok(cluster_probe::decode(&response.read()).map(printable))
+}
+
+/// A broker chooses its id, which goes into the log and the state file.
+fn printable(id: &str) -> String {
+    id.escape_default().take(CLUSTER_ID_CHARS_MAX).collect()
+}

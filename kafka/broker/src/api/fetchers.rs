@@ -18,12 +18,15 @@ const RACK_BYTES_MAX: usize = i16::MAX as usize;
 
 /// The replica id of a leader in a follower region. It gets what is committed, counts for nothing, and may have fetches in flight.
 pub(crate) const OBSERVER: i32 = -7_000;
+/// The rack id by which an observer marks the fetches of its quiet queue. Release 19c43844 ignores it.
+pub(crate) const QUIET_RACK: &str = "quiet";
 
 /// Who sent a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Sender {
     OldConsumer,
     Observer,
+    QuietObserver,
     Consumer { rack: Box<str> },
     Replica { id: i32, broker_epoch: i64 },
 }
@@ -32,6 +35,7 @@ impl Sender {
     pub(super) fn of(body: &FetchRequest<'_>, version: i16) -> Self {
         match if version >= REPLICA_STATE_SINCE { body.replica_state.replica_id } else { body.replica_id } {
             id @ (0.. | REPAIRING_REPLICA) => Sender::Replica { id, broker_epoch: body.replica_state.replica_epoch },
+            OBSERVER if &*body.rack_id == QUIET_RACK => Sender::QuietObserver,
             OBSERVER => Sender::Observer,
             id if id == DEBUGGING_REPLICA || version >= FOLLOWERS_SINCE => {
                 let rack = if body.rack_id.len() <= RACK_BYTES_MAX { &*body.rack_id } else { "" };
@@ -43,7 +47,7 @@ impl Sender {
 
     /// Whether it is a follower, or an observer in another region.
     pub(crate) fn is_node(&self) -> bool {
-        matches!(self, Sender::Replica { .. } | Sender::Observer)
+        matches!(self, Sender::Replica { .. } | Sender::Observer | Sender::QuietObserver)
     }
 
     /// What it is to one partition.
@@ -57,7 +61,7 @@ impl Sender {
         let state = topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let me = image.settings().node_id;
         match *self {
-            Sender::OldConsumer | Sender::Observer => Ok(Fetcher::OfLeader),
+            Sender::OldConsumer | Sender::Observer | Sender::QuietObserver => Ok(Fetcher::OfLeader),
             // At a replica that has fallen behind it would wait for records that the leader has.
             Sender::Consumer { .. } if !state.isr.contains(&me) => Ok(Fetcher::OfLeader),
             Sender::Consumer { ref rack } => {

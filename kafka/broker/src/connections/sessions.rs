@@ -6,6 +6,7 @@
 //! Kafka's `FetchSessionCacheShard`. Unlike there, followers do not evict consumers but have slots of their own: they open a session
 //! for each shard and fetcher, which on a large machine would leave none for consumers.
 
+mod fair;
 mod idle;
 mod session;
 
@@ -349,6 +350,18 @@ mod tests {
         let session = sessions.resume(id, 1, by_name(), Vec::new(), &[], 0).unwrap().unwrap();
         assert_eq!(session.in_turn(true)[0].1, Want { offset: 9, last_epoch: 2, high_watermark: 5, ..WANT });
         assert_eq!([false, true].map(|continues| session.in_turn(continues)[0].1.offset), [0, 0]);
+    }
+
+    #[test]
+    fn a_partition_that_rewinds_in_the_quiet_queue_is_named_without_records() {
+        let sessions = &mut sessions(1);
+        let id = sessions.open(&Sender::QuietObserver, vec![(place(0), Want { offset: 5, ..WANT }, QUIET)], 0);
+        for (epoch, offset, is_named) in [(1, 5, false), (2, 0, true)] {
+            let requester = Requester { sender: Sender::QuietObserver, ..by_name() };
+            let wanted = vec![(place(0), Want { offset, ..WANT })];
+            sessions.resume(id, epoch, requester, wanted, &[], 0).unwrap().unwrap().in_turn(false);
+            assert_eq!(sessions.select(id, epoch, &[(place(0), QUIET)]).unwrap(), [is_named]);
+        }
     }
 
     fn by_name() -> Requester {

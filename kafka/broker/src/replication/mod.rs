@@ -10,3 +10,4 @@ pub(crate) mod repair;
 pub(crate) mod report;
 pub(crate) mod session;
 pub(crate) mod throttle;
+pub(crate) mod wan;

@@ -15,6 +15,8 @@ pub(crate) type Positions = Vec<(PartitionKey, FetchPartition)>;
 
 /// The offset of a partition that has had an error: the answers in flight behind that one are of no use.
 const NOWHERE: i64 = -1;
+/// The number of a request that has yet to be sent.
+const NOT_YET: u64 = u64::MAX;
 
 /// The positions of one partition; `None` where it is left out.
 #[derive(Debug, Default)]
@@ -25,11 +27,13 @@ struct Entry {
     asked: Option<FetchPartition>,
     /// What the next response is for. Only its [`place`] is kept current.
     answering: Option<FetchPartition>,
+    /// The number of the request with which it [joined](Session::join); otherwise 0.
+    joined_at: u64,
 }
 
 impl Entry {
     fn is_in_step(&self) -> bool {
-        self.wanted.as_ref().map(place) == self.answering.as_ref().map(place)
+        self.joined_at == NOT_YET || self.wanted.as_ref().map(place) == self.answering.as_ref().map(place)
     }
 }
 
@@ -48,6 +52,10 @@ pub(crate) struct Session {
     /// The responses in flight follow one that failed.
     has_failed: bool,
     in_flight: usize,
+    /// Requests that have ended. They are numbered from 1.
+    ended_count: u64,
+    /// The highest `Entry::joined_at`.
+    last_joined_at: u64,
     /// The request in flight is a full one.
     is_opening: bool,
     /// The last answer had records.
@@ -68,6 +76,30 @@ impl Session {
         self.dirty.insert(key);
     }
 
+    /// Lets the next request add this partition even if it continues others.
+    pub(crate) fn join(&mut self, key: PartitionKey) {
+        let entry = self.entries.entry(key).or_default();
+        assert!(entry.asked.is_none(), "{key:?} is still in the leader's session");
+        (entry.joined_at, self.last_joined_at) = (NOT_YET, NOT_YET);
+        self.dirty.insert(key);
+    }
+
+    /// Likewise for removing one. Its responses in flight are ignored.
+    pub(crate) fn leave(&mut self, key: PartitionKey) {
+        self.want(key, None);
+        self.entries.entry(key).and_modify(|entry| entry.answering = None);
+    }
+
+    /// Whether a partition has joined behind a request that is still in flight.
+    pub(crate) fn has_queued_join(&self) -> bool {
+        self.in_flight > 0 && self.last_joined_at > self.ended_count + 1
+    }
+
+    /// Whether the partition has joined after the request of the last response.
+    pub(crate) fn is_joining(&self, key: &PartitionKey) -> bool {
+        self.entries.get(key).is_some_and(|entry| entry.joined_at > self.ended_count)
+    }
+
     pub(crate) fn wanted(&self, key: &PartitionKey) -> Option<&FetchPartition> {
         self.entries.get(key)?.wanted.as_ref()
     }
@@ -82,6 +114,9 @@ impl Session {
         assert!(!(continues && self.has_failed), "a request continues one that has failed");
         (self.in_flight, self.is_opening, self.has_failed) = (self.in_flight + 1, self.epoch == 0, false);
 
+        let number = self.ended_count + self.in_flight as u64;
+        self.last_joined_at = self.last_joined_at.min(number);
+
         let (mut changed, mut gone) = (Positions::new(), Vec::new());
         for key in std::mem::take(&mut self.dirty) {
             let Some(entry) = self.entries.get_mut(&key) else { unreachable!("{key:?} is dirty without an entry") };
@@ -91,9 +126,10 @@ impl Session {
                 None => gone.push((key, key.index)),
             }
             entry.asked.clone_from(&entry.wanted);
-            if !continues {
+            if !continues || entry.joined_at == NOT_YET {
                 entry.answering.clone_from(&entry.wanted);
             }
+            entry.joined_at = entry.joined_at.min(number);
             assert!(entry.is_in_step(), "{key:?}: a request continues others that were for another position");
             if entry.wanted.is_none() {
                 self.entries.remove(&key);
@@ -126,6 +162,11 @@ impl Session {
         self.entries.get(key)?.asked.as_ref()
     }
 
+    /// The offset at which the next response continues, unless the partition has had an error.
+    pub(crate) fn next_offset(&self, key: &PartitionKey) -> Option<i64> {
+        Some(self.entries.get(key)?.answering.as_ref()?.fetch_offset).filter(|offset| *offset != NOWHERE)
+    }
+
     pub(crate) fn is_idle(&self) -> bool {
         self.in_flight == 0
     }
@@ -143,6 +184,7 @@ impl Session {
     /// The leader has answered the oldest request, with this session id. Its parts follow by [`Session::advance`].
     pub(crate) fn answered(&mut self, id: i32) {
         (self.in_flight, self.is_flowing) = (self.in_flight - 1, false);
+        self.ended_count += 1;
         if self.is_opening || id == 0 {
             (self.id, self.epoch) = (id, i32::from(id != 0));
         }
@@ -150,7 +192,8 @@ impl Session {
 
     /// What a part of that answer is for, unless it is to be ignored.
     pub(crate) fn advance(&mut self, key: &PartitionKey, answer: &PartitionData<'_>) -> Option<FetchPartition> {
-        let entry = self.entries.get_mut(key).filter(|_| !self.has_failed)?;
+        let entry =
+            self.entries.get_mut(key).filter(|entry| !self.has_failed && entry.joined_at <= self.ended_count)?;
         let next = entry.answering.as_mut().filter(|next| next.fetch_offset != NOWHERE)?;
         self.dirty.insert(*key);
         let asked = next.clone();
@@ -173,6 +216,7 @@ impl Session {
     /// session and opens another.
     pub(crate) fn failed(&mut self) {
         (self.in_flight, self.epoch) = (self.in_flight - 1, 0);
+        self.ended_count += 1;
         self.has_failed = true;
     }
 }
@@ -236,6 +280,26 @@ mod tests {
         session.answered(7);
         let answer = PartitionData { records: Records::Bytes(bytes), ..Default::default() };
         session.advance(&KEY, &answer).map(|asked| asked.fetch_offset)
+    }
+
+    #[test]
+    fn a_partition_that_leaves_and_rejoins_ignores_its_earlier_responses() {
+        let session = &mut Session::default();
+        let at = |fetch_offset| Some(FetchPartition { fetch_offset, ..Default::default() });
+        session.want(KEY, at(0));
+        session.request();
+        answer(session, &[]);
+        session.request();
+
+        session.leave(KEY);
+        assert_eq!(session.request().forgotten_topics_data.len(), 1);
+        session.join(KEY);
+        session.want(KEY, at(5));
+        assert!(session.is_in_step() && session.request().continues && session.has_queued_join());
+
+        assert_eq!([answer(session, &batch(0)), answer(session, &[])], [None, None]);
+        assert!(!session.has_queued_join());
+        assert_eq!(answer(session, &batch(5)), Some(5));
     }
 
     #[test]

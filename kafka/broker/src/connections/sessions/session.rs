@@ -1,5 +1,6 @@
 //! One fetch session: its partitions, what the client has of each, and which of them the next fetch reads.
 
+use super::fair::FairQueue;
 use super::idle::{IdlePartitions, Outbox};
 use super::{INITIAL_EPOCH, News, Place, Requester, Told, TopicRef, Want, next_epoch};
 use crate::api::fetchers::Sender;
@@ -41,6 +42,8 @@ pub(crate) struct Session {
     parts: BTreeMap<Place, Cached>,
     /// Partitions that had records go to the end, so that a full response does not starve the others.
     active: BTreeMap<u64, Place>,
+    /// Overrides that order for a follower region's bulk queue.
+    pub(crate) fair_queue: Option<Box<FairQueue>>,
     pub(crate) idle: IdlePartitions,
     /// Active partitions that may become idle after the current response.
     pub(super) quiet: Vec<(Place, Want, Told)>,
@@ -59,6 +62,7 @@ impl Session {
             gather: None,
             parts: BTreeMap::new(),
             active: BTreeMap::new(),
+            fair_queue: matches!(sender, Sender::Observer).then(Box::default),
             idle: IdlePartitions::new(id),
             quiet: Vec::new(),
             next_turn: 0,
@@ -74,6 +78,7 @@ impl Session {
     /// treated as if the follower had them.
     pub(crate) fn in_turn(&mut self, continues: bool) -> Vec<(Place, Want)> {
         assert_eq!(self.active.len() + self.idle.len(), self.parts.len(), "a partition is either active or idle");
+        let is_quiet_queue = self.requester.as_ref().is_some_and(|it| it.sender == Sender::QuietObserver);
         let wanted = |place: &Place| {
             let cached = self.parts.get_mut(place)?;
             let mut want = cached.want;
@@ -83,10 +88,19 @@ impl Session {
                 want.high_watermark = want.high_watermark.max(cached.high_watermark);
             } else {
                 cached.end = None;
+                // After a rewind its records may be withheld. Only a response that names it moves it to a bulk queue.
+                cached.told.take_if(|told| is_quiet_queue && want.offset < told.high_watermark);
             }
             Some((place.clone(), want))
         };
-        self.active.values().filter_map(wanted).collect()
+        let mut places: Vec<_> = self.active.values().filter_map(wanted).collect();
+        if let Some(queue) = &self.fair_queue {
+            // After an outage all ranks are equal, and the shortest backlog goes first.
+            places.sort_by_cached_key(|(place, want)| {
+                (queue.rank(place), self.parts[place].high_watermark.saturating_sub(want.offset))
+            });
+        }
+        places
     }
 
     pub(super) fn put(&mut self, place: Place, want: Want, outbox: &mut Outbox) {
@@ -112,6 +126,7 @@ impl Session {
     }
 
     pub(super) fn forget(&mut self, place: &Place, outbox: &mut Outbox) {
+        self.fair_queue.iter_mut().for_each(|queue| queue.forget(place));
         match self.parts.remove(place) {
             Some(Cached { watch: Some(watch), .. }) => self.idle.unwatch(watch, outbox),
             Some(Cached { turn, .. }) => _ = self.active.remove(&turn),

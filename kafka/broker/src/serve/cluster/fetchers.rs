@@ -2,21 +2,24 @@
 //!
 //! A Kafka takes the offset that is asked for as acknowledged, so it is asked only when all is flushed. A Ringlog has several fetches in
 //! flight while records come, and is told of flushes by fetches of their own, which want no records. A follower region's leaders fetch from the
-//! other region in the same way, and acknowledge nothing.
+//! other region in the same way, in the queues of `replication::wan`, and acknowledge nothing.
 
 mod assign;
+mod wan;
 
 use super::Purpose;
-use crate::api::fetchers::{OBSERVER, REPLICA_STATE_SINCE};
+use crate::api::fetchers::{OBSERVER, QUIET_RACK, REPLICA_STATE_SINCE};
 use crate::cluster::health::DirHealth;
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::io::Timer;
-use crate::limits::{FETCH_PAUSE_MS, FETCHES_IN_FLIGHT, KAFKA_ANSWERS_MS, OBSERVING_BYTES, OBSERVING_IN_FLIGHT};
+use crate::limits::{FETCH_PAUSE_MS, FETCHES_IN_FLIGHT, KAFKA_ANSWERS_MS, OBSERVING_IN_FLIGHT, QUIET_BYTES};
+use crate::metadata::shadow::{SHADOWS, name_in_primary};
 use crate::partition::Partitions;
 use crate::partition::lookup::EARLIEST;
 use crate::replication::assignment::FetcherNumbers;
 use crate::replication::session::{self, Positions, Session, by_topic};
 use crate::replication::throttle::Throttle;
+use crate::replication::wan::{Delivery, Queue, Scheduler};
 use crate::settings::ClusterSettings;
 use crate::{Broker, PartitionKey, Store};
 use protocol::messages::fetch::{FetchPartition, PartitionData, ReplicaState};
@@ -101,7 +104,7 @@ pub(super) struct Fetchers {
     by_partition: BTreeMap<PartitionKey, FetcherKey>,
     numbers: FetcherNumbers,
     /// For the leaders in another region.
-    observed_numbers: FetcherNumbers,
+    schedulers: BTreeMap<i32, Scheduler>,
     /// By leader: where it is, and the partitions that have flushed more than it knows.
     unacknowledged: BTreeMap<i32, (Address, BTreeSet<PartitionKey>)>,
     /// Leaders that have yet to answer an acknowledgement. The next one gathers meanwhile.
@@ -146,10 +149,20 @@ impl<S: Store> Broker<S> {
         for (&(leader, lane), fetcher) in &mut fetchers.by_key {
             let is_observing = matches!(lane, Lane::Observing(_));
             let is_ringlog = is_observing || self.image.is_ringlog(leader);
-            let in_flight_max = if is_observing { OBSERVING_IN_FLIGHT } else { FETCHES_IN_FLIGHT };
+            let is_quiet = lane == Lane::Observing(Queue::Quiet);
+            let scheduled = lane.queue().and_then(|queue| Some((queue, fetchers.schedulers.get(&leader)?)));
+            let limits = scheduled.map(|(queue, scheduler)| scheduler.limits(queue));
+            let in_flight_max = limits.map_or(FETCHES_IN_FLIGHT, |it| it.in_flight);
+            let partition_bytes =
+                cluster.replica_fetch_max_bytes.min(if is_quiet { QUIET_BYTES as i32 } else { i32::MAX });
+            // The fetches ahead of a partition that has joined must not wait for records.
+            if fetcher.session.has_queued_join() && scheduled.is_some_and(|(queue, it)| !it.is_backlogged(queue)) {
+                fetcher.step = fetcher.step.max(Step::Outdated);
+            }
+
             // Each of those in flight may wait in its turn.
-            let fetch_deadline_ms =
-                deadline_ms + if is_observing { in_flight_max as u64 * cluster.replica_fetch_wait_max_ms } else { 0 };
+            let fetch_deadline_ms = deadline_ms
+                + if is_observing { OBSERVING_IN_FLIGHT as u64 * cluster.replica_fetch_wait_max_ms } else { 0 };
             let free_ms = if lane == Lane::Throttled { fetchers.throttle.free_ms() } else { 0 };
             let may_continue = |it: &Fetcher| {
                 is_ringlog && lane != Lane::Throttled && it.step == Step::Current && it.session.has_room(in_flight_max)
@@ -161,7 +174,7 @@ impl<S: Store> Broker<S> {
                     let is_flushed = at.flushed_offset >= at.fetch_offset;
                     // Without records, a response still moves the log start offset, which frees space.
                     let stays_out = has_full_disk && partitions.stays_out(key);
-                    at.partition_max_bytes = if stays_out { 0 } else { cluster.replica_fetch_max_bytes };
+                    at.partition_max_bytes = if stays_out { 0 } else { partition_bytes };
                     if !is_ringlog || is_observing {
                         (at.flushed_offset, at.partition_epoch) = (-1, -1);
                     }
@@ -181,6 +194,7 @@ impl<S: Store> Broker<S> {
                     (!is_ringlog && fetcher.step != Step::Hurried).then_some(timer.now_ms + KAFKA_ANSWERS_MS);
                 fetcher.step = if begins || fetcher.session.is_in_step() { Step::Current } else { Step::Outdated };
                 while fetcher.session.is_idle() || may_continue(fetcher) {
+                    let request = fetcher.session.request();
                     let request = FetchRequest {
                         replica_state: if is_observing {
                             ReplicaState { replica_id: OBSERVER, replica_epoch: -1 }
@@ -189,18 +203,20 @@ impl<S: Store> Broker<S> {
                         },
                         max_wait_ms: cluster.replica_fetch_wait_max_ms.min(pauses.wake_ms - timer.now_ms) as i32,
                         min_bytes: 1,
-                        max_bytes: match lane {
-                            Lane::Throttled => cluster.replica_fetch_max_bytes,
-                            Lane::Observing(_) => OBSERVING_BYTES,
-                            _ => cluster.replica_fetch_response_max_bytes,
+                        max_bytes: match limits {
+                            Some(limits) if request.session_epoch == 0 => limits.opening_bytes as i32,
+                            Some(limits) => limits.bytes as i32,
+                            None if lane == Lane::Throttled => cluster.replica_fetch_max_bytes,
+                            None => cluster.replica_fetch_response_max_bytes,
                         },
-                        ..fetcher.session.request()
+                        rack_id: if is_quiet { QUIET_RACK } else { "" }.into(),
+                        ..request
                     };
                     links.call(
                         &fetcher.to,
                         lane,
                         fetch_call(request),
-                        Purpose::Fetch((leader, lane)),
+                        Purpose::Fetch((leader, lane), timer.now_ms),
                         fetch_deadline_ms,
                     );
                 }
@@ -212,14 +228,13 @@ impl<S: Store> Broker<S> {
                         let new = || (fetcher.to.clone(), BTreeSet::new());
                         fetchers.unacknowledged.entry(leader).or_insert_with(new).1.insert(*key);
                     }
-                    if fetcher.session.asked(key).is_none() {
+                    if fetcher.session.asked(key).is_none() && !fetcher.session.is_joining(key) {
                         fetcher.step = fetcher.step.max(Step::Outdated);
                     }
                 }
                 if fetcher.step == Step::Outdated && !fetcher.session.is_idle() {
                     // Any other request behind the fetches ends their wait.
-                    let any = Call { versions: VersionRange::new(0, 0), ..Call::of(ApiVersionsRequest::default()) };
-                    links.call(&fetcher.to, lane, any, Purpose::Nothing, deadline_ms);
+                    links.call(&fetcher.to, lane, ping(), Purpose::Nothing, fetch_deadline_ms);
                     fetcher.step = Step::Hurried;
                 }
             }
@@ -256,6 +271,7 @@ impl<S: Store> Broker<S> {
     pub(super) fn fetch_answered(
         &mut self,
         (leader, lane): FetcherKey,
+        sent_ms: u64,
         outcome: &Outcome<S::Chunk>,
         cluster: &ClusterSettings,
     ) {
@@ -264,8 +280,10 @@ impl<S: Store> Broker<S> {
         let Some(response) =
             outcome.read(FetchResponse::decode).ok().filter(|it| it.error_code == ErrorCode::None.code())
         else {
-            if matches!(lane, Lane::Observing(_)) {
+            // A queue that has become empty closes its connection.
+            if let Some(queue) = lane.queue().filter(|_| !fetcher.partitions.is_empty()) {
                 self.cluster.region.doubt();
+                fetchers.schedulers.entry(leader).and_modify(|it| it.handle_failure(queue));
             }
             fetcher.session.failed();
             fetcher.step = fetcher.step.max(Step::Outdated);
@@ -283,10 +301,18 @@ impl<S: Store> Broker<S> {
                 self.cluster.region.doubt();
             }
         }
-        let mut out_of_range = Positions::new();
+        let (mut out_of_range, mut deliveries) = (Positions::new(), Vec::new());
         for (key, answer) in answers(&response) {
             let asked = fetcher.session.advance(&key, answer);
-            if !fetcher.partitions.contains_key(&key) {
+            if lane.queue().is_some() {
+                let next = fetcher
+                    .session
+                    .next_offset(&key)
+                    .filter(|_| asked.is_some() && fetcher.partitions.contains_key(&key));
+                let is_behind = next.is_some_and(|offset| offset < answer.high_watermark);
+                deliveries.push(Delivery { key, bytes: answer.records.len(), is_behind });
+            }
+            if !fetcher.partitions.contains_key(&key) || fetcher.session.is_joining(&key) {
                 continue;
             }
             let is_taken = asked.as_ref().is_some_and(|asked| self.partitions.follow(self.now, key, asked, answer));
@@ -305,9 +331,13 @@ impl<S: Store> Broker<S> {
                 fetchers.throttle.charge(answer.records.len(), self.now.mono_ms);
             }
         }
-        if out_of_range.is_empty() {
-            return;
+        if let Some(queue) = lane.queue() {
+            self.schedule_response(leader, queue, &deliveries, sent_ms, cluster);
         }
+        let Some(fetcher) = self.cluster.fetchers.by_key.get(&(leader, lane)).filter(|_| !out_of_range.is_empty())
+        else {
+            return;
+        };
         out_of_range.sort_by_key(|(key, _)| *key);
         let earliest = |(key, at): &(PartitionKey, FetchPartition)| {
             (
@@ -322,7 +352,8 @@ impl<S: Store> Broker<S> {
         };
         let (to, is_observing) = (fetcher.to.clone(), matches!(lane, Lane::Observing(_)));
         let topics = by_topic(out_of_range.iter().map(earliest), |id, partitions| ListOffsetsTopic {
-            name: self.topic_name(id).into(),
+            name: if is_observing { name_in_primary(&self.topic_name(id)).to_owned() } else { self.topic_name(id) }
+                .into(),
             partitions,
         });
         let (replica_id, lane) =
@@ -354,7 +385,11 @@ impl<S: Store> Broker<S> {
 
     pub(super) fn starts_answered(&mut self, asked: &Positions, outcome: &Outcome<S::Chunk>) {
         for topic in outcome.read(ListOffsetsResponse::decode).unwrap_or_default().topics {
-            let Some(id) = self.image.topic(&topic.name).map(|known| known.id) else { continue };
+            // The primary region responds for a shadow topic under its original's name.
+            let shadow = SHADOWS.iter().filter(|(_, original)| *original == &*topic.name);
+            let shadow = shadow.filter_map(|(name, _)| self.image.shadow(name)).map(|it| it.id);
+            let mut ids = self.image.topic(&topic.name).map(|it| it.id).into_iter().chain(shadow);
+            let Some(id) = ids.find(|id| asked.iter().any(|(key, _)| key.topic == *id)) else { continue };
             for answer in topic.partitions.iter().filter(|it| it.error_code == ErrorCode::None.code()) {
                 let key = PartitionKey { topic: id, index: answer.partition_index };
                 session::find(asked, &key)
@@ -371,6 +406,11 @@ pub(super) fn answers<'r, 'a>(
     response.responses.iter().flat_map(|topic| {
         topic.partitions.iter().map(|it| (PartitionKey { topic: topic.topic_id, index: it.partition_index }, it))
     })
+}
+
+/// The cheapest request.
+fn ping() -> Call {
+    Call { versions: VersionRange::new(0, 0), ..Call::of(ApiVersionsRequest::default()) }
 }
 
 pub(super) fn fetch_call(request: FetchRequest<'static>) -> Call {

@@ -30,7 +30,11 @@ impl<S: Store> Broker<S> {
         for key in &keys {
             let (followed, observed) = (self.followed_leader(*key), self.observed_leader(*key));
             self.cluster.fetchers.numbers.retain(key, followed);
-            self.cluster.fetchers.observed_numbers.retain(key, observed.map(|(leader, _)| leader));
+            for (leader, scheduler) in &mut self.cluster.fetchers.schedulers {
+                if observed.is_none_or(|(current, _)| current != *leader) {
+                    scheduler.forget(key);
+                }
+            }
         }
         let mut reachable = BTreeMap::new();
         for key in keys {
@@ -42,6 +46,7 @@ impl<S: Store> Broker<S> {
         for key in Vec::from_iter(self.cluster.fetchers.by_key.keys().copied()) {
             self.update_link(key, cluster);
         }
+        self.prune_schedulers();
 
         if self.partitions.is_cross_checked() {
             for key in self.partitions.keys() {
@@ -79,8 +84,8 @@ impl<S: Store> Broker<S> {
                 return None;
             };
             self.partitions.observe(&key, epoch);
-            let number = fetchers.observed_numbers.assign(key, leader, cluster.fetchers_from(image.layers(), true));
-            return Some(((leader, Lane::Observing(number)), epoch));
+            let queue = fetchers.schedulers.entry(leader).or_default().queue(&key);
+            return Some(((leader, Lane::Observing(queue)), epoch));
         }
 
         let topic = image.topic_by_id(key.topic)?;
@@ -139,17 +144,27 @@ impl<S: Store> Broker<S> {
 impl Fetchers {
     fn assign(&mut self, key: PartitionKey, assignment: Option<Assignment>) {
         let old = self.by_partition.remove(&key).filter(|old| assignment.is_none_or(|(new, _)| new != *old));
+        let changes_queue = old
+            .zip(assignment)
+            .is_some_and(|(old, (new, _))| old.0 == new.0 && old.1.queue().is_some() && new.1.queue().is_some());
         if let Some(fetcher) = old.and_then(|old| self.by_key.get_mut(&old)) {
             fetcher.partitions.remove(&key);
             fetcher.stale.remove(&key);
-            fetcher.session.want(key, None);
+            if changes_queue && !fetcher.partitions.is_empty() {
+                fetcher.session.leave(key);
+            } else {
+                fetcher.session.want(key, None);
+            }
         }
 
         let Some((new, epoch)) = assignment else { return };
         self.by_partition.insert(key, new);
         let fetcher = self.by_key.entry(new).or_default();
         fetcher.stale.insert(key);
-        if fetcher.partitions.insert(key, epoch) != Some(epoch) {
+        let old_epoch = fetcher.partitions.insert(key, epoch);
+        if changes_queue {
+            fetcher.join(key);
+        } else if old_epoch != Some(epoch) {
             (fetcher.pause_ms, fetcher.paused_until_ms) = (0, 0);
             fetcher.step = fetcher.step.max(Step::Outdated);
         }

@@ -179,6 +179,7 @@ def test_a_promotion_states_the_loss_and_the_old_region_keeps_its_tail_until_it_
         first.start()
         wait_for(lambda: [it["tail_from"] for it in first.status()["partitions"] if it["partition"] == 0] == [1, 1, 300])
         assert b"--cut-tail" in first.region("status", code=1).out
+        wait_for(lambda: (lag := first.replication()["lag"]) >= 5 and f", {lag} offsets behind".encode() in first.region("status", code=1).out)
         assert "has a divergent tail" in first.region("promote", "--force", code=1).err
         assert [error.code() for error in first.write("t", [b"x"], **{"enable.idempotence": False})] == [KafkaError.POLICY_VIOLATION]
         assert first.read("t") == {0: VALUES + [b"tail"] * 10}
@@ -391,3 +392,35 @@ def test_a_load_balancer_without_brokers_does_not_block_a_failover(tmp_path, pro
         first[1].kill()
         threading.Thread(target=balancer.handle_request, daemon=True).start()
         assert b"promoted" in second.region("failover", "--from", f"127.0.0.1:{balancer.server_address[1]}", "--from-config", config).out
+
+
+@pytest.mark.full
+def test_a_setting_follows_among_ten_thousand_partitions(tmp_path):
+    with Region(tmp_path, "first", 1, **LONG_TIMEOUTS) as first, Region(tmp_path, "second", 1, **LONG_TIMEOUTS) as second:
+        admin = AdminClient(first.start().client)
+        for future in admin.create_topics([NewTopic(f"t{n}", 10, 1) for n in range(1000)], request_timeout=600).values():
+            future.result()
+        second.start().region("add", "--from", first.all, code=None)
+        wait_for(lambda: len(second.status()["partitions"]) == 10_000, seconds=300)
+
+        # Polling 20 topics at a time would take five minutes to reach them all.
+        topics = [f"t{n}" for n in range(0, 1000, 100)]
+        for topic in topics:
+            ours("configs", "set", "topic", topic, "retention.ms=123456789", "-b", first.all)
+        wait_for(lambda: all(b"123456789" in ours("topics", "describe", topic, "-b", second.all).out for topic in topics), seconds=60)
+
+
+@pytest.mark.full
+def test_a_topic_that_was_deleted_on_the_follower_is_replicated_again_after_a_restart(tmp_path):
+    with regions(tmp_path, 1, 1) as (first, second):
+        first.create("t", 1, 1)
+        assert first.write("t", VALUES) == []
+        second.region("add", "--from", first.all)
+        level(first, second, "t")
+        # The next start keeps this run's checkpoint of the log.
+        first[1].stop(), second[1].stop()
+        admin = AdminClient(second.start().client)
+        admin.delete_topics(["t"])["t"].result(60)
+        second[1].stop()
+        second.start(), first.start()
+        level(first, second, "t")

@@ -66,6 +66,13 @@ def test_a_link_with_its_own_user_and_the_least_permissions(tmp_path):
         wait_for(lambda: west.run("region", "status", code=None).code == 0)
         wait_for(lambda: json.loads(east.run("region", "status", "-o", "json").out)["replication"])
 
+        hide = ("--deny-principal", "User:link", "--topic", "__transaction_state", "--operation", "Describe")
+        east.run("kafka-acls", "--add", *hide)
+        ours("kafka-transactions", "--bootstrap-server", east.address, "--command-config", east.admin, "describe", "--transactional-id", "first", code=None)
+        west.reports("a failover may tear transactions: this region needs DESCRIBE")
+        east.run("kafka-acls", "--remove", "--force", *hide)
+        wait_for(lambda: west.run("region", "status", code=None).code == 0)
+
         assert b"the other region follows this one" in west.run("region", "switchover", "--from-config", east.admin).out
         west.run("produce", "t", stdin=b"2\n")
         assert west.run("consume", "t", "--group", "g", "--exit").out == b"2\n"

@@ -1,8 +1,10 @@
 //! Two clusters and the line between them. One follows the other; the line is cut with both alive; the follower is promoted, and both
 //! take records; the line returns, and the old region keeps its tail until that is cut. Then the same the other way round,
-//! and last a change of parts with the line whole.
+//! in long runs all of it twice, and last a change of parts with the line whole.
 
 mod job;
+mod pipeline;
+mod refusal;
 
 use super::actor::{Actor, PATIENCE_MS};
 use super::nemesis;
@@ -10,11 +12,11 @@ use super::scene::Scene;
 use super::truth::{Checked, ensure};
 use crate::cluster::process::PORT;
 use broker::metadata::MetadataImage;
-use broker::metadata::region::{PEER, ROLE, RegionRole, generation_of};
+use broker::metadata::region::{CUT, PEER, ROLE, RegionRole, generation_of};
 use protocol::Records;
 use protocol::batch::{BatchBuilder, iter_batches};
 use protocol::messages::FindCoordinatorRequest;
-use protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
+use protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
@@ -22,6 +24,7 @@ use protocol::messages::incremental_alter_configs::{
 use protocol::messages::offset_commit::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestTopic};
 use protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use protocol::region::{CUT_CONSISTENT, CUT_PENDING, SHADOW_TRANSACTIONS};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -47,6 +50,7 @@ struct Shared {
     writing: Cell<u32>,
     /// Where the exactly-once job runs.
     job_side: Cell<Option<usize>>,
+    pipeline_side: Cell<Option<usize>>,
 }
 
 pub(super) async fn tell(mut me: Actor) -> Checked {
@@ -54,16 +58,25 @@ pub(super) async fn tell(mut me: Actor) -> Checked {
     let (latency_ms, lost_ppm) = (me.pick(&[1, 20, 50]), me.pick(&[0, 0, 10_000, 20_000]));
     line(&scene, |link| (link.latency_ns, link.lost_ppm) = (latency_ms * 1_000_000..latency_ms * 1_050_000, lost_ppm));
     let deadline = me.now().plus_millis(PATIENCE_MS);
-    while image(&scene, 0).is_none_or(|image| image.topic(TOPIC).is_none()) {
+    while image(&scene, 0)
+        .is_none_or(|image| [TOPIC, pipeline::STREAM, pipeline::STATE].iter().any(|name| image.topic(name).is_none()))
+    {
         ensure!(me.now() < deadline, "stuck: no topic can be made");
         me.sleep(200).await;
         let replication_factor = ids(&scene, 0).len() as i16;
-        let topics = vec![CreatableTopic {
-            name: TOPIC.into(),
-            num_partitions: PARTITIONS,
+        let topic = |name: &'static str, num_partitions| CreatableTopic {
+            name: name.into(),
+            num_partitions,
             replication_factor,
             ..Default::default()
-        }];
+        };
+        let configs = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")]
+            .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) });
+        let topics = vec![
+            topic(TOPIC, PARTITIONS),
+            topic(pipeline::STREAM, pipeline::STREAM_PARTITIONS),
+            CreatableTopic { configs: configs.into(), ..topic(pipeline::STATE, 1) },
+        ];
         me.ask(1, 5, &CreateTopicsRequest { topics, timeout_ms: 2_000, validate_only: false }).await?;
     }
     for side in [0, 1] {
@@ -71,10 +84,14 @@ pub(super) async fn tell(mut me: Actor) -> Checked {
     }
     Actor::spawn(&scene, "the job", |me| job::run(me, Rc::clone(&shared)));
     Actor::spawn(&scene, "the auditor", |me| job::audit(me, Rc::clone(&shared)));
+    // Every drawn plan is that long. The quick tier's shorter runs make the cut with the first job alone.
+    for job in pipeline::JOBS.into_iter().filter(|_| scene.plan.seconds >= 10) {
+        Actor::spawn(&scene, &format!("job {}", job.id), |me| pipeline::run(me, job, Rc::clone(&shared)));
+    }
     Actor::spawn(&scene, "the nemesis", nemesis::strike);
     me.sleep_about(1_000).await;
     set(&mut me, 1, &[(ROLE, "follower"), (PEER, &addresses(&scene, 0))], RegionRole::follows).await?;
-    for first in [0, 1] {
+    for first in [0, 1].repeat(if scene.plan.seconds >= 25 { 2 } else { 1 }) {
         follow(&mut me, first, &shared).await?;
         change_parts(&mut me, first, &shared).await?;
     }
@@ -109,6 +126,7 @@ fn addresses(scene: &Scene, side: usize) -> String {
 async fn follow(me: &mut Actor, first: usize, shared: &Shared) -> Checked {
     let (scene, second) = (Rc::clone(&me.scene), 1 - first);
     shared.job_side.set(Some(first));
+    shared.pipeline_side.set(Some(first));
     change_retention(me, first).await?;
     me.sleep(scene.plan.seconds * 100).await;
     line(&scene, |link| link.is_cut = true);
@@ -149,6 +167,10 @@ async fn follow(me: &mut Actor, first: usize, shared: &Shared) -> Checked {
             me.sleep(500).await;
         }
     }
+    let is_denied = ids(&scene, first).len() == 1 && me.rng.coin();
+    if is_denied {
+        refusal::deny(me, first).await?;
+    }
     let before = image(&scene, second).map(|image| image.version());
     set(me, second, &[(ROLE, "promoting")], |_| true).await?;
     me.until(PATIENCE_MS, |scene| {
@@ -162,6 +184,9 @@ async fn follow(me: &mut Actor, first: usize, shared: &Shared) -> Checked {
         role(&scene, second) == Some(RegionRole::Follower),
         "split: region {second} is promoted while the other's quorum answers"
     );
+    if is_denied {
+        refusal::allow(me, first).await?;
+    }
     shared.is_read_only[second].set(true);
     go_on(&scene, shared);
     Ok(())
@@ -170,9 +195,24 @@ async fn follow(me: &mut Actor, first: usize, shared: &Shared) -> Checked {
 /// The line is cut, and the follower of `old` is promoted.
 async fn change_parts(me: &mut Actor, old: usize, shared: &Shared) -> Checked {
     let (scene, new) = (Rc::clone(&me.scene), 1 - old);
+    outlast(me, |scene| {
+        let shadow = image(scene, new).and_then(|image| image.topic(SHADOW_TRANSACTIONS).cloned());
+        ensure!(shadow.is_some_and(|it| it.overrides.contains_key("region.baselines")), "region {new} has no baseline");
+        Ok(())
+    })
+    .await?;
     me.sleep_about(2_000).await;
-    line(&scene, |link| link.is_cut = true);
-    me.sleep_about(1_000).await;
+    // The link fails node by node, so that partitions end at different times.
+    let side = me.pick(&[old, new]);
+    for near in ids(&scene, side) {
+        for far in ids(&scene, 1 - side) {
+            let [near, far] = [near, far].map(|id| scene.node(id).machine.clone());
+            near.link(&far, |link| link.is_cut = true);
+            far.link(&near, |link| link.is_cut = true);
+        }
+        me.sleep_about(1_000).await;
+    }
+    shared.pipeline_side.set(None);
     if let (Some(offset), Some(log)) = (committed(me, new).await?, read(me, new).await?) {
         let is_committed = |id: i32| {
             image(&scene, new).and_then(|it| scene.replica(id, super::truth::key_of(&it.topic(TOPIC)?.partitions[0])))
@@ -185,9 +225,11 @@ async fn change_parts(me: &mut Actor, old: usize, shared: &Shared) -> Checked {
             log.len()
         );
     }
+    // A packet that was still in flight would rightly count as a sign of life.
+    me.sleep(200).await;
     shared.is_read_only[new].set(false);
-    let word = me.pick(&["promoting", "promoted"]);
-    set(me, new, &[(ROLE, word)], |role| !role.follows()).await?;
+    fail_over(me, new).await?;
+    shared.pipeline_side.set(Some(new));
     me.sleep(scene.plan.seconds * 100).await;
     line(&scene, |link| link.is_cut = false);
     outlast(me, |scene| {
@@ -214,10 +256,34 @@ async fn change_parts(me: &mut Actor, old: usize, shared: &Shared) -> Checked {
     me.sleep_about(1_000).await;
     rest(me, shared).await;
     has_all(&level(me).await?, shared, new)?;
+    let (mut least_lag, mut deadline) = (u64::MAX, me.now().plus_millis(PATIENCE_MS));
+    while let Err(violation) = pipeline::check(me, new).await?.and(pipeline::check(me, old).await?) {
+        let reports = Vec::from_iter(ids(&scene, old).into_iter().flat_map(|id| scene.node(id).region_reports()));
+        // A log that is replicated from scratch, one batch per fetch, can take longer than the timeout.
+        if let Some(report) = reports.iter().find(|report| report.lag_records < least_lag) {
+            (least_lag, deadline) = (report.lag_records, me.now().plus_millis(PATIENCE_MS));
+        }
+        ensure!(me.now() < deadline, "after failback: {violation}; the follower reports {reports:?}");
+        me.sleep(1_000).await;
+    }
     set(me, old, &[(ROLE, "follower")], |role| role == RegionRole::Follower).await?;
     shared.acknowledged[old].take();
     shared.is_read_only[old].set(true);
     go_on(&scene, shared);
+    Ok(())
+}
+
+/// Promotes the region through the faults, with or without `--force`, and checks its cut.
+async fn fail_over(me: &mut Actor, side: usize) -> Checked {
+    let count = me.pick(&[1, 2]);
+    set(me, side, &[(ROLE, "promoting"), (CUT, CUT_PENDING)][..count], |role| !role.follows()).await?;
+    let was_held = me.scene.is_held.replace(true);
+    pipeline::check(me, side).await??;
+    me.scene.is_held.set(was_held);
+
+    let image = image(&me.scene, side).unwrap_or_default();
+    let outcome = image.region_value(CUT);
+    ensure!(outcome == Some(CUT_CONSISTENT), "no cut: region {side} reports {outcome:?}");
     Ok(())
 }
 

@@ -20,6 +20,8 @@ pub const PEER_BROKERS: &str = "region.peer.brokers";
 pub const GENERATION: &str = "region.generation";
 /// What the controller has to tell the operator about the other region.
 pub const TROUBLE: &str = "region.trouble";
+/// The progress or outcome of a failover's consistent cut.
+pub const CUT: &str = "region.cut";
 
 /// Leader epochs of a generation, as a power of two.
 const EPOCH_BITS: u32 = 20;

@@ -85,7 +85,7 @@ impl<S: Store> Partitions<S> {
         let outcome = match &mut append {
             Parked::Produce(ticket, ask) => self.try_produce(now, *ticket, key, ask),
             Parked::Own(batch, _, then) => self.try_own(key, batch, *then),
-            Parked::Marker(ticket, ask) => self.try_mark(now, *ticket, key, ask),
+            Parked::Marker(ticket, ask, decided_ms) => self.try_mark(now, *ticket, key, ask, *decided_ms),
         };
         matches!(outcome, Outcome::Busy).then_some(append)
     }
@@ -255,7 +255,7 @@ impl<S: Store> Partitions<S> {
         match parked {
             Parked::Produce(ticket, _) => self.tell_produced(ticket, Err(code.into())),
             Parked::Own(_, _, then) => self.appended.push_back((then, Err(code))),
-            Parked::Marker(ticket, _) => self.tell(ticket, Tell::Marked(Err(code))),
+            Parked::Marker(ticket, ..) => self.tell(ticket, Tell::Marked(Err(code))),
         }
     }
 
@@ -469,6 +469,7 @@ impl<C> Partition<C> {
     /// The log ends at `end` now: forgets what was known of the batches behind it.
     pub(super) fn cut(&mut self, end: i64) {
         self.offsets.end = end;
+        self.compaction_holdback = Default::default();
         self.producers.forget_from(end);
         self.snapshots.taken.take_if(|(covers, _)| *covers > end);
         self.snapshots.kept.take_if(|covers| *covers > end);
@@ -485,6 +486,10 @@ impl<C> Partition<C> {
     /// Takes the producers' state as of the log's end; it is kept once all of that is durable. A crash in between must not
     /// find state of records that are gone.
     pub(super) fn take_snapshot(&mut self) {
+        // A snapshot could not tell it from an ordinary abort, so recovery must read it from the log.
+        if self.producers.transactions.has_uncommitted_revocation() {
+            return;
+        }
         let state = snapshot::encode(&self.producers);
         (self.snapshots.bytes_since, self.snapshots.size_bytes) = (0, state.len() as u64);
         self.snapshots.taken = (state.len() <= SNAPSHOT_BYTES_MAX).then_some((self.offsets.end, state));

@@ -36,6 +36,8 @@ pub enum Ask<C> {
     Produce(ProduceAsk<C>),
     /// End a transaction.
     Mark(MarkAsk),
+    /// The same, with the time of the decision in milliseconds, which a commit marker takes as its timestamp.
+    MarkDecided(MarkAsk, i64),
     /// Read batches, and watch for more if there are too few.
     Fetch(FetchAsk),
     /// Find an offset by time or by name.

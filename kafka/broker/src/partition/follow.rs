@@ -174,10 +174,7 @@ impl<S: Store> Partitions<S> {
             return;
         }
         (observer.tail, observer.is_tail_sure, observer.peer_start) = (None, false, answer.log_start_offset);
-        partition.follow_start(&mut self.store);
-        if partition.is_replicated {
-            self.unsent.insert(key);
-        }
+        self.release_start(key);
     }
 
     /// The leader, for which `asked` was out of range, starts at `start`. A log that has nothing in common with it begins again there.
@@ -284,6 +281,7 @@ impl<S: Store> Partitions<S> {
         }
         if let Some(observer) = &mut partition.observer {
             (observer.is_tail_sure, observer.peer_start) = (false, 0);
+            (observer.safe_start, observer.start_holdback) = Default::default();
             self.wake(key);
         }
         let Some(partition) = self.by_key.get_mut(&key) else { return };
@@ -336,6 +334,15 @@ fn take<S: Store>(
             tracing::warn!(
                 "{name}-{index} is re-replicated: compaction may have removed records for those of its tail"
             );
+            return begin_again(store, partition, partition.offsets.start, 0);
+        }
+        // Truncating a revocation would reopen transactions whose commit markers lie below the cut.
+        if generation_of(last_epoch) > generation_of(epoch)
+            && cut < partition.high_watermark
+            && !partition.producers.transactions.touching(cut, cut).is_empty()
+        {
+            let (name, index) = (&partition.name, answer.partition_index);
+            tracing::warn!("{name}-{index} is re-replicated: its tail has aborted transactions of the other region");
             return begin_again(store, partition, partition.offsets.start, 0);
         }
         // Between regions, a tail is truncated only after the operator has agreed.
@@ -406,14 +413,14 @@ fn take<S: Store>(
         // What was committed without this replica cannot depend on it.
         if !is_fresh
             && batch.base_offset() < answer.high_watermark
-            && noted.as_ref().is_some_and(|it| partition.has_misjudged(it))
+            && noted.as_ref().is_some_and(|it| partition.has_misjudged(store, it))
         {
             let (name, index, start) = (&partition.name, answer.partition_index, answer.log_start_offset.max(0));
             tracing::warn!(
-                "{name}-{index} is re-replicated: the other region has aborted a transaction that its tail had committed"
+                "{name}-{index} is re-replicated: the other region has aborted a transaction that was committed here"
             );
             return begin_again(store, partition, start, start);
-        } else if !is_fresh && !is_live_mirror && may_miss_removals(store, partition, &batch, now) {
+        } else if !is_fresh && !is_live_mirror && may_miss_removals(store, partition, last_epoch, &batch, now) {
             marks::reached!("follower: a log was too old to go on from");
             let (name, index, start) = (partition.name.clone(), answer.partition_index, answer.log_start_offset.max(0));
             // The leader's disk may be damaged where nobody has looked, so the last other copy is put aside, not emptied.
@@ -457,9 +464,19 @@ fn is_fresh_copy<C>(partition: &mut Partition<C>, now: Now) -> bool {
 /// Our replicas keep both while another is out of sync. That does not help a disk that went back in time, a copy that was begun from
 /// another leader, or a follower of Kafka. What is missing was written after all that this log has, and stayed `delete.retention.ms`.
 /// Only what was committed is compacted, so a replica that meets a gap cannot be elected anyway.
-fn may_miss_removals<S: Store>(store: &S, partition: &Partition<S::Chunk>, next: &BatchView<'_>, now: Now) -> bool {
+fn may_miss_removals<S: Store>(
+    store: &S,
+    partition: &Partition<S::Chunk>,
+    last_epoch: i32,
+    next: &BatchView<'_>,
+    now: Now,
+) -> bool {
     if i64::from(next.record_count()) >= next.next_offset() - partition.offsets.end {
         return false;
+    }
+    // A promoted region's first batches are its revocations. Its settings at the time of their compaction are unknown.
+    if generation_of(next.leader_epoch()) > generation_of(last_epoch) && partition.producers.has_transactions() {
+        return true;
     }
     let rules = &partition.rules;
     let lead_ms = if rules.log_append_time { CLOCK_SKEW_MS } else { rules.after_max_ms.max(CLOCK_SKEW_MS) };

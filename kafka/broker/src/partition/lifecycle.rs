@@ -289,11 +289,11 @@ impl<S: Store> Partitions<S> {
             partition.producers.transactions.trim(partition.offsets.start, self.store.first_dirty(partition.log));
         }
         let last_batches = partition.producers.last_offsets().collect();
-        let aborted = partition.producers.transactions.aborted();
+        let aborted = partition.producers.transactions.aborted_for_compaction().into_iter();
         let aborted = aborted.filter(|_| !marks::planted!("partition: let compaction count aborted records")).collect();
+        let upto = partition.compactable_end(&self.baselines, self.now_ms);
         self.store.set_peers_first_dirty(partition.log, peers_first_dirty);
-        self.store
-            .compact(partition.log, CompactionTerms { upto: partition.last_stable_offset(), last_batches, aborted });
+        self.store.compact(partition.log, CompactionTerms { upto, last_batches, aborted });
     }
 
     fn keep_snapshot(&mut self, key: PartitionKey) {
@@ -331,7 +331,7 @@ impl<S: Store> Partitions<S> {
         }
         self.producers_checked_ms = now.mono_ms;
         self.warn_of_late_transactions(now);
-        let Some(expiration_ms) = expiration_ms() else { return };
+        let Some(expiration_ms) = expiration_ms().filter(|_| self.baselines.permits_expiry()) else { return };
         self.by_key.update_all(|_, partition| partition.producers.expire(now.wall_ms, expiration_ms));
     }
 }

@@ -7,6 +7,7 @@ use super::state::{Partition, Waiter, wait};
 use super::{PartitionKey, Partitions};
 use crate::io::ReadFault;
 use crate::limits::LOOKUP_BYTES;
+use crate::metadata::shadow::is_shadow_name;
 use crate::store::{Chunk, LogOffsets, ReadRange, Store, StoreRead};
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, Limits};
@@ -18,6 +19,8 @@ pub(crate) const MAX_TIMESTAMP: i64 = -3;
 pub(crate) const EARLIEST_LOCAL: i64 = -4;
 pub(crate) const LATEST_TIERED: i64 = -5;
 pub(crate) const EARLIEST_PENDING_UPLOAD: i64 = -6;
+/// Ours, for a region failover: the log end, once replication is frozen and every in-sync replica ends there.
+pub(crate) const FROZEN_END: i64 = -7_000;
 
 /// The replica id of a tool that may ask any replica.
 pub(crate) const DEBUGGING_REPLICA: i32 = -2;
@@ -137,6 +140,16 @@ impl<S: Store> Partitions<S> {
         if let Some(code) = partition.check_leader(-1).err().or(is_copy).or(out_of_range) {
             return self.tell(ticket, Tell::Deleted(Err(code)));
         }
+        let to = self.deletable_end(key, to);
+        if let Some(partition) = self.by_key.get_mut(&key) {
+            partition.deleting.push((ticket, to));
+        }
+        self.raise_start(key, to);
+    }
+
+    /// Deletes a leader's records below `to`.
+    pub(super) fn raise_start(&mut self, key: PartitionKey, to: i64) {
+        let Some(partition) = self.by_key.get_mut(&key) else { return };
         if to > partition.intended_start() {
             self.store.advance_start(partition.log, to);
             partition.offsets.start = partition.offsets.start.max(to);
@@ -147,7 +160,6 @@ impl<S: Store> Partitions<S> {
                 }
             }
         }
-        partition.deleting.push((ticket, to));
         self.raise_missing_start(key, to);
         self.commit(key);
         self.wake(key);
@@ -182,7 +194,17 @@ impl<S: Store> Partitions<S> {
 
 /// A new leader tells consumers no end that may be below what the last leader told (KIP-207).
 fn check_listing<C>(partition: &Partition<C>, ask: &ListAsk) -> Result<(), ErrorCode> {
-    if ask.replica_id == DEBUGGING_REPLICA {
+    if ask.timestamp == FROZEN_END {
+        let (leader, end) = (partition.check_leader(ask.current_epoch)?, partition.offsets.end);
+        let is_level = partition.high_watermark == end && leader.committed(end, u64::MAX).is_none_or(|it| it == end);
+        // Nothing is revoked in a partition without transactions, so its high watermark will do.
+        let is_plain = !partition.producers.has_transactions() && !is_shadow_name(&partition.name);
+        return match (partition.is_frozen(), is_level || (is_plain && partition.high_watermark >= leader.epoch_start)) {
+            (false, _) => Err(ErrorCode::OffsetNotAvailable),
+            (true, false) => Err(ErrorCode::NotEnoughReplicas),
+            (true, true) => Ok(()),
+        };
+    } else if ask.replica_id == DEBUGGING_REPLICA {
         return partition.check_epoch(ask.current_epoch);
     }
     let is_behind = partition.high_watermark < partition.check_leader(ask.current_epoch)?.epoch_start;
@@ -200,7 +222,7 @@ fn named<S: Store>(store: &S, partition: &Partition<S::Chunk>, ask: &ListAsk) ->
         LATEST if ask.replica_id >= 0 || ask.replica_id == DEBUGGING_REPLICA => {
             Some(Listed { timestamp: -1, offset: offsets.end, epoch: partition.leader_epoch })
         }
-        LATEST => Some(Listed {
+        LATEST | FROZEN_END => Some(Listed {
             timestamp: -1,
             offset: partition.readable_end(ask.read_committed),
             epoch: partition.leader_epoch,

@@ -11,12 +11,23 @@ use crate::metadata::OFFSETS_TOPIC;
 use crate::store::Store;
 use protocol::ErrorCode;
 use protocol::batch::Marker;
+use protocol::region::revoked_from;
 
 impl<S: Store> Partitions<S> {
-    pub(super) fn try_mark(&mut self, now: Now, ticket: PartTicket, key: PartitionKey, ask: &MarkAsk) -> Outcome {
+    pub(super) fn try_mark(
+        &mut self,
+        now: Now,
+        ticket: PartTicket,
+        key: PartitionKey,
+        ask: &MarkAsk,
+        decided_ms: Option<i64>,
+    ) -> Outcome {
         let MarkAsk { producer_id, epoch, marker, .. } = *ask;
+        let is_revocation = revoked_from(marker, 0).is_some();
+        let timestamp_ms = decided_ms.filter(|_| marker.is_commit).unwrap_or(now.wall_ms);
         // A region that has become a follower ends the transactions that it has begun, for as long as the log is its own.
         if let Some(partition) = self.by_key.get(&key).filter(|it| it.is_read_only && it.leader().is_ok())
+            && !is_revocation
             && partition
                 .producers
                 .transactions
@@ -33,9 +44,13 @@ impl<S: Store> Partitions<S> {
             if &*partition.name == OFFSETS_TOPIC && (self.replays.contains_key(&partition.log) || is_unread()) {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
-            partition.check_marker(ask)
+            if is_revocation {
+                partition.place_revocation(&self.store, marker)
+            } else {
+                partition.check_marker(ask).map(|()| marker)
+            }
         });
-        match checked.and_then(|()| self.store_own(key, &marker.to_batch(producer_id, epoch, now.wall_ms))) {
+        match checked.and_then(|marker| self.store_own(key, &marker.to_batch(producer_id, epoch, timestamp_ms))) {
             Ok(Outcome::Busy) => return Outcome::Busy,
             Ok(Outcome::Settled) => {}
             Err(code) => {

@@ -61,7 +61,7 @@ fn append<S: Store>(
             );
         }
         Some(_) if !partition.rules.is_mirrored => {
-            return refuse(ErrorCode::PolicyViolation, "this topic is no mirror, or not any more");
+            return refuse(ErrorCode::PolicyViolation, "this topic is not a mirror, or has been cut over");
         }
         Some(at) if at != partition.offsets.end => {
             return refuse(

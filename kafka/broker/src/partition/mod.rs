@@ -19,6 +19,7 @@ pub mod append_then;
 pub(crate) mod convert;
 mod disk;
 pub(crate) mod follow;
+mod holdback;
 pub(crate) mod idle;
 mod intact;
 pub mod kafka_snapshot;
@@ -52,7 +53,6 @@ pub use role::ReplicaState;
 use crate::counters::{Appended, ReplicaReading};
 use crate::io::{Now, ReadFault, ShardId};
 use crate::limits::PARKED_RETRY_MS;
-use crate::metadata::region::RegionRole;
 use crate::replication::checkpoint::HighWatermarks;
 use crate::replication::throttle::Throttle;
 use crate::settings::BrokerSettings;
@@ -164,7 +164,10 @@ pub(crate) struct Partitions<S: Store> {
     pending_passes: Vec<peer_compaction::PendingPass>,
     /// Records that replicas here have set aside because their leaders lacked them.
     pub(crate) records_set_aside: u64,
-    region: RegionRole,
+    region: observe::RegionMode,
+    baselines: holdback::Baselines,
+    /// DeleteRecords requests that wait for follower regions: the leader epoch and the offset.
+    held_deletions: BTreeMap<PartitionKey, (i32, i64)>,
     /// When the other region has last answered this shard, in monotonic milliseconds.
     pub(crate) peer_heard_ms: Option<u64>,
     /// Records that the other region deleted before they were replicated.
@@ -213,7 +216,9 @@ impl<S: Store> Partitions<S> {
             source_fetches: 0,
             pending_passes: Vec::new(),
             records_set_aside: 0,
-            region: RegionRole::First,
+            region: Default::default(),
+            baselines: Default::default(),
+            held_deletions: BTreeMap::new(),
             peer_heard_ms: None,
             region_skipped_records: 0,
             leader_throttle: Throttle::default(),
@@ -312,7 +317,8 @@ impl<S: Store> Partitions<S> {
             let ticket = PartTicket { shard, gather, slot };
             match ask {
                 Ask::Produce(ask) => self.produce(now, ticket, key, ask),
-                Ask::Mark(ask) => self.submit(now, key, Parked::Marker(ticket, ask)),
+                Ask::Mark(ask) => self.submit(now, key, Parked::Marker(ticket, ask, None)),
+                Ask::MarkDecided(ask, ms) => self.submit(now, key, Parked::Marker(ticket, ask, Some(ms))),
                 Ask::Fetch(ask) => fetches.push((ticket, key, ask)),
                 Ask::ListOffset(ask) => self.list_offset(ticket, key, ask),
                 Ask::ListSegments { timestamp, count_max } => self.list_segments(ticket, key, timestamp, count_max),

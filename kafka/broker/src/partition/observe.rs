@@ -2,18 +2,25 @@
 //! and its own followers copy that. It never cuts its log by itself: what the other region lacks may be the last copy.
 
 use super::follow::Follower;
+use super::holdback::Holdback;
 use super::state::{Partition, Role};
 use super::transactions::Open;
 use super::{PartitionKey, Partitions};
 use crate::log_dirs::Observed;
-use crate::metadata::INTERNAL_TOPICS;
 use crate::metadata::region::{RegionRole, first_epoch, generation_of};
+use crate::metadata::shadow::is_shadow_name;
+use crate::metadata::{INTERNAL_TOPICS, MetadataImage};
 use crate::store::Store;
+use protocol::ErrorCode;
 use protocol::batch::{Marker, ProducerBatch};
+use protocol::region::{revocation, revoked_from};
 
-/// The marker that aborts an inherited transaction has no coordinator. In place of its epoch it has this, less the count of offsets
-/// since the transaction began.
-const INHERITED: i32 = -2;
+/// What the region's state means for its partitions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct RegionMode {
+    role: RegionRole,
+    is_frozen: bool,
+}
 
 /// A leader's state as an observer.
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,6 +32,11 @@ pub(crate) struct Observer {
     pub(super) peer_end: Option<i64>,
     /// Its first offset there.
     pub(super) peer_start: i64,
+    /// How far the log start may follow that.
+    pub(super) safe_start: i64,
+    pub(super) start_holdback: Holdback,
+    /// A failover is reading the log, so nothing more is replicated.
+    pub(super) is_frozen: bool,
     /// From this offset on the log has what the other region lacks.
     pub(super) tail: Option<i64>,
     /// The present leader there has said so.
@@ -38,7 +50,7 @@ impl Observer {
     /// epoch of that batch's generation has been replaced.
     pub(super) fn epoch_to_ask(&self, last_epoch: i32) -> Option<i32> {
         let is_replaced = |epoch| epoch < last_epoch && generation_of(epoch) == generation_of(last_epoch);
-        self.peer_epoch.filter(|epoch| !is_replaced(*epoch) && (self.may_cut || !self.is_tail_sure))
+        self.peer_epoch.filter(|epoch| !self.is_frozen && !is_replaced(*epoch) && (self.may_cut || !self.is_tail_sure))
     }
 }
 
@@ -52,11 +64,11 @@ impl<C> Partition<C> {
     }
 
     /// Observes or not, as its role in the cluster and the cluster's among regions say.
-    pub(super) fn take_region(&mut self, region: RegionRole) {
+    pub(super) fn take_region(&mut self, RegionMode { role: region, is_frozen }: RegionMode) {
         self.is_read_only = region.is_read_only() && !INTERNAL_TOPICS.contains(&&*self.name);
         let observes = self.is_read_only && region.follows() && matches!(self.role, Role::Leader(_));
-        self.observer =
-            observes.then(|| Observer { may_cut: region == RegionRole::Cutting, ..self.observer.unwrap_or_default() });
+        let may_cut = region == RegionRole::Cutting || is_shadow_name(&self.name);
+        self.observer = observes.then(|| Observer { may_cut, is_frozen, ..self.observer.unwrap_or_default() });
     }
 
     /// Notes that an observer has a tail from `offset` on. True if that has to stay.
@@ -81,19 +93,31 @@ impl<C> Partition<C> {
 
     /// An observer starts where the other region does, as far as it has committed.
     pub(super) fn follow_start<S: Store>(&mut self, store: &mut S) {
-        let start = self.observer.as_ref().map_or(0, |observer| observer.peer_start.min(self.high_watermark));
+        let start = self.observer.as_ref().map_or(0, |observer| observer.safe_start.min(self.high_watermark));
         if start > self.offsets.start {
             store.advance_start(self.log, start);
             self.offsets.start = start;
         }
     }
 
-    /// Whether `next` aborts a transaction that this replica does not have open from its beginning: its COMMIT was in a tail.
-    pub(super) fn has_misjudged(&self, next: &ProducerBatch) -> bool {
-        let Some(marker) = next.marker.filter(|marker| marker.coordinator_epoch < INHERITED) else { return false };
-        let first = next.header.base_offset - i64::from(INHERITED - marker.coordinator_epoch);
+    /// Whether `next` revokes records that this replica has taken for committed, and may have compacted as such.
+    pub(super) fn has_misjudged<S: Store>(&self, store: &S, next: &ProducerBatch) -> bool {
+        let first = next.marker.and_then(|marker| revoked_from(marker, next.header.base_offset));
+        let Some(first) = first.filter(|first| self.rules.keys_required || *first < store.first_dirty(self.log)) else {
+            return false;
+        };
         let open = self.producers.transactions.open_of(next.header.producer_id);
         first >= self.offsets.start && open.is_none_or(|open| open.first > first)
+    }
+
+    /// The controller counts a revocation's distance from the end of the primary's records. Returns the marker for the log end.
+    pub(super) fn place_revocation<S: Store>(&self, store: &S, requested: Marker) -> Result<Marker, ErrorCode> {
+        let first = revoked_from(requested, self.own_start(store)).filter(|_| self.is_frozen());
+        first.map(|first| revocation(first, self.offsets.end)).ok_or(ErrorCode::TransactionCoordinatorFenced)
+    }
+
+    pub(super) fn is_frozen(&self) -> bool {
+        self.observer.is_some_and(|observer| observer.is_frozen)
     }
 
     /// Where the records begin that this cluster has written since it last followed another.
@@ -105,7 +129,8 @@ impl<C> Partition<C> {
 
 impl<S: Store> Partitions<S> {
     /// The cluster plays this part from now on.
-    pub(crate) fn take_region(&mut self, region: RegionRole) {
+    pub(crate) fn take_region(&mut self, image: &MetadataImage) {
+        let region = RegionMode { role: image.region_role(), is_frozen: image.is_region_frozen() };
         if std::mem::replace(&mut self.region, region) != region {
             self.wants_review = true;
             self.by_key.update_all(|_, partition| partition.take_region(region));
@@ -141,17 +166,17 @@ impl<S: Store> Partitions<S> {
     /// After a promotion, aborts the transactions that the other region had open: their coordinators have stayed there.
     pub(crate) fn abort_inherited(&mut self, wall_ms: i64) {
         let mut aborts = Vec::new();
-        for (key, partition) in
-            self.unsettled().filter(|(_, it)| !it.is_read_only && generation_of(it.leader_epoch) > 0)
+        for (key, partition) in self
+            .unsettled()
+            .filter(|(_, it)| !it.is_read_only && generation_of(it.leader_epoch) > 0 && !is_shadow_name(&it.name))
         {
             let open = partition.producers.transactions.open().filter(|_| partition.leader().is_ok());
             let inherited = open.filter(|(_, open)| open.first < partition.own_start(&self.store));
             aborts.extend(inherited.map(|(id, open)| (*key, id, open)));
         }
         for (key, id, Open { first, epoch }) in aborts {
-            let (name, length) = (self.by_key[&key].name.clone(), self.by_key[&key].offsets.end - first);
-            let coordinator_epoch = INHERITED.saturating_sub(length.try_into().unwrap_or(i32::MAX));
-            let batch = Marker { is_commit: false, coordinator_epoch }.to_batch(id, epoch.max(0), wall_ms);
+            let (name, end) = (self.by_key[&key].name.clone(), self.by_key[&key].offsets.end);
+            let batch = revocation(first, end).to_batch(id, epoch.max(0), wall_ms);
             if matches!(self.store_own(key, &batch), Ok(super::append::Outcome::Settled)) {
                 tracing::warn!(
                     "{name}-{}: the transaction from offset {first} on was open in the other region, and is aborted",

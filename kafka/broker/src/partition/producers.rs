@@ -5,8 +5,9 @@
 
 use super::transactions::Transactions;
 use crate::limits::{PRODUCER_BATCHES_MAX, PRODUCERS_PER_PARTITION_MAX};
-use protocol::batch::{BatchHeader, NO_PRODUCER_ID, ProducerBatch};
+use protocol::batch::{BatchHeader, Marker, NO_PRODUCER_ID, ProducerBatch};
 use protocol::btree::CollectBTree;
+use protocol::region::revoked_from;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The producer fields of one batch.
@@ -236,6 +237,21 @@ impl Producers {
         self.by_id.get(&producer_id).and_then(|known| known.marker).map_or(-1, |marker| marker.coordinator_epoch)
     }
 
+    /// Whether a known producer is transactional.
+    pub(super) fn has_transactions(&self) -> bool {
+        !self.transactions.is_empty() || self.by_id.values().any(|producer| producer.marker.is_some())
+    }
+
+    /// The first offset that a region failover has revoked of a known producer.
+    pub(super) fn first_revoked(&self) -> Option<i64> {
+        let markers = self.by_id.values().filter_map(|producer| producer.marker);
+        markers
+            .filter_map(|it| {
+                revoked_from(Marker { is_commit: false, coordinator_epoch: it.coordinator_epoch }, it.offset)
+            })
+            .min()
+    }
+
     fn check_dropped(&self, batch: &Sequenced) -> Result<(), SequenceError> {
         let Sequenced { producer_id, epoch, first: got, .. } = *batch;
         match self.dropped.get(&producer_id) {
@@ -279,14 +295,17 @@ impl Producers {
     pub fn learn(&mut self, batch: &ProducerBatch, now_ms: i64) {
         let BatchHeader { producer_id, producer_epoch: epoch, base_offset: offset, max_timestamp: timestamp, .. } =
             batch.header;
-        if batch.marker.is_some() && producer_id == protocol::batch::Marker::GAP_PRODUCER_ID {
+        if batch.marker.is_some() && producer_id == Marker::GAP_PRODUCER_ID {
             let open: Vec<i64> = self.transactions.open().map(|(id, _)| id).collect();
             return open.into_iter().for_each(|id| self.transactions.end(id, offset, true));
         } else if let Some(marker) = batch.marker {
             let mut producer = self.take_in_epoch(producer_id, epoch, now_ms);
             producer.marker = Some(LastMarker { offset, timestamp, coordinator_epoch: marker.coordinator_epoch });
             self.put(producer_id, producer);
-            return self.transactions.end(producer_id, offset, marker.is_commit);
+            return match revoked_from(marker, offset) {
+                Some(first) => self.transactions.revoke(producer_id, first, offset),
+                None => self.transactions.end(producer_id, offset, marker.is_commit),
+            };
         }
         Sequenced::of(&batch.header).into_iter().for_each(|batch| self.record(&batch, offset, timestamp, now_ms));
         if batch.has_transactional_records() {

@@ -7,6 +7,7 @@ use super::{PartitionKey, Partitions};
 use crate::api::k01_fetch::is_trouble;
 use crate::connections::sessions::Told;
 use crate::io::{ReadFault, ShardId};
+use crate::metadata::region::generation_of;
 use crate::replication::repair::REPAIRING_REPLICA;
 use crate::store::{Chunk, LogId, ReadRange, Store, StoreRead};
 use protocol::ErrorCode;
@@ -325,9 +326,14 @@ fn tell_aborted<C: Chunk>(partition: &Partition<C>, ask: &FetchAsk, fetched: &mu
         return;
     }
     let last = fetched.pieces.last().and_then(|piece| iter_batches(piece).filter_map(Result::ok).last());
-    if let Some(last) = last {
-        fetched.aborted = transactions.touching(ask.offset, last.next_offset());
-    }
+    let Some(upto) = last.map(|last| last.next_offset()) else { return };
+    // Only a region that has been a follower can hold revocations.
+    fetched.aborted = if generation_of(partition.leader_epoch) == 0 {
+        transactions.touching(ask.offset, upto)
+    } else {
+        let batches = fetched.pieces.iter().flat_map(|piece| iter_batches(piece).filter_map(Result::ok));
+        transactions.runs(&Vec::from_iter(batches.filter_map(|batch| protocol::batch::ProducerBatch::of(&batch))), upto)
+    };
 }
 
 /// Where the epoch of the client's last record ended, if that is before what the client has.

@@ -4,6 +4,7 @@ use super::accept::AppendRules;
 use super::append_then::CallBack;
 use super::ask::{Enlisting, FetchAsk, ListAsk, MarkAsk, PartTicket, ProduceAsk, Produced};
 use super::follow::Follower;
+use super::holdback::Holdback;
 use super::observe::Observer;
 use super::producers::Producers;
 use super::replay::ReplayOf;
@@ -47,8 +48,8 @@ pub(crate) enum Parked<C> {
     Produce(PartTicket, ProduceAsk<C>),
     /// A batch of this shard's coordinator or controller.
     Own(Vec<u8>, Option<Enlisting>, CallBack),
-    /// The end of a transaction.
-    Marker(PartTicket, MarkAsk),
+    /// The end of a transaction, and when it was decided.
+    Marker(PartTicket, MarkAsk, Option<i64>),
 }
 
 /// What this broker is to a partition.
@@ -97,6 +98,9 @@ pub(crate) struct Partition<C> {
     pub(crate) is_read_only: bool,
     /// While it is that, and leads.
     pub(crate) observer: Option<Observer>,
+    pub(crate) compaction_holdback: Holdback,
+    /// The first offset that a failover has revoked, and since when compaction has spared it, in monotonic milliseconds.
+    pub(crate) set_aside: Option<(i64, u64)>,
     /// It has replicas on other brokers.
     pub(crate) is_replicated: bool,
     /// Fewer than two other replicas are in sync, and the metadata can say that this one is lost.
@@ -188,6 +192,8 @@ impl<C> Partition<C> {
             role: Role::Leader(Leader::default()),
             is_read_only: false,
             observer: None,
+            compaction_holdback: Holdback::default(),
+            set_aside: None,
             is_replicated: false,
             is_last_reserve: false,
             agreed_epoch: -1,

@@ -2,7 +2,7 @@
 //!
 //! All of it follows from the log's batches, in their order, on a leader, on a follower and in a recovery alike.
 
-use protocol::batch::AbortedTransaction;
+use protocol::batch::{AbortedTransaction, ProducerBatch};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A transaction without a marker.
@@ -35,6 +35,8 @@ pub struct Transactions {
     ended_firsts: BTreeSet<i64>,
     /// In the order of their markers, each with an offset below which neither it nor a later one begins.
     pub(super) aborted: VecDeque<(AbortedTransaction, i64)>,
+    /// The offsets of revocations that are not committed. Snapshots omit them.
+    revocations: VecDeque<i64>,
     /// Where the part that was never compacted began when that was last looked at.
     pub(super) first_dirty: i64,
 }
@@ -90,6 +92,33 @@ impl Transactions {
         self.put_ended(Ended { producer_id, was, last });
     }
 
+    /// The log has a [revocation](protocol::region::revocation) at `last`, which aborts the producer's records from `first` on.
+    pub(super) fn revoke(&mut self, producer_id: i64, first: i64, last: i64) {
+        let lowest = self.open_firsts.first().map_or(first, |open| first.min(*open));
+        if let Some(was) = self.open.remove(&producer_id) {
+            self.open_firsts.remove(&was.first);
+            self.put_ended(Ended { producer_id, was, last });
+        }
+        self.revocations.push_back(last);
+        self.aborted.iter_mut().rev().take_while(|(_, bound)| *bound > lowest).for_each(|(_, bound)| *bound = lowest);
+        self.aborted.push_back((AbortedTransaction { producer_id, first, last }, lowest));
+    }
+
+    pub(super) fn has_uncommitted_revocation(&self) -> bool {
+        !self.revocations.is_empty()
+    }
+
+    /// Compaction looks only at a record's next abort marker, so a transaction inside a revoked range is widened to its start.
+    pub(super) fn aborted_for_compaction(&self) -> Vec<AbortedTransaction> {
+        let (mut all, mut firsts) = (Vec::from_iter(self.aborted()), BTreeMap::new());
+        for aborted in all.iter_mut().rev() {
+            let first = firsts.entry(aborted.producer_id).or_insert(aborted.first);
+            *first = aborted.first.min(*first);
+            aborted.first = *first;
+        }
+        all
+    }
+
     pub(super) fn put_ended(&mut self, ended: Ended) {
         self.ended_firsts.insert(ended.was.first);
         self.ended.push_back(ended);
@@ -97,6 +126,7 @@ impl Transactions {
 
     /// Everything below the high watermark is committed.
     pub fn settle(&mut self, high_watermark: i64) {
+        while self.revocations.pop_front_if(|last| *last < high_watermark).is_some() {}
         while let Some(ended) = self.ended.pop_front_if(|ended| ended.last < high_watermark) {
             self.ended_firsts.remove(&ended.was.first);
         }
@@ -108,7 +138,9 @@ impl Transactions {
         self.open.retain(|_, open| open.first < end);
         self.open_firsts.split_off(&end);
         while let Some((aborted, _)) = self.aborted.pop_back_if(|(aborted, _)| aborted.last >= end) {
-            if aborted.first < end {
+            // What a revocation aborted is committed again, except for the open transaction that `ended` has.
+            let is_revocation = self.revocations.pop_back_if(|last| *last == aborted.last).is_some();
+            if aborted.first < end && !is_revocation {
                 self.add(aborted.producer_id, -1, aborted.first);
             }
         }
@@ -150,6 +182,35 @@ impl Transactions {
         found.sort_unstable_by_key(|aborted| aborted.first);
         found
     }
+
+    /// What [`Transactions::touching`] means for these `batches`: one entry at each batch where a consumer must begin to skip.
+    /// Revoked ranges overlap, and KafkaJS takes one entry per record, so it would apply the plain list too late.
+    pub(super) fn runs(&self, batches: &[ProducerBatch], upto: i64) -> Vec<AbortedTransaction> {
+        let Some(from) = batches.first().map(|batch| batch.header.base_offset) else { return Vec::new() };
+        let mut ranges = self.touching(from, upto).into_iter().peekable();
+        let (mut aborted_upto, mut skipped, mut runs) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
+        for batch in batches {
+            let (producer_id, first) = (batch.header.producer_id, batch.header.base_offset);
+            let last_offset = first.saturating_add(batch.header.last_offset_delta.into());
+            while let Some(range) = ranges.next_if(|range| range.first <= last_offset) {
+                let last = aborted_upto.entry(range.producer_id).or_insert(range.last);
+                *last = range.last.max(*last);
+            }
+
+            if batch.marker.is_some_and(|marker| !marker.is_commit) {
+                // Old versions of librdkafka take an entry for every abort marker, so one without its own would take the next run's.
+                if !skipped.remove(&producer_id) {
+                    runs.push(AbortedTransaction { producer_id, first, last: first });
+                }
+            } else if let Some(&last) = aborted_upto.get(&producer_id).filter(|last| first < **last)
+                && batch.has_transactional_records()
+                && skipped.insert(producer_id)
+            {
+                runs.push(AbortedTransaction { producer_id, first, last });
+            }
+        }
+        runs
+    }
 }
 
 #[cfg(test)]
@@ -181,6 +242,46 @@ mod tests {
         for (from, upto, expected) in table {
             assert_eq!(firsts(&some(), from, upto), expected, "{from}..{upto}");
         }
+    }
+
+    #[test]
+    fn a_revocation_aborts_committed_records_for_readers_and_for_compaction() {
+        let mut all = some();
+        all.revoke(7, 15, 18);
+        all.revoke(7, 5, 19);
+        assert_eq!((firsts(&all, 0, 6), firsts(&all, 15, 16), firsts(&all, 20, 21)), (vec![5], vec![5, 15], vec![]));
+        let ranges: Vec<_> = all.aborted_for_compaction().iter().map(|it| (it.first, it.last)).collect();
+        assert_eq!(ranges, [(11, 12), (5, 14), (5, 18), (5, 19)]);
+    }
+
+    #[test]
+    fn truncating_a_revocation_reopens_only_what_was_open() {
+        let mut all = some();
+        all.settle(18);
+        all.revoke(7, 15, 18);
+        all.revoke(9, 3, 19);
+        all.cut(18);
+        assert_eq!(Vec::from_iter(all.open()), [(9, Open { first: 13, epoch: 0 })]);
+    }
+
+    #[test]
+    fn a_consumer_gets_one_entry_for_each_run_of_revoked_batches() {
+        use protocol::batch::{BatchHeader, BatchView, Marker};
+        let bytes = Marker { is_commit: false, coordinator_epoch: 0 }.to_batch(7, 0, 0);
+        let abort = ProducerBatch::of(&BatchView::parse(&bytes).unwrap().0).unwrap();
+        let marker = |base_offset| ProducerBatch { header: BatchHeader { base_offset, ..abort.header }, ..abort };
+        let attributes = protocol::batch::Attributes(protocol::batch::Attributes::TRANSACTIONAL);
+        let data = |base_offset| ProducerBatch {
+            header: BatchHeader { base_offset, attributes, ..abort.header },
+            marker: None,
+        };
+
+        let mut all = some();
+        all.revoke(7, 15, 18);
+        all.revoke(7, 5, 19);
+        let log = [data(4), data(5), data(10), marker(14), data(15), data(16), marker(18), marker(19), data(20)];
+        let listed = |from: usize| Vec::from_iter(all.runs(&log[from..], 21).iter().map(|it| it.first));
+        assert_eq!([0, 2, 5, 6].map(listed), [vec![5, 15, 19], vec![10, 15, 19], vec![16, 19], vec![18, 19]]);
     }
 
     #[test]

@@ -1,25 +1,22 @@
 //! `ringlog region failover`: promotes a follower without its primary, and states the loss.
 
+use super::cut::{self, IfStuck};
 use super::primary::{HOW_TO_REACH, Primary};
 use super::state::{self, ROLE, State};
-use super::watch;
+use super::{set_aside, watch};
 use crate::client::{Client, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
-use protocol::messages::OffsetForLeaderEpochRequest;
-use protocol::messages::offset_for_leader_epoch::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use std::time::{Duration, Instant};
 
 /// By then a healthy broker knows of a changed role.
 const PROPAGATION: Duration = Duration::from_secs(3);
-/// The bits of a leader epoch below its region's generation.
-const EPOCH_MASK: i32 = (1 << 20) - 1;
 
 pub(super) const FORCE: &str = "`ringlog region failover --force` promotes it as it is, and loses what it lacks";
 const SWITCH: &str = "`ringlog region switchover` swaps the roles without loss";
 
 /// Promotes the region if neither the command nor the controller gets a response from the primary.
-pub(super) fn run(client: &mut Client, before: State, primary: Primary, io: &mut Io<'_>) -> Outcome {
+pub(super) fn run(client: &mut Client, before: State, primary: Primary, if_stuck: IfStuck, io: &mut Io<'_>) -> Outcome {
     let silence = match primary {
         Primary::Silent(failure) => failure,
         Primary::Alive(_) => {
@@ -43,13 +40,15 @@ pub(super) fn run(client: &mut Client, before: State, primary: Primary, io: &mut
         {
             last = state.clone();
         }
-        !state.follows() || (state.value(ROLE) == Some("follower") && asked.elapsed() > PROPAGATION)
+        !state.follows()
+            || state.pending_cut().is_some()
+            || (state.value(ROLE) == Some("follower") && asked.elapsed() > PROPAGATION)
     })?;
     if !is_decided {
         return Err(
             Failure::failed("the controller has not decided yet").hint("`ringlog region status` shows the outcome")
         );
-    } else if state.follows() {
+    } else if state.follows() && state.pending_cut().is_none() {
         let text = "not promoted: the followed region's quorum still responds to this region's nodes, or its brokers reject them";
         let mut failure = Failure::failed(text);
         failure.hints.extend(state.trouble().map(str::to_owned));
@@ -59,14 +58,7 @@ pub(super) fn run(client: &mut Client, before: State, primary: Primary, io: &mut
             .hint(SWITCH)
             .hint(FORCE));
     }
-    print_loss(client, last, io)
-}
-
-/// Promotes the region whatever the primary does.
-pub(super) fn force(client: &mut Client, before: State, io: &mut Io<'_>) -> Outcome {
-    state::set(client, &[(ROLE, "promoted")])?;
-    watch(client, |state| !state.follows())?;
-    print_loss(client, before, io)
+    finish(client, last, if_stuck, io)
 }
 
 /// Fails unless the loss can be stated.
@@ -84,27 +76,23 @@ pub(super) fn check_known(state: &State) -> Outcome {
     Err(Failure::failed(text).hint("bring its node back, or promote with --force"))
 }
 
-/// Records may have arrived since `last`, so the leaders are asked where the previous generation's records end.
-fn print_loss(client: &mut Client, mut last: State, io: &mut Io<'_>) -> Outcome {
+/// Waits for a failover that is granted, and states the loss.
+pub(super) fn finish(client: &mut Client, mut last: State, if_stuck: IfStuck, io: &mut Io<'_>) -> Outcome {
+    let promoted = cut::await_promotion(client, if_stuck, io)?;
     writeln!(io.out, "promoted: this region takes records")?;
-    let Ok(cluster) = client.metadata(Topics::All) else { return last.print_loss(io) };
-    for broker in &cluster.brokers {
-        let topics = cluster.topics.iter().filter(|topic| !topic.is_internal).map(|topic| {
-            let partitions = topic.partitions.iter().filter(|it| it.leader == Some(broker.id)).map(|it| {
-                let leader_epoch = (it.leader_epoch.max(0) & !EPOCH_MASK) - 1;
-                OffsetForLeaderPartition { partition: it.index, leader_epoch, ..Default::default() }
-            });
-            OffsetForLeaderTopic { topic: topic.name.as_str().into(), partitions: partitions.collect() }
-        });
-        let request = OffsetForLeaderEpochRequest { replica_id: -1, topics: topics.collect() };
-        let Ok(answer) = client.broker(broker.id, &request) else { continue };
-        for topic in answer.read().topics {
-            for found in topic.partitions.iter().filter(|it| it.error_code == 0 && it.end_offset >= 0) {
-                if let Some(copy) = last.copy_mut(&topic.topic, found.partition) {
-                    (copy.end, copy.is_offline) = (found.end_offset, false);
-                }
+
+    // Records may have arrived since `last`.
+    if let Ok(cluster) = client.metadata(Topics::All) {
+        let ends = cluster
+            .brokers
+            .iter()
+            .flat_map(|it| set_aside::inherited_ends(client, &cluster, it.id).unwrap_or_default());
+        for (topic, partition, end) in ends {
+            if let Some(copy) = last.copy_mut(&topic, partition) {
+                (copy.end, copy.is_offline) = (end, false);
             }
         }
     }
-    last.print_loss(io)
+    last.print_loss(io)?;
+    cut::print_outcome(client, &promoted, io)
 }

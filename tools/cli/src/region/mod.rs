@@ -1,9 +1,11 @@
 //! `ringlog region`: a cluster that follows another one. The commands set the cluster's `region.*` keys, and watch what its controller
 //! and its partitions' leaders make of them.
 
+mod cut;
 mod failover;
 mod primary;
 mod report;
+mod set_aside;
 mod state;
 mod switchover;
 mod verify;
@@ -13,7 +15,9 @@ use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
 use clap::{Args, Subcommand};
+use cut::IfStuck;
 use primary::{HOW_TO_REACH, Primary, PrimaryArgs};
+use protocol::region::{SHADOW_OFFSETS, SHADOW_TRANSACTIONS};
 use state::{PEER, PEER_ID, ROLE, State, TROUBLE};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -77,6 +81,14 @@ enum RegionCommand {
         /// Skip all checks. A live primary keeps taking records until this region reaches it, and they are lost too.
         #[arg(long)]
         force: bool,
+        /// Do not wait for a consistent cut, and abort no committed transaction. Recent transactions may be torn.
+        #[arg(long, requires = "force")]
+        skip_cut: bool,
+    },
+    /// Print the records that this region's failover has aborted, as JSON lines.
+    SetAside {
+        #[command(flatten)]
+        cluster: ClusterArgs,
     },
     /// The same as `failover`; with --force, a switchover if the primary responds.
     Promote {
@@ -98,7 +110,7 @@ pub fn run(args: &RegionArgs, io: &mut Io<'_>) -> Outcome {
             from.iter().try_for_each(|from| {
                 add(&mut client, &primary::args_for(from, from_config.as_ref(), cluster), from, io)
             })?;
-            if *cut_tail { cut(&mut client, io) } else { Ok(()) }
+            if *cut_tail { cut_tails(&mut client, io) } else { Ok(()) }
         }
         RegionCommand::Status { cluster, all, output } => {
             let state = State::of(&mut cluster.connect(io)?)?;
@@ -112,7 +124,13 @@ pub fn run(args: &RegionArgs, io: &mut Io<'_>) -> Outcome {
             let tolerance = if *keep_extra_topics { Tolerance::ExtraTopics } else { Tolerance::Strict };
             promote(cluster, primary, Promotion::Switchover(tolerance), io)
         }
-        RegionCommand::Failover { cluster, primary, force: true } => promote(cluster, primary, Promotion::Forced, io),
+        RegionCommand::SetAside { cluster } => set_aside::print_records(&mut cluster.connect(io)?, io),
+        RegionCommand::Failover { cluster, primary, skip_cut: true, .. } => {
+            promote(cluster, primary, Promotion::Uncut, io)
+        }
+        RegionCommand::Failover { cluster, primary, force: true, .. } => {
+            promote(cluster, primary, Promotion::Forced, io)
+        }
         RegionCommand::Promote { cluster, primary, force: true } => promote(cluster, primary, Promotion::Either, io),
         RegionCommand::Failover { cluster, primary, .. } | RegionCommand::Promote { cluster, primary, .. } => {
             promote(cluster, primary, Promotion::Failover, io)
@@ -129,6 +147,8 @@ enum Promotion {
     Either,
     /// A failover without checks.
     Forced,
+    /// The same without a consistent cut.
+    Uncut,
 }
 
 fn promote(cluster: &ClusterArgs, primary: &PrimaryArgs, how: Promotion, io: &mut Io<'_>) -> Outcome {
@@ -150,20 +170,38 @@ fn promote(cluster: &ClusterArgs, primary: &PrimaryArgs, how: Promotion, io: &mu
             switchover::take_back(client, io)
         }
         _ if state.yields() => switchover::take_back(client, io),
-        _ if !state.follows() => Err(Failure::failed("this region is already writable, and follows no other")),
+        _ if !state.follows() => {
+            Err(Failure::failed("this region is already writable, and follows no other").hint("-b names the follower"))
+        }
+        Promotion::Switchover(_) if state.pending_cut().is_some() => {
+            Err(Failure::failed("a failover of this region is in progress")
+                .hint("`ringlog region failover` waits for it"))
+        }
+        Promotion::Failover if state.pending_cut().is_some() => failover::finish(client, state, IfStuck::Fail, io),
+        Promotion::Either if state.pending_cut().is_some() => failover::finish(client, state, IfStuck::Promote, io),
         Promotion::Switchover(tolerance) => {
             switchover::run(client, &mut *alive(primary.reach(cluster, &state, io)?)?, tolerance, io)
         }
         Promotion::Failover => {
             failover::check_known(&state)?;
             let primary = primary.reach(cluster, &state, io)?;
-            failover::run(client, state, primary, io)
+            failover::run(client, state, primary, IfStuck::Fail, io)
         }
         Promotion::Either => match primary.reach(cluster, &state, io)? {
             Primary::Alive(mut primary) => switchover::run(client, &mut primary, Tolerance::LaterStarts, io),
-            other => failover::run(client, state, other, io),
+            other => failover::run(client, state, other, IfStuck::Promote, io),
         },
-        Promotion::Forced => failover::force(client, state, io),
+        Promotion::Forced => {
+            // A pending cut may complete at any moment, and must not be requested again after that.
+            if state.pending_cut().is_none() {
+                cut::force(client)?;
+            }
+            failover::finish(client, state, IfStuck::Promote, io)
+        }
+        Promotion::Uncut => {
+            cut::skip(client, "--skip-cut")?;
+            failover::finish(client, state, IfStuck::Promote, io)
+        }
     }
 }
 
@@ -203,9 +241,13 @@ fn add(client: &mut Client, primary: &ClusterArgs, from: &str, io: &mut Io<'_>) 
     }
     if State::of(&mut peer)?.follows() {
         return Err(Failure::failed(format!("the cluster at {from} follows another region itself"))
-            .hint("name that one in --from"));
+            .hint("name that one in --from, or swap the two with `ringlog region switchover`"));
     }
-    let own: Vec<_> = here.topics.iter().filter(|topic| topic.name != "__consumer_offsets").collect();
+    let own: Vec<_> = here
+        .topics
+        .iter()
+        .filter(|topic| !["__consumer_offsets", SHADOW_OFFSETS, SHADOW_TRANSACTIONS].contains(&&*topic.name))
+        .collect();
     let before = State::of(client)?;
     let is_related = before.value(PEER_ID) == there.id.as_deref()
         || own.iter().any(|topic| there.topics.iter().any(|other| other.id == topic.id));
@@ -242,7 +284,7 @@ fn add(client: &mut Client, primary: &ClusterArgs, from: &str, io: &mut Io<'_>) 
         .hint("its nodes' logs say why: they must reach the advertised listeners there, and QUIC needs certificates that both regions trust"))
 }
 
-fn cut(client: &mut Client, io: &mut Io<'_>) -> Outcome {
+fn cut_tails(client: &mut Client, io: &mut Io<'_>) -> Outcome {
     let before = following(client)?;
     state::set(client, &[(ROLE, "cutting")])?;
     let outcome = watch(client, |state| state.copies.iter().all(|copy| copy.tail.is_none() && !copy.is_offline));

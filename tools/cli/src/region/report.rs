@@ -1,5 +1,6 @@
 //! Fetches and prints the controller's [`Report`]s.
 
+use super::state::SILENT_MS;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::io::Io;
@@ -51,7 +52,20 @@ pub(super) fn print_follower(report: &Report, io: &mut Io<'_>) -> Outcome {
 
 pub(super) fn print_times(report: &Report, io: &mut Io<'_>) -> Outcome {
     let [records, offsets, age] = [report.lag_ms, report.offsets_lag_ms, report.age_ms].map(seconds);
-    writeln!(io.out, "records lag by {records} s, group offsets by {offsets} s; the primary was measured {age} s ago")?;
+    if report.partitions == 0 {
+        writeln!(io.out, "no partition of the primary has been measured yet")?;
+    // A large region is measured less often.
+    } else if report.age_ms > SILENT_MS.unsigned_abs() + report.partitions / 4 {
+        writeln!(
+            io.out,
+            "the lag is unknown: the primary has not been measured for {age} s. Group offsets lag by {offsets} s"
+        )?;
+    } else {
+        writeln!(
+            io.out,
+            "records lag by {records} s, group offsets by {offsets} s; the primary was measured {age} s ago"
+        )?;
+    }
     Ok(report.notes.iter().try_for_each(|note| writeln!(io.out, "{note}"))?)
 }
 

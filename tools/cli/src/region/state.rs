@@ -10,7 +10,7 @@ use protocol::btree::CollectBTree;
 use protocol::messages::describe_configs::DescribeConfigsResource;
 use protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::{DescribeConfigsRequest, DescribeLogDirsRequest, IncrementalAlterConfigsRequest};
-use protocol::region::Report;
+use protocol::region::{CUT_PENDING, Report};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -18,12 +18,13 @@ pub(super) const ROLE: &str = "region.role";
 pub(super) const PEER: &str = "region.peer";
 pub(super) const PEER_ID: &str = "region.peer.id";
 pub(super) const TROUBLE: &str = "region.trouble";
+pub(super) const CUT: &str = "region.cut";
 const PEER_BROKERS: &str = "region.peer.brokers";
 const GENERATION: &str = "region.generation";
 /// The resource type of brokers.
 const BROKER: i8 = 4;
 /// A peer that has been silent for so many milliseconds is taken for cut off.
-const SILENT_MS: i64 = 10_000;
+pub(super) const SILENT_MS: i64 = 10_000;
 
 /// One partition of a follower.
 #[derive(Clone, Debug, Default)]
@@ -202,6 +203,11 @@ impl State {
         matches!(self.value(ROLE), Some("follower" | "cutting" | "promoting"))
     }
 
+    /// The status of a failover that is granted, but not complete.
+    pub(super) fn pending_cut(&self) -> Option<&str> {
+        self.value(CUT).filter(|status| status.starts_with(CUT_PENDING) && self.value(ROLE) == Some("promoting"))
+    }
+
     /// Its controller has heard from the other region.
     pub(super) fn has_begun(&self) -> bool {
         self.follows() && self.value(GENERATION).is_some()
@@ -209,7 +215,9 @@ impl State {
 
     pub(super) fn is_well(&self) -> bool {
         let is_ready = (self.has_begun() || !self.follows()) && self.problems().next().is_none() && !self.yields();
-        is_ready && self.copies.iter().all(|copy| copy.trouble().is_none() || (copy.is_extra && !copy.is_cut_off()))
+        is_ready
+            && self.pending_cut().is_none()
+            && self.copies.iter().all(|copy| copy.trouble().is_none() || (copy.is_extra && !copy.is_cut_off()))
     }
 
     /// It is read-only, so that its follower can be promoted.
@@ -234,6 +242,15 @@ impl State {
         self.copies.binary_search_by_key(&(topic, partition), |copy| (&copy.topic, copy.partition)).ok()
     }
 
+    /// The offsets that are known to be missing, including those of divergent partitions and of topics that were never created.
+    fn missing(&self) -> String {
+        let is_counted = |topic, partition| self.copy(topic, partition).and_then(Copy::lag).is_some();
+        let lagging = self.report().into_iter().flat_map(|report| &report.lagging);
+        let stalled = lagging.filter(|it| !is_counted(&it.topic, it.partition)).map(|it| it.lag_records);
+        let lags = self.copies.iter().filter_map(Copy::lag).map(i64::unsigned_abs).chain(stalled);
+        counted(lags.fold(0, u64::saturating_add), "offset")
+    }
+
     /// When the other region was last heard from.
     fn heard(&self) -> String {
         let silent_ms = self.copies.iter().filter_map(|copy| copy.silent_ms).min();
@@ -248,7 +265,11 @@ impl State {
         match self.value(ROLE) {
             None => writeln!(io.out, "this region takes records, and follows no other")?,
             Some("promoted") => {
-                writeln!(io.out, "this region takes records; {peer} becomes its follower once it is reached")?
+                writeln!(io.out, "this region takes records; {peer} becomes its follower once it is reached")?;
+                writeln!(
+                    io.out,
+                    "it does not replicate this region yet; if it is up, `ringlog region status` there says why"
+                )?
             }
             Some("yielding") => writeln!(
                 io.out,
@@ -257,6 +278,9 @@ impl State {
             )?,
             Some("follower") => writeln!(io.out, "this region is read-only, and follows {peer}")?,
             Some(role) => writeln!(io.out, "this region is read-only, and follows {peer}; it is {role}")?,
+        }
+        if let Some(status) = self.value(CUT).filter(|_| self.value(ROLE).is_some()) {
+            writeln!(io.out, "the failover's cut: {status}")?;
         }
         self.problems().try_for_each(|problem| writeln!(io.out, "{problem}"))?;
         if !self.follows() {
@@ -272,7 +296,7 @@ impl State {
                 }
             )?);
         }
-        let behind = counted(self.copies.iter().filter_map(Copy::lag).sum::<i64>().unsigned_abs(), "offset");
+        let behind = self.missing();
         writeln!(io.out, "{}, {behind} behind; {}", counted(self.copies.len() as u64, "partition"), self.heard())?;
         self.report().map_or(Ok(()), |it| report::print_times(it, io))?;
         let shown: Vec<&Copy> =
@@ -305,18 +329,19 @@ impl State {
 
     /// What a promotion from this state loses.
     pub(super) fn print_loss(&self, io: &mut Io<'_>) -> Outcome {
-        let known = counted(self.copies.iter().filter_map(Copy::lag).sum::<i64>().unsigned_abs(), "offset");
+        let known = self.missing();
         writeln!(
             io.out,
             "lost: all that the other region has from the offsets below on, and topics that were not copied yet"
         )?;
         writeln!(io.out, "{known} known to be missing; it was {}", self.heard())?;
+        writeln!(io.out, "that is a lower bound: its last writes were never reported to this region")?;
         self.problems().try_for_each(|problem| writeln!(io.out, "{problem}"))?;
         if let Some(report) = self.report() {
             let behind = report::seconds(report.offsets_lag_ms.saturating_sub(report.age_ms));
             writeln!(
                 io.out,
-                "group offsets date from {behind} s before the last contact; consumers repeat what they processed after that"
+                "group offsets date from {behind} s before the last contact; consumers without transactions repeat what they processed after that"
             )?;
             for it in
                 report.lagging.iter().filter(|it| self.copy(&it.topic, it.partition).is_none_or(|copy| copy.is_extra))
@@ -347,7 +372,7 @@ impl State {
             "schema": "ringlog.region.status/v1", "role": self.value(ROLE).unwrap_or("first"), "takes_records": !self.follows() && !self.yields(), "trouble": self.trouble(),
 
             "peer": self.value(PEER), "peer_cluster_id": self.value(PEER_ID), "partitions": Value::from_iter(copies),
-            "replication": Value::from_iter(self.reports.iter().map(report::document)),
+            "cut": self.value(CUT), "replication": Value::from_iter(self.reports.iter().map(report::document)),
         })
     }
 }

@@ -21,11 +21,7 @@ pub(super) fn run(client: &mut Client, primary: &mut Client, tolerance: Toleranc
     check_no_third(&before, here.id.as_deref())?;
     preflight(client, primary, tolerance).map_err(|failure| {
         // An interrupted run has left both regions read-only.
-        if before.yields() {
-            give_back(primary, &failure)
-        } else {
-            refusal(&failure).hint("nothing was changed").hint(FORCE)
-        }
+        if before.yields() { give_back(primary, &failure) } else { refusal(&failure).hint("nothing was changed") }
     })?;
 
     let own: Vec<String> = here.brokers.iter().map(|broker| broker.address.to_string()).collect();

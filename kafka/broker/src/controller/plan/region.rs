@@ -28,6 +28,13 @@ impl Plan {
         }
     }
 
+    /// Sets a private setting of a shadow topic or its original, or removes it.
+    pub(crate) fn set_shadow(&mut self, name: &str, key: &str, value: Option<&str>) {
+        if self.image.topic(name).is_some_and(|topic| topic.overrides.get(key).map(String::as_str) != value) {
+            self.push(record::config(ResourceType::Topic, name, key, value));
+        }
+    }
+
     /// Raises this cluster's generation above its peer's. The key comes last: it says that all else is done.
     pub(crate) fn rise_above(&mut self, peers: i32) {
         let generation = peers + 1;

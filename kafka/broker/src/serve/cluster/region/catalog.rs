@@ -5,15 +5,16 @@
 //!
 //! ```text
 //! request:  VERSION, DIGEST × 64
-//! response: cluster ID · version VERSION · [undescribed] · (bucket INDEX · (topic ID DIGEST NAME)*)*
+//! response: cluster ID · version VERSION · [round ROUND] · [undescribed] · (hidden NAME)* · (bucket INDEX · (topic ID DIGEST NAME)*)*
 //! ```
 
 use crate::access::Access;
-use crate::metadata::{MetadataImage, TopicImage};
+use crate::metadata::shadow::SHADOWS;
+use crate::metadata::{MetadataImage, TRANSACTIONS_TOPIC, TopicImage};
 use protocol::region::RETENTION_KEYS;
 use protocol::{Str, Uuid};
 use security::acl::{Operation, Resource};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const BUCKETS: usize = 64;
 /// The digest of a topic for which the follower lacks a permission.
@@ -26,6 +27,10 @@ pub(super) struct Catalog {
     version: i64,
     /// The follower lacks DESCRIBE both on the cluster and on all groups, so ListGroups silently omits groups.
     pub(super) is_undescribed: bool,
+    /// The primary's [round](super::rounds), or 0.
+    pub(super) round: u64,
+    /// Internal topics that a consistent cut needs, and on which the follower lacks DESCRIBE.
+    pub(super) hidden: BTreeSet<&'static str>,
     /// Name and digest.
     pub(super) topics: BTreeMap<Uuid, (String, u64)>,
 }
@@ -39,11 +44,13 @@ impl Catalog {
     /// Applies the response to [`Catalog::request`]. True if topics changed.
     pub(super) fn apply<'a>(&mut self, lines: impl Iterator<Item = &'a str>) -> bool {
         let (mut is_replaced, mut topics) = ([false; BUCKETS], Vec::new());
-        self.is_undescribed = false;
+        (self.is_undescribed, self.round, self.hidden) = Default::default();
         for line in lines {
             match line.splitn(4, ' ').collect::<Vec<_>>()[..] {
                 ["cluster", ..] => line["cluster".len()..].trim_start().clone_into(&mut self.cluster_id),
                 ["version", version] => self.version = version.parse().unwrap_or(0),
+                ["round", round] => self.round = round.parse().unwrap_or(0),
+                ["hidden", name] => self.hidden.extend(SHADOWS.iter().map(|it| it.1).find(|log| *log == name)),
                 ["undescribed"] => self.is_undescribed = true,
                 ["bucket", index] if let Ok(index @ ..BUCKETS) = index.parse() => is_replaced[index] = true,
                 ["topic", id, digest, name]
@@ -72,6 +79,11 @@ pub(crate) fn respond(image: &MetadataImage, access: Access<'_>, request: &[Str<
     if !access.may_on_cluster(Operation::Describe) && !access.may(Operation::Describe, Resource::Group, "*") {
         lines.push("undescribed".to_owned());
     }
+    lines.extend(image.round().map(|round| format!("round {round}")));
+    if image.topic(TRANSACTIONS_TOPIC).is_some() {
+        let hidden = SHADOWS.iter().filter(|(_, name)| !access.may(Operation::Describe, Resource::Topic, name));
+        lines.extend(hidden.map(|(_, name)| format!("hidden {name}")));
+    }
     if request.first().is_some_and(|version| version.parse() == Ok(image.version())) {
         return lines;
     }
@@ -83,7 +95,8 @@ pub(crate) fn respond(image: &MetadataImage, access: Access<'_>, request: &[Str<
         let digest = words.fold(defaults, |digest, word| hash(digest, word.as_bytes())).max(DENIED + 1);
         if may(Operation::Describe) && may(Operation::DescribeConfigs) { digest } else { DENIED }
     };
-    let topics: Vec<_> = image.topics().filter(|it| !it.internal).map(|it| (it.id, digest(it), &*it.name)).collect();
+    let topics: Vec<_> =
+        image.topics().filter(|it| !it.internal && !it.is_shadow()).map(|it| (it.id, digest(it), &*it.name)).collect();
     lines.extend(changed_buckets(&topics, request));
     lines
 }

@@ -30,6 +30,13 @@ pub(super) struct Checkpoint {
     pub(super) ends: BTreeMap<PartitionKey, Option<i64>>,
     /// A group coordinator did not respond, so `offsets` may lack groups.
     pub(super) is_partial: bool,
+    /// Partitions without a leader in the primary. One that only this region cannot reach still takes records.
+    pub(super) offline: BTreeSet<PartitionKey>,
+    /// Partitions whose [stalls](super::stalls) no longer count.
+    pub(super) waived: BTreeSet<PartitionKey>,
+    /// The primary's [round](super::rounds) before anything was read.
+    pub(super) round: u64,
+    pub(super) started_ms: u64,
     pub(super) taken_ms: u64,
 }
 
@@ -51,7 +58,8 @@ pub(super) type Positions = BTreeMap<PartitionKey, Position>;
 impl Checkpoint {
     /// A partition that may lack output which was committed with these offsets, and what it waits for.
     pub(super) fn blocker(&self, positions: &Positions) -> Option<(PartitionKey, &'static str)> {
-        self.ends.iter().find_map(|(key, end)| Some((*key, self.blocks(*end, positions.get(key))?)))
+        let mut awaited = self.ends.iter().filter(|(key, _)| !self.waived.contains(key));
+        awaited.find_map(|(key, end)| Some((*key, self.blocks(*end, positions.get(key))?)))
     }
 
     fn blocks(&self, end: Option<i64>, position: Option<&Position>) -> Option<&'static str> {

@@ -165,8 +165,9 @@ impl<S: Store> Broker<S> {
                 if self.copy_topics(generation, &settings) {
                     self.cluster.region.duties.lead.due_ms = self.now.mono_ms + POLL_AGAIN_MS;
                 }
+                self.create_shadows(peers_role);
                 let refused = self.cluster.region.duties.topics.problems().next();
-                let yields = "the other region is read-only, and waits for this one's promotion. `ringlog region promote --force` here \
+                let yields = "the other region is read-only, and waits for this one's promotion. `ringlog region switchover` here \
                               ends that; there, it takes records again";
                 self.note_trouble(refused.or((peers_role == RegionRole::Yielding).then(|| yields.to_owned())));
             }

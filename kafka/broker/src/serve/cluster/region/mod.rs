@@ -1,19 +1,26 @@
 //! A cluster as one of two regions. Each shard of a follower asks where its peer's partitions are led, and [`fetchers`](super::fetchers)
-//! copy them. The active controller does the rest: roles ([`lead`], [`promotion`]), [`topics`], group [`offsets`] and the status [`report`].
+//! copy them. The active controller does the rest: roles ([`lead`], [`promotion`]), [`topics`], group [`offsets`], the status [`report`],
+//! and a failover's consistent [`cut`].
 
+mod baseline;
 pub(in crate::serve) mod catalog;
 mod checkpoint;
+mod cut;
 mod lead;
 mod offsets;
 mod promotion;
 mod report;
+mod rounds;
 mod sample;
+mod shadows;
+mod stalls;
 mod topics;
 
 use super::Purpose;
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::io::Timer;
 use crate::metadata::region::{self, PEER, PEER_ID, RegionRole, TROUBLE};
+use crate::metadata::shadow::{SHADOWS, is_shadow_name};
 use crate::metadata::{INTERNAL_TOPICS, MetadataImage};
 use crate::{Broker, PartitionKey, Store};
 use protocol::btree::CollectBTree;
@@ -31,6 +38,8 @@ const LOOK_MS: u64 = 1_000;
 const LOOK_AGAIN_MS: u64 = 100;
 /// The same while the peer is there and refuses, which it writes into its log each time.
 const LOOK_REFUSED_MS: u64 = 5_000;
+/// How long a reported connection failure stands before another may replace it.
+const FAULT_MS: u64 = 15_000;
 /// Milliseconds that the peer has for an answer.
 const CALL_MS: u64 = 5_000;
 /// Metadata names the ids of topics from this version on.
@@ -56,6 +65,8 @@ pub(in crate::serve) enum Duty {
     Depose,
     Sample(sample::Asked),
     Offsets(offsets::Asked),
+    /// To this local broker.
+    Cut(i32, cut::Asked),
 }
 
 /// The active controller's state. It restarts with each controller epoch, peer and direction of replication.
@@ -67,12 +78,20 @@ struct Duties {
     controller_epoch: Option<i32>,
     /// The restart waits for the next turn, because a duty's own change can be what outdates it.
     is_outdated: bool,
+    fault_stale_ms: u64,
     lead: lead::Lead,
     promotion: Option<promotion::Promotion>,
     topics: topics::TopicSync,
     sampler: sample::Sampler,
     sample: Option<sample::Sample>,
     offsets: offsets::OffsetCopy,
+    shadow_problem: Option<String>,
+    cut: cut::Attempt,
+    /// The metadata has been checked for stale shadow topics since it last changed.
+    has_checked_shadows: bool,
+    /// It had a round at that check.
+    has_round: bool,
+    rounds: rounds::Rounds,
     /// Each with the time at which it was computed or received.
     reports: Vec<(u64, Report)>,
 }
@@ -85,6 +104,8 @@ pub(super) struct Peer {
     /// Brokers that hold replicas, including those that are down.
     replicas: BTreeSet<i32>,
     topics: BTreeMap<Uuid, PeerTopic>,
+    /// The internal topics that shadow topics replicate.
+    logs: BTreeMap<Uuid, PeerTopic>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -116,11 +137,8 @@ impl Peer {
         let brokers =
             answer.brokers.iter().map(|it| Some((it.node_id, Address::checked(&it.host, it.port.try_into().ok()?)?)));
         let topics = answer.topics.iter().filter(|topic| topic.error_code == 0).filter_map(|topic| {
-            let name = topic
-                .name
-                .as_deref()
-                .filter(|name| !INTERNAL_TOPICS.contains(name) && !topic.topic_id.is_zero())?
-                .to_owned();
+            let name =
+                topic.name.as_deref().filter(|name| !is_shadow_name(name) && !topic.topic_id.is_zero())?.to_owned();
             let mut leaders = vec![(-1, -1); topic.partitions.len()];
             for partition in &topic.partitions {
                 *leaders.get_mut(usize::try_from(partition.partition_index).ok()?)? =
@@ -131,18 +149,21 @@ impl Peer {
                 PeerTopic { name, replication_factor: topic.partitions.first()?.replica_nodes.len(), leaders },
             ))
         });
+        let (mut logs, topics): (BTreeMap<_, _>, _) = topics.partition(|(_, it)| INTERNAL_TOPICS.contains(&&*it.name));
+        logs.retain(|_, log| SHADOWS.iter().any(|(_, source)| *source == log.name));
         let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
         Some(Peer {
             replicas: partitions.flat_map(|it| it.replica_nodes.iter().copied()).collect_set(),
             cluster_id: answer.cluster_id.as_deref()?.to_owned(),
             brokers: brokers.flatten().collect_map(),
-            topics: topics.collect_map(),
+            topics,
+            logs,
         })
     }
 
     /// Id and epoch of a partition's leader there.
     pub(super) fn leader(&self, key: PartitionKey) -> Option<(i32, i32)> {
-        let leader = self.topics.get(&key.topic)?.leaders.get(usize::try_from(key.index).ok()?)?;
+        let leader = self.topic(key.topic)?.leaders.get(usize::try_from(key.index).ok()?)?;
         Some(*leader).filter(|(id, _)| self.brokers.contains_key(id))
     }
 
@@ -151,13 +172,20 @@ impl Peer {
     }
 
     pub(super) fn has(&self, topic: Uuid) -> bool {
-        self.topics.contains_key(&topic)
+        self.topic(topic).is_some()
+    }
+
+    fn topic(&self, id: Uuid) -> Option<&PeerTopic> {
+        self.topics.get(&id).or_else(|| self.logs.get(&id))
+    }
+
+    /// Empty for an unknown topic.
+    fn name(&self, id: Uuid) -> &str {
+        self.topic(id).map_or("", |topic| &topic.name)
     }
 
     fn partitions(&self) -> impl Iterator<Item = PartitionKey> {
-        self.topics
-            .iter()
-            .flat_map(|(&topic, it)| (0..).take(it.leaders.len()).map(move |index| PartitionKey { topic, index }))
+        partitions_of(&self.topics)
     }
 
     /// The next value of [`region::PEER_BROKERS`]. A broker that is down stays for as long as it holds replicas.
@@ -208,6 +236,8 @@ impl<S: Store> Broker<S> {
         let is_known = id.is_some() && id.as_ref() == region.peer.as_ref().map(|peer| &peer.cluster_id);
         let is_other = std::mem::replace(&mut region.named, (peer, id)) != region.named && !is_known;
         region.duties.is_outdated |= is_other || role.follows() != old.region_role().follows();
+        region.duties.is_outdated |= self.image.is_region_frozen() != old.is_region_frozen();
+        region.duties.has_checked_shadows = false;
         if self.image.region_value(TROUBLE) != old.region_value(TROUBLE) {
             region.duties.offsets.due_ms = 0; // The report repeats it.
         }
@@ -227,6 +257,16 @@ impl<S: Store> Broker<S> {
         let (controller_epoch, duties) = (self.controller_epoch().filter(|_| leads), &mut self.cluster.region.duties);
         if duties.is_outdated || duties.controller_epoch != controller_epoch {
             *duties = Duties { run: duties.run + 1, started_ms: timer.now_ms, controller_epoch, ..Duties::default() };
+        }
+        if leads && !std::mem::replace(&mut duties.has_checked_shadows, true) {
+            duties.has_round = self.image.round().is_some();
+            self.drop_stale_shadows();
+        }
+        if leads {
+            self.advance_round(timer);
+        }
+        if role == RegionRole::Promoting && self.image.is_region_frozen() {
+            return self.drive_cut(timer);
         }
         if matches!(role, RegionRole::First | RegionRole::Yielding)
             || !(leads || role.follows())
@@ -269,6 +309,7 @@ impl<S: Store> Broker<S> {
             RegionCall::Duty(_, Duty::Depose) => self.depose_answered(outcome),
             RegionCall::Duty(_, Duty::Sample(asked)) => self.sample_answered(asked, outcome),
             RegionCall::Duty(_, Duty::Offsets(asked)) => self.offsets_answered(asked, outcome),
+            RegionCall::Duty(_, Duty::Cut(broker, asked)) => self.cut_answered(broker, asked, outcome),
         }
     }
 
@@ -292,8 +333,13 @@ impl<S: Store> Broker<S> {
         }
         let fault = self.cluster.links.fault(at).map(|fault| format!("{at} cannot be reached: {fault}"));
         let pause_ms = if fault.is_some() { LOOK_REFUSED_MS } else { LOOK_AGAIN_MS };
-        // The first one stays until the peer answers: each is a record of the metadata log.
-        if fault.is_some() && self.image.region_value(TROUBLE).is_none_or(str::is_empty) {
+        // Each is a record of the metadata log, so addresses that fail in turn replace one another only slowly.
+        let is_stale = now_ms >= self.cluster.region.duties.fault_stale_ms;
+        let reported = self.image.region_value(TROUBLE).unwrap_or_default();
+        let was_fault = peer.is_none() && reported.starts_with(&format!("{at} cannot be reached"));
+        let fault = fault.or_else(|| was_fault.then(|| format!("{at} cannot be reached: it does not respond")));
+        if fault.is_some() && (is_stale || reported.is_empty()) {
+            self.cluster.region.duties.fault_stale_ms = now_ms + FAULT_MS;
             self.note_trouble(fault);
         }
         let region = &mut self.cluster.region;
@@ -309,6 +355,10 @@ impl<S: Store> Broker<S> {
         region.peer = Some(Arc::new(peer));
         self.ask_peers_settings();
     }
+}
+
+fn partitions_of(topics: &BTreeMap<Uuid, PeerTopic>) -> impl Iterator<Item = PartitionKey> {
+    topics.iter().flat_map(|(&topic, it)| (0..).take(it.leaders.len()).map(move |index| PartitionKey { topic, index }))
 }
 
 fn metadata_call() -> Call {

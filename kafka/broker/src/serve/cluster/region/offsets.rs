@@ -7,16 +7,19 @@
 //! No offset is committed beyond the local log end, where it would skip new records after a promotion. A group with local members
 //! rejects the commit and keeps its own offsets.
 
-use super::checkpoint::{Checkpoint, GroupOffsets, Pending, Positions};
+use super::baseline::{Baseline, Step};
+use super::checkpoint::{Checkpoint, Committed, GroupOffsets, Pending, Positions};
 use super::sample::{BY_NAME, ROUND_MS, fetched_offsets, list_ends, listed_offsets, offset_fetches};
+use super::stalls::Stalls;
 use super::{Duty, error_name};
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::controller::plan::auto_topic;
 use crate::io::Timer;
+use crate::metadata::shadow::{BASELINE_GROUP, BASELINES, SHADOW_TRANSACTIONS, SHADOWS, WAIVED};
 use crate::metadata::{Coordinated, OFFSETS_TOPIC};
 use crate::partition::lookup::EARLIEST;
 use crate::replication::session::by_topic;
-use crate::{Broker, PartitionKey, Store};
+use crate::{Broker, Chunk, PartitionKey, Store};
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 use protocol::messages::describe_producers::TopicRequest;
@@ -65,9 +68,13 @@ pub(super) struct OffsetCopy {
     incoming: Option<Checkpoint>,
     pub(super) pending: Pending,
     pub(super) positions: Positions,
+    pub(super) stalls: Stalls,
+    baseline: Baseline,
     local: GroupOffsets,
     /// The time of the last checkpoint that was applied in full.
     pub(super) applied_ms: Option<u64>,
+    /// The round of the last checkpoint that was reached.
+    pub(super) round: u64,
     /// Of the last commits, for the report.
     pub(super) problems: Vec<String>,
     pub(super) notes: Vec<String>,
@@ -88,7 +95,10 @@ impl<S: Store> Broker<S> {
                 Stage::Idle if copy.incoming.is_none() && !timer.is_due(copy.due_ms) => return,
                 Stage::Idle => {
                     copy.due_ms = timer.now_ms + 2 * ROUND_MS + copy.positions.len() as u64 / 2;
-                    copy.incoming.take().into_iter().for_each(|checkpoint| copy.pending.push(checkpoint));
+                    if let Some(mut checkpoint) = copy.incoming.take() {
+                        copy.stalls.waive(&mut checkpoint, &copy.positions);
+                        copy.pending.push(checkpoint);
+                    }
                     copy.positions.clear();
                     self.request_positions();
                     Stage::Positions
@@ -99,6 +109,9 @@ impl<S: Store> Broker<S> {
                 }
                 Stage::Transactions => {
                     let reached = copy.pending.take_reached(&copy.positions);
+                    copy.round = reached.as_ref().map_or(copy.round, |it| it.round);
+                    let shadows = SHADOWS.iter().filter_map(|(name, _)| Some(self.image.shadow(name)?.id)).collect();
+                    copy.baseline.advance(shadows, &copy.positions, reached.as_ref(), timer.now_ms);
                     let floors = copy.pending.floors(&copy.positions, timer.now_ms.saturating_sub(ROUND_MS));
                     self.request_local_offsets(
                         reached.iter().flat_map(|it| it.offsets.keys()).chain(floors.keys()).collect_set(),
@@ -116,11 +129,15 @@ impl<S: Store> Broker<S> {
                     }
 
                     (copy.problems, copy.notes) = Default::default();
-                    if has_offsets && self.image.topic(OFFSETS_TOPIC).is_none() {
+                    if (has_offsets || self.image.baselines().is_some()) && self.image.topic(OFFSETS_TOPIC).is_none() {
                         self.create_offsets_topic();
                     }
                     let is_sent = self.commit_offsets(offsets);
                     Stage::Committing(taken_ms.filter(|_| is_sent))
+                }
+                stage @ Stage::Committing(_) if let Some(step) = copy.baseline.poll() => {
+                    self.store_baseline(step);
+                    stage
                 }
                 Stage::Committing(taken_ms) => {
                     copy.applied_ms = taken_ms.or(copy.applied_ms);
@@ -140,7 +157,10 @@ impl<S: Store> Broker<S> {
     }
 
     /// Partitions with their leader epochs, by leader.
-    fn local_leaders(&self, is_wanted: &dyn Fn(PartitionKey) -> bool) -> BTreeMap<i32, Vec<(PartitionKey, i32)>> {
+    pub(super) fn local_leaders(
+        &self,
+        is_wanted: &dyn Fn(PartitionKey) -> bool,
+    ) -> BTreeMap<i32, Vec<(PartitionKey, i32)>> {
         let mut by_leader: BTreeMap<i32, Vec<_>> = BTreeMap::new();
         for topic in self.image.topics().filter(|topic| !topic.internal) {
             let keys = (0..).map(|index| PartitionKey { topic: topic.id, index });
@@ -169,10 +189,7 @@ impl<S: Store> Broker<S> {
         let by_leader =
             self.local_leaders(&|key| positions.get(&key).is_some_and(|it| it.last_stable < it.high_watermark));
         for (leader, partitions) in by_leader {
-            let topics = by_topic(partitions.iter().map(|(key, _)| (*key, key.index)), |id, partition_indexes| {
-                TopicRequest { name: self.topic_name(id).into(), partition_indexes }
-            });
-            self.call_local(leader, Call::of(DescribeProducersRequest { topics }), Asked::Producers);
+            self.call_local(leader, self.producers_call(&partitions), Asked::Producers);
         }
     }
 
@@ -206,29 +223,66 @@ impl<S: Store> Broker<S> {
                 continue;
             }
 
-            let partitions = offsets.into_iter().map(|(key, committed)| {
-                let partition = OffsetCommitRequestPartition {
-                    partition_index: key.index,
-                    committed_offset: committed.offset,
-                    committed_leader_epoch: committed.leader_epoch,
-                    committed_metadata: committed.metadata.map(Into::into),
-                    ..Default::default()
-                };
-                (key, partition)
-            });
-            let topics = by_topic(partitions, |id, partitions| OffsetCommitRequestTopic {
-                name: self.topic_name(id).into(),
-                partitions,
-                ..Default::default()
-            });
-            let call = Call::of(OffsetCommitRequest { group_id: group.clone().into(), topics, ..Default::default() });
-            let coordinator = Coordinated::Groups.home(&self.image, &group).map_or(-1, |home| home.leader);
-            is_sent &= self.call_local(coordinator, Call { versions: BY_NAME, ..call }, Asked::Commit(group));
+            is_sent &= self.call_local(
+                self.group_coordinator(&group),
+                self.commit_call(&group, offsets),
+                Asked::Commit(group),
+            );
         }
         is_sent
     }
 
-    fn create_offsets_topic(&mut self) {
+    fn store_baseline(&mut self, step: Step) {
+        match step {
+            Step::Commit(offsets) => {
+                let (to, call) = (self.group_coordinator(BASELINE_GROUP), self.commit_call(BASELINE_GROUP, offsets));
+                if !self.call_local(to, call, Asked::Commit(BASELINE_GROUP.to_owned())) {
+                    self.cluster.region.duties.offsets.baseline.restart();
+                }
+            }
+            Step::Announce(waived) => self.change_region(self.image.region_role(), |plan| {
+                let name =
+                    waived.and_then(|key| Some(format!("{}-{}", plan.image().topic_by_id(key.topic)?.name, key.index)));
+                plan.set_shadow(SHADOW_TRANSACTIONS, WAIVED, name.as_deref());
+                let count = plan.image().baselines().map(|count| (count + 1).to_string());
+                plan.set_shadow(SHADOW_TRANSACTIONS, BASELINES, count.as_deref());
+            }),
+        }
+    }
+
+    /// −1 if there is none.
+    pub(super) fn group_coordinator(&self, group: &str) -> i32 {
+        Coordinated::Groups.home(&self.image, group).map_or(-1, |home| home.leader)
+    }
+
+    pub(super) fn commit_call(&self, group: &str, offsets: BTreeMap<PartitionKey, Committed>) -> Call {
+        let partitions = offsets.into_iter().map(|(key, committed)| {
+            let partition = OffsetCommitRequestPartition {
+                partition_index: key.index,
+                committed_offset: committed.offset,
+                committed_leader_epoch: committed.leader_epoch,
+                committed_metadata: committed.metadata.map(Into::into),
+                ..Default::default()
+            };
+            (key, partition)
+        });
+        let topics = by_topic(partitions, |id, partitions| OffsetCommitRequestTopic {
+            name: self.topic_name(id).into(),
+            partitions,
+            ..Default::default()
+        });
+        let call = Call::of(OffsetCommitRequest { group_id: group.to_owned().into(), topics, ..Default::default() });
+        Call { versions: BY_NAME, ..call }
+    }
+
+    pub(super) fn producers_call(&self, partitions: &[(PartitionKey, i32)]) -> Call {
+        let topics = by_topic(partitions.iter().map(|(key, _)| (*key, key.index)), |id, partition_indexes| {
+            TopicRequest { name: self.topic_name(id).into(), partition_indexes }
+        });
+        Call::of(DescribeProducersRequest { topics })
+    }
+
+    pub(super) fn create_offsets_topic(&mut self) {
         let Some(controller) =
             self.controller_host.controller().filter(|it| it.newest().topic(OFFSETS_TOPIC).is_none())
         else {
@@ -295,10 +349,10 @@ impl<S: Store> Broker<S> {
                     .extend(fetched_offsets(image, &outcome.read(OffsetFetchResponse::decode).unwrap_or_default()));
             }
             Asked::Commit(group) => {
-                let code = outcome.read(OffsetCommitResponse::decode).map_or(ErrorCode::RequestTimedOut.code(), |it| {
-                    let mut codes = it.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
-                    codes.find(|code| *code != 0).unwrap_or(0)
-                });
+                let code = commit_error(outcome);
+                if code != 0 && group == BASELINE_GROUP {
+                    copy.baseline.restart();
+                }
                 let not_copied = |why: &str| format!("the offsets of group {group:?} are not copied: {why}");
                 match ErrorCode::try_from(code) {
                     Ok(ErrorCode::None) => {}
@@ -309,6 +363,14 @@ impl<S: Store> Broker<S> {
             }
         }
     }
+}
+
+/// The first error code in the response to an OffsetCommit, or 0.
+pub(super) fn commit_error<C: Chunk>(outcome: &Outcome<C>) -> i16 {
+    outcome.read(OffsetCommitResponse::decode).map_or(ErrorCode::RequestTimedOut.code(), |it| {
+        let mut codes = it.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
+        codes.find(|code| *code != 0).unwrap_or(0)
+    })
 }
 
 /// Gives each held offset its `local` value, so that it is renewed too, and at least its floor. Groups whose `local` offsets are
@@ -326,7 +388,6 @@ fn raise_to_floors(offsets: &mut GroupOffsets, floors: GroupOffsets, local: &Gro
 
 #[cfg(test)]
 mod tests {
-    use super::super::checkpoint::Committed;
     use super::*;
 
     #[test]

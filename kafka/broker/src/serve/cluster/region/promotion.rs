@@ -3,11 +3,12 @@
 use super::Duty;
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::io::Timer;
-use crate::metadata::region::{ROLE, RegionRole};
+use crate::metadata::region::{CUT, ROLE, RegionRole};
 use crate::{Broker, Store};
 use protocol::ErrorCode;
 use protocol::messages::describe_quorum::{PartitionData, TopicData};
 use protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
+use protocol::region::CUT_PENDING;
 
 /// Longer than an election takes in the primary.
 const SILENCE_MS: u64 = 5_000;
@@ -23,8 +24,10 @@ pub(super) struct Promotion {
 
 impl<S: Store> Broker<S> {
     pub(super) fn decide_promotion(&mut self, timer: &mut Timer) {
-        let is_wanted =
-            self.controller_host.controller().is_some_and(|it| it.newest().region_role() == RegionRole::Promoting);
+        let is_wanted = self
+            .controller_host
+            .controller()
+            .is_some_and(|it| it.newest().region_role() == RegionRole::Promoting && !it.newest().is_cut_pending());
         let (region, now_ms) = (&mut self.cluster.region, timer.now_ms);
         if !is_wanted {
             region.duties.promotion = None;
@@ -32,6 +35,10 @@ impl<S: Store> Broker<S> {
         }
         let mut addresses = region.addresses(&self.image);
         addresses.retain(|to| !region.strangers.contains(to));
+        if region.duties.promotion.is_none() {
+            // An earlier attempt's connection may be stuck in authentication, where a running primary looks silent.
+            self.cluster.links.hang_up(|_, lane| lane == Lane::RegionQuorum);
+        }
         let new = Promotion { started_ms: now_ms, grant_ms: now_ms + SILENCE_MS, probe_ms: now_ms };
         let promotion = region.duties.promotion.get_or_insert(new);
         // Time in which this node was paused does not count as silence.
@@ -39,10 +46,15 @@ impl<S: Store> Broker<S> {
 
         if timer.is_due(promotion.grant_ms) || marks::planted!("region: promote without asking") {
             match addresses.iter().find(|to| self.cluster.links.is_rejected(to, promotion.started_ms)) {
-                Some(to) => self.refuse_promotion(&format!("{to} is running, but TLS or authentication fails")),
+                Some(to) => self.refuse_promotion(&format!(
+                    "{to} is running, but TLS or authentication fails. If it has only just failed, try again"
+                )),
                 None => self.change_region(RegionRole::Promoting, |plan| {
                     plan.warn("this region is promoted: the followed region's quorum does not respond".to_owned());
-                    plan.set_region(ROLE, RegionRole::Promoted.word());
+                    match plan.image().baselines() {
+                        Some(_) => plan.set_region(CUT, Some(CUT_PENDING)),
+                        None => plan.set_region(ROLE, RegionRole::Promoted.word()),
+                    }
                 }),
             }
         } else if timer.is_due(promotion.probe_ms) {
@@ -67,7 +79,8 @@ impl<S: Store> Broker<S> {
     }
 
     fn refuse_promotion(&mut self, why: &str) {
-        if self.cluster.region.duties.promotion.take().is_some() {
+        let is_granted = self.controller_host.controller().is_some_and(|it| it.newest().is_cut_pending());
+        if self.cluster.region.duties.promotion.take().is_some() && !is_granted {
             marks::reached!("region: a promotion was refused");
             self.change_region(RegionRole::Promoting, |plan| {
                 plan.warn(format!("this region is not promoted: {why}"));

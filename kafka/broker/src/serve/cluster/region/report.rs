@@ -19,7 +19,7 @@ const RECEIVED_LINES_MAX: usize = 5 * SENT_ITEMS_MAX;
 const PROBLEMS_MAX: usize = 1_000;
 const FOLLOWERS_MAX: usize = 16;
 /// The primary forgets a follower that has been silent for an hour.
-const FORGET_MS: u64 = 3_600_000;
+pub(super) const FORGET_MS: u64 = 3_600_000;
 /// The report explains group offsets that lag by more than this.
 const OFFSETS_LATE_MS: u64 = 5_000;
 /// A stalled partition that holds them back for longer is a problem.
@@ -75,11 +75,17 @@ impl Duties {
         let age = |ms: Option<u64>| now_ms.saturating_sub(ms.unwrap_or(self.started_ms));
         report.age_ms = age(self.sample.as_ref().map(|sample| sample.taken_ms));
         report.offsets_lag_ms = age(self.offsets.applied_ms);
+        report.round = image.baselines().map(|_| self.offsets.round);
         report.notes.clone_from(&self.offsets.notes);
 
         let trouble = image.region_value(TROUBLE).filter(|text| !text.is_empty());
         let of_groups = self.sample.iter().flat_map(|sample| &sample.problems).chain(&self.offsets.problems).cloned();
-        let others = self.topics.problems().chain(of_groups).filter(|text| Some(&**text) != trouble);
+        let others = self
+            .topics
+            .problems()
+            .chain(of_groups)
+            .chain(self.shadow_problem.clone())
+            .filter(|text| Some(&**text) != trouble);
         report.problems = trouble.map(str::to_owned).into_iter().chain(others).take(PROBLEMS_MAX).collect();
 
         let Some(primary) = self.sample.as_ref().map(|sample| &sample.primary) else { return report };
@@ -94,12 +100,23 @@ impl Duties {
 
         // Only the catalog tells a deleted topic from one that ACLs hide.
         if let Some(catalog) = &self.topics.catalog {
-            let extra = image.topics().filter(|topic| !topic.internal && catalog.digest(topic.id).is_none());
+            let extra = image
+                .topics()
+                .filter(|topic| !topic.internal && !topic.is_shadow() && catalog.digest(topic.id).is_none());
             report.extra_topics = extra.map(|topic| topic.name.to_string()).collect();
+        }
+        report.problems.extend(self.offsets.stalls.reasons().take(PROBLEMS_MAX).map(|(key, why)| {
+            let (name, index) = (primary.name(key.topic), key.index);
+            format!("group offsets no longer wait for {name}-{index}, which {why}; after a failover, output to it may be missing")
+        }));
+        if image.baselines() == Some(0) {
+            report.notes.push(
+                "a failover may tear transactions until the follower has caught up for the first time".to_owned(),
+            );
         }
         if report.offsets_lag_ms > OFFSETS_LATE_MS
             && let Some((key, why)) = self.offsets.pending.newest().and_then(|it| it.blocker(&self.offsets.positions))
-            && let Some(topic) = primary.topics.get(&key.topic)
+            && let Some(topic) = primary.topic(key.topic)
         {
             let is_held = report.offsets_lag_ms > OFFSETS_HELD_MS && why != LAGS;
             let list = if is_held { &mut report.problems } else { &mut report.notes };

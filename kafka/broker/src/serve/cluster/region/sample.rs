@@ -5,7 +5,7 @@
 //! ```
 
 use super::checkpoint::{Checkpoint, Committed, GroupOffsets};
-use super::{Duty, Peer, error_name, metadata_call};
+use super::{Duty, Peer, error_name, metadata_call, partitions_of};
 use crate::cluster::links::{Call, Lane, Outcome};
 use crate::io::Timer;
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC};
@@ -83,6 +83,8 @@ impl<S: Store> Broker<S> {
             sampler.stage = match sampler.stage {
                 Stage::Idle if !timer.is_due(sampler.due_ms) => return,
                 Stage::Idle => {
+                    sampler.checkpoint.started_ms = timer.now_ms;
+                    sampler.checkpoint.round = region.duties.topics.catalog.as_ref().map_or(0, |it| it.round);
                     for to in peer.brokers.values() {
                         calls.push((to.clone(), Call::of(ListGroupsRequest::default()), Asked::Groups(to.clone())));
                     }
@@ -99,7 +101,7 @@ impl<S: Store> Broker<S> {
                 }
                 Stage::Topics => {
                     sampler.primary.take_if(|primary| primary.cluster_id != peer.cluster_id);
-                    calls = sampler.request_ends();
+                    calls = sampler.request_ends(&self.image);
                     Stage::Ends
                 }
                 Stage::Ends => {
@@ -114,7 +116,9 @@ impl<S: Store> Broker<S> {
                         let known = region.duties.sample.take().map(|it| it.blocked).unwrap_or_default();
                         let mut blocked = BTreeMap::new();
                         checkpoint.ends.retain(|key, end| {
-                            let name = &primary.topics[&key.topic].name;
+                            let Some(name) = primary.topics.get(&key.topic).map(|topic| &topic.name) else {
+                                return true;
+                            };
                             let is_blocked = region.duties.topics.is_blocked(key.topic, name, &self.image);
                             if is_blocked && let Some(end @ 1..) = *end {
                                 blocked.insert(*key, (end, known.get(key).map_or(timer.now_ms, |(_, ms)| *ms)));
@@ -175,7 +179,8 @@ impl<S: Store> Broker<S> {
                 checkpoint.ongoing.extend(listed.iter().map(|it| it.producer_id));
             }
             Asked::Ends => {
-                let ids = primary.iter().flat_map(|it| &it.topics).map(|(id, topic)| (&*topic.name, *id)).collect_map();
+                let topics = primary.iter().flat_map(|it| it.topics.iter().chain(&it.logs));
+                let ids = topics.map(|(id, topic)| (&*topic.name, *id)).collect_map();
                 let response = outcome.read(ListOffsetsResponse::decode).unwrap_or_default();
                 for (key, offset) in listed_offsets(&response, &|name| ids.get(name).copied()) {
                     checkpoint.ends.entry(key).and_modify(|end| *end = Some(offset));
@@ -186,17 +191,20 @@ impl<S: Store> Broker<S> {
 }
 
 impl Sampler {
-    fn request_ends(&mut self) -> Vec<(Address, Call, Asked)> {
+    fn request_ends(&mut self, image: &MetadataImage) -> Vec<(Address, Call, Asked)> {
         let Some(primary) = &self.primary else { return Vec::new() };
         let mut by_leader: BTreeMap<i32, Vec<(PartitionKey, i32)>> = BTreeMap::new();
-        for key in primary.partitions() {
+        let shadowed = partitions_of(&primary.logs).filter(|_| image.baselines().is_some());
+        for key in primary.partitions().chain(shadowed) {
             self.checkpoint.ends.insert(key, None);
             if let Some((leader, epoch)) = primary.leader(key) {
                 by_leader.entry(leader).or_default().push((key, epoch));
+            } else {
+                self.checkpoint.offline.insert(key);
             }
         }
         let calls = by_leader.iter().map(|(leader, partitions)| {
-            let request = list_ends(partitions, &|id| primary.topics[&id].name.clone());
+            let request = list_ends(partitions, &|id| primary.name(id).to_owned());
             (primary.brokers[leader].clone(), Call::of(request), Asked::Ends)
         });
         calls.collect()

@@ -72,7 +72,10 @@ impl TopicSync {
         });
         let is_denied = |id| self.catalog.as_ref().is_some_and(|it| it.digest(id) == Some(DENIED));
         let failed = self.failures.iter().filter(move |(id, _)| !is_denied(**id)).map(|(_, why)| why.clone());
-        denied.chain(failed).chain(groups)
+        let hidden = self.catalog.iter().flat_map(|it| &it.hidden).map(|name| {
+            format!("a failover may tear transactions: this region needs DESCRIBE on the other region's topic {name}")
+        });
+        denied.chain(failed).chain(groups).chain(hidden)
     }
 }
 

@@ -18,6 +18,9 @@ pub struct GatewayArgs {
     /// Bootstrap brokers. Append a fingerprint to an address to pin that broker's certificate; without --ca, list every broker.
     #[arg(long, value_name = "quic://HOST:PORT[#sha256:HEX],…")]
     upstream: String,
+    /// Serve only these clusters, such as the two regions of a failover [default: whichever --upstream leads to]
+    #[arg(long, value_name = "ID,…", value_delimiter = ',', allow_hyphen_values = true, value_parser = cluster_id)]
+    cluster_id: Vec<String>,
     /// Trusted CA certificates for brokers, in PEM.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
@@ -110,7 +113,8 @@ mod with_quic {
         sys::raise_descriptors().map_err(system("read the file descriptor limit"))?;
         let connect_timeout = Duration::from_millis(args.connect_timeout);
         let settings = Settings { listen, upstream, stores, congestion: args.congestion.into(), connect_timeout };
-        let gateway = Gateway::start_with_state(settings, policy, args.state_dir.as_deref()).map_err(failure)?;
+        let gateway = Gateway::start_for_clusters(settings, policy, args.state_dir.as_deref(), &args.cluster_id)
+            .map_err(failure)?;
         if !gateway.address().ip().is_loopback() {
             tracing::warn!(
                 "--listen {}: other machines can connect, without authentication or encryption, and brokers see them with this gateway's identity",
@@ -192,5 +196,12 @@ mod with_quic {
             StartError::Listen { .. } | StartError::System { .. } => Exit::Failed,
         };
         Failure::new(exit, error.to_string())
+    }
+}
+
+fn cluster_id(text: &str) -> Result<String, &'static str> {
+    match text.trim() {
+        "" => Err("a cluster id is empty; `ringlog cluster status` prints it"),
+        id => Ok(id.to_owned()),
     }
 }

@@ -1,4 +1,7 @@
 //! `ringlog dump-log`: what is in files of a partition folder, with their first bad byte if there is one.
+//! [`kafka`] is `kafka-dump-log`.
+
+pub mod kafka;
 
 use engine::log::{DumpEnd, DumpError, dump};
 use std::io::{self, Write};

@@ -1,7 +1,7 @@
 //! The first connection of a command. Later ones are retried by the client, or by the wait of a step.
 
-use cli::client::{Cause, Client, Error, Settings, Unreachable};
 use cli::progress::Progress;
+use client::{Cause, Client, Error, Settings, Unreachable};
 use std::time::Instant;
 
 /// Connects, and retries for up to the request timeout while a broker times out.

@@ -4,10 +4,10 @@ use broker::config::broker::{self as keys, Standing};
 use broker::config::topic::OWN;
 use broker::metadata::features::{self, SUPPORTED};
 use broker::metadata::record::METADATA_VERSION;
-use cli::client::{Partition, Program};
 use cli::cluster::survey::{Inventory, Node, Survey, Topic};
 use cli::failure::Failure;
 use cli::progress::{bytes, counted};
+use client::{Partition, Program};
 use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 
@@ -236,7 +236,7 @@ pub(super) fn mixtures(survey: &Survey) -> [usize; 3] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cli::client::{Address, Hello};
+    use client::{Address, Hello};
 
     fn levels(pairs: &[(&str, i16)]) -> BTreeMap<String, i16> {
         pairs.iter().map(|(name, level)| ((*name).to_owned(), *level)).collect()

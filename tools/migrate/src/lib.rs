@@ -1,25 +1,27 @@
 //! `ringlog migrate`: replaces the nodes of a running Kafka one by one, or goes back.
 //!
 //! The cluster and the locks of the data folders say how far it is, so every command can be ended and given again.
-//! [`judge`] says what a look at the cluster means and [`show`] prints it; [`step`] replaces the [`local`] node, [`voters`] hands the
-//! quorum to other nodes.
+//! `judge` says what a look at the cluster means and [`show`] prints it; [`step`] replaces the local node, [`voters`] hands the
+//! quorum to other nodes. What only the broker's own code knows comes through [`server`].
 
 mod connect;
 mod judge;
 mod local;
-mod show;
-mod step;
-mod voters;
+pub mod server;
+pub mod show;
+pub mod step;
+pub mod voters;
 
-use clap::{Args, Subcommand};
-use cli::client::{Client, Error, Program, Settings};
+use clap::Args;
 use cli::cluster::survey::{Survey, Surveyor};
 use cli::exit::Exit;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
-use cli::options::{ClusterArgs, Output, signs};
+use cli::options::{ClusterArgs, signs};
 use cli::progress::Progress;
+use client::{Client, Error, Settings};
 use local::Local;
+use server::{Load, Server};
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -27,28 +29,6 @@ use std::time::{Duration, Instant};
 
 /// Between two looks, at least.
 const PAUSE: Duration = Duration::from_millis(200);
-
-/// The commands of `ringlog migrate`.
-#[derive(Debug, Subcommand)]
-pub enum MigrateCommand {
-    /// Print blockers, the node order, and durability during the migration. Exits with 1 if there is a blocker.
-    Plan(Whose),
-    /// Check whether the node of this file can be replaced now. Changes nothing.
-    Check(StepArgs),
-    /// Replace this node's Kafka with Ringlog, and wait until it is in sync. Run it on that node's machine.
-    Step(StepArgs),
-    /// Print what each node runs, and what comes next.
-    Status {
-        /// Which cluster.
-        #[command(flatten)]
-        whose: Whose,
-        /// Output format.
-        #[arg(short, long, value_enum, default_value_t)]
-        output: Output,
-    },
-    /// Replace this node's Ringlog with Kafka, which --start starts.
-    Undo(StepArgs),
-}
 
 /// Which cluster, and which of its nodes.
 #[derive(Debug, Args)]
@@ -76,7 +56,7 @@ pub struct StepArgs {
     start: Option<String>,
     /// Replace no process: transfer the quorum to controllers that run as observers.
     #[arg(long, conflicts_with_all = ["stop", "start"])]
-    quorum: bool,
+    pub quorum: bool,
     /// Ignore the planned node order. Run only one step at a time.
     #[arg(long)]
     any_order: bool,
@@ -88,25 +68,9 @@ pub struct StepArgs {
     timeout: u32,
 }
 
-impl MigrateCommand {
-    /// Does what was asked.
-    pub fn run(&self, io: &mut Io<'_>) -> Outcome {
-        match self {
-            MigrateCommand::Plan(whose) => show::plan(whose, io),
-            MigrateCommand::Status { whose, output } => show::status(whose, *output, io),
-            MigrateCommand::Check(args) if args.quorum => voters::check(args, io),
-            MigrateCommand::Step(args) if args.quorum => voters::hand_over(args, Program::Ringlog, io),
-            MigrateCommand::Undo(args) if args.quorum => voters::hand_over(args, Program::Kafka, io),
-            MigrateCommand::Check(args) => step::check(args, io),
-            MigrateCommand::Step(args) => step::replace(args, Program::Ringlog, io),
-            MigrateCommand::Undo(args) => step::replace(args, Program::Kafka, io),
-        }
-    }
-}
-
 impl Whose {
-    fn local(&self) -> Result<Option<Local>, Failure> {
-        self.file.as_ref().map(|file| Local::of(file, &self.options)).transpose()
+    fn local(&self, load: Load) -> Result<Option<Local>, Failure> {
+        self.file.as_ref().map(|file| Local::of(file, &self.options, load)).transpose()
     }
 
     /// Connects as the options say, or else as the node does.
@@ -124,9 +88,9 @@ impl Whose {
         let (mut settings, _) = self.cluster.settings(io, &[])?;
         let mut to_controllers = settings.clone();
         if let Some(local) = local {
-            to_controllers.way = Some(local.way_to_controllers());
+            to_controllers.way = Some(local.server.way_to_controllers());
             if self.cluster.bootstrap_server.is_none() {
-                let (addresses, way) = local.way_to_brokers().ok_or_else(|| {
+                let (addresses, way) = local.server.way_to_brokers().ok_or_else(|| {
                     Failure::usage(
                         "this node is only a controller, and knows no broker at the listener that its file names",
                     )
@@ -172,10 +136,10 @@ impl StepArgs {
     }
 
     /// Runs a command of the operator's. What it starts outlives this process and its terminal.
-    fn shell(&self, option: &str, line: &str, io: &mut Io<'_>) -> Outcome {
+    fn shell(&self, server: &dyn Server, option: &str, line: &str, io: &mut Io<'_>) -> Outcome {
         let failed = |error| Failure::failed(format!("{option}: {error}"));
         let mut child =
-            crate::sys::spawn_in_session(Command::new("sh").args(["-c", line]).stdin(Stdio::null())).map_err(failed)?;
+            server.spawn_in_session(Command::new("sh").args(["-c", line]).stdin(Stdio::null())).map_err(failed)?;
         self.wait(io, |_| {
             Ok(matches!(child.try_wait(), Ok(None))
                 .then(|| format!("the command of {option} has not returned; what it starts belongs in the background")))

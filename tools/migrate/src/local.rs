@@ -1,11 +1,9 @@
 //! The node on this machine: its file, its data folders, and the process that has them.
 
-use crate::args::{Cli, StartArgs};
-use crate::config::{Config, ConfigError};
-use crate::{identity, sys};
-use cli::client::{Address, Program, Way};
+use crate::server::{Facts, Load, Server};
 use cli::cluster::survey::Survey;
 use cli::failure::{Failure, Outcome};
+use client::Program;
 use protocol::btree::CollectBTree;
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
@@ -27,9 +25,8 @@ pub(super) struct Local {
     file: PathBuf,
     /// For `ringlog start`.
     options: Vec<OsString>,
-    args: StartArgs,
-    config: Config,
-    cluster_id: String,
+    facts: Facts,
+    pub(super) server: Box<dyn Server>,
 }
 
 /// The process that has locked the data folders.
@@ -40,101 +37,40 @@ pub(super) struct Holder {
 }
 
 impl Local {
-    pub(super) fn of(file: &Path, options: &[OsString]) -> Result<Local, Failure> {
-        let line = ["ringlog".into(), "start".into(), file.into()].into_iter().chain(options.iter().cloned());
-        let args = Cli::served_by(line.collect())
-            .ok_or_else(|| Failure::usage("what follows `--` are not options of `ringlog start`"))?;
-        let refused = |error: ConfigError| match error {
-            ConfigError::Read { .. } => Failure::usage(error.to_string()),
-            _ => Failure::failed(format!("Ringlog would not start with this file: {error}")),
-        };
-        let is_of_zookeeper = cli::client::read_file(file).is_ok_and(|entries| {
-            let has = |key: &str| entries.iter().any(|entry| entry.key == key && !entry.value.trim().is_empty());
-            has("zookeeper.connect") && !has("controller.listener.names")
-        });
-        if is_of_zookeeper {
-            return Err(Failure::failed("this broker works with ZooKeeper, so no Ringlog can join its cluster")
-                .hint("`ringlog mirror` copies it with the same offsets; see docs/mirror.md"));
-        }
-        let config = Config::load(&StartArgs { is_member: true, ..args.clone() }).map_err(refused)?;
-        let first = &config.data_dirs[0];
-        let stored = identity::stored(first).map_err(|error| Failure::failed(error.to_string()))?;
-        let identity = stored.ok_or_else(|| {
-            Failure::failed(format!("{} has no meta.properties, so no node has it", first.display()))
-                .hint("run this on the node's machine, and in its working directory if log.dirs is relative")
-        })?;
-        if config.node_id.is_some_and(|id| id != identity.node_id) {
-            return Err(Failure::failed(format!(
-                "{} is node {}'s, and the file has another node.id",
-                first.display(),
-                identity.node_id
-            )));
-        }
-        Ok(Local {
-            id: identity.node_id,
-            file: file.to_owned(),
-            options: options.to_vec(),
-            args,
-            config,
-            cluster_id: identity.cluster_id,
-        })
-    }
-
-    /// Where brokers meet: its own listener, and those that its metadata log knows, which answer while it is down.
-    pub(super) fn way_to_brokers(&self) -> Option<(Vec<Address>, Way)> {
-        let name = &self.config.cluster.as_ref()?.inter_broker_listener_name;
-        let own = self.config.listeners.iter().filter(|it| it.name == *name).map(crate::config::cluster::reachable);
-        let image = crate::stopped::metadata_of_member(&self.config.data_dirs[0]).unwrap_or_default();
-        let others =
-            image.members().brokers.values().filter(|it| it.broker_id != self.id).flat_map(|it| &it.end_points);
-        let others = others.filter(|at| at.name.eq_ignore_ascii_case(name));
-        // This node is last: it is the one that may not answer.
-        let addresses: Vec<_> = others
-            .map(|at| (at.host.to_string(), at.port))
-            .chain(own)
-            .map(|(host, port)| Address::new(host, port))
-            .collect();
-        (!addresses.is_empty())
-            .then(|| (addresses, Way { protection: self.config.security.to_brokers.clone(), door: None }))
-    }
-
-    pub(super) fn way_to_controllers(&self) -> Way {
-        Way { protection: self.config.security.to_controllers.clone(), door: None }
+    pub(super) fn of(file: &Path, options: &[OsString], load: Load) -> Result<Local, Failure> {
+        let server = load(file, options)?;
+        let facts = server.facts();
+        Ok(Local { id: facts.node_id, file: file.to_owned(), options: options.to_vec(), facts, server })
     }
 
     /// Refuses a cluster that is not this node's.
     pub(super) fn misfit(&self, survey: &Survey) -> Outcome {
-        if survey.cluster_id == self.cluster_id {
+        if survey.cluster_id == self.facts.cluster_id {
             return Ok(());
         }
         Err(Failure::usage(format!(
             "node {} is of cluster {}, and the brokers that were asked are of {}",
-            self.id, self.cluster_id, survey.cluster_id
+            self.id, self.facts.cluster_id, survey.cluster_id
         )))
-    }
-
-    /// Whether Ringlog would take the file for that of a node that is alone.
-    pub(super) fn needs_join(&self) -> bool {
-        Config::load(&self.args).is_ok_and(|config| config.cluster.is_none())
     }
 
     /// Whether Kafka would refuse the folders.
     pub(super) fn is_ours(&self) -> bool {
-        self.config.data_dirs.iter().any(|dir| dir.join(".ringlog").exists())
+        self.facts.log_dirs.iter().any(|dir| dir.join(".ringlog").exists())
     }
 
     pub(super) fn holder(&self) -> Result<Option<Holder>, Failure> {
-        for path in self.config.data_dirs.iter().map(|dir| dir.join(".lock")) {
+        for path in self.facts.log_dirs.iter().map(|dir| dir.join(".lock")) {
             let held = match File::open(&path) {
-                Ok(lock) => sys::held_by(&lock),
+                Ok(lock) => self.server.lock_holder(&lock),
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
                 Err(error) => {
                     return Err(Failure::new(cli::exit::Exit::Denied, format!("{}: {error}", path.display())));
                 }
             };
-            if let Some(sys::HeldBy { pid }) = held {
+            if let Some(pid) = held {
                 let words = pid.map(words_of).unwrap_or_default();
-                let is_ours = Cli::served_by(words.iter().map(OsString::from).collect()).is_some() || self.is_ours();
+                let is_ours = self.server.is_started_by(&words) || self.is_ours();
                 let is_kafka = words.iter().any(|word| word == KAFKAS_MAIN) || !is_ours;
                 return Ok(Some(Holder { program: if is_kafka { Program::Kafka } else { Program::Ringlog }, pid }));
             }
@@ -152,16 +88,19 @@ impl Local {
             .map(|word| word.trim_start_matches("--override="));
         after
             .filter_map(|word| {
-                Some((word.split_once('=')?.0.to_owned(), self.args.overrides.iter().any(|own| own == word)))
+                Some((word.split_once('=')?.0.to_owned(), self.facts.overrides.iter().any(|own| own == word)))
             })
             .collect()
     }
 
     /// Keeps these keys for as long as Ringlog has the folders: once Kafka has ended, nothing else says that the file is not all.
     pub(super) fn note_overrides(&self, keys: &[String]) -> Outcome {
-        let path = self.config.data_dirs[0].join(OVERRIDES);
-        let noted =
-            if keys.is_empty() { fs::remove_file(&path) } else { identity::replace(&path, keys.join("\n").as_bytes()) };
+        let path = self.facts.log_dirs[0].join(OVERRIDES);
+        let noted = if keys.is_empty() {
+            fs::remove_file(&path)
+        } else {
+            self.server.replace_file(&path, keys.join("\n").as_bytes())
+        };
         match noted {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 Err(Failure::failed(format!("{}: {error}", path.display())))
@@ -172,9 +111,9 @@ impl Local {
 
     /// Refuses to start Ringlog without one of them.
     pub(super) fn check_overrides(&self) -> Outcome {
-        let path = self.config.data_dirs[0].join(OVERRIDES);
+        let path = self.facts.log_dirs[0].join(OVERRIDES);
         let noted = fs::read_to_string(&path).unwrap_or_default();
-        let is_given = |key: &&str| self.args.overrides.iter().any(|own| own.split('=').next() == Some(key));
+        let is_given = |key: &&str| self.facts.overrides.iter().any(|own| own.split('=').next() == Some(key));
         let lost = Vec::from_iter(noted.lines().filter(|key| !is_given(key))).join(", ");
         if lost.is_empty() {
             Ok(())
@@ -191,10 +130,8 @@ impl Local {
         let theirs = Path::new(&format!("/proc/{pid}/{}", if named.starts_with('/') { "root" } else { "cwd" }))
             .join(named.trim_start_matches('/'));
         let vital = |path: &Path| {
-            let entries = cli::client::read_file(path)
-                .ok()?
-                .into_iter()
-                .filter(|it| VITAL.iter().any(|part| it.key.contains(part)));
+            let entries =
+                client::read_file(path).ok()?.into_iter().filter(|it| VITAL.iter().any(|part| it.key.contains(part)));
             Some(entries.map(|it| (it.key, it.value.trim().to_owned())).collect_map())
         };
         let Some((theirs, ours)) = vital(&theirs).zip(vital(&self.file)) else { return Ok(()) };
@@ -210,23 +147,21 @@ impl Local {
 
     /// The user whose folders they are, and the group.
     pub(super) fn owner(&self) -> Option<(u32, u32)> {
-        fs::metadata(&self.config.data_dirs[0]).ok().map(|folder| (folder.uid(), folder.gid()))
+        fs::metadata(&self.facts.log_dirs[0]).ok().map(|folder| (folder.uid(), folder.gid()))
     }
 
     /// This program, for the user whose folders they are.
     fn ringlog(&self) -> Result<Command, Failure> {
         let failed = |error| Failure::failed(format!("this program cannot be started: {error}"));
         let mut command = Command::new(std::env::current_exe().map_err(failed)?);
-        let (folder, me) = (
-            fs::metadata(&self.config.data_dirs[0]).map_err(failed)?,
-            fs::metadata("/proc/self").map_err(failed)?.uid(),
-        );
+        let (folder, me) =
+            (fs::metadata(&self.facts.log_dirs[0]).map_err(failed)?, fs::metadata("/proc/self").map_err(failed)?.uid());
         if me == 0 && folder.uid() != 0 {
             command.uid(folder.uid()).gid(folder.gid());
         } else if me != folder.uid() {
             return Err(Failure::failed(format!(
                 "{} belongs to user {}",
-                self.config.data_dirs[0].display(),
+                self.facts.log_dirs[0].display(),
                 folder.uid()
             ))
             .hint("run this as that user, or as root"));
@@ -266,19 +201,19 @@ impl Local {
     pub(super) fn start(&self, log: &File) -> Result<Child, Failure> {
         let failed = |error| Failure::failed(format!("Ringlog cannot be started: {error}"));
         let mut command = self.ringlog()?;
-        command.arg("start").arg(&self.file).args(&self.options).args(self.needs_join().then_some("--join"));
+        command.arg("start").arg(&self.file).args(&self.options).args(self.server.needs_join().then_some("--join"));
         command.stdout(log.try_clone().map_err(failed)?).stderr(log.try_clone().map_err(failed)?);
-        sys::spawn_in_session(&mut command).map_err(failed)
+        self.server.spawn_in_session(&mut command).map_err(failed)
     }
 
     /// Runs `ringlog hand-back`.
     pub(super) fn hand_back(&self) -> Outcome {
         let mut command = self.ringlog()?;
         // The file alone does not say what the overrides change.
-        let paths = if self.args.overrides.is_empty() && self.args.data_dir.is_none() {
+        let paths = if self.facts.overrides.is_empty() && !self.facts.has_data_dir_option {
             std::slice::from_ref(&self.file)
         } else {
-            &self.config.data_dirs
+            &self.facts.log_dirs
         };
         let ran = command
             .arg("hand-back")

@@ -1,12 +1,13 @@
 //! `ringlog migrate plan` and `status`.
 
+use super::server::Load;
 use super::{Whose, judge};
-use cli::client::Program;
 use cli::cluster::survey::{Node, Survey};
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
 use cli::options::{Output, print_json};
 use cli::table::Table;
+use client::Program;
 use serde_json::{Value, json};
 
 /// For each kind of [`judge::mixtures`].
@@ -16,8 +17,9 @@ const WORTH: [(&str, &str); 3] = [
     ("Ringlog only", "on the disk of each"),
 ];
 
-pub(super) fn plan(whose: &Whose, io: &mut Io<'_>) -> Outcome {
-    let local = whose.local()?;
+/// `ringlog migrate plan`.
+pub fn plan(whose: &Whose, load: Load, io: &mut Io<'_>) -> Outcome {
+    let local = whose.local(load)?;
     let mut surveyor = whose.surveyor(local.as_ref(), io)?;
     let survey = surveyor.survey()?;
     let mut blockers = judge::blockers(&survey, &surveyor.inventory(&survey)?, Program::Ringlog);
@@ -45,8 +47,9 @@ pub(super) fn plan(whose: &Whose, io: &mut Io<'_>) -> Outcome {
     if blockers.is_empty() { Ok(()) } else { Err(Failure::failed("")) }
 }
 
-pub(super) fn status(whose: &Whose, output: Output, io: &mut Io<'_>) -> Outcome {
-    let survey = whose.surveyor(whose.local()?.as_ref(), io)?.survey()?;
+/// `ringlog migrate status`.
+pub fn status(whose: &Whose, load: Load, output: Output, io: &mut Io<'_>) -> Outcome {
+    let survey = whose.surveyor(whose.local(load)?.as_ref(), io)?.survey()?;
     let (unwell, [kafka, both, ringlog]) = (judge::unwell(&survey, None), judge::mixtures(&survey));
     if output == Output::Table {
         tables(&survey, io)?;

@@ -2,14 +2,14 @@
 //! A command that is given again begins with the first of these that is not done.
 
 use super::local::{self, Holder, Local};
+use super::server::Load;
 use super::{StepArgs, judge, say, show};
-use crate::process::is_running;
-use crate::sys;
-use cli::client::{Client, Program};
 use cli::cluster::survey::{Node, Survey, Surveyor};
 use cli::failure::{self, Failure, Outcome};
 use cli::io::Io;
+use cli::process::is_running;
 use cli::progress::counted;
+use client::{Client, Program};
 use std::path::{Path, PathBuf};
 use std::process::Child;
 use std::time::{Duration, Instant};
@@ -23,15 +23,16 @@ const ENDS_WITHIN: Duration = Duration::from_secs(10);
 /// Lines of its log that are shown when Ringlog ends at its start.
 const LAST_LINES: usize = 10;
 
-fn local_of(args: &StepArgs) -> Result<Local, Failure> {
-    args.whose.local()?.ok_or_else(|| {
+fn local_of(args: &StepArgs, load: Load) -> Result<Local, Failure> {
+    args.whose.local(load)?.ok_or_else(|| {
         Failure::usage("the node's server.properties is missing")
             .hint("name it, on that node's machine; only --quorum needs none")
     })
 }
 
-pub(super) fn check(args: &StepArgs, io: &mut Io<'_>) -> Outcome {
-    let local = local_of(args)?;
+/// `ringlog migrate check`.
+pub fn check(args: &StepArgs, load: Load, io: &mut Io<'_>) -> Outcome {
+    let local = local_of(args, load)?;
     let id = local.id;
     let holder = local.holder()?.ok_or_else(|| {
         Failure::failed(format!("nothing runs on the log directories of node {id}"))
@@ -90,7 +91,7 @@ fn refuse(
             Vec::from_iter(overrides.into_iter().filter(|(_, is_given)| !is_given).map(|(key, _)| key)).join(", ");
         found.extend((!lost.is_empty()).then(|| local::lost_overrides(&lost)));
         found.extend(holder.pid.and_then(|pid| local.compare_file(pid).err()));
-        if args.start.is_some() && local.needs_join() {
+        if args.start.is_some() && local.server.needs_join() {
             found.push(
                 Failure::failed("the file names no other node, so Ringlog would run as a single-node cluster")
                     .hint("let --start give it --join, and repeat that at the end of this line: -- --join"),
@@ -103,8 +104,9 @@ fn refuse(
     failure::all(found)
 }
 
-pub(super) fn replace(args: &StepArgs, to: Program, io: &mut Io<'_>) -> Outcome {
-    let local = local_of(args)?;
+/// `ringlog migrate step` and `undo`.
+pub fn replace(args: &StepArgs, load: Load, to: Program, io: &mut Io<'_>) -> Outcome {
+    let local = local_of(args, load)?;
     let (id, begun) = (local.id, Instant::now());
     let runs = local.holder()?.map(|holder| holder.program);
     if to == Program::Kafka && args.start.is_none() && runs != Some(to) {
@@ -148,7 +150,7 @@ pub(super) fn replace(args: &StepArgs, to: Program, io: &mut Io<'_>) -> Outcome 
         match (&args.start, log) {
             (Some(line), _) => {
                 say(io, format_args!("node {id}: starting {to}"));
-                args.shell("--start", line, io).map_err(way_out)?;
+                args.shell(&*local.server, "--start", line, io).map_err(way_out)?;
             }
             (None, log) => {
                 let (path, log) = log.map_or_else(|| local.open_log(), Ok)?;
@@ -213,9 +215,9 @@ fn stop(args: &StepArgs, local: &Local, to: Program, surveyor: &mut Option<Surve
         }
         say(io, format_args!("node {id}: stopping {}", holder.program));
         match (&args.stop, holder.pid) {
-            (Some(line), _) => args.shell("--stop", line, io)?,
+            (Some(line), _) => args.shell(&*local.server, "--stop", line, io)?,
             (None, pid) => pid
-                .map_or(Ok(()), sys::terminate)
+                .map_or(Ok(()), |pid| local.server.terminate(pid))
                 .map_err(|error| Failure::failed(format!("{} cannot be stopped: {error}", holder.program)))?,
         }
     }

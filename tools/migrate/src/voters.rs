@@ -1,12 +1,13 @@
 //! `--quorum`: the votes go to controllers on other machines, which run already and follow the metadata log. One voter is added, then
 //! one removed, and so on; the cluster is whole before each change.
 
+use super::server::Load;
 use super::{PAUSE, StepArgs, judge, say};
 use broker::metadata::features::KRAFT_VERSION;
-use cli::client::{Error, Program};
 use cli::cluster::survey::{Node, Survey};
 use cli::failure::{self, Failure, Outcome};
 use cli::io::Io;
+use client::{Error, Program};
 use protocol::ErrorCode;
 use std::time::{Duration, Instant};
 
@@ -49,8 +50,9 @@ fn next(survey: &Survey, to: Program, accepts_few: bool) -> Result<Option<Change
     })
 }
 
-pub(super) fn check(args: &StepArgs, io: &mut Io<'_>) -> Outcome {
-    let mut surveyor = args.whose.surveyor(args.whose.local()?.as_ref(), io)?;
+/// `ringlog migrate check --quorum`.
+pub fn check(args: &StepArgs, load: Load, io: &mut Io<'_>) -> Outcome {
+    let mut surveyor = args.whose.surveyor(args.whose.local(load)?.as_ref(), io)?;
     let survey = surveyor.survey()?;
     failure::all(judge::blockers(&survey, &surveyor.inventory(&survey)?, Program::Ringlog))?;
     let change = next(&survey, Program::Ringlog, args.accept_pause)?;
@@ -59,8 +61,9 @@ pub(super) fn check(args: &StepArgs, io: &mut Io<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn hand_over(args: &StepArgs, to: Program, io: &mut Io<'_>) -> Outcome {
-    let mut surveyor = args.whose.surveyor(args.whose.local()?.as_ref(), io)?;
+/// `ringlog migrate step --quorum` and `undo --quorum`.
+pub fn hand_over(args: &StepArgs, load: Load, to: Program, io: &mut Io<'_>) -> Outcome {
+    let mut surveyor = args.whose.surveyor(args.whose.local(load)?.as_ref(), io)?;
     let mut survey = args.await_whole(&mut surveyor, io)?;
     failure::all(judge::blockers(&survey, &surveyor.inventory(&survey)?, to))?;
     let mut changed_at = Instant::now();
@@ -92,7 +95,7 @@ pub(super) fn hand_over(args: &StepArgs, to: Program, io: &mut Io<'_>) -> Outcom
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cli::client::{Address, Hello};
+    use client::{Address, Hello};
 
     #[test]
     fn voters_are_added_and_removed_in_turn_and_the_leader_goes_last() {

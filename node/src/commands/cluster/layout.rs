@@ -272,6 +272,8 @@ impl Layout {
              default.replication.factor={replicas}\n\
              offsets.topic.replication.factor={replicas}\n\
              min.insync.replicas={in_sync}\n\
+             transaction.state.log.replication.factor={replicas}\n\
+             transaction.state.log.min.isr={in_sync}\n\
              group.initial.rebalance.delay.ms=0\n"
         )
     }
@@ -350,6 +352,7 @@ mod tests {
             (1, 1, "voters=1@127.0.0.1:101\ndefault.replication.factor=1\n"),
             (2, 1, "offsets.topic.replication.factor=2\nmin.insync.replicas=1\n"),
             (3, 2, "roles=broker,controller\nlisteners=PLAINTEXT://[::1]:101,CONTROLLER://127.0.0.1:104\n"),
+            (1, 1, "transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n"),
             (3, 2, "min.insync.replicas=2\n"),
             (7, 6, "roles=broker\nlisteners=PLAINTEXT://[::1]:105\n"),
             (7, 6, ",5@127.0.0.1:111\ndefault.replication.factor=3\n"),

@@ -6,9 +6,10 @@
 use super::at;
 use super::layout::NodeFiles;
 use crate::args::Cli;
-use crate::{process, sys};
+use crate::sys;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
+use cli::process;
 use std::ffi::OsStr;
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom};

@@ -8,7 +8,7 @@ mod json;
 mod segment;
 mod text;
 
-use crate::dump::{self, Outcome};
+use crate::Outcome;
 use clap::Args;
 use decode::{Decoder, Plain};
 use findings::Findings;
@@ -71,7 +71,7 @@ pub struct DumpLogArgs {
 }
 
 /// Prints every file; what is wrong with one keeps no other from being shown.
-pub(super) fn run(args: &DumpLogArgs) -> Outcome {
+pub fn run(args: &DumpLogArgs) -> Outcome {
     if args.version {
         let _ = cli::io::on_process(cli::applet::print_version);
         return Outcome::Sound;
@@ -157,7 +157,7 @@ impl DumpLogArgs {
     /// A file that Kafka does not have.
     fn as_ours(&self, path: &Path, out: &mut impl Write) -> io::Result<Option<String>> {
         let is_brief = self.index_sanity_check || self.verify_index_only;
-        let wrong = if is_brief { dump::one(path, &mut io::sink()) } else { dump::one(path, out) }?;
+        let wrong = if is_brief { crate::one(path, &mut io::sink()) } else { crate::one(path, out) }?;
         if is_brief && wrong.is_none() {
             writeln!(out, "{} passed sanity check.", path.display())?;
         }

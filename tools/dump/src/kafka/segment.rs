@@ -2,7 +2,6 @@
 
 use super::findings::{Findings, Kind};
 use super::{DumpLogArgs, decode, json};
-use crate::dump;
 use protocol::batch::layout::HEADER_LEN;
 use protocol::batch::message_set::front_of_stored;
 use protocol::batch::{BatchView, ControlRecord, EndTxnMarker, Limits, Record, TimestampType};
@@ -69,7 +68,7 @@ pub(super) fn show(
     }
     if front_of_stored(&window).is_some() {
         eprintln!("notice: messages of a Kafka before 0.11 follow, as `ringlog dump-log` shows them");
-        return dump::one(path, out);
+        return crate::one(path, out);
     }
     // Space that is reserved for what comes next is no damage.
     is_clear &= window.iter().all(|byte| *byte == 0);

@@ -1,4 +1,4 @@
-//! Why a request has no good answer. What a command makes of it, exit code and hint, is in [`report`](crate::report).
+//! Why a request has no good answer. What a command makes of it, exit code and hint, is in [`failure`](crate::failure).
 
 use super::address::Address;
 use crate::failure::Failure;
@@ -108,6 +108,12 @@ impl Error {
     /// `Ok` for code 0, otherwise the refusal that a response field stands for.
     pub fn check(code: i16, message: Option<&str>, what: impl FnOnce() -> String) -> Result<(), Error> {
         if code == 0 { Ok(()) } else { Err(Error::from_code(code, message, what())) }
+    }
+
+    /// The response has no entry for `what`, which must not count as success.
+    pub(crate) fn omitted(what: String) -> Error {
+        let message = Some("the broker's answer says nothing about it".to_owned());
+        Error::Refused { what, code: ErrorCode::UnknownServerError, message }
     }
 
     fn from_code(code: i16, message: Option<&str>, what: String) -> Error {

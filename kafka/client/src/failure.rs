@@ -1,7 +1,7 @@
 //! Why a command ended badly, in the words that its user reads: what happened, Kafka's name for it, what to do.
 
-use crate::client::{Error, SettingsError, Unreachable};
 use crate::exit::Exit;
+use crate::{Error, SettingsError, Unreachable};
 use std::io::{self, Write};
 use std::path::Path;
 
@@ -105,7 +105,7 @@ impl From<Error> for Failure {
         let exit = match &error {
             Error::Setup(failure) => return failure.clone(),
             Error::Unreachable(Unreachable { attempts, .. })
-                if attempts.iter().any(|(_, cause)| matches!(cause, crate::client::Cause::Security(_))) =>
+                if attempts.iter().any(|(_, cause)| matches!(cause, crate::Cause::Security(_))) =>
             {
                 Exit::Denied
             }
@@ -117,12 +117,12 @@ impl From<Error> for Failure {
         };
         let failure = Failure::new(exit, error.to_string());
         if let Error::Unreachable(Unreachable { attempts, .. }) = &error
-            && let Some(why) = attempts.iter().find_map(|(address, _)| crate::client::quic::failure_behind(address))
+            && let Some(why) = attempts.iter().find_map(|(address, _)| crate::quic::failure_behind(address))
         {
             return failure.hint(why);
         }
         match error {
-            Error::Unreachable(Unreachable { attempts, .. }) if attempts.iter().any(|(_, cause)| matches!(cause, crate::client::Cause::Security(_))) => {
+            Error::Unreachable(Unreachable { attempts, .. }) if attempts.iter().any(|(_, cause)| matches!(cause, crate::Cause::Security(_))) => {
                 failure.hint("see security.protocol, ssl.* and sasl.* in the file of --command-config, and the broker's log")
             }
             Error::Lost { cause, .. } if cause.kind() == io::ErrorKind::UnexpectedEof => {
@@ -163,7 +163,7 @@ impl From<io::Error> for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::{Address, Cause};
+    use crate::{Address, Cause};
 
     fn reported(failure: &Failure) -> String {
         let mut text = Vec::new();

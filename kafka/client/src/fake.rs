@@ -1,5 +1,7 @@
 //! A broker for tests, on a real socket: it answers what every client asks first, and leaves the rest to the test.
 
+#![allow(missing_docs, clippy::expect_used, clippy::should_implement_trait, reason = "test support")]
+
 use super::Address;
 use protocol::messages::api_versions::ApiVersion;
 use protocol::messages::metadata::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
@@ -11,28 +13,28 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 /// A request that came.
-pub(crate) struct Asked {
-    pub(crate) key: ApiKey,
-    pub(crate) version: i16,
+pub struct Asked {
+    pub key: ApiKey,
+    pub version: i16,
     correlation: i32,
     frame: Vec<u8>,
     body: usize,
 }
 
 impl Asked {
-    pub(crate) fn body(&self) -> Reader<'_> {
+    pub fn body(&self) -> Reader<'_> {
         Reader::new(&self.frame[self.body..])
     }
 }
 
 /// The client at the other end of a connection.
-pub(crate) struct Peer {
+pub struct Peer {
     stream: TcpStream,
 }
 
 impl Peer {
     /// The next request; none when the client has hung up.
-    pub(crate) fn next(&mut self) -> Option<Asked> {
+    pub fn next(&mut self) -> Option<Asked> {
         let mut len = [0; 4];
         self.stream.read_exact(&mut len).ok()?;
         let mut frame = vec![0; u32::from_be_bytes(len) as usize];
@@ -44,7 +46,7 @@ impl Peer {
         Some(Asked { key, version, correlation, frame, body })
     }
 
-    pub(crate) fn answer(&mut self, asked: &Asked, body: impl FnOnce(&mut Writer, i16)) {
+    pub fn answer(&mut self, asked: &Asked, body: impl FnOnce(&mut Writer, i16)) {
         let mut writer = Writer::new();
         let start = writer.begin_frame();
         let header = ResponseHeader { correlation_id: asked.correlation };
@@ -58,7 +60,7 @@ impl Peer {
 
 /// Serves `topic` with so many partitions, all led by broker 1, which is this one. `other` gets the requests that no helper here
 /// answers, on a thread for each connection, and ends the connection by saying false. The broker lives as long as the test does.
-pub(crate) fn serve(
+pub fn serve(
     topic: &'static str,
     partitions: i32,
     other: impl Fn(&mut Peer, &Asked) -> bool + Send + Sync + 'static,

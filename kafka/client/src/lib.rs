@@ -1,40 +1,58 @@
-//! A small Kafka client on blocking sockets: who to ask, and asking. It has no threads, no caches that go stale unseen and no
-//! opinion about output.
+//! A Kafka client on blocking sockets, for the command line, the web console and the mirror. It prints nothing unless [`Settings::signs`] asks for progress.
 //!
-//! ```text
-//! Settings ─► Client::connect ─► any(&request) · broker(id, &request) · coordinator(key) ─► Answer ─► .read()
-//!                                metadata(..) · leaders(..) · list_offsets(..) · fetch(..) · produce(..)
-//! ```
+//! - [`Settings`] holds addresses, timeouts, TLS and SASL, and reads Kafka's client properties.
+//! - [`Client`] keeps the connections and sends any request of `protocol`, in the newest version that both sides support.
+//! - [`admin`] has the typed admin calls, and [`lag`] evaluates consumer lag.
+//! - [`producer`] and [`consumer`] write and read records.
 //!
-//! A request is a message of `protocol`; the client picks the newest version that both sides speak, and an [`Answer`] keeps the
-//! frame that its fields borrow from:
+//! A request fails with an [`Error`], which a caller can match on. An operation that a user started fails with a
+//! [`Failure`](failure::Failure): a category, a message and hints.
 //!
 //! ```no_run
-//! # fn main() -> Result<(), cli::client::Error> {
-//! use cli::client::{Client, Settings};
-//! use protocol::messages::DescribeClusterRequest;
-//! let mut client = Client::connect(Settings::default())?;
-//! let answer = client.any(&DescribeClusterRequest::default())?;
-//! println!("{} brokers", answer.read().brokers.len());
-//! # Ok(()) }
+//! use client::admin::{groups, topics};
+//! use client::{Client, Settings};
+//!
+//! let mut client = Client::connect(Settings::default())?; // 127.0.0.1:9092
+//! let orders = topics::change::NewTopic { name: "orders".into(), partitions: Some(3), ..Default::default() };
+//! topics::change::create(&mut client, &orders, false)?;
+//!
+//! for ((topic, partition), committed) in groups::read::committed(&mut client, "billing")? {
+//!     println!("{topic}-{partition}: {}", committed.offset);
+//! }
+//! # Ok::<(), client::Error>(())
 //! ```
 
 pub mod address;
+pub mod admin;
 mod cluster;
 mod connect;
 mod connection;
+pub mod consumer;
 mod coordinator;
 mod error;
-#[cfg(test)]
-pub(crate) mod fake;
+pub mod exit;
+pub mod failure;
+#[cfg(any(test, feature = "fake"))]
+pub mod fake;
 mod fetch;
+pub mod java;
+pub mod lag;
 mod nodes;
 mod offsets;
 mod pipe;
 mod produce;
+pub mod producer;
+pub mod progress;
+pub mod properties;
 pub mod quic;
+pub mod record;
 mod retry;
 mod settings;
+pub mod suggest;
+pub mod text;
+pub mod time;
+pub mod topic_filter;
+pub mod units;
 mod versions;
 
 pub use address::Address;
@@ -56,7 +74,7 @@ use protocol::ErrorCode;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-/// See the module. One client serves one command; it is not shared between threads.
+/// Connections to one cluster. A client is not shared between threads.
 #[derive(Debug)]
 pub struct Client {
     settings: Settings,
@@ -88,7 +106,7 @@ impl Client {
     }
 
     /// Connects to all bootstrap addresses at once, each with the full timeout. Yields the outcomes as they arrive.
-    pub(crate) fn connect_each(settings: &Settings) -> std::sync::mpsc::Receiver<Result<Client, Error>> {
+    pub fn connect_each(settings: &Settings) -> std::sync::mpsc::Receiver<Result<Client, Error>> {
         let (sender, outcomes) = std::sync::mpsc::channel();
         if settings.quic.is_some() {
             _ = sender.send(Client::connect(settings.clone()));

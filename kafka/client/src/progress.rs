@@ -1,6 +1,8 @@
 //! A sign of life from what takes longer than two seconds: on a terminal one line that changes, elsewhere a line now and then. All
 //! of it on standard error.
 
+pub use crate::text::counted;
+
 use nix::unistd::{getpgrp, tcgetpgrp};
 use std::io::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -136,11 +138,6 @@ impl Line {
             let _ = err.flush();
         }
     }
-}
-
-/// So many of something: `1 record`, `2 records`.
-pub fn counted(number: u64, one: &str) -> String {
-    format!("{number} {one}{}", if number == 1 { "" } else { "s" })
 }
 
 /// Bytes for people: 999 B, 1.3 GB. A kilobyte is a thousand.

@@ -33,8 +33,8 @@ impl Client {
         loop {
             match attempt(self) {
                 Err(error) if self.may_pass(&error, begun) && Instant::now() + pause < end => {
-                    let text = format!("{error}; trying again");
-                    progress.get_or_insert_with(|| Progress::begin(self.settings().signs, "")).say(text);
+                    let progress = progress.get_or_insert_with(|| Progress::begin(self.settings().signs, ""));
+                    progress.say(format!("{error}; trying again"));
                     std::thread::sleep(pause);
                     pause = (pause * 2).min(PAUSE_MAX);
                     // If this fails the next attempt says so better.

@@ -33,7 +33,7 @@ pub struct Settings {
     pub connect_timeout: Duration,
     /// How long a request may take, retries included.
     pub request_timeout: Duration,
-    /// Who hears of requests that take longer than two seconds.
+    /// Where slow requests are reported.
     pub signs: Signs,
     /// In place of what the properties of TLS and SASL come to.
     pub way: Option<Way>,

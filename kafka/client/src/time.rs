@@ -1,10 +1,12 @@
 //! Moments and durations in the spellings that Kafka's `--to-datetime` and `--by-duration` take.
 
+use std::time::{SystemTime, UNIX_EPOCH};
 use thiserror::Error;
 
 /// Why a text is no moment or duration.
 #[derive(Debug, Error, PartialEq, Eq)]
-pub(crate) enum TimeError {
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum TimeError {
     #[error(
         "'{got}' is not a valid timestamp: expected YYYY-MM-DDThh:mm:ss.sss, with Z or a zone such as +02:00 after it if it is not UTC"
     )]
@@ -14,12 +16,12 @@ pub(crate) enum TimeError {
 }
 
 /// Milliseconds since 1970 of `YYYY-MM-DDThh:mm[:ss[.sss]][Z|±hh[[:]mm]]`; without a zone it is UTC, as in Kafka.
-pub(crate) fn moment(text: &str) -> Result<i64, TimeError> {
+pub fn moment(text: &str) -> Result<i64, TimeError> {
     parse_moment(text.trim()).ok_or_else(|| TimeError::Moment { got: text.to_owned() })
 }
 
 /// A moment as [`moment`] reads it, in UTC to the second.
-pub(crate) fn text(ms: i64) -> String {
+pub fn text(ms: i64) -> String {
     const DAY: i64 = 86_400;
     let (days, second) = (ms.div_euclid(1000).div_euclid(DAY), ms.div_euclid(1000).rem_euclid(DAY));
     // No year is longer than that, so the guess is never too late.
@@ -48,7 +50,8 @@ fn parse_moment(text: &str) -> Option<i64> {
     if !is_valid || second_ms >= 60_000 {
         return None;
     }
-    Some(((days_since_1970(year, month, day) * 24 + hour) * 60 + minute) * 60_000 + second_ms - zone_ms)
+    let minutes = (days_since_1970(year, month, day) * 24 + hour) * 60 + minute;
+    minutes.checked_mul(60_000)?.checked_add(second_ms - zone_ms)
 }
 
 fn digits(text: &str) -> Option<i64> {
@@ -74,7 +77,7 @@ fn zone(text: &str) -> Option<i64> {
     let plain = text[1..].replace(':', "");
     let (hours, minutes) = match plain.len() {
         1 | 2 => (digits(&plain)?, 0),
-        4 => (digits(&plain[..2])?, digits(&plain[2..])?),
+        4 => (digits(plain.get(..2)?)?, digits(plain.get(2..)?)?),
         _ => return None,
     };
     (hours < 24 && minutes < 60).then_some(sign * (hours * 60 + minutes) * 60_000)
@@ -102,7 +105,7 @@ fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
 }
 
 /// Milliseconds of a duration such as `P1DT2H3M4.5S`, `PT-15M`, `-PT1H`.
-pub(crate) fn duration(text: &str) -> Result<i64, TimeError> {
+pub fn duration(text: &str) -> Result<i64, TimeError> {
     parse_duration(text.trim()).ok_or_else(|| TimeError::Duration { got: text.to_owned() })
 }
 
@@ -147,6 +150,22 @@ fn part(text: &mut &str, unit: char) -> Option<i64> {
         None => (1, number.strip_prefix('+').unwrap_or(number)),
     };
     Some(sign * seconds(number)?)
+}
+
+/// Milliseconds since 1970.
+pub fn now_ms() -> i64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+}
+
+/// Milliseconds since 1970 of a moment, or of a duration ago if it begins with a dash. Beside Kafka's spellings there are those that people
+/// type: `2024-01-01` is that day's beginning, `-1h` an hour ago.
+pub fn moment_or_ago(text: &str) -> Result<i64, TimeError> {
+    let Some(ago) = text.strip_prefix('-') else {
+        return moment(text).or_else(|error| moment(&format!("{text}T00:00")).map_err(|_| error));
+    };
+    let short = crate::units::duration_ms(ago).and_then(|ms| i64::try_from(ms).ok());
+    Ok(now_ms().saturating_sub(short.map_or_else(|| duration(ago), Ok)?))
 }
 
 #[cfg(test)]
@@ -199,5 +218,17 @@ mod tests {
         ] {
             assert_eq!(duration(text).ok(), expect, "{text}");
         }
+    }
+
+    #[test]
+    fn moments_as_people_type_them() {
+        assert_eq!(moment_or_ago("2024-01-01"), Ok(1_704_067_200_000));
+        assert_eq!(moment_or_ago("2024-01-01T00:00:00.000"), Ok(1_704_067_200_000));
+        for hour in ["-1h", "-PT1H", "-60m"] {
+            let moment = moment_or_ago(hour).expect(hour);
+            let ago = now_ms() - moment;
+            assert!((3_600_000..3_660_000).contains(&ago), "{hour}: {ago}");
+        }
+        assert!(["", "-", "-1x", "2024-13-01", "soon"].iter().all(|text| moment_or_ago(text).is_err()));
     }
 }

@@ -22,7 +22,7 @@ const SIZES: Units = &[
 ];
 
 /// The value of a setting as brokers take it: with a unit it becomes the number, anything else stays.
-pub(crate) fn plain(setting: &str, value: &str) -> String {
+pub fn plain(setting: &str, value: &str) -> String {
     let number = match setting.rsplit('.').next() {
         Some("ms") => times(value, TIMES_MS),
         Some("bytes") => times(value, SIZES),
@@ -32,7 +32,7 @@ pub(crate) fn plain(setting: &str, value: &str) -> String {
 }
 
 /// The same failure with the units, if a broker refused a value as no number.
-pub(crate) fn explain(failure: Failure) -> Failure {
+pub fn explain(failure: Failure) -> Failure {
     if !failure.message.contains("Not a number") {
         return failure;
     }
@@ -40,7 +40,7 @@ pub(crate) fn explain(failure: Failure) -> Failure {
 }
 
 /// Milliseconds of `90s`, `7d` and the like.
-pub(crate) fn duration_ms(text: &str) -> Option<u64> {
+pub fn duration_ms(text: &str) -> Option<u64> {
     times(text, TIMES_MS)
 }
 

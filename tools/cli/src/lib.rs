@@ -1,7 +1,6 @@
-//! The command line: a small Kafka client, and on it our own commands and the tools that Kafka users know by name.
+//! The command line: our own commands and the tools that Kafka users know by name, both built on the [`client`] crate.
 //!
-//! One source, two faces. A module an area (`topics`, `configs`, …) has the operations, our own face on them in its `mod.rs`, and
-//! Kafka's face in its `kafka.rs`, which prints what Kafka's tool prints. Standard output carries what was asked for,
+//! Each area (`topics`, `configs`, …) has our command in `own` and Kafka's tool in `kafka`. Standard output carries the result,
 //! standard error everything about it; [`exit`] has the codes.
 //!
 //! ```text
@@ -15,7 +14,6 @@
 pub mod acls;
 pub mod applet;
 pub mod brokers;
-pub mod client;
 pub mod cluster;
 pub mod command;
 pub mod complete;
@@ -23,30 +21,24 @@ pub mod completions;
 pub mod configs;
 pub mod console;
 pub mod elsewhere;
-pub mod exit;
-pub mod failure;
 pub mod groups;
 pub mod io;
-pub mod java;
 pub mod links;
 pub mod log_dirs;
 pub mod manuals;
 pub mod mirror;
 pub mod offsets;
 pub mod options;
-pub mod progress;
-pub mod properties;
+pub mod process;
 pub mod records;
 pub mod region;
-pub mod status;
-pub mod suggest;
 pub mod table;
-pub mod topic_filter;
 pub mod topics;
 pub mod transactions;
-mod units;
 pub mod usage;
 mod watch;
 
+pub use ::client::progress;
+pub use ::client::{self, exit, failure, java, lag as status, properties, suggest, topic_filter};
 pub use command::Command;
 pub use console::base64;

@@ -1,4 +1,4 @@
-//! Whether another process has exited, for commands that stop a node which they did not start. Signals are in `sys`.
+//! Whether another process has exited, for commands that stop a node which they did not start.
 
 use std::fs;
 
@@ -6,13 +6,13 @@ use std::fs;
 ///
 /// An exiting process loses its memory first, and with it `exe` and `cmdline` in `/proc`. It closes its files after that, and only
 /// then does each thread become a zombie. The main thread can be a zombie while the others still run.
-pub(crate) fn is_running(pid: i32) -> bool {
+pub fn is_running(pid: i32) -> bool {
     // A listing of `task` can skip threads while others exit, so they are counted instead.
     fs::read(format!("/proc/{pid}/stat")).is_ok_and(|stat| !has_exited(&stat))
 }
 
 /// Whether a process is running but has already lost its command line, by which it could be identified.
-pub(crate) fn is_exiting(pid: i32) -> bool {
+pub fn is_exiting(pid: i32) -> bool {
     fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line.is_empty()) && is_running(pid)
 }
 

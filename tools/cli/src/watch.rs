@@ -82,7 +82,7 @@ fn show(picture: &[u8], on_terminal: bool, is_document: bool, io: &mut Io<'_>) -
         io.out.write_all(CLEAR_BELOW)?;
     } else {
         if !is_document {
-            writeln!(io.out, "{}", crate::groups::moment_text(crate::groups::now_ms()))?;
+            writeln!(io.out, "{}", client::time::text(client::time::now_ms()))?;
         }
         io.out.write_all(picture)?;
     }

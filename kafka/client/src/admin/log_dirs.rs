@@ -1,13 +1,14 @@
 //! DescribeLogDirs, sent to every broker.
 
-use crate::client::{Client, Cluster, Error};
+use crate::{Client, Cluster, Error};
 use protocol::ErrorCode;
 use protocol::messages::DescribeLogDirsRequest;
 use protocol::messages::describe_log_dirs::DescribeLogDirsResult;
 
 /// One folder of one broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LogDir {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct LogDir {
     pub broker: i32,
     pub path: String,
     /// Why it cannot be used, if it cannot.
@@ -21,7 +22,8 @@ pub(crate) struct LogDir {
 
 /// One partition in a folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Replica {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Replica {
     pub topic: String,
     pub partition: i32,
     pub size_bytes: i64,
@@ -32,7 +34,7 @@ pub(crate) struct Replica {
 }
 
 /// The folders of the brokers, in the brokers' order; only replicas of `topics`, if any is named.
-pub(crate) fn read(client: &mut Client, brokers: &[i32], topics: &[String]) -> Result<Vec<LogDir>, Error> {
+pub fn read(client: &mut Client, brokers: &[i32], topics: &[String]) -> Result<Vec<LogDir>, Error> {
     let mut dirs = Vec::new();
     for &broker in brokers {
         let answer = client.broker(broker, &DescribeLogDirsRequest { topics: None })?;
@@ -45,7 +47,7 @@ pub(crate) fn read(client: &mut Client, brokers: &[i32], topics: &[String]) -> R
 }
 
 /// Brokers that were asked for and are not there.
-pub(super) fn missing(cluster: &Cluster, wanted: &[i32]) -> Vec<i32> {
+pub fn missing(cluster: &Cluster, wanted: &[i32]) -> Vec<i32> {
     let lives = |id: &i32| cluster.brokers.iter().any(|broker| broker.id == *id);
     wanted.iter().copied().filter(|id| !lives(id)).collect()
 }

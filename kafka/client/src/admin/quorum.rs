@@ -1,6 +1,6 @@
 //! What the leader of the metadata log says of its voters and observers: DescribeQuorum.
 
-use crate::client::{Address, Error};
+use crate::{Address, Error};
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 use protocol::messages::describe_quorum::{PartitionData, PartitionState, ReplicaState, TopicData};
@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 
 /// The quorum at one moment.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Quorum {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Quorum {
     pub leader: ReplicaState,
     pub epoch: i32,
     pub high_watermark: i64,
@@ -20,13 +21,14 @@ pub(super) struct Quorum {
     pub listeners: BTreeMap<i32, Vec<(String, Address)>>,
 }
 
-pub(super) fn request() -> DescribeQuorumRequest<'static> {
+/// The request for the metadata log.
+pub fn request() -> DescribeQuorumRequest<'static> {
     let partitions = vec![PartitionData { partition_index: 0 }];
     DescribeQuorumRequest { topics: vec![TopicData { topic_name: "__cluster_metadata".into(), partitions }] }
 }
 
 /// The error of an answer, wherever it stands.
-pub(super) fn code(response: &DescribeQuorumResponse<'_>) -> i16 {
+pub fn code(response: &DescribeQuorumResponse<'_>) -> i16 {
     log(response).filter(|_| response.error_code == 0).map_or(response.error_code, |log| log.error_code)
 }
 
@@ -35,7 +37,8 @@ fn log<'r, 'a>(response: &'r DescribeQuorumResponse<'a>) -> Option<&'r Partition
 }
 
 impl Quorum {
-    pub(super) fn new(response: &DescribeQuorumResponse<'_>) -> Result<Self, Error> {
+    /// Reads a response; fails if it names no leader.
+    pub fn new(response: &DescribeQuorumResponse<'_>) -> Result<Self, Error> {
         let what = || "the quorum".to_owned();
         let messages = [response.error_message.as_deref(), log(response).and_then(|log| log.error_message.as_deref())];
         Error::check(code(response), messages.into_iter().flatten().find(|text| !text.is_empty()), what)?;
@@ -57,12 +60,12 @@ impl Quorum {
     }
 
     /// Records that the leader has and a replica has not.
-    pub(super) fn lag(&self, replica: &ReplicaState) -> i64 {
+    pub fn lag(&self, replica: &ReplicaState) -> i64 {
         self.leader.log_end_offset.saturating_sub(replica.log_end_offset)
     }
 
     /// How long ago a moment was by the leader's clock; none for one that never was.
-    pub(super) fn age_ms(&self, timestamp: i64) -> Option<i64> {
+    pub fn age_ms(&self, timestamp: i64) -> Option<i64> {
         let now = self.leader.last_caught_up_timestamp;
         (now >= 0 && timestamp >= 0).then(|| now - timestamp)
     }

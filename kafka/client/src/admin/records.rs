@@ -1,21 +1,30 @@
 //! DeleteRecords, sent to each partition's leader.
 
-use super::plan::Until;
-use crate::client::{Client, Cluster, Error, Topics};
+use crate::{Client, Cluster, Error, Topics};
 use protocol::messages::DeleteRecordsRequest;
 use protocol::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
 use std::collections::BTreeMap;
 
+/// A partition, and the offset that becomes its first. −1 stands for its end.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names are Kafka's terms")]
+pub struct Until {
+    pub topic: String,
+    pub partition: i32,
+    pub offset: i64,
+}
+
 /// A partition with its first offset afterwards, or why it has not changed.
 #[derive(Debug)]
-pub(crate) struct Purged {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Purged {
     pub topic: String,
     pub partition: i32,
     pub result: Result<i64, Error>,
 }
 
 /// Deletes what lies before the offsets. A partition that fails fails alone.
-pub(crate) fn purge(client: &mut Client, plan: &[Until]) -> Result<Vec<Purged>, Error> {
+pub fn purge(client: &mut Client, plan: &[Until]) -> Result<Vec<Purged>, Error> {
     let mut names: Vec<&str> = plan.iter().map(|until| until.topic.as_str()).collect();
     names.sort_unstable();
     names.dedup();

@@ -9,7 +9,7 @@ pub(crate) type Place = (String, i32);
 
 /// A strategy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Assignor {
+pub enum Assignor {
     /// Of each topic, every member gets neighbouring partitions.
     Range,
     /// All partitions in turn.
@@ -35,7 +35,7 @@ pub(crate) type Assignment = BTreeMap<String, Vec<Place>>;
 
 impl Assignor {
     /// The name on the wire.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Assignor::Range => "range",
             Assignor::RoundRobin => "roundrobin",
@@ -44,7 +44,7 @@ impl Assignor {
     }
 
     /// By the name on the wire, or that of Kafka's class.
-    pub(crate) fn by_name(name: &str) -> Option<Self> {
+    pub fn by_name(name: &str) -> Option<Self> {
         let class = name.trim().rsplit('.').next().unwrap_or_default();
         let all = [Assignor::Range, Assignor::RoundRobin, Assignor::CooperativeSticky];
         let classes = ["RangeAssignor", "RoundRobinAssignor", "CooperativeStickyAssignor"];

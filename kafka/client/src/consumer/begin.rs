@@ -1,9 +1,9 @@
 //! Where partitions begin and where to stop: what is committed, what was asked for, what is left.
 
+use super::assign::Place;
 use super::{Bound, Consumer, Position, Reset};
-use crate::client::{At, Error, Topics};
-use crate::console::assign::Place;
 use crate::failure::Failure;
+use crate::{At, Error, Topics};
 use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 
@@ -69,7 +69,7 @@ impl Consumer<'_> {
     pub(super) fn committed_of(&mut self, places: &[Place]) -> Result<BTreeMap<Place, i64>, Failure> {
         let Some(settings) = &self.plan.group else { return Ok(BTreeMap::new()) };
         let group = settings.group.clone();
-        Ok(crate::groups::committed_offsets(&mut self.client, &group, places)?)
+        Ok(crate::admin::groups::read::committed_offsets(&mut self.client, &group, places)?)
     }
 
     /// The offset of each partition that a bound stands for; a time that no record has reached is the end.

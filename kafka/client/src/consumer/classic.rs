@@ -2,7 +2,7 @@
 
 use super::assign::{Assignor, Place, Subscriber};
 use super::member::{Beat, GroupSettings, Link, Protocol, Shared};
-use crate::client::{Client, Error, Topics};
+use crate::{Client, Error, Topics};
 use protocol::btree::CollectBTree;
 use protocol::messages::consumer_protocol::TopicPartition;
 use protocol::messages::join_group::{JoinGroupRequestProtocol, JoinGroupResponse};
@@ -115,7 +115,7 @@ impl Classic {
         let answer = link.client.broker_within(coordinator, &request, within)?;
         let response = answer.read();
         self.verify(response.error_code, "syncing its assignment")?;
-        Ok(crate::groups::assigned(&response.assignment))
+        Ok(crate::admin::groups::read::assigned(&response.assignment))
     }
 
     /// Sorts errors into those after which another attempt may work and those that are final.
@@ -315,6 +315,6 @@ mod tests {
         let expect: Vec<u8> = text.chars().map(|c| u8::try_from(u32::from(c)).expect("latin")).collect();
         assert_eq!(subscription(&["abc".to_owned()], &[], -1), expect);
         let places: Vec<Place> = (0..3).map(|partition| ("abc".to_owned(), partition)).collect();
-        assert_eq!(crate::groups::assigned(&share(&places)), places);
+        assert_eq!(crate::admin::groups::read::assigned(&share(&places)), places);
     }
 }

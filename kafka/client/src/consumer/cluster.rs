@@ -1,9 +1,9 @@
 //! Which topics and partitions there are, looked at again and again: leaders move, topics come and grow.
 
+use super::assign::Place;
 use super::{Consumer, MISSING_TOPIC_AGE, PAUSE, Source};
-use crate::client::{Cluster, Error, Topics};
-use crate::console::assign::Place;
 use crate::failure::Failure;
+use crate::{Cluster, Error, Topics};
 use protocol::ErrorCode;
 use std::time::Instant;
 

@@ -1,7 +1,8 @@
 //! What a fetch brought, as records: batches checked, unpacked, without what was asked to be left out; handed out where they lie.
 
-use super::record::Consumed;
-use crate::client::Fetched;
+use crate::Fetched;
+use crate::failure::Failure;
+use crate::record::Consumed;
 use protocol::batch::{BatchError, BatchView, ControlRecord, Limits, TimestampType, iter_batches};
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -118,6 +119,39 @@ impl Chunk {
             *at += batch.size_bytes();
         }
         Ok(true)
+    }
+}
+
+/// Hands the records of what was fetched from offset `from` on to `take`; the offset to go on at.
+pub fn each_record(fetched: Fetched, from: i64, mut take: impl FnMut(&Consumed<'_>)) -> Result<i64, Failure> {
+    if let Some(error) = fetched.error {
+        return Err(error.into());
+    }
+    let wrong = |error: EachError<Failure>| Failure::failed(error.to_string());
+    let mut chunk = Chunk::open(fetched, from).map_err(|error| wrong(error.into()))?;
+    let each = chunk.each(|record| {
+        take(record);
+        Ok(Flow::Go)
+    });
+    each.map_err(wrong)?;
+    Ok(chunk.next())
+}
+
+/// Passes each record of one batch to `take`.
+pub fn each_in_batch(
+    batch: &BatchView<'_>,
+    topic: &str,
+    partition: i32,
+    mut take: impl FnMut(&Consumed<'_>),
+) -> Result<(), Failure> {
+    let place = (topic.to_owned(), partition);
+    let mut take = |record: &Consumed<'_>| {
+        take(record);
+        Ok::<_, std::convert::Infallible>(Flow::Go)
+    };
+    match each_of(batch, &place, &mut 0, &mut HashSet::new(), &mut take) {
+        Ok(_) => Ok(()),
+        Err(Stopped::Damaged(cause)) => Err(Failure::failed(damaged(&place, batch.base_offset(), cause).to_string())),
     }
 }
 

@@ -1,10 +1,10 @@
 //! Fetching from leaders, ahead of what is printed, and what to do when one does not give what was asked for.
 
+use super::assign::Place;
+use super::decode::Chunk;
 use super::{Consumer, PAUSE, Reset, STEP};
-use crate::client::{Error, FetchFrom, FetchLimits, Fetched, Isolation, Pipe, await_any, fetch_request};
-use crate::console::assign::Place;
-use crate::console::decode::Chunk;
 use crate::failure::Failure;
+use crate::{Error, FetchFrom, FetchLimits, Fetched, Isolation, Pipe, await_any, fetch_request};
 use protocol::ErrorCode;
 use protocol::messages::FetchRequest;
 use std::collections::BTreeMap;

@@ -1,8 +1,8 @@
 //! The consumer as a member of a group: what it takes over and gives up, and what it commits.
 
+use super::assign::{Assignor, Place};
+use super::member::{Event, Member};
 use super::{Consumer, PAUSE, Position};
-use crate::console::assign::{Assignor, Place};
-use crate::console::member::{Event, Member};
 use crate::failure::Failure;
 use protocol::btree::CollectBTree;
 use std::collections::BTreeSet;

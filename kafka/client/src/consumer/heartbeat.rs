@@ -2,7 +2,7 @@
 
 use super::assign::Place;
 use super::member::{Beat, GroupSettings, Link, Protocol, Shared};
-use crate::client::{Client, Error, Topics};
+use crate::{Client, Error, Topics};
 use protocol::messages::ConsumerGroupHeartbeatRequest;
 use protocol::messages::consumer_group_heartbeat::{Assignment, TopicPartitions};
 use protocol::{ErrorCode, Uuid};

@@ -14,7 +14,7 @@
 use super::assign::{Assignor, Place};
 use super::classic::Classic;
 use super::heartbeat::Modern;
-use crate::client::{Client, CoordinatorKind, Error, Settings};
+use crate::{Client, CoordinatorKind, Error, Settings};
 use protocol::ErrorCode;
 use protocol::messages::OffsetCommitRequest;
 use protocol::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -27,20 +27,21 @@ use std::time::{Duration, Instant};
 
 /// How to be a member.
 #[derive(Clone, Debug)]
-pub(crate) struct GroupSettings {
-    pub(crate) group: String,
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct GroupSettings {
+    pub group: String,
     /// Makes it a static member.
-    pub(crate) instance: Option<String>,
+    pub instance: Option<String>,
     /// `group.protocol=consumer`.
-    pub(crate) is_modern: bool,
+    pub is_modern: bool,
     /// The broker's assignor, of the modern protocol.
-    pub(crate) remote_assignor: Option<String>,
+    pub remote_assignor: Option<String>,
     /// The members' strategies, the preferred one first.
-    pub(crate) assignors: Vec<Assignor>,
-    pub(crate) session_timeout: Duration,
-    pub(crate) heartbeat_interval: Duration,
+    pub assignors: Vec<Assignor>,
+    pub session_timeout: Duration,
+    pub heartbeat_interval: Duration,
     /// How long a rebalance waits for this member, and how long the consumer may not ask for anything.
-    pub(crate) max_poll_interval: Duration,
+    pub max_poll_interval: Duration,
 }
 
 /// What the consumer asks of the thread.

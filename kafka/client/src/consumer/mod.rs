@@ -1,28 +1,37 @@
 //! Reading records: which partitions, from where, until when; as a member of a group or alone. What becomes of a record is the
 //! caller's business.
 
+mod assign;
 mod begin;
+mod classic;
 mod cluster;
+mod decode;
 mod fetch;
 mod group;
+mod heartbeat;
+mod member;
 mod stalls;
 
+pub use self::assign::Assignor;
+pub use self::decode::{each_in_batch, each_record};
+pub use self::member::GroupSettings;
+
+use self::assign::Place;
+use self::decode::{Chunk, EachError, Flow};
 use self::fetch::Fetcher;
+use self::member::Member;
 use self::stalls::Stalls;
-use super::assign::Place;
-use super::decode::{Chunk, EachError, Flow};
-use super::interrupt::Interrupt;
-use super::member::{GroupSettings, Member};
 use super::record::Consumed;
-use crate::client::{At, Client, Cluster, CoordinatorKind, FetchLimits};
 use crate::failure::Failure;
 use crate::topic_filter::TopicFilter;
+use crate::{At, Client, Cluster, CoordinatorKind, FetchLimits};
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// Which records.
 #[derive(Clone, Debug)]
-pub(crate) enum Source {
+pub enum Source {
     /// Everything of these topics.
     Topics(Vec<String>),
     /// Everything of the topics that match, also of those that come later.
@@ -33,7 +42,8 @@ pub(crate) enum Source {
 
 /// Where to begin where nothing is committed, or what was asked for is not there any more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reset {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub enum Reset {
     Earliest,
     Latest,
     /// Fail rather than guess.
@@ -42,7 +52,8 @@ pub(crate) enum Reset {
 
 /// A bound of what is read, in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Bound {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub enum Bound {
     At(At),
     Offset(i64),
     /// So many records behind the beginning.
@@ -53,31 +64,32 @@ pub(crate) enum Bound {
 
 /// See the module.
 #[derive(Clone, Debug)]
-pub(crate) struct Plan {
-    pub(crate) source: Source,
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Plan {
+    pub source: Source,
     /// Where partitions that are read without a group begin; otherwise as `reset` says.
-    pub(crate) from: Option<Bound>,
+    pub from: Option<Bound>,
     /// Before which offset to stop.
-    pub(crate) until: Option<Bound>,
-    pub(crate) reset: Reset,
+    pub until: Option<Bound>,
+    pub reset: Reset,
     /// How the user asks for what is there already, if he may not know that a new group begins behind it.
-    pub(crate) all: Option<&'static str>,
-    pub(crate) group: Option<GroupSettings>,
+    pub all: Option<&'static str>,
+    pub group: Option<GroupSettings>,
     /// How often to commit; none for never.
-    pub(crate) auto_commit: Option<Duration>,
-    pub(crate) limits: FetchLimits,
-    pub(crate) max_messages: Option<u64>,
+    pub auto_commit: Option<Duration>,
+    pub limits: FetchLimits,
+    pub max_messages: Option<u64>,
     /// How long to wait for a record before that is the end.
-    pub(crate) timeout: Option<Duration>,
+    pub timeout: Option<Duration>,
     /// Whether it is a failure if a partition cannot be read at that timeout.
-    pub(crate) fails_if_stalled: bool,
-    pub(crate) metadata_max_age: Duration,
+    pub fails_if_stalled: bool,
+    pub metadata_max_age: Duration,
     /// Whether a missing topic is asked for in a way that creates it.
-    pub(crate) auto_create: bool,
+    pub auto_create: bool,
 }
 
 /// What takes the records.
-pub(crate) trait Sink {
+pub trait Sink {
     /// A record. `Ok(false)` for one that is enough.
     fn take(&mut self, record: &Consumed<'_>) -> Result<bool, Failure>;
     /// Nothing else is there right now: what was taken shall be seen. `Ok(false)` where nobody looks any more.
@@ -101,8 +113,8 @@ struct Position {
     until: Option<i64>,
 }
 
-/// Reads until the plan's end, an interrupt, or a failure.
-pub(crate) fn run(client: Client, plan: Plan, interrupt: &Interrupt, sink: &mut dyn Sink) -> Result<(), Failure> {
+/// Reads until the plan's end, a failure, or until `interrupt` is set.
+pub fn run(client: Client, plan: Plan, interrupt: &AtomicBool, sink: &mut dyn Sink) -> Result<(), Failure> {
     let member = plan.group.clone().map(|settings| Member::start(settings, client.settings().clone()));
     let cluster =
         Cluster { id: None, controller: -1, brokers: vec![], topics: vec![], as_answered: vec![], failed: vec![] };
@@ -135,7 +147,7 @@ pub(crate) fn run(client: Client, plan: Plan, interrupt: &Interrupt, sink: &mut 
 struct Consumer<'a> {
     client: Client,
     plan: Plan,
-    interrupt: &'a Interrupt,
+    interrupt: &'a AtomicBool,
     sink: &'a mut dyn Sink,
     member: Option<Member>,
     cluster: Cluster,
@@ -171,7 +183,7 @@ const MISSING_TOPIC_AGE: Duration = Duration::from_secs(1);
 impl Consumer<'_> {
     fn consume(&mut self) -> Result<(), Failure> {
         let mut last = Instant::now();
-        while !self.interrupt.is_asked() && !self.is_done() {
+        while !self.interrupt.load(Ordering::Relaxed) && !self.is_done() {
             self.follow_group()?;
             if !self.queue.is_empty() {
                 last = Instant::now();
@@ -234,7 +246,7 @@ impl Consumer<'_> {
             position.next = record.offset + 1;
             *taken += 1;
             is_enough = !sink.take(record)?;
-            let is_last = is_enough || *taken >= end || interrupt.is_asked();
+            let is_last = is_enough || *taken >= end || interrupt.load(Ordering::Relaxed);
             Ok(if is_last { Flow::Stop } else { Flow::Go })
         });
         let is_ended = is_ended.map_err(|error| match error {
@@ -266,7 +278,7 @@ impl Consumer<'_> {
         // The thread waits for a rebalance that others hold up: leave in its stead.
         if let Some(settings) = settings.filter(|s| !id.is_empty() && s.instance.is_none() && !s.is_modern) {
             let coordinator = self.client.coordinator(CoordinatorKind::Group, &settings.group)?;
-            super::classic::leave(&mut self.client, coordinator, &settings.group, &id)?;
+            classic::leave(&mut self.client, coordinator, &settings.group, &id)?;
         }
         flushed
     }

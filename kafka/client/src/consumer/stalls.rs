@@ -1,6 +1,6 @@
 //! Telling the user about partitions that cannot be read. The consumer keeps retrying, since a failover or a repair may help.
 
-use crate::console::assign::Place;
+use super::assign::Place;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 

@@ -5,23 +5,23 @@ use super::window::Partition;
 
 /// What is said of a whole group.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct GroupVerdict {
+pub struct GroupVerdict {
     /// OK, WARN or ERR.
-    pub(crate) status: Status,
+    pub status: Status,
     /// The share of its partitions whose window is full.
-    pub(crate) complete: f32,
+    pub complete: f32,
     /// Records that wait, over all partitions.
-    pub(crate) total_lag: u64,
+    pub total_lag: u64,
     /// The partition with the most of them: the first such one.
-    pub(crate) max_lag: Option<(String, i32)>,
+    pub max_lag: Option<(String, i32)>,
     /// Every partition in the order in which they came.
-    pub(crate) partitions: Vec<(String, i32, Verdict)>,
+    pub partitions: Vec<(String, i32, Verdict)>,
 }
 
 /// Judges partitions, which the caller has in the order of their topics and numbers.
 #[must_use]
 #[expect(clippy::cast_precision_loss, reason = "a share of a count of partitions")]
-pub(crate) fn judge_group(partitions: &[(String, i32, Partition)], now_ms: i64, tolerance: Tolerance) -> GroupVerdict {
+pub fn judge_group(partitions: &[(String, i32, Partition)], now_ms: i64, tolerance: Tolerance) -> GroupVerdict {
     let verdicts: Vec<_> = partitions
         .iter()
         .map(|(topic, number, partition)| (topic.clone(), *number, judge(partition, now_ms, tolerance)))
@@ -46,7 +46,7 @@ pub(crate) fn judge_group(partitions: &[(String, i32, Partition)], now_ms: i64, 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::status::window::{Commit, Window};
+    use crate::lag::window::{Commit, Window};
 
     fn partition(slots: usize, commits: &[(i64, i64, u64)], current_lag: u64) -> Partition {
         let mut window = Window::new(slots, 0);

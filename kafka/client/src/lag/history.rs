@@ -1,7 +1,7 @@
 //! Commits out of the records of `__consumer_offsets`: which belong to a group, and in which order.
 
 use super::window::{Commit, Window};
-use crate::client::Fetched;
+use crate::Fetched;
 use crate::failure::Failure;
 use protocol::Reader;
 use protocol::batch::{BatchError, ControlRecord, Limits, iter_batches};

@@ -9,12 +9,13 @@
 //! __consumer_offsets ─► history ─► window ─┐
 //! ListOffsets at those times ──────────────┴► rules ─► verdict ─► group
 //! ```
-//! Here is no connection: what is read comes in as values. The command that reads and prints is [`crate::groups`].
+//! Only [`verdict`] uses a connection; the other modules take values.
 
-pub(crate) mod group;
+mod group;
 pub mod history;
 pub mod rules;
+pub mod verdict;
 pub mod window;
 
-pub(crate) use group::{GroupVerdict, judge_group};
+pub use group::{GroupVerdict, judge_group};
 pub use window::{Commit, Partition, Window};

@@ -2,7 +2,7 @@
 //! with what each rule says of them; and what the reasons read like.
 
 use super::*;
-use crate::status::window::Window;
+use crate::lag::window::Window;
 
 /// What each rule says by itself, and the verdict of all in order.
 struct Expect {

@@ -1,15 +1,15 @@
 //! The verdict over a group out of what the cluster remembers: commits from `__consumer_offsets`, and the ends of logs at
-//! those moments from the records' timestamps. The rules are in [`status`](crate::status).
+//! those moments from the records' timestamps. The rules are in [`rules`](super::rules).
 //!
 //! A moment's end is the offset of the first record at or after it. Where producers give the timestamps, it is as good as
 //! their clocks.
 
-use super::plan::Place;
-use super::{lag, read, reset};
-use crate::client::{At, Client, Cluster, Error, FetchFrom, FetchLimits, Isolation};
+use super::history::{self, Commits, History};
+use super::{Partition, Window};
+use crate::admin::groups::plan::Place;
+use crate::admin::groups::{lag, read, reset};
 use crate::failure::Failure;
-use crate::status::history::{self, Commits, History};
-use crate::status::{Partition, Window};
+use crate::{At, Client, Cluster, Error, FetchFrom, FetchLimits, Isolation};
 use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,17 +23,17 @@ const LOOK_MAX: i64 = 2_000_000;
 
 /// How to look.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Span {
+pub struct Span {
     /// Commits of a partition that count, and intervals that the log's end is looked at.
-    pub(crate) slots: usize,
+    pub slots: usize,
     /// The time between two looks at the end of a log.
-    pub(crate) interval: Duration,
+    pub interval: Duration,
     /// Commits that follow each other more closely count as one.
-    pub(crate) min_distance: Duration,
+    pub min_distance: Duration,
 }
 
 /// The partitions of a group with their windows, in order. Those that exist and do not tell their end are added to `silent`.
-pub(crate) fn partitions(
+pub fn partitions(
     client: &mut Client,
     group: &str,
     span: Span,

@@ -12,9 +12,9 @@
 use super::batch::{Batch, Flight, State};
 use super::trouble::{Remedy, Trouble};
 use super::{ProducerSettings, Tally};
-use crate::console::reader::Typed;
 use crate::exit::Exit;
 use crate::failure::Failure;
+use crate::record::Typed;
 use protocol::batch::BatchBuilder;
 use std::collections::VecDeque;
 use std::time::Instant;

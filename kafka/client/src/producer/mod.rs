@@ -7,25 +7,28 @@
 //!                   └──────────────── pump(): answers, deadlines ────────────────┘
 //! ```
 //!
-//! Nobody waits in here but in [`Producer::wait`]; how records are read is in [`typing`](super::typing).
+//! Nobody waits in here but in [`Producer::wait`].
 
 mod batch;
 mod lane;
+mod partition;
 #[cfg(test)]
 mod tests;
 mod transaction;
 mod trouble;
 mod wire;
 
-pub(crate) use self::transaction::{Decision, TransactionSettings};
+pub use self::partition::for_key;
+pub use self::transaction::{Decision, TransactionSettings};
 
 use self::lane::{Identity, Lane};
+use self::partition::Sticky;
 use self::transaction::Transactions;
 use self::wire::Wire;
-use super::partition::{self, Sticky};
-use super::reader::Typed;
-use crate::client::{Client, Cluster, Error, Topic, Topics};
 use crate::failure::Failure;
+use crate::record::Typed;
+use crate::time::now_ms;
+use crate::{Client, Cluster, Error, Topic, Topics};
 use protocol::compress::Codec;
 use protocol::messages::InitProducerIdRequest;
 use protocol::{ApiKey, ErrorCode, Uuid};
@@ -35,35 +38,36 @@ use std::time::{Duration, Instant};
 
 /// How to write.
 #[derive(Clone, Debug)]
-pub(crate) struct ProducerSettings {
-    pub(crate) topic: String,
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct ProducerSettings {
+    pub topic: String,
     /// All records go here, if it is set.
-    pub(crate) partition: Option<i32>,
+    pub partition: Option<i32>,
     /// −1 for all, 1, or 0.
-    pub(crate) acks: i16,
-    pub(crate) codec: Codec,
+    pub acks: i16,
+    pub codec: Codec,
     /// Bytes of a batch, before compression.
-    pub(crate) batch_size: usize,
+    pub batch_size: usize,
     /// How long a record waits for others.
-    pub(crate) linger: Duration,
-    pub(crate) retries: u32,
-    pub(crate) retry_backoff: Duration,
-    pub(crate) request_timeout: Duration,
+    pub linger: Duration,
+    pub retries: u32,
+    pub retry_backoff: Duration,
+    pub request_timeout: Duration,
     /// Within which a batch is written, retries included, or given up.
-    pub(crate) delivery_timeout: Duration,
+    pub delivery_timeout: Duration,
     /// How long to wait for the topic.
-    pub(crate) max_block: Duration,
-    pub(crate) metadata_max_age: Duration,
-    pub(crate) max_request_size: usize,
+    pub max_block: Duration,
+    pub metadata_max_age: Duration,
+    pub max_request_size: usize,
     /// Bytes that may wait here; reading stops until there is room.
-    pub(crate) buffer_memory: usize,
+    pub buffer_memory: usize,
     /// Requests on their way to one leader.
-    pub(crate) in_flight_max: usize,
-    pub(crate) idempotent: bool,
+    pub in_flight_max: usize,
+    pub idempotent: bool,
     /// Each record by itself, acknowledged before the next is read.
-    pub(crate) sync: bool,
+    pub sync: bool,
     /// Requires `idempotent`, and calls of [`Producer::end_transaction`].
-    pub(crate) transaction: Option<TransactionSettings>,
+    pub transaction: Option<TransactionSettings>,
 }
 
 /// How long a broker may take to create a topic that is asked for.
@@ -80,7 +84,7 @@ struct Tally {
 }
 
 /// See the module.
-pub(crate) struct Producer {
+pub struct Producer {
     client: Client,
     settings: ProducerSettings,
     /// Without partitions as long as it does not exist.
@@ -103,7 +107,7 @@ pub(crate) struct Producer {
 
 impl Producer {
     /// Looks for the topic. One that is missing is not made before there is something to write: see [`prepare`](Self::prepare).
-    pub(crate) fn start(mut client: Client, mut settings: ProducerSettings) -> Result<Self, Failure> {
+    pub fn start(mut client: Client, mut settings: ProducerSettings) -> Result<Self, Failure> {
         // No kernel goes on sending over QUIC once this process has ended: only an answer says that records have left.
         if settings.acks == 0 && client.settings().quic.is_some() {
             settings.acks = 1;
@@ -111,7 +115,7 @@ impl Producer {
         let name = settings.topic.clone();
         let cluster = client.metadata(Topics::Named(&[&name]))?;
         let is_missing = cluster.is_missing(&name);
-        if is_missing && crate::configs::makes_topics(&mut client, &cluster) == Some(false) {
+        if is_missing && crate::admin::configs::resource::makes_topics(&mut client, &cluster) == Some(false) {
             return Err(not_made(&mut client, &name));
         }
         let seed = u64::from(std::process::id()) ^ u64::try_from(now_ms()).unwrap_or(1);
@@ -139,7 +143,7 @@ impl Producer {
 
     /// Makes the topic if it is missing, which must be done before the first record is given. Who makes one that another was meant for is
     /// told.
-    pub(crate) fn prepare(&mut self) -> Result<(), Failure> {
+    pub fn prepare(&mut self) -> Result<(), Failure> {
         if !self.topic.partitions.is_empty() {
             return Ok(());
         }
@@ -171,47 +175,47 @@ impl Producer {
     }
 
     /// Records that were acknowledged; with `acks=0`, sent.
-    pub(crate) fn written(&self) -> u64 {
+    pub fn written(&self) -> u64 {
         self.tally.written
     }
 
     /// How many records each partition has written since the last call.
-    pub(crate) fn take_written(&mut self) -> impl Iterator<Item = (i32, u64)> {
+    pub fn take_written(&mut self) -> impl Iterator<Item = (i32, u64)> {
         self.lanes.iter_mut().map(|(partition, lane)| (*partition, lane.take_written()))
     }
 
     /// What was not written since this was last asked, in words.
-    pub(crate) fn take_lost(&mut self) -> Vec<(u64, Failure)> {
+    pub fn take_lost(&mut self) -> Vec<(u64, Failure)> {
         std::mem::take(&mut self.tally.lost)
     }
 
     /// What the user should know and is no failure yet.
-    pub(crate) fn take_notices(&mut self) -> Vec<String> {
+    pub fn take_notices(&mut self) -> Vec<String> {
         std::mem::take(&mut self.notices)
     }
 
     /// Whether another record may be given.
-    pub(crate) fn has_room(&self) -> bool {
+    pub fn has_room(&self) -> bool {
         if self.settings.sync { self.is_idle() } else { self.held < self.settings.buffer_memory }
     }
 
     /// Whether everything that was given was written or given up.
-    pub(crate) fn is_idle(&self) -> bool {
+    pub fn is_idle(&self) -> bool {
         self.lanes.values().all(Lane::is_empty) && self.wire.is_idle()
     }
 
     /// Records that are neither written nor given up.
-    pub(crate) fn waiting(&self) -> u64 {
+    pub fn waiting(&self) -> u64 {
         self.lanes.values().map(Lane::waiting).sum()
     }
 
     /// Why some of that was not written yet, if it was tried.
-    pub(crate) fn trouble(&self) -> Option<&Failure> {
+    pub fn trouble(&self) -> Option<&Failure> {
         self.lanes.values().find_map(Lane::trouble)
     }
 
     /// Counts everything that was not acknowledged as lost. Some of it may have been written.
-    pub(crate) fn give_up(&mut self) {
+    pub fn give_up(&mut self) {
         let waiting = self.waiting();
         self.lanes.clear();
         if waiting > 0 {
@@ -220,17 +224,17 @@ impl Producer {
     }
 
     /// The longest line that can become a record.
-    pub(crate) fn record_bytes_max(&self) -> usize {
+    pub fn record_bytes_max(&self) -> usize {
         self.settings.max_request_size
     }
 
     /// Takes a record, which goes with others. One that is too large is lost, with those behind it unharmed.
-    pub(crate) fn send(&mut self, record: &Typed<'_>, timestamp_ms: Option<i64>) {
+    pub fn send(&mut self, record: &Typed<'_>, timestamp_ms: Option<i64>) {
         self.place(record, timestamp_ms);
     }
 
     /// [`send`](Self::send), which returns the record's partition unless the record is lost at once.
-    pub(crate) fn place(&mut self, record: &Typed<'_>, timestamp_ms: Option<i64>) -> Option<i32> {
+    pub fn place(&mut self, record: &Typed<'_>, timestamp_ms: Option<i64>) -> Option<i32> {
         let size = record.size_bytes();
         if size > self.settings.max_request_size {
             self.too_large(size as u64, None);
@@ -261,7 +265,7 @@ impl Producer {
     }
 
     /// Ends the open transaction, if any. A commit must wait until the producer is idle and has lost nothing.
-    pub(crate) fn end_transaction(&mut self, decision: Decision) -> Result<(), Failure> {
+    pub fn end_transaction(&mut self, decision: Decision) -> Result<(), Failure> {
         assert!(decision == Decision::Abort || self.is_idle(), "a commit with unacknowledged records");
         let Some(transactions) = &mut self.transactions else { return Ok(()) };
         transactions.end(&mut self.client, decision)?;
@@ -274,7 +278,7 @@ impl Producer {
     }
 
     /// Notes a record that is larger than a request may be, with its line if it has one.
-    pub(crate) fn too_large(&mut self, bytes: u64, line: Option<u64>) {
+    pub fn too_large(&mut self, bytes: u64, line: Option<u64>) {
         let max = self.settings.max_request_size;
         let place = line.map_or_else(String::new, |line| format!("line {line}: "));
         let text = format!("{place}a record of {bytes} bytes is larger than max.request.size, {max} bytes");
@@ -283,13 +287,13 @@ impl Producer {
     }
 
     /// Ends all batches, so that they are sent whatever the linger.
-    pub(crate) fn complete(&mut self) {
+    pub fn complete(&mut self) {
         self.lanes.values_mut().for_each(|lane| lane.complete());
         self.pump();
     }
 
     /// Does what can be done without waiting: answers, deadlines, sending.
-    pub(crate) fn pump(&mut self) {
+    pub fn pump(&mut self) {
         let now = Instant::now();
         for lane in self.lanes.values_mut() {
             if lane.complete_if_due(now, &self.settings) {
@@ -309,7 +313,7 @@ impl Producer {
     }
 
     /// Waits until [`pump`](Self::pump) has something to do or the input can be read, which is the answer.
-    pub(crate) fn wait(&self, input: Option<BorrowedFd<'_>>, at_most: Duration) -> bool {
+    pub fn wait(&self, input: Option<BorrowedFd<'_>>, at_most: Duration) -> bool {
         let lanes = self.lanes.values().filter_map(|lane| lane.deadline(&self.settings));
         let until = lanes.chain(self.wire.deadline()).min();
         let within = until.map_or(at_most, |until| until.saturating_duration_since(Instant::now()).min(at_most));
@@ -375,10 +379,6 @@ fn identify(client: &mut Client) -> Result<Identity, Error> {
         Error::check(response.error_code, None, || "a producer id".to_owned())?;
         Ok(Identity { id: response.producer_id, epoch: response.producer_epoch })
     })
-}
-
-fn now_ms() -> i64 {
-    crate::groups::now_ms()
 }
 
 /// What to say of a missing topic on a broker that makes none by itself.

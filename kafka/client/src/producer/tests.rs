@@ -5,9 +5,9 @@ use super::batch::Flight;
 use super::lane::{Identity, Lane};
 use super::trouble::Trouble;
 use super::{Producer, ProducerSettings, Tally};
-use crate::client::fake::{self, Asked, Peer};
-use crate::client::{Client, Error, Settings};
-use crate::console::reader::Typed;
+use crate::fake::{self, Asked, Peer};
+use crate::record::Typed;
+use crate::{Client, Error, Settings};
 use protocol::batch::{BatchView, Limits};
 use protocol::compress::Codec;
 use protocol::messages::produce::{PartitionProduceResponse, TopicProduceResponse};
@@ -288,7 +288,7 @@ fn produce(model: &Mutex<Model>, peer: &mut Peer, asked: &Asked) -> bool {
     true
 }
 
-fn producer(address: crate::client::Address, settings: ProducerSettings) -> Producer {
+fn producer(address: crate::Address, settings: ProducerSettings) -> Producer {
     let client = Client::connect(Settings { bootstrap: vec![address], ..Settings::default() }).expect("a broker");
     Producer::start(client, settings).expect("a topic")
 }

@@ -4,7 +4,7 @@
 //! and each transaction has a new epoch. Brokers infer the protocol from request versions, so version 1 must use older ones.
 
 use super::lane::Identity;
-use crate::client::{Api, Client, CoordinatorKind, Error};
+use crate::{Api, Client, CoordinatorKind, Error};
 use protocol::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
 use protocol::messages::{AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest};
 use protocol::{ApiKey, DecodeError, EncodeError, Reader, VersionRange, Writer};
@@ -12,14 +12,16 @@ use std::time::Duration;
 
 /// `transactional.id` and `transaction.timeout.ms`.
 #[derive(Clone, Debug)]
-pub(crate) struct TransactionSettings {
-    pub(crate) id: String,
-    pub(crate) timeout_ms: i32,
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct TransactionSettings {
+    pub id: String,
+    pub timeout_ms: i32,
 }
 
 /// How a transaction ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Decision {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub enum Decision {
     Commit,
     Abort,
 }

@@ -1,6 +1,6 @@
 //! Why a batch was not written, and what that means for it and for those behind it.
 
-use crate::client::Error;
+use crate::Error;
 use crate::failure::Failure;
 use protocol::ErrorCode;
 

@@ -2,12 +2,13 @@
 //!
 //! Deviations: resources and their rules come in order, in Kafka as a hash table has them. Errors go to standard error, without a stack.
 
-use super::rules::{self, ALL, ResourceArgs};
+use super::rules::{self, ResourceArgs};
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::ControllerArgs;
 use clap::{ArgGroup, Args};
+use client::admin::acls::{self, ALL};
 use protocol::btree::CollectBTree;
 use security::acl::{Acl, CLUSTER, Filter, Operation, Pattern, Permission, Resource, WILDCARD};
 use std::collections::BTreeSet;
@@ -153,7 +154,7 @@ fn entries(rules: &[Acl]) -> String {
 fn list(client: &mut Client, filters: &[Filter<'_>], principals: &[String], io: &mut Io<'_>) -> Outcome {
     let mut all = BTreeSet::new();
     for filter in filters {
-        all.extend(rules::list(client, *filter)?);
+        all.extend(acls::list(client, *filter)?);
     }
     for principal in principals.iter().map(Some).chain(principals.is_empty().then_some(None)) {
         if let Some(principal) = principal {
@@ -168,14 +169,14 @@ fn list(client: &mut Client, filters: &[Filter<'_>], principals: &[String], io: 
 }
 
 fn add(client: &mut Client, about: Filter<'_>, wanted: Vec<Acl>, io: &mut Io<'_>) -> Outcome {
-    let known = rules::list(client, about)?;
+    let known = acls::list(client, about)?;
     let (old, new): (Vec<Acl>, Vec<Acl>) = wanted.into_iter().partition(|acl| known.contains(acl));
     old.iter().try_for_each(|acl| {
         writeln!(io.out, "Acl (pattern={}, entry={}) already exists.", acl.pattern_text(), acl.entry_text())
     })?;
     if let Some(first) = new.first() {
         writeln!(io.out, "Adding ACLs for resource `{}`: \n {}\n", first.pattern_text(), entries(&new))?;
-        rules::add(client, &new)?;
+        acls::add(client, &new)?;
     }
     Ok(())
 }
@@ -203,6 +204,6 @@ fn remove(client: &mut Client, about: Filter<'_>, unwanted: &[Acl], force: bool,
             _ => return Err(Failure::failed("no confirmation was received; nothing was removed").hint("add --force")),
         }
     }
-    rules::remove(client, unwanted.iter().map(rules::exactly).chain(unwanted.is_empty().then_some(about)))?;
+    acls::remove(client, unwanted.iter().map(acls::exactly).chain(unwanted.is_empty().then_some(about)))?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Access rules: `rules` asks the cluster, `own` is `ringlog acls`, [`kafka`] is `kafka-acls`.
+//! `ringlog acls`, and in [`kafka`] `kafka-acls`. The operations are in [`client::admin::acls`].
 
 pub mod kafka;
 mod own;

@@ -1,6 +1,6 @@
 //! `ringlog acls`: `allow alice consumer --topic orders --group billing`.
 
-use super::rules::{self, ALL, ResourceArgs};
+use super::rules::{self, ResourceArgs};
 use crate::client::{Client, Error, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -8,6 +8,7 @@ use crate::options::{ClusterArgs, Output, print_json};
 use crate::progress::counted;
 use crate::table::Table;
 use clap::{Args, Subcommand};
+use client::admin::acls::{self, ALL};
 use protocol::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use security::acl::{Acl, Filter, Operation, Pattern, Permission, Resource};
 use serde_json::json;
@@ -75,7 +76,7 @@ fn principal(text: &str) -> Result<String, std::convert::Infallible> {
 pub fn run(args: &AclsArgs, io: &mut Io<'_>) -> Outcome {
     match &args.action {
         Action::List { brokers, user, resources, output } => {
-            let mut all = rules::list(&mut brokers.connect(io)?, ALL)?;
+            let mut all = acls::list(&mut brokers.connect(io)?, ALL)?;
             let named = resources.named();
             all.retain(|acl| {
                 named.is_empty() || named.iter().any(|(resource, name)| counting_for(*resource, name).matches(acl))
@@ -89,7 +90,7 @@ pub fn run(args: &AclsArgs, io: &mut Io<'_>) -> Outcome {
         Action::Deny(args) => add(args, Permission::Deny, io),
         Action::Remove(args) => {
             let unwanted = args.rules(Permission::Any)?;
-            match rules::remove(&mut args.brokers.connect(io)?, unwanted.iter().map(rules::exactly))? {
+            match acls::remove(&mut args.brokers.connect(io)?, unwanted.iter().map(acls::exactly))? {
                 0 => Err(Failure::not_found("there is no such ACL").hint("ringlog acls list prints them")),
                 count => Ok(writeln!(io.out, "Removed {}.", counted(count as u64, "rule"))?),
             }
@@ -144,9 +145,9 @@ impl RuleArgs {
 
 fn add(args: &RuleArgs, permission: Permission, io: &mut Io<'_>) -> Outcome {
     let (wanted, mut client) = (args.rules(permission)?, args.brokers.connect(io)?);
-    let known = rules::list(&mut client, ALL)?;
+    let known = acls::list(&mut client, ALL)?;
     let is_open = is_open_without_rules(&mut client).unwrap_or(false);
-    rules::add(&mut client, &wanted)?;
+    acls::add(&mut client, &wanted)?;
     for (resource, name) in args.resources.named() {
         if is_open && !known.iter().any(|acl| counting_for(resource, name).matches(acl)) {
             io.notice(format!("this is the first ACL on {resource} {name}: users who relied on allow.everyone.if.no.acl.found lose access"));

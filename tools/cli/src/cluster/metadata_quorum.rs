@@ -2,7 +2,6 @@
 //!
 //! Deviation: `--human-readable` counts by the leader's clock, where Kafka's tool takes its own and fails if the two differ.
 
-use super::quorum::{self, Quorum};
 use super::{joined, nodes};
 use crate::client::{Address, Error, read_file};
 use crate::failure::{Failure, Outcome};
@@ -10,6 +9,7 @@ use crate::io::Io;
 use crate::options::ControllerArgs;
 use crate::properties::Entry;
 use clap::{ArgGroup, Args, Subcommand};
+use client::admin::quorum::{self, Quorum};
 use protocol::Uuid;
 use protocol::messages::add_raft_voter::Listener;
 use protocol::messages::describe_quorum::ReplicaState;

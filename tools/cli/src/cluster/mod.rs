@@ -7,12 +7,12 @@ pub mod features;
 mod file;
 pub mod metadata_quorum;
 pub mod nodes;
-mod quorum;
 pub mod reassign;
 pub mod status;
 pub mod survey;
 
 use crate::client::Error;
+use client::text::{joined, plural};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -42,15 +42,6 @@ fn grouped<K: Ord, V>(pairs: impl IntoIterator<Item = (K, V)>) -> BTreeMap<K, Ve
         groups.entry(key).or_default().push(value);
     }
     groups
-}
-
-fn joined(items: impl IntoIterator<Item = impl fmt::Display>, between: &str) -> String {
-    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(between)
-}
-
-/// The ending of a noun for so many.
-fn plural(count: usize) -> &'static str {
-    if count == 1 { "" } else { "s" }
 }
 
 /// The cluster's own words for a refusal, which Kafka's tools print as they are.

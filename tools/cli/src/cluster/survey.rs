@@ -1,10 +1,10 @@
 //! What `ringlog migrate` asks of a cluster, and the changes that it makes there. What the answers mean, and the processes, are `node`'s.
 
-use super::quorum::{self, Quorum};
 use super::{TopicPartition, election};
 use crate::client::{Address, Client, Error, Hello, Partition, Program, Settings, Topics};
-use crate::configs::resource::{Kind, Resource};
-use crate::topics::read;
+use client::admin::configs::resource::{Kind, Resource};
+use client::admin::quorum::{self, Quorum};
+use client::admin::topics::read;
 use protocol::btree::CollectBTree;
 use protocol::messages::add_raft_voter::Listener;
 use protocol::messages::describe_quorum::ReplicaState;
@@ -192,7 +192,7 @@ impl Surveyor {
             let entries = Resource::new(Kind::Brokers, id.to_string()).read(&mut self.client, true)?;
             let made = entries.into_iter().filter(|entry| entry.source.name() != "DEFAULT_CONFIG");
             found.settings.insert(id, made.filter_map(|entry| Some((entry.name, entry.value?))).collect_map());
-            let folders = crate::log_dirs::read::read(&mut self.client, &[id], &[])?;
+            let folders = client::admin::log_dirs::read(&mut self.client, &[id], &[])?;
             found.hidden.extend(folders.iter().flat_map(|dir| &dir.replicas).map(|replica| replica.topic.clone()));
             found.folders.extend(
                 folders.into_iter().map(|dir| {

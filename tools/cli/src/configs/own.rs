@@ -1,13 +1,14 @@
 //! `ringlog configs`: describe, set, unset.
 
-use super::kafka::change;
-use super::resource::{self, Change, Entry, Kind, Resource, Strange};
-use crate::client::{Client, Cluster, Topics};
+use crate::client::{Client, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
 use crate::table::Table;
 use clap::{Args, Subcommand, ValueEnum};
+use client::admin::configs::resource::{self, Change, Entry, Kind, Resource};
+use client::admin::{configs, json};
+use client::text::counted;
 use serde_json::{Value, json};
 
 /// `ringlog configs`.
@@ -98,22 +99,6 @@ impl From<KindArg> for Kind {
     }
 }
 
-impl EntityArgs {
-    fn resource(&self) -> Result<Resource, Failure> {
-        let kind = Kind::from(self.kind);
-        if kind == Kind::Brokers && self.name == "default" {
-            return Ok(Resource::new(kind, ""));
-        }
-        if matches!(kind, Kind::Brokers | Kind::BrokerLoggers) && self.name.parse::<i32>().is_err() {
-            return Err(Failure::usage(format!(
-                "{} is not a valid broker id; expected an integer, or `broker default`",
-                self.name
-            )));
-        }
-        Ok(Resource::new(kind, self.name.clone()))
-    }
-}
-
 /// An entity in the words of `ringlog configs`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Named {
@@ -123,23 +108,16 @@ pub(crate) struct Named {
 
 /// The names of the settings that an entity has, or only of those that were made on it; none if it cannot be asked.
 pub(crate) fn settings_of(client: &mut Client, of: &Named, all: bool) -> Option<Vec<String>> {
-    let entity = EntityArgs { kind: KindArg::from_str(&of.kind, true).ok()?, name: of.name.clone() };
-    let entries = entity.resource().ok()?.read(client, all).ok()?;
+    let kind = KindArg::from_str(&of.kind, true).ok()?;
+    let entries = Resource::parse(kind.into(), &of.name).ok()?.read(client, all).ok()?;
     Some(entries.into_iter().map(|entry| entry.name).collect())
-}
-
-/// Whether the brokers of this cluster make topics that a producer asks for; none if they do not say.
-pub(crate) fn makes_topics(client: &mut Client, cluster: &Cluster) -> Option<bool> {
-    let broker = Resource::new(Kind::Brokers, cluster.brokers.first()?.id.to_string());
-    let entries = broker.read(client, true).ok()?;
-    entries.iter().find(|entry| entry.name == "auto.create.topics.enable")?.value.as_deref()?.parse().ok()
 }
 
 /// Does what was asked.
 pub fn run(args: &ConfigsArgs, io: &mut Io<'_>) -> Outcome {
     match &args.action {
         Action::Describe { cluster, kind, name: Some(name), all, output } => {
-            let resource = EntityArgs { kind: *kind, name: name.clone() }.resource()?;
+            let resource = Resource::parse((*kind).into(), name)?;
             describe(&mut cluster.connect(io)?, &resource, *all, *output, io)
         }
         Action::Describe { cluster, kind, name: None, all, output } => {
@@ -147,40 +125,28 @@ pub fn run(args: &ConfigsArgs, io: &mut Io<'_>) -> Outcome {
         }
         Action::Set { cluster, entity, settings, dry_run } => {
             let changes = settings.iter().map(|text| set(text)).collect::<Result<Vec<_>, _>>()?;
-            apply(cluster, &entity.resource()?, &changes, *dry_run, io)
+            apply(cluster, &Resource::parse(entity.kind.into(), &entity.name)?, &changes, *dry_run, io)
         }
         Action::Unset { cluster, entity, settings, dry_run } => {
             let changes: Vec<Change> = settings.iter().map(|name| Change::Delete(name.clone())).collect();
-            apply(cluster, &entity.resource()?, &changes, *dry_run, io)
+            apply(cluster, &Resource::parse(entity.kind.into(), &entity.name)?, &changes, *dry_run, io)
         }
     }
 }
 
 fn set(text: &str) -> Result<Change, Failure> {
     let (name, value) = text.split_once('=').ok_or_else(|| Failure::usage(format!("{text}: expected NAME=VALUE")))?;
-    let (name, value) = (name.trim(), value.trim());
-    Ok(Change::Set(name.to_owned(), crate::units::plain(name, value)))
+    Ok(Change::parse(name, value))
 }
 
 fn describe(client: &mut Client, resource: &Resource, all: bool, output: Output, io: &mut Io<'_>) -> Outcome {
-    // Groups may have settings before they exist, and so may subscriptions of metrics.
-    let must_exist = matches!(resource.kind, Kind::Topics | Kind::Brokers | Kind::BrokerLoggers);
-    if must_exist && !resource.exists(client)? {
-        let known = resource::list(client, resource.kind)?;
-        let failure = Failure::not_found(format!("{} does not exist", resource.shown()));
-        return Err(failure.did_you_mean(&resource.name, known.iter().map(String::as_str)));
-    }
+    configs::require(client, resource)?;
     let entries = resource.read(client, all)?;
     if all && resource.kind == Kind::Topics {
         durability_notice(client, resource, &entries).into_iter().for_each(|notice| io.notice(notice));
     }
     if output == Output::Json {
-        let configs: Vec<Value> = entries.iter().map(document).collect();
-        let name = &resource.name;
-        return print_json(
-            io,
-            &json!({ "schema": "ringlog.configs/v1", "type": resource.kind.singular(), "name": name, "configs": configs }),
-        );
+        return print_json(io, &json::configs(resource, &entries));
     }
     if entries.is_empty() && !all {
         io.notice(format!("nothing is set on {} itself; --all shows the effective settings", resource.shown()));
@@ -199,7 +165,7 @@ fn durability_notice(client: &mut Client, topic: &Resource, shown: &[Entry]) -> 
     let mut levels = Vec::new();
     for id in cluster.brokers.iter().map(|broker| broker.id) {
         if partitions.iter().any(|partition| partition.replicas.contains(&id)) {
-            levels.push((id, topic.value_on(client, id, "durability")));
+            levels.push((id, topic.value_on(client, id, "durability", client.settings().connect_timeout)));
         }
     }
 
@@ -218,7 +184,7 @@ fn describe_each(client: &mut Client, kind: KindArg, all: bool, output: Output, 
     let mut table = Table::new(&["ENTITY", "NAME", "VALUE", "SOURCE"]);
     for name in resource::list(client, kind)? {
         let entries = Resource::new(kind, name.clone()).read(client, all)?;
-        let configs: Vec<Value> = entries.iter().map(document).collect();
+        let configs: Vec<Value> = entries.iter().map(json::config).collect();
         if !entries.is_empty() {
             documents.push(json!({ "type": kind.singular(), "name": name, "configs": configs }));
         }
@@ -240,28 +206,8 @@ fn shown(entry: &Entry) -> String {
     }
 }
 
-fn document(entry: &Entry) -> Value {
-    let synonyms = entry
-        .synonyms
-        .iter()
-        .map(|(source, name, value)| json!({ "source": source.name(), "name": name, "value": value }));
-    json!({
-        "name": entry.name, "value": entry.value, "source": entry.source.name(), "sensitive": entry.is_sensitive,
-        "read_only": entry.is_read_only, "synonyms": synonyms.collect::<Vec<_>>(),
-    })
-}
-
 fn apply(cluster: &ClusterArgs, resource: &Resource, changes: &[Change], dry_run: bool, io: &mut Io<'_>) -> Outcome {
-    let mut client = cluster.connect(io)?;
-    if let Some(Strange { name, nearest }) = resource.strange(&mut client, changes)?.into_iter().next() {
-        let failure = Failure::not_found(format!("brokers have no setting `{name}` that can change while they run"));
-        return Err(failure.did_you_mean(&name, nearest.as_deref()).hint("kafka-configs stores it anyway"));
-    }
-    change(&mut client, resource, changes, dry_run).map_err(crate::units::explain)?;
+    configs::alter_known(&mut cluster.connect(io)?, resource, changes, dry_run)?;
     let verb = if dry_run { "could change" } else { "changed" };
-    Ok(writeln!(io.out, "{} of {} {verb}.", count(changes.len()), resource.shown())?)
-}
-
-fn count(settings: usize) -> String {
-    if settings == 1 { "1 setting".to_owned() } else { format!("{settings} settings") }
+    Ok(writeln!(io.out, "{} of {} {verb}.", counted(changes.len() as u64, "setting"), resource.shown())?)
 }

@@ -1,11 +1,9 @@
-//! A consumer's properties, as Kafka names them, and what they mean for a [`Plan`](super::consume::Plan).
+//! A consumer's properties, as Kafka names them, and what they mean for a [`Plan`](client::consumer::Plan).
 
-use super::assign::Assignor;
-use super::consume::Reset;
 use super::keys::Keys;
-use super::member::GroupSettings;
 use crate::client::{FetchLimits, Isolation};
 use crate::failure::Failure;
+use client::consumer::{Assignor, GroupSettings, Reset};
 use std::time::Duration;
 
 /// The keys that have an effect here, besides those of every client.

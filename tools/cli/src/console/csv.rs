@@ -8,9 +8,9 @@
 //! Lines come from [`lines`](super::lines), whatever ends them; cells may go on in the next one. `csv_core` takes them apart.
 
 use super::decoded::not_utf_8;
-use super::reader::Typed;
 use super::typing::Line;
 use crate::failure::Failure;
+use client::record::Typed;
 use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
 use std::borrow::Cow;
 use std::str::from_utf8;

@@ -2,7 +2,7 @@
 
 use super::deserialize::{DeserializeError, Deserializer};
 use super::internal;
-use super::record::Consumed;
+use client::record::Consumed;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -281,7 +281,7 @@ fn is_known(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::console::record::sample;
+    use crate::console::sample;
 
     fn check(class: Option<&str>, properties: &[(&str, &str)], record: &Consumed<'_>, expect: &str) {
         let properties = properties.iter().map(|&(k, v)| (k.to_owned(), v.to_owned())).collect();

@@ -1,7 +1,8 @@
 //! Records of `__consumer_offsets` as the JSON that Kafka's `OffsetsMessageFormatter` and `GroupMetadataMessageFormatter`
 //! print. Neither ends a record with a new line.
 
-use super::record::Consumed;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use client::record::Consumed;
 use protocol::Reader;
 use protocol::messages::group_metadata_record::{GroupMetadataKey, GroupMetadataValue, MemberMetadata};
 use protocol::messages::offset_commit_record::{OffsetCommitKey, OffsetCommitValue};
@@ -105,22 +106,13 @@ fn quoted(text: &str) -> String {
 
 /// Base64 with padding (RFC 4648, section 4), which is how JSON carries bytes.
 pub fn base64(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::new();
-    for chunk in bytes.chunks(3) {
-        let word = chunk.iter().fold(0_u32, |word, &byte| word << 8 | u32::from(byte)) << (8 * (3 - chunk.len()));
-        for digit in 0..4 {
-            let at = (word >> (18 - 6 * digit)) as usize & 63;
-            text.push(if digit <= chunk.len() { char::from(ALPHABET[at]) } else { '=' });
-        }
-    }
-    text
+    BASE64_STANDARD.encode(bytes)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::console::record::sample;
+    use crate::console::sample;
     use protocol::Writer;
     use std::borrow::Cow;
 

@@ -52,6 +52,11 @@ impl Interrupt {
         }
     }
 
+    /// The flag that a signal sets.
+    pub(crate) fn flag(&self) -> &AtomicBool {
+        &self.asked
+    }
+
     /// Whether it was asked for.
     pub(crate) fn is_asked(&self) -> bool {
         self.asked.load(Ordering::Relaxed)

@@ -8,10 +8,11 @@
 
 use super::decoded::not_utf_8;
 use super::internal::base64;
-use super::reader::Typed;
-use super::record::Consumed;
 use super::typing::{Line, Parsed};
 use crate::failure::Failure;
+use client::record::Consumed;
+use client::record::Typed;
+use protocol::batch::BatchView;
 use serde_json::{Map, Value, json};
 use std::borrow::Cow;
 
@@ -172,10 +173,17 @@ fn from_base64(text: &str) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
+/// The records of a batch, as `ringlog consume` prints them in JSON.
+pub(crate) fn json_lines(batch: &BatchView<'_>, topic: &str, partition: i32) -> Result<Vec<String>, Failure> {
+    let mut lines = Vec::new();
+    client::consumer::each_in_batch(batch, topic, partition, |record| lines.push(line(record)))?;
+    Ok(lines)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::console::record::sample;
+    use crate::console::sample;
 
     #[test]
     fn what_is_printed_is_read_again() {

@@ -4,12 +4,10 @@
 //! notices about old options go to standard error, where Kafka's tool puts them into the output; a partition that does not
 //! exist, an output that cannot be decoded and the like end with another code than 0.
 
-use super::consume::{self, Bound, Plan, Reset, Sink, Source};
 use super::consumer_keys as keys;
 use super::format::{Formatter, WriteError};
 use super::interrupt::Interrupt;
 use super::keys::{Keys, from_file_and_options};
-use super::record::Consumed;
 use crate::client::{At, Client};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -17,6 +15,8 @@ use crate::options::KafkaArgs;
 use crate::progress::Progress;
 use crate::topic_filter::TopicFilter;
 use clap::Args;
+use client::consumer::{self, Bound, Plan, Reset, Sink, Source};
+use client::record::Consumed;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -114,7 +114,7 @@ pub fn run(args: &ConsumerArgs, io: &mut Io<'_>) -> Outcome {
     let client = Client::connect(settings)?;
     let mut printer =
         Printer { formatter, io, skips: args.skip_message_on_error, count: 0, is_closed: false, counter: None };
-    let outcome = consume::run(client, plan, &interrupt, &mut printer);
+    let outcome = consumer::run(client, plan, interrupt.flag(), &mut printer);
     let count = printer.count;
     io.out.flush().or_else(|error| if error.kind() == ErrorKind::BrokenPipe { Ok(()) } else { Err(error) })?;
     let _ = writeln!(io.err, "Processed a total of {count} messages");

@@ -4,7 +4,6 @@
 //! another code and a reason; an unreachable broker is said after 3 s, not 60; notices about old options go to standard error.
 
 use super::keys::{Keys, from_file_and_options};
-use super::producer::ProducerSettings;
 use super::reader::LineReader;
 use super::typing::{self, Form, Input};
 use crate::client::Client;
@@ -12,6 +11,7 @@ use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::KafkaArgs;
 use clap::Args;
+use client::producer::ProducerSettings;
 use protocol::compress::Codec;
 use std::io::IsTerminal;
 use std::path::PathBuf;

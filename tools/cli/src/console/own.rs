@@ -1,14 +1,11 @@
 //! `ringlog produce` and `ringlog consume`.
 
-use super::consume::{self, Bound, Plan, Reset, Sink, Source};
 use super::csv::Layout;
 use super::format::Formatter;
 use super::interrupt::Interrupt;
 use super::kafka_consumer::Printer;
 use super::keys::Keys;
-use super::producer::ProducerSettings;
-use super::reader::{LineReader, Typed};
-use super::record::Consumed;
+use super::reader::LineReader;
 use super::typing::{self, Input};
 use super::{consumer_keys, json, kafka_producer};
 use crate::client::{At, Client};
@@ -18,6 +15,10 @@ use crate::options::ClusterArgs;
 use crate::progress::{Progress, Signs};
 use crate::topic_filter::TopicFilter;
 use clap::{Args, ValueEnum};
+use client::consumer::{self, Bound, Plan, Reset, Sink, Source};
+use client::producer::ProducerSettings;
+use client::record::Consumed;
+use client::record::Typed;
 use encoding_rs::Encoding;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -304,8 +305,8 @@ pub fn consume(args: &ConsumeArgs, io: &mut Io<'_>) -> Outcome {
     // Who pipes into `head` knows that it closes early.
     let printer = Printer { formatter, io, skips: false, count: 0, is_closed: true, counter };
     let outcome = match args.output {
-        Form::Text => consume::run(client, plan, &interrupt, &mut { printer }),
-        Form::Json => consume::run(client, plan, &interrupt, &mut Lines { printer }),
+        Form::Text => consumer::run(client, plan, interrupt.flag(), &mut { printer }),
+        Form::Json => consumer::run(client, plan, interrupt.flag(), &mut Lines { printer }),
     };
     interrupt.end_line(io);
     outcome
@@ -398,9 +399,7 @@ fn bound(text: &str) -> Result<Bound, Failure> {
         _ => match (text.chars().next(), text.get(1..).unwrap_or_default()) {
             (Some('+'), rest) => Bound::AfterBegin(number(rest)?),
             (Some('-'), rest) => Bound::BeforeEnd(number(rest)?),
-            (Some('@'), rest) => {
-                Bound::At(At::Time(crate::groups::moment_or_ago(rest).map_err(|_| wrong_bound(text))?))
-            }
+            (Some('@'), rest) => Bound::At(At::Time(client::time::moment_or_ago(rest).map_err(|_| wrong_bound(text))?)),
             _ => Bound::Offset(number(text)?),
         },
     })

@@ -1,46 +1,12 @@
 //! Lines of standard input as records: Kafka's `LineMessageReader` with all of its properties.
 
-use protocol::batch::Header;
+use client::record::{Headers, Typed, TypedHeader};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use thiserror::Error;
 
-/// Names and values of headers.
-pub(crate) type Headers<'a> = Vec<TypedHeader<'a>>;
-/// One of them.
-type TypedHeader<'a> = (Cow<'a, str>, Option<Cow<'a, [u8]>>);
 /// What is before and behind a separator.
 type Cut<'a> = (&'a [u8], &'a [u8]);
-
-/// A record as it was typed; it borrows from its line, so that a line costs no allocation.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Typed<'a> {
-    /// Its key.
-    pub(crate) key: Option<Cow<'a, [u8]>>,
-    /// Its value; none is a tombstone.
-    pub(crate) value: Option<Cow<'a, [u8]>>,
-    /// Names and values in the order in which they were typed.
-    pub(crate) headers: Headers<'a>,
-}
-
-/// What Kafka's own estimate of a record's size adds for its lengths and numbers.
-const AROUND: usize = 21;
-/// The same for a header's.
-const AROUND_HEADER: usize = 10;
-
-impl Typed<'_> {
-    /// About what it takes in a batch.
-    pub(crate) fn size_bytes(&self) -> usize {
-        let len = |bytes: &Option<Cow<'_, [u8]>>| bytes.as_ref().map_or(0, |bytes| bytes.len());
-        let headers = self.headers.iter().map(|(key, value)| key.len() + len(value) + AROUND_HEADER);
-        len(&self.key) + len(&self.value) + headers.sum::<usize>() + AROUND
-    }
-
-    /// Its headers as batches take them.
-    pub(crate) fn headers(&self) -> Vec<Header<'_>> {
-        self.headers.iter().map(|(key, value)| Header { key: key.as_bytes(), value: value.as_deref() }).collect()
-    }
-}
 
 /// How a line is taken apart.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,11 +1,7 @@
 //! `ringlog groups`: list, describe, reset, delete, delete-offsets, status.
 
-use super::plan::{self, Place};
-use super::read::{self, Group, Member};
-use super::reset::{self, ResetError, Scenario};
 use super::status::{self, StatusArgs};
-use super::{change, lag};
-use crate::client::{Client, Error};
+use crate::client::Client;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
@@ -13,8 +9,11 @@ use crate::progress::counted;
 use crate::table::Table;
 use crate::watch::WatchArgs;
 use clap::{Args, Subcommand};
-use protocol::ErrorCode;
-use serde_json::{Value, json};
+use client::admin::groups::read::{self, Group, Member};
+use client::admin::groups::reset::{self, Preview, Scenario};
+use client::admin::groups::{change, explain, lag, plan};
+use client::admin::json;
+use serde_json::json;
 
 /// `ringlog groups`.
 #[derive(Clone, Debug, Args)]
@@ -117,8 +116,18 @@ pub fn run(args: &GroupsArgs, io: &mut Io<'_>) -> Outcome {
             watch.run(*output == Output::Json, io, |io| describe(&mut client, groups, *output, io))
         }
         Some(Action::Reset { cluster, group, to, topic, execute, output }) => {
-            let wanted = Wanted { group, to, topics: topic, execute: *execute };
-            reset(&mut cluster.connect(io)?, &wanted, *output, io)
+            let client = &mut cluster.connect(io)?;
+            let preview = reset::preview(client, group, topic, &Scenario::parse(to)?)?;
+            preview.notices.iter().for_each(|notice| io.notice(notice));
+            if *execute {
+                change::commit(client, group, &preview.offsets)?;
+            } else {
+                io.notice("nothing was changed; --execute applies the reset");
+            }
+            match output {
+                Output::Json => print_json(io, &json::reset(group, &preview, *execute)),
+                Output::Table => print_reset(&preview, io),
+            }
         }
         Some(Action::Delete { cluster, groups }) => delete(&mut cluster.connect(io)?, groups, io),
         Some(Action::DeleteOffsets { cluster, group, topic }) => {
@@ -131,34 +140,20 @@ fn list(client: &mut Client, output: Output, io: &mut Io<'_>) -> Outcome {
     let mut groups = read::list(client, &[], &[])?;
     groups.sort_by(|a, b| a.id.cmp(&b.id));
     if output == Output::Json {
-        let row = |group: &read::Listed| json!({ "group": group.id, "type": group.kind, "state": group.state });
-        let groups: Vec<Value> = groups.iter().map(row).collect();
-        return print_json(io, &json!({ "schema": "ringlog.groups/v1", "groups": groups }));
+        return print_json(io, &json::groups(&groups));
     }
     let mut table = Table::new(&["GROUP", "TYPE", "STATE"]);
     groups.into_iter().for_each(|group| table.row(vec![group.id, group.kind, group.state]));
     Ok(table.print(io.out)?)
 }
 
-fn with_names(client: &mut Client, error: Error, name: &str) -> Failure {
-    let is_missing = error.code() == Some(ErrorCode::GroupIdNotFound);
-    let failure = Failure::from(error);
-    match read::list(client, &[], &[]) {
-        Ok(known) if is_missing => failure.did_you_mean(name, known.iter().map(|group| group.id.as_str())),
-        _ => failure,
-    }
-}
-
 fn describe(client: &mut Client, names: &[String], output: Output, io: &mut Io<'_>) -> Outcome {
     let mut documents = Vec::new();
     for name in names {
-        let group = match read::describe(client, name) {
-            Ok(group) => group,
-            Err(error) => return Err(with_names(client, error, name)),
-        };
+        let group = read::describe(client, name).map_err(|error| explain(client, name, error))?;
         let rows = lag::of_group(client, &group)?;
         if output == Output::Json {
-            documents.push(document(&group, &rows));
+            documents.push(json::group(&group, &rows));
         } else {
             print_group(&group, &rows, io)?;
         }
@@ -210,121 +205,13 @@ fn cells(group: &Group, row: &lag::Row) -> Vec<String> {
     ]
 }
 
-fn document(group: &Group, rows: &[lag::Row]) -> Value {
-    let places = |places: &[Place]| -> Vec<Value> {
-        places.iter().map(|(topic, partition)| json!({ "topic": topic, "partition": partition })).collect()
-    };
-    let members = group.members.iter().map(|member| {
-        json!({
-            "member": member.id, "instance": member.instance, "client": member.client, "host": member.host,
-            "epoch": member.epoch, "assigned": places(&member.assigned), "target": places(&member.target),
-        })
-    });
-    let offsets = rows.iter().map(|row| {
-        let (topic, partition) = row.place.clone().unwrap_or_default();
-        json!({
-            "topic": topic, "partition": partition, "offset": row.committed.as_ref().map(|committed| committed.offset),
-            "end": row.end, "lag": row.lag(), "member": row.member.map(|at| group.members[at].id.clone()),
-        })
-    });
-    json!({
-        "group": group.id,
-        "type": format!("{:?}", group.kind),
-        "state": group.state,
-        "assignor": group.assignor,
-        "coordinator": group.coordinator.id,
-        "members": members.collect::<Vec<_>>(),
-        "offsets": offsets.collect::<Vec<_>>(),
-    })
-}
-
-/// A reset as it was asked for.
-struct Wanted<'a> {
-    group: &'a str,
-    to: &'a str,
-    topics: &'a [String],
-    execute: bool,
-}
-
-fn scenario(text: &str) -> Result<Scenario, Failure> {
-    let number = |text: &str| text.parse::<i64>().map_err(|_| wrong_place(text));
-    Ok(match text {
-        "earliest" | "start" => Scenario::Earliest,
-        "latest" | "end" => Scenario::Latest,
-        "current" => Scenario::Current,
-        _ => match (text.chars().next(), text.get(1..).unwrap_or_default()) {
-            (Some('+'), rest) => Scenario::ShiftBy(number(rest)?),
-            (Some('-'), rest) => Scenario::ShiftBy(-number(rest)?),
-            (Some('@'), rest) => {
-                Scenario::Moment(super::moment_or_ago(rest).map_err(|error| Failure::usage(format!("--to: {error}")))?)
-            }
-            _ => Scenario::Offset(number(text)?),
-        },
-    })
-}
-
-fn wrong_place(text: &str) -> Failure {
-    Failure::usage(format!("--to {text}: expected earliest, latest, current, an offset, +N, -N, @MOMENT or @-DURATION"))
-}
-
-fn reset(client: &mut Client, wanted: &Wanted<'_>, output: Output, io: &mut Io<'_>) -> Outcome {
-    let scenario = scenario(wanted.to)?;
-    let group = wanted.group;
-    match read::describe(client, group) {
-        Ok(found) if !matches!(found.state.as_str(), "Empty" | "Dead") => {
-            let members = counted(found.members.len() as u64, "member");
-            let text = format!("group `{group}` is {} and has {members}", found.state);
-            return Err(Failure::failed(text).hint("stop its consumers first: active members would ignore the reset"));
-        }
-        Err(error) if error.code() != Some(ErrorCode::GroupIdNotFound) => return Err(error.into()),
-        _ => {}
-    }
-    let parsed = parse_topics(wanted.topics)?;
-    let places = if parsed.is_empty() {
-        read::committed(client, group)?.into_keys().collect()
-    } else {
-        reset::existing(client, &parsed).map_err(failed)?
-    };
-    if places.is_empty() {
-        return Err(
-            Failure::not_found(format!("group `{group}` has no committed offsets")).hint("name topics with --topic")
-        );
-    }
-    let before = read::committed(client, group)?;
-    let prepared = reset::prepare(client, group, &places, &scenario).map_err(failed)?;
-    prepared.moved.iter().for_each(|moved| io.notice(moved));
-    let offsets: Vec<(Place, i64)> = prepared.offsets.into_iter().collect();
-    if wanted.execute {
-        change::commit(client, group, &offsets)?;
-    } else {
-        io.notice("nothing was changed; --execute applies the reset");
-    }
-    let was = |place: &Place| before.get(place).map(|committed| committed.offset);
-    if output == Output::Json {
-        let row = |(place, offset): &(Place, i64)| json!({ "topic": place.0, "partition": place.1, "before": was(place), "offset": offset });
-        let rows: Vec<Value> = offsets.iter().map(row).collect();
-        let document =
-            json!({ "schema": "ringlog.groups.reset/v1", "group": group, "executed": wanted.execute, "offsets": rows });
-        return print_json(io, &document);
-    }
+fn print_reset(preview: &Preview, io: &mut Io<'_>) -> Outcome {
     let mut table = Table::new(&["TOPIC", "PARTITION", "BEFORE", "OFFSET"]);
-    for (place, offset) in &offsets {
-        let before = was(place).map_or("-".to_owned(), |offset| offset.to_string());
+    for (place, offset) in &preview.offsets {
+        let before = preview.before.get(place).map_or("-".to_owned(), |offset| offset.to_string());
         table.row(vec![place.0.clone(), place.1.to_string(), before, offset.to_string()]);
     }
     Ok(table.print(io.out)?)
-}
-
-fn failed(error: ResetError) -> Failure {
-    match error {
-        ResetError::Client(error) => error.into(),
-        ResetError::NoSuchPartitions(_) => Failure::not_found(error.to_string()),
-        error => Failure::failed(error.to_string()),
-    }
-}
-
-fn parse_topics(topics: &[String]) -> Result<Vec<plan::Asked>, Failure> {
-    topics.iter().map(|topic| plan::parse_topic(topic).map_err(|error| Failure::usage(error.to_string()))).collect()
 }
 
 fn delete(client: &mut Client, names: &[String], io: &mut Io<'_>) -> Outcome {
@@ -333,7 +220,7 @@ fn delete(client: &mut Client, names: &[String], io: &mut Io<'_>) -> Outcome {
         match change::delete(client, name) {
             Ok(()) => writeln!(io.out, "deleted {name}")?,
             Err(error) => {
-                let failed = with_names(client, error, name);
+                let failed = explain(client, name, error);
                 failed.report(io.err)?;
                 failure = Some(failed.already_said());
             }
@@ -343,11 +230,8 @@ fn delete(client: &mut Client, names: &[String], io: &mut Io<'_>) -> Outcome {
 }
 
 fn delete_offsets(client: &mut Client, group: &str, topics: &[String], io: &mut Io<'_>) -> Outcome {
-    let places = reset::existing(client, &parse_topics(topics)?).map_err(failed)?;
-    let outcome = match change::delete_offsets(client, group, &places) {
-        Ok(outcome) => outcome,
-        Err(error) => return Err(with_names(client, error, group)),
-    };
+    let places = reset::existing(client, &plan::parse_topics(topics)?)?;
+    let outcome = change::delete_offsets(client, group, &places).map_err(|error| explain(client, group, error))?;
     let mut failure = None;
     for ((topic, partition), row) in outcome {
         match row {
@@ -356,22 +240,4 @@ fn delete_offsets(client: &mut Client, group: &str, topics: &[String], io: &mut 
         }
     }
     failure.map_or(Ok(()), Err)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn places_to_go_on_at() {
-        assert_eq!(scenario("latest").expect("good"), Scenario::Latest);
-        assert_eq!(scenario("+5").expect("good"), Scenario::ShiftBy(5));
-        assert_eq!(scenario("-5").expect("good"), Scenario::ShiftBy(-5));
-        assert_eq!(scenario("17").expect("good"), Scenario::Offset(17));
-        assert_eq!(scenario("@1970-01-01T00:00:01").expect("good"), Scenario::Moment(1000));
-        assert!(matches!(scenario("@-PT1H").expect("good"), Scenario::Moment(_)));
-        for wrong in ["soon", "@x", "@-x", "+", ""] {
-            assert_eq!(scenario(wrong).expect_err("wrong").exit, crate::exit::Exit::Usage, "{wrong}");
-        }
-    }
 }

@@ -1,13 +1,13 @@
 //! What `kafka-consumer-groups` prints, character for character.
 
-use super::lag::Row;
-use super::plan::{self, Place};
-use super::read::{Group, Kind, Listed};
 use super::table;
 use crate::client::Error;
 use crate::failure::Failure;
 use crate::io::Io;
 use crate::java;
+use client::admin::groups::lag::Row;
+use client::admin::groups::plan::{self, Place};
+use client::admin::groups::read::{Group, Kind, Listed};
 use protocol::ErrorCode;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -140,7 +140,7 @@ pub(crate) fn members(group: &Group, verbose: bool, io: &mut Io<'_>) -> io::Resu
     }
     let grows: Vec<bool> =
         columns.iter().map(|(title, _)| !matches!(*title, "#PARTITIONS" | "CURRENT-EPOCH" | "TARGET-EPOCH")).collect();
-    let row = |member: &super::read::Member| {
+    let row = |member: &client::admin::groups::read::Member| {
         let mut cells = vec![group.id.clone(), member.id.clone()];
         cells.extend(with_instance.then(|| member.instance.clone().unwrap_or_default()));
         cells.extend([member.host.clone(), member.client.clone(), member.assigned.len().to_string()]);

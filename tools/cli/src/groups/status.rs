@@ -1,19 +1,18 @@
 //! `ringlog groups --status`: prints the verdict over groups.
 
-use super::read::{self, Group};
-use super::reset;
-use super::verdict::{self, Span};
 use crate::client::{Client, Error};
 use crate::exit::Exit;
 use crate::failure::{self, Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
 use crate::progress::counted;
-use crate::status::rules::{Status, Tolerance};
-use crate::status::{Commit, GroupVerdict, Partition, judge_group};
 use crate::table::Table;
 use crate::watch::WatchArgs;
 use clap::Args;
+use client::admin::groups::read::{self, Group};
+use client::lag::rules::{Status, Tolerance};
+use client::lag::verdict::{self, Span};
+use client::lag::{Commit, GroupVerdict, Partition, judge_group};
 use protocol::ErrorCode;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -141,7 +140,7 @@ fn judge_one(args: &StatusArgs, client: &mut Client, name: &str) -> Result<Judge
         interval: Duration::from_secs_f64(args.interval),
         min_distance: Duration::from_secs_f64(args.min_distance),
     };
-    let now_ms = reset::now_ms();
+    let now_ms = client::time::now_ms();
     let mut silent = Vec::new();
     let partitions = verdict::partitions(client, name, span, now_ms, &mut silent)?;
     let (allowed_lag, minimum_complete) = (args.allowed_lag, args.minimum_complete);

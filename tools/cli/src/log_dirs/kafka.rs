@@ -3,13 +3,13 @@
 //! Deviations, all of them outside standard output: `--help` ends with 0, a wrong command line with 2, a broker that is not there
 //! with 5; no stack traces.
 
-use super::read::{self, LogDir, Replica};
 use crate::client::Topics;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::java;
 use crate::options::KafkaArgs;
 use clap::Args;
+use client::admin::log_dirs::{self, LogDir, Replica};
 use serde_json::json;
 
 /// The options of `kafka-log-dirs`.
@@ -43,7 +43,7 @@ pub fn run(args: &LogDirsArgs, io: &mut Io<'_>) -> Outcome {
         parts(&args.broker_list).iter().map(|id| id.parse().map_err(|_| wrong(id))).collect::<Result<_, _>>()?;
     let mut client = args.cluster.connect(io)?;
     let cluster = client.metadata(Topics::None)?;
-    let missing = read::missing(&cluster, &wanted);
+    let missing = log_dirs::missing(&cluster, &wanted);
     if !missing.is_empty() {
         let known: Vec<i32> = cluster.brokers.iter().map(|broker| broker.id).collect();
         return Err(Failure::not_found(format!(
@@ -56,7 +56,7 @@ pub fn run(args: &LogDirsArgs, io: &mut Io<'_>) -> Outcome {
         cluster.brokers.iter().map(|broker| broker.id).filter(|id| wanted.is_empty() || wanted.contains(id)).collect();
     java::hash_order(&mut brokers, 16, |id| *id);
     writeln!(io.out, "Querying brokers for log directories information")?;
-    let dirs = read::read(&mut client, &brokers, &parts(&args.topic_list))?;
+    let dirs = log_dirs::read(&mut client, &brokers, &parts(&args.topic_list))?;
     writeln!(io.out, "Received log directory information from brokers {}", commas(&brokers))?;
     Ok(writeln!(io.out, "{}", document(&brokers, dirs))?)
 }

@@ -2,6 +2,5 @@
 
 pub mod kafka;
 mod own;
-pub(crate) mod read;
 
 pub use own::{LogDirsArgs, run};

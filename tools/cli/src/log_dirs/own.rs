@@ -1,6 +1,5 @@
 //! `ringlog log-dirs`: what each folder of each broker holds.
 
-use super::read::{self, LogDir};
 use crate::client::Topics;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -8,6 +7,7 @@ use crate::options::{ClusterArgs, Output, print_json};
 use crate::progress;
 use crate::table::Table;
 use clap::Args;
+use client::admin::log_dirs::{self, LogDir};
 use serde_json::{Value, json};
 use std::io::IsTerminal;
 
@@ -35,13 +35,13 @@ pub struct LogDirsArgs {
 pub fn run(args: &LogDirsArgs, io: &mut Io<'_>) -> Outcome {
     let mut client = args.cluster.connect(io)?;
     let cluster = client.metadata(Topics::None)?;
-    if let Some(id) = read::missing(&cluster, &args.brokers).first() {
+    if let Some(id) = log_dirs::missing(&cluster, &args.brokers).first() {
         let known: Vec<String> = cluster.brokers.iter().map(|broker| broker.id.to_string()).collect();
         return Err(Failure::not_found(format!("there is no broker {id}; there are {}", known.join(", "))));
     }
     let all = cluster.brokers.iter().map(|broker| broker.id);
     let brokers: Vec<i32> = all.filter(|id| args.brokers.is_empty() || args.brokers.contains(id)).collect();
-    let dirs = read::read(&mut client, &brokers, &args.topics)?;
+    let dirs = log_dirs::read(&mut client, &brokers, &args.topics)?;
     match args.output {
         Output::Json => {
             let dirs: Vec<Value> = dirs.iter().map(document).collect();

@@ -2,8 +2,8 @@
 
 use super::{Place, Sides};
 use crate::client::Error;
-use crate::groups::change::commit_with_metadata;
-use crate::groups::read::{self, Committed};
+use client::admin::groups::change::commit_with_metadata;
+use client::admin::groups::read::{self, Committed};
 use protocol::ErrorCode;
 use protocol::messages::DescribeAclsRequest;
 use std::collections::BTreeMap;

@@ -6,7 +6,7 @@ use super::{Place, batches};
 use crate::client::{
     At, Client, Error, FetchFrom, FetchLimits, Isolation, ProduceTo, Produced, Settings, Topics, produce_request,
 };
-use crate::records::{plan::Until, purge::purge};
+use client::admin::records::{Until, purge};
 use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 use std::ops::Range;

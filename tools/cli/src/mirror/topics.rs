@@ -2,10 +2,10 @@
 
 use super::Sides;
 use crate::client::{Client, Cluster, Error, Topics};
-use crate::configs::names;
-use crate::configs::resource::{Change, Kind, Resource};
-use crate::topics::change::{self, MorePartitions, NewTopic};
-use crate::topics::read::{self, Described, Setting};
+use client::admin::configs::names;
+use client::admin::configs::resource::{Change, Kind, Resource};
+use client::admin::topics::change::{self, MorePartitions, NewTopic};
+use client::admin::topics::read::{self, Described, Setting};
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;

@@ -3,13 +3,14 @@
 //! Deviations: a partition that fails makes the exit code tell, where Kafka's tool ends with 0; a partition that does not exist is
 //! reported at once, where Kafka's tool waits a minute; the words behind an exception's name are ours.
 
-use super::{plan, purge};
+use super::plan;
 use crate::client::Error;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::java;
 use crate::options::KafkaArgs;
 use clap::Args;
+use client::admin::records::purge;
 use std::path::PathBuf;
 
 /// The options of `kafka-delete-records`.
@@ -33,7 +34,7 @@ pub fn run(args: &DeleteRecordsArgs, io: &mut Io<'_>) -> Outcome {
     let plan = plan::read(path).map_err(|error| Failure::failed(format!("--offset-json-file: {error}")))?;
     writeln!(io.out, "Executing records delete operation")?;
     // Kafka's tool prints them in an order of chance, anew each time; here it is the file's.
-    let done = purge::purge(&mut client, &plan)?;
+    let done = purge(&mut client, &plan)?;
     writeln!(io.out, "Records delete operation completed:")?;
     let mut failures = Vec::new();
     for row in done {

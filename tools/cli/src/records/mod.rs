@@ -2,7 +2,6 @@
 
 pub mod kafka;
 mod own;
-pub(crate) mod plan;
-pub(crate) mod purge;
+mod plan;
 
 pub use own::{DeleteRecordsArgs, run};

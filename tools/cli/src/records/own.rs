@@ -1,11 +1,11 @@
 //! `ringlog delete-records`: `TOPIC:PARTITION:OFFSET` on the command line, or Kafka's file.
 
-use super::plan::{self, Until};
-use super::purge;
+use super::plan;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::ClusterArgs;
 use clap::Args;
+use client::admin::records::{Until, purge};
 use std::path::PathBuf;
 
 /// `ringlog delete-records`.
@@ -46,7 +46,7 @@ pub fn run(args: &DeleteRecordsArgs, io: &mut Io<'_>) -> Outcome {
     };
     let mut client = args.cluster.connect(io)?;
     let mut failures = Vec::new();
-    for row in purge::purge(&mut client, &plan)? {
+    for row in purge(&mut client, &plan)? {
         match row.result {
             Ok(first) => writeln!(io.out, "{}-{} begins at {first}.", row.topic, row.partition)?,
             Err(error) => failures.push(Failure::from(error)),

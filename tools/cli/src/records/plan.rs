@@ -4,16 +4,9 @@
 //! {"version": 1, "partitions": [{"topic": "orders", "partition": 0, "offset": 42}]}
 //! ```
 
+use client::admin::records::Until;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-
-/// A partition, and the offset that becomes its first. −1 stands for its end.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Until {
-    pub topic: String,
-    pub partition: i32,
-    pub offset: i64,
-}
 
 /// Why a file is no plan.
 #[derive(Debug, thiserror::Error)]

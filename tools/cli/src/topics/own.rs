@@ -1,14 +1,15 @@
 //! `ringlog topics`: list, describe, create, add-partitions, delete.
 
-use super::change::{self, MorePartitions, NewTopic};
-use super::read::{self, Described};
-use crate::client::{Client, Cluster, Error, Topics};
+use crate::client::{Client, Cluster, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
 use crate::table::Table;
 use crate::topic_filter::TopicFilter;
 use clap::{Args, Subcommand};
+use client::admin::topics::change::{self, MorePartitions, NewTopic};
+use client::admin::topics::read::{self, Described};
+use client::admin::topics::{IfMissing, creation_failure, delete_existing, no_such_topic};
 use protocol::ErrorCode;
 use serde_json::{Value, json};
 
@@ -115,7 +116,7 @@ fn setting(text: &str) -> Result<(String, String), Failure> {
     let (name, value) =
         text.split_once('=').ok_or_else(|| Failure::usage(format!("--config {text}: expected NAME=VALUE")))?;
     let (name, value) = (name.trim(), value.trim());
-    Ok((name.to_owned(), crate::units::plain(name, value)))
+    Ok((name.to_owned(), client::units::plain(name, value)))
 }
 
 fn list(client: &mut Client, pattern: Option<&str>, internal: bool, output: Output, io: &mut Io<'_>) -> Outcome {
@@ -156,8 +157,7 @@ fn describe(client: &mut Client, names: &[String], output: Output, io: &mut Io<'
     if let Some(missing) = names.iter().find(|name| cluster.topic(name).is_none()) {
         return Err(no_such_topic(missing, &cluster));
     }
-    let described =
-        if names.is_empty() { Vec::new() } else { read::by_name(client, &names, read::PARTITIONS_PER_ANSWER)? };
+    let described = read::by_name(client, &names, read::PARTITIONS_PER_ANSWER)?;
     if output == Output::Json {
         let topics: Vec<Value> = described.iter().map(document).collect();
         return print_json(io, &json!({ "schema": "ringlog.topics.describe/v1", "topics": topics }));
@@ -169,12 +169,6 @@ fn describe(client: &mut Client, names: &[String], output: Output, io: &mut Io<'
         print_one(topic, io)?;
     }
     Ok(())
-}
-
-fn no_such_topic(name: &str, cluster: &Cluster) -> Failure {
-    let known = cluster.topics.iter().map(|topic| topic.name.as_str());
-    let words = format!("topic `{name}` does not exist ({})", ErrorCode::UnknownTopicOrPartition);
-    Failure::not_found(words).did_you_mean(name, known)
 }
 
 fn print_one(topic: &Described, io: &mut Io<'_>) -> Outcome {
@@ -213,28 +207,9 @@ fn create(client: &mut Client, topic: &NewTopic, if_not_exists: bool, dry_run: b
             io.notice(format!("topic `{}` already exists", topic.name));
             Ok(())
         }
-        Err(error) => Err(with_hint(error, topic)),
+        Err(error) => Err(creation_failure(error, topic)),
         Ok(()) if dry_run => Ok(writeln!(io.out, "Topic {} could be created.", topic.name)?),
         Ok(()) => Ok(writeln!(io.out, "Created topic {}.", topic.name)?),
-    }
-}
-
-/// The nearest known name where a setting's name is wrong, and units where its value is.
-fn with_hint(error: Error, topic: &NewTopic) -> Failure {
-    let known = crate::configs::names::TOPIC;
-    let wants_brokers = error.code() == Some(ErrorCode::InvalidReplicationFactor);
-    let failure = Failure::from(error);
-    // The error code is the same for too few brokers and for cordoned ones; only the message tells them apart.
-    if wants_brokers && failure.message.contains("that is not cordoned") {
-        return failure.hint("the replication factor needs as many brokers with a log directory that is not in cordoned.log.dirs, at least one of them running");
-    }
-    if wants_brokers {
-        return failure
-            .hint("-r 1 creates it with replication factor 1, and default.replication.factor=1 makes that the broker's default");
-    }
-    match topic.configs.iter().find(|(name, _)| !known.contains(&name.as_str())) {
-        Some((name, _)) => failure.did_you_mean(name, known.iter().copied()),
-        None => crate::units::explain(failure),
     }
 }
 
@@ -249,14 +224,9 @@ fn add_partitions(client: &mut Client, topic: &str, total: i32, io: &mut Io<'_>)
 }
 
 fn delete(client: &mut Client, names: &[String], if_exists: bool, io: &mut Io<'_>) -> Outcome {
-    let cluster = client.metadata(Topics::All)?;
-    let (there, missing): (Vec<&str>, Vec<&str>) =
-        names.iter().map(String::as_str).partition(|name| cluster.topic(name).is_some());
-    if let (Some(name), false) = (missing.first(), if_exists) {
-        return Err(no_such_topic(name, &cluster).hint("nothing was deleted"));
-    }
+    let if_missing = if if_exists { IfMissing::Skip } else { IfMissing::Fail };
     let (mut failures, mut deleted) = (Vec::new(), 0);
-    for (name, result) in if there.is_empty() { Vec::new() } else { change::delete(client, &there)? } {
+    for (name, result) in delete_existing(client, names, if_missing)? {
         match result {
             Ok(()) => {
                 deleted += 1;
@@ -269,22 +239,4 @@ fn delete(client: &mut Client, names: &[String], if_exists: bool, io: &mut Io<'_
         io.notice("disk space is freed in a minute (the broker's file.delete.delay.ms)");
     }
     crate::failure::all(failures)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_hint_distinguishes_cordoned_brokers_from_too_few() {
-        for (message, expect) in [
-            ("0 broker(s) have a log directory that is not cordoned, and 0 of them run.", "cordoned.log.dirs"),
-            ("only 1 broker(s) are registered.", "-r 1"),
-        ] {
-            let code = ErrorCode::InvalidReplicationFactor;
-            let error = Error::Refused { what: "topic `t`".to_owned(), code, message: Some(message.to_owned()) };
-            let hints = with_hint(error, &NewTopic::default()).hints;
-            assert!(matches!(&hints[..], [hint] if hint.contains(expect)), "{hints:?}");
-        }
-    }
 }

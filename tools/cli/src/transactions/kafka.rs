@@ -3,17 +3,17 @@
 //! Deviations: a command line that the parser refuses ends with 2; the words of errors are ours; a topic or partition that does
 //! not exist is reported at once; `find-hanging` fails where a coordinator is down, whose transactions Kafka's tool calls hanging.
 
-use super::coordinators;
-use super::hanging::{self, Scope};
-use super::partitions::{self, Marker, Place, Replica};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
-use crate::groups::reset::now_ms;
 use crate::io::Io;
 use crate::java;
 use crate::options::KafkaArgs;
 use clap::{Args, Subcommand};
+use client::admin::transactions::coordinators;
+use client::admin::transactions::hanging::{self, Scope};
+use client::admin::transactions::partitions::{self, Marker, Place, Replica};
+use client::time::now_ms;
 use protocol::messages::ListTransactionsRequest;
 
 const MINUTE_MS: i64 = 60_000;

@@ -1,17 +1,17 @@
 //! `ringlog transactions`: list, describe, find-hanging, abort.
 
-use super::coordinators::{self, OPEN_STATES, Transaction};
-use super::hanging::{self, Scope};
-use super::partitions::{self, Open, Place, Replica};
 use crate::client::{Client, Error};
 use crate::failure::{Failure, Outcome};
-use crate::groups::reset::now_ms;
-use crate::groups::time;
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
 use crate::progress::counted;
 use crate::table::Table;
 use clap::{ArgGroup, Args, Subcommand};
+use client::admin::transactions::coordinators::{self, OPEN_STATES, Transaction};
+use client::admin::transactions::hanging::{self, Scope};
+use client::admin::transactions::partitions::{self, Open, Place, Replica};
+use client::time;
+use client::time::now_ms;
 use protocol::ErrorCode;
 use protocol::messages::ListTransactionsRequest;
 use serde_json::{Value, json};
@@ -107,7 +107,7 @@ struct AbortArgs {
 }
 
 fn duration_ms(text: &str) -> Result<i64, &'static str> {
-    let ms = crate::units::duration_ms(text).and_then(|ms| i64::try_from(ms).ok());
+    let ms = client::units::duration_ms(text).and_then(|ms| i64::try_from(ms).ok());
     ms.ok_or("expected a number with a unit, as in 90s, 15min or 2h")
 }
 

@@ -1,8 +1,8 @@
 //! Resources that have settings: reading them, changing them, listing which there are.
 
-use crate::client::{Api, Client, Error, Topics};
+use crate::failure::Failure;
 use crate::java;
-use protocol::ErrorCode;
+use crate::{Api, Client, Cluster, Error, Topics};
 use protocol::messages::describe_configs::{
     DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsSynonym,
 };
@@ -10,10 +10,12 @@ use protocol::messages::incremental_alter_configs::{AlterConfigsResource, Altera
 use protocol::messages::{
     DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest, ListGroupsRequest,
 };
+use std::time::Duration;
 
 /// Kinds of things that have settings, by the names that Kafka's tools give them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub enum Kind {
     Topics,
     Brokers,
     BrokerLoggers,
@@ -23,7 +25,7 @@ pub(crate) enum Kind {
 
 impl Kind {
     /// The plural, as `--entity-type` takes it.
-    pub(crate) fn plural(self) -> &'static str {
+    pub fn plural(self) -> &'static str {
         match self {
             Kind::Topics => "topics",
             Kind::Brokers => "brokers",
@@ -34,7 +36,7 @@ impl Kind {
     }
 
     /// The plural without its last letter, which is how Kafka's tool names one of them.
-    pub(crate) fn singular(self) -> &'static str {
+    pub fn singular(self) -> &'static str {
         let plural = self.plural();
         &plural[..plural.len() - 1]
     }
@@ -53,11 +55,11 @@ impl Kind {
 
 /// Where a value comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Source(i8);
+pub struct Source(i8);
 
 impl Source {
     /// Kafka's name.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self.0 {
             1 => "DYNAMIC_TOPIC_CONFIG",
             2 => "DYNAMIC_BROKER_CONFIG",
@@ -74,7 +76,7 @@ impl Source {
 
 /// One setting of a resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Entry {
+pub struct Entry {
     /// Its name.
     pub name: String,
     /// Its value; none if it is secret or has none.
@@ -93,18 +95,31 @@ pub(crate) struct Entry {
 
 /// A resource: its kind and name. The name is empty for the defaults of all brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Resource {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Resource {
     pub kind: Kind,
     pub name: String,
 }
 
 impl Resource {
-    pub(crate) fn new(kind: Kind, name: impl Into<String>) -> Self {
+    /// The resource of this kind and name.
+    pub fn new(kind: Kind, name: impl Into<String>) -> Self {
         Resource { kind, name: name.into() }
     }
 
+    /// A resource as a user names it: `default` stands for the defaults of all brokers.
+    pub fn parse(kind: Kind, name: &str) -> Result<Self, Failure> {
+        match kind {
+            Kind::Brokers if name == "default" => Ok(Resource::new(kind, "")),
+            Kind::Brokers | Kind::BrokerLoggers if name.parse::<i32>().is_err() => Err(Failure::usage(format!(
+                "{name} is not a valid broker id; expected an integer, or `broker default`"
+            ))),
+            _ => Ok(Resource::new(kind, name)),
+        }
+    }
+
     /// For messages.
-    pub(crate) fn shown(&self) -> String {
+    pub fn shown(&self) -> String {
         match self.name.as_str() {
             "" => format!("the defaults of {}", self.kind.plural()),
             name => format!("{} `{name}`", self.kind.singular()),
@@ -132,7 +147,7 @@ impl Resource {
     }
 
     /// Whether the resource exists, as far as the kind knows existence.
-    pub(crate) fn exists(&self, client: &mut Client) -> Result<bool, Error> {
+    pub fn exists(&self, client: &mut Client) -> Result<bool, Error> {
         // Where nobody can say which groups have settings, any may.
         if self.name.is_empty() || (self.kind == Kind::Groups && !lists_all_kinds(client)?) {
             return Ok(true);
@@ -141,7 +156,7 @@ impl Resource {
     }
 
     /// The settings by name; with `all`, also those that were made elsewhere or nowhere.
-    pub(crate) fn read(&self, client: &mut Client, all: bool) -> Result<Vec<Entry>, Error> {
+    pub fn read(&self, client: &mut Client, all: bool) -> Result<Vec<Entry>, Error> {
         let request = DescribeConfigsRequest {
             resources: vec![DescribeConfigsResource {
                 resource_type: self.kind.code(),
@@ -153,7 +168,7 @@ impl Resource {
         };
         let answer = self.ask(client, &request)?;
         let response = answer.read();
-        let result = response.results.first().ok_or_else(|| self.no_answer())?;
+        let result = response.results.first().ok_or_else(|| Error::omitted(self.shown()))?;
         Error::check(result.error_code, result.error_message.as_deref(), || self.shown())?;
         let mut entries: Vec<Entry> = result.configs.iter().map(Entry::new).collect();
         if let (Some(own), false) = (self.own_source(), all) {
@@ -164,19 +179,19 @@ impl Resource {
     }
 
     /// The value of `key` on one broker, without retries; none if that broker does not report it.
-    pub(crate) fn value_on(&self, client: &mut Client, broker: i32, key: &str) -> Option<String> {
+    pub fn value_on(&self, client: &mut Client, broker: i32, key: &str, timeout: Duration) -> Option<String> {
         let resources = vec![DescribeConfigsResource {
             resource_type: self.kind.code(),
             resource_name: self.name.as_str().into(),
             configuration_keys: Some(vec![key.into()]),
         }];
         let request = DescribeConfigsRequest { resources, include_synonyms: false, include_documentation: false };
-        let answer = client.broker_within(broker, &request, client.settings().connect_timeout).ok()?;
+        let answer = client.broker_within(broker, &request, timeout).ok()?;
         answer.read().results.first()?.configs.first()?.value.as_deref().map(str::to_owned)
     }
 
     /// Changes settings, or only asks whether they could be.
-    pub(crate) fn change(&self, client: &mut Client, changes: &[Change], validate_only: bool) -> Result<(), Error> {
+    pub fn change(&self, client: &mut Client, changes: &[Change], validate_only: bool) -> Result<(), Error> {
         let request = IncrementalAlterConfigsRequest {
             resources: vec![AlterConfigsResource {
                 resource_type: self.kind.code(),
@@ -187,12 +202,12 @@ impl Resource {
         };
         let answer = self.ask(client, &request)?;
         let response = answer.read();
-        let result = response.responses.first().ok_or_else(|| self.no_answer())?;
+        let result = response.responses.first().ok_or_else(|| Error::omitted(self.shown()))?;
         Error::check(result.error_code, result.error_message.as_deref(), || self.shown())
     }
 
     /// What is to be set on brokers and is none of their settings. Brokers store it all the same, for plug-ins.
-    pub(crate) fn strange(&self, client: &mut Client, changes: &[Change]) -> Result<Vec<Strange>, Error> {
+    pub fn strange(&self, client: &mut Client, changes: &[Change]) -> Result<Vec<Strange>, Error> {
         let set: Vec<&str> =
             changes.iter().filter(|change| matches!(change, Change::Set(..))).map(Change::name).collect();
         if self.kind != Kind::Brokers || set.is_empty() {
@@ -209,16 +224,11 @@ impl Resource {
         Ok(strange.map(|name| Strange { name: name.to_owned(), nearest: nearest(name) }).collect())
     }
 
-    fn ask<Q: Api>(&self, client: &mut Client, request: &Q) -> Result<crate::client::Answer<Q>, Error> {
+    fn ask<Q: Api>(&self, client: &mut Client, request: &Q) -> Result<crate::Answer<Q>, Error> {
         client.retrying(|client| match self.broker() {
             Some(id) => client.broker(id, request),
             None => client.any(request),
         })
-    }
-
-    fn no_answer(&self) -> Error {
-        let message = Some("the broker's answer says nothing about it".to_owned());
-        Error::Refused { what: self.shown(), code: ErrorCode::UnknownServerError, message }
     }
 }
 
@@ -248,14 +258,15 @@ const UNLISTED: &[&str] = &[
 
 /// A setting that brokers do not have, and the one that was perhaps meant.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Strange {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Strange {
     pub name: String,
     pub nearest: Option<String>,
 }
 
 /// A change of one setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Change {
+pub enum Change {
     /// It gets this value.
     Set(String, String),
     /// It gets back the value it would have without this resource's own.
@@ -263,8 +274,13 @@ pub(crate) enum Change {
 }
 
 impl Change {
+    /// Sets a value as a user types it, with an optional unit such as `7d`.
+    pub fn parse(name: &str, value: &str) -> Self {
+        Change::Set(name.trim().to_owned(), crate::units::plain(name.trim(), value.trim()))
+    }
+
     /// The setting.
-    pub(crate) fn name(&self) -> &str {
+    pub fn name(&self) -> &str {
         match self {
             Change::Set(name, _) | Change::Delete(name) => name,
         }
@@ -284,7 +300,7 @@ impl Change {
 }
 
 /// The names of a kind's resources, in the order the cluster gives them.
-pub(crate) fn list(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
+pub fn list(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
     Ok(match kind {
         Kind::Topics => client.metadata(Topics::All)?.as_answered,
         Kind::Brokers | Kind::BrokerLoggers => {
@@ -328,6 +344,13 @@ fn groups(client: &mut Client) -> Result<Vec<String>, Error> {
     let mut seen = std::collections::BTreeSet::new();
     names.retain(|name| seen.insert(name.clone()));
     Ok(names)
+}
+
+/// Whether the brokers of this cluster make topics that a producer asks for; none if they do not say.
+pub(crate) fn makes_topics(client: &mut Client, cluster: &Cluster) -> Option<bool> {
+    let broker = Resource::new(Kind::Brokers, cluster.brokers.first()?.id.to_string());
+    let entries = broker.read(client, true).ok()?;
+    entries.iter().find(|entry| entry.name == "auto.create.topics.enable")?.value.as_deref()?.parse().ok()
 }
 
 #[cfg(test)]

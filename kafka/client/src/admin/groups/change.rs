@@ -1,7 +1,7 @@
 //! What can be done to groups: committing for them, forgetting their offsets, deleting them.
 
 use super::plan::Place;
-use crate::client::{Client, CoordinatorKind, Error};
+use crate::{Client, CoordinatorKind, Error};
 use protocol::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::offset_delete::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use protocol::messages::{DeleteGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest};
@@ -13,7 +13,7 @@ pub fn commit(client: &mut Client, id: &str, offsets: &[(Place, i64)]) -> Result
 }
 
 /// The same with a text for each.
-pub(crate) fn commit_with_metadata<'a>(
+pub fn commit_with_metadata<'a>(
     client: &mut Client,
     id: &str,
     offsets: impl Iterator<Item = (&'a Place, i64, &'a str)>,
@@ -48,7 +48,7 @@ pub(crate) fn commit_with_metadata<'a>(
 }
 
 /// Forgets what a group has committed for these partitions: what became of each, or why nothing was tried.
-pub(crate) fn delete_offsets(
+pub fn delete_offsets(
     client: &mut Client,
     id: &str,
     places: &[Place],
@@ -78,7 +78,7 @@ pub(crate) fn delete_offsets(
 }
 
 /// Deletes a group with its offsets.
-pub(crate) fn delete(client: &mut Client, id: &str) -> Result<(), Error> {
+pub fn delete(client: &mut Client, id: &str) -> Result<(), Error> {
     client.retrying(|client| {
         let broker = client.coordinator(CoordinatorKind::Group, id)?;
         let answer = client.broker(broker, &DeleteGroupsRequest { groups_names: vec![id.into()] })?;

@@ -3,30 +3,31 @@
 use super::plan::Place;
 use super::read::{self, Committed, Group, Member};
 use super::reset;
-use crate::client::{At, Client, Error, Isolation};
+use crate::{At, Client, Error, Isolation};
 use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A partition that a group has committed, or that one of its members has.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Row {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Row {
     /// None for a member without partitions.
-    pub(crate) place: Option<Place>,
-    pub(crate) committed: Option<Committed>,
-    pub(crate) end: Option<i64>,
+    pub place: Option<Place>,
+    pub committed: Option<Committed>,
+    pub end: Option<i64>,
     /// Its index in the group's members.
-    pub(crate) member: Option<usize>,
+    pub member: Option<usize>,
 }
 
 impl Row {
     /// Records that are left to read.
-    pub(crate) fn lag(&self) -> Option<i64> {
+    pub fn lag(&self) -> Option<i64> {
         Some(self.end? - self.committed.as_ref()?.offset)
     }
 }
 
 /// The rows in the order of Kafka's tool: members with the most partitions first, then what nobody has.
-pub(crate) fn of_group(client: &mut Client, group: &Group) -> Result<Vec<Row>, Error> {
+pub fn of_group(client: &mut Client, group: &Group) -> Result<Vec<Row>, Error> {
     let committed = read::committed(client, &group.id)?;
     let places: BTreeSet<Place> =
         committed.keys().cloned().chain(group.members.iter().flat_map(|member| member.assigned.clone())).collect_set();
@@ -36,7 +37,7 @@ pub(crate) fn of_group(client: &mut Client, group: &Group) -> Result<Vec<Row>, E
 }
 
 /// Ends of logs. Partitions that are gone, or that nobody leads, have none.
-pub(crate) fn ends(client: &mut Client, places: &[Place]) -> Result<BTreeMap<Place, i64>, Error> {
+pub fn ends(client: &mut Client, places: &[Place]) -> Result<BTreeMap<Place, i64>, Error> {
     let cluster = reset::cluster_of(client, places)?;
     let wanted: Vec<_> = places.iter().map(|(topic, partition)| (topic.as_str(), *partition, At::Latest)).collect();
     let found = client.list_offsets(&cluster, &wanted, Isolation::ReadUncommitted)?;

@@ -1,16 +1,18 @@
 //! What a reset is about: which partitions, which offsets, and the CSV that carries both from one run to another.
 
+use crate::failure::Failure;
 use thiserror::Error;
 
 /// A partition by the name of its topic.
-pub(crate) type Place = (String, i32);
+pub type Place = (String, i32);
 
 /// A topic that was asked for, with some of its partitions or all.
-pub(crate) type Asked = (String, Option<Vec<i32>>);
+pub type Asked = (String, Option<Vec<i32>>);
 
 /// Why a plan cannot be read.
 #[derive(Debug, Error, PartialEq, Eq)]
-pub(crate) enum PlanError {
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum PlanError {
     /// `topic:partitions` that is not.
     #[error("Invalid topic arg '{arg}', expected topic name and partitions")]
     TopicArg { arg: String },
@@ -25,8 +27,13 @@ pub(crate) enum PlanError {
     GroupMissing,
 }
 
+/// Parses topics given as `name` or `name:0,1`.
+pub fn parse_topics(topics: &[String]) -> Result<Vec<Asked>, Failure> {
+    topics.iter().map(|topic| parse_topic(topic).map_err(|error| Failure::usage(error.to_string()))).collect()
+}
+
 /// The partitions of `topic:0,1`; none for a topic without any, which means all of them.
-pub(crate) fn parse_topic(arg: &str) -> Result<Asked, PlanError> {
+fn parse_topic(arg: &str) -> Result<Asked, PlanError> {
     if !arg.contains(':') {
         return Ok((arg.to_owned(), None));
     }
@@ -42,16 +49,17 @@ pub(crate) fn parse_topic(arg: &str) -> Result<Asked, PlanError> {
 
 /// One row of a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Row {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Row {
     /// The group, where the row names it.
-    pub(crate) group: Option<String>,
-    pub(crate) topic: String,
-    pub(crate) partition: i32,
-    pub(crate) offset: i64,
+    pub group: Option<String>,
+    pub topic: String,
+    pub partition: i32,
+    pub offset: i64,
 }
 
 /// Reads `topic,partition,offset` or `group,topic,partition,offset`, a line each.
-pub(crate) fn parse_csv(text: &str) -> Result<Vec<Row>, PlanError> {
+pub fn parse_csv(text: &str) -> Result<Vec<Row>, PlanError> {
     let lines = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
     lines.map(|(at, line)| parse_row(line, at + 1)).collect()
 }
@@ -90,7 +98,7 @@ fn fields(line: &str) -> Option<Vec<String>> {
 }
 
 /// A field as it goes into a line. A topic's name never needs quotes, a group's may.
-pub(crate) fn quote(field: &str) -> String {
+pub fn quote(field: &str) -> String {
     if field.contains([',', '"', '\n', '\r', ' ']) {
         format!("\"{}\"", field.replace('"', "\"\""))
     } else {

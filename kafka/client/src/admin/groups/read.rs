@@ -1,7 +1,8 @@
 //! What there is to know about groups: which there are, their members, their committed offsets.
 
 use super::plan::Place;
-use crate::client::{Broker, Client, CoordinatorKind, Error, Topics};
+use crate::{Broker, Client, CoordinatorKind, Error, Topics};
+use protocol::btree::CollectBTree;
 use protocol::messages::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
 use protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DescribeGroupsRequest, ListGroupsRequest,
@@ -12,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The two protocols by which members of a group agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// The members' clients agree among themselves.
     Classic,
     /// The broker says who gets what (KIP-848).
@@ -21,52 +22,56 @@ pub(crate) enum Kind {
 
 /// A line of the list.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Listed {
-    pub(crate) id: String,
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Listed {
+    pub id: String,
     /// `Classic`, `Consumer`, `Share`, `Streams`; `Unknown` from brokers that do not say.
-    pub(crate) kind: String,
-    pub(crate) state: String,
+    pub kind: String,
+    pub state: String,
 }
 
 /// A group and its members.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Group {
-    pub(crate) id: String,
-    pub(crate) kind: Kind,
-    pub(crate) coordinator: Broker,
-    pub(crate) state: String,
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Group {
+    pub id: String,
+    pub kind: Kind,
+    pub coordinator: Broker,
+    pub state: String,
     /// The strategy that assigns partitions; empty while there is none.
-    pub(crate) assignor: String,
+    pub assignor: String,
     /// The epochs of group and assignment, of the consumer protocol only.
-    pub(crate) epochs: Option<(i32, i32)>,
-    pub(crate) members: Vec<Member>,
+    pub epochs: Option<(i32, i32)>,
+    pub members: Vec<Member>,
 }
 
 /// One member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Member {
-    pub(crate) id: String,
-    pub(crate) instance: Option<String>,
-    pub(crate) client: String,
-    pub(crate) host: String,
-    pub(crate) assigned: Vec<Place>,
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Member {
+    pub id: String,
+    pub instance: Option<String>,
+    pub client: String,
+    pub host: String,
+    pub assigned: Vec<Place>,
     /// What it shall have; of the consumer protocol only.
-    pub(crate) target: Vec<Place>,
-    pub(crate) epoch: Option<i32>,
+    pub target: Vec<Place>,
+    pub epoch: Option<i32>,
     /// Whether it speaks the new protocol; none if the broker does not say.
-    pub(crate) is_upgraded: Option<bool>,
+    pub is_upgraded: Option<bool>,
 }
 
 /// A committed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Committed {
-    pub(crate) offset: i64,
-    pub(crate) leader_epoch: Option<i32>,
-    pub(crate) metadata: String,
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Committed {
+    pub offset: i64,
+    pub leader_epoch: Option<i32>,
+    pub metadata: String,
 }
 
 /// The consumer groups of all brokers, in the order in which they answer, narrowed to `states` and `types` where they are not empty.
-pub(crate) fn list(client: &mut Client, states: &[String], types: &[String]) -> Result<Vec<Listed>, Error> {
+pub fn list(client: &mut Client, states: &[String], types: &[String]) -> Result<Vec<Listed>, Error> {
     // From the beginning, because the groups of a broker that fails go to those that have answered already.
     client.retrying(|client| list_once(client, states, types))
 }
@@ -104,7 +109,7 @@ fn title(text: &str) -> String {
 ///
 /// # Errors
 /// `GROUP_ID_NOT_FOUND` for one that does not exist.
-pub(crate) fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
+pub fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
     client.retrying(|client| {
         let broker = coordinator(client, id)?;
         let said = match describe_consumer(client, id, &broker)? {
@@ -122,7 +127,7 @@ pub(crate) fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
 }
 
 /// The broker that coordinates a group.
-pub(crate) fn coordinator(client: &mut Client, id: &str) -> Result<Broker, Error> {
+pub fn coordinator(client: &mut Client, id: &str) -> Result<Broker, Error> {
     let broker_id = client.coordinator(CoordinatorKind::Group, id)?;
     let known = client.metadata(Topics::None)?.brokers;
     let found = known.into_iter().find(|broker| broker.id == broker_id);
@@ -247,7 +252,7 @@ pub fn assigned(bytes: &[u8]) -> Vec<Place> {
 }
 
 /// Every committed offset of a group.
-pub(crate) fn committed(client: &mut Client, id: &str) -> Result<BTreeMap<Place, Committed>, Error> {
+pub fn committed(client: &mut Client, id: &str) -> Result<BTreeMap<Place, Committed>, Error> {
     committed_once(client, id, None)
 }
 
@@ -337,4 +342,14 @@ fn committed_at(
         }
     }
     Ok(all)
+}
+
+/// What a group has committed, for a consumer that goes on there.
+pub(crate) fn committed_offsets(
+    client: &mut Client,
+    group: &str,
+    places: &[Place],
+) -> Result<BTreeMap<Place, i64>, Error> {
+    let all = committed_once(client, group, Some(places))?;
+    Ok(all.into_iter().map(|(place, committed)| (place, committed.offset)).collect_map())
 }

@@ -2,15 +2,18 @@
 
 use super::plan::{self, Place};
 use super::read;
-use super::time::{self, TimeError};
-use crate::client::{At, Client, Cluster, Error, Isolation, Topics};
+use crate::failure::Failure;
+use crate::text::counted;
+use crate::time::{self, TimeError, now_ms};
+use crate::{At, Client, Cluster, Error, Isolation, Topics};
+use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// What to set offsets to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Scenario {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub enum Scenario {
     Earliest,
     Latest,
     /// What is committed; the end of the log where nothing is.
@@ -25,17 +28,19 @@ pub(crate) enum Scenario {
 
 /// The offsets to set, and what the user should know about them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Prepared {
-    pub(crate) offsets: BTreeMap<Place, i64>,
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Prepared {
+    pub offsets: BTreeMap<Place, i64>,
     /// Partitions without a record at or after the moment, which are set to their end.
-    pub(crate) without_record: BTreeSet<Place>,
+    pub without_record: BTreeSet<Place>,
     /// Offsets that lay outside the log, and what became of them.
-    pub(crate) moved: Vec<String>,
+    pub moved: Vec<String>,
 }
 
 /// Why a reset cannot be prepared.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ResetError {
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum ResetError {
     #[error(transparent)]
     Client(#[from] Error),
     #[error("Cannot shift offset for partition {topic}-{partition} since there is no current committed offset")]
@@ -50,24 +55,90 @@ fn places(places: &[Place]) -> String {
     places.iter().map(|(topic, partition)| format!("{topic}-{partition}")).collect::<Vec<_>>().join(",")
 }
 
+impl From<ResetError> for Failure {
+    fn from(error: ResetError) -> Self {
+        match error {
+            ResetError::Client(error) => error.into(),
+            ResetError::NoSuchPartitions(_) => Failure::not_found(error.to_string()),
+            error => Failure::failed(error.to_string()),
+        }
+    }
+}
+
+fn wrong_place(text: &str) -> Failure {
+    Failure::usage(format!("--to {text}: expected earliest, latest, current, an offset, +N, -N, @MOMENT or @-DURATION"))
+}
+
 impl Scenario {
+    /// Parses `earliest`, `latest`, `current`, an offset, `+N`, `-N`, `@MOMENT` or `@-DURATION`.
+    pub fn parse(text: &str) -> Result<Scenario, Failure> {
+        let number = |text: &str| text.parse::<i64>().map_err(|_| wrong_place(text));
+        Ok(match text {
+            "earliest" | "start" => Scenario::Earliest,
+            "latest" | "end" => Scenario::Latest,
+            "current" => Scenario::Current,
+            _ => match (text.chars().next(), text.get(1..).unwrap_or_default()) {
+                (Some('+'), rest) => Scenario::ShiftBy(number(rest)?),
+                (Some('-'), rest) => Scenario::ShiftBy(number(rest)?.saturating_neg()),
+                (Some('@'), rest) => Scenario::Moment(
+                    time::moment_or_ago(rest).map_err(|error| Failure::usage(format!("--to: {error}")))?,
+                ),
+                _ => Scenario::Offset(number(text)?),
+            },
+        })
+    }
+
     /// So long before now.
-    pub(crate) fn ago(duration: &str) -> Result<Self, TimeError> {
+    pub fn ago(duration: &str) -> Result<Self, TimeError> {
         Ok(Scenario::Moment(now_ms().saturating_sub(time::duration(duration)?)))
     }
 }
 
-/// Milliseconds since 1970.
-pub(crate) fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+/// An offset reset that has not been committed.
+#[derive(Clone, Debug)]
+pub struct Preview {
+    /// The new offsets, as [`commit`](super::change::commit) takes them.
+    pub offsets: Vec<(Place, i64)>,
+    /// The offsets that are committed now.
+    pub before: BTreeMap<Place, i64>,
+    /// One for each offset that was clamped to its log.
+    pub notices: Vec<String>,
+}
+
+/// Computes a reset of `topics` (`name` or `name:0,1`), or of all committed partitions if there are none. Fails for an active group.
+pub fn preview(client: &mut Client, group: &str, topics: &[String], scenario: &Scenario) -> Result<Preview, Failure> {
+    if let Some(active) = active_group(client, group)? {
+        let members = counted(active.members.len() as u64, "member");
+        let text = format!("group `{group}` is {} and has {members}", active.state);
+        return Err(Failure::failed(text).hint("stop its consumers first: active members would ignore the reset"));
+    }
+
+    let topics = plan::parse_topics(topics)?;
+    let before = read::committed(client, group)?.into_iter().map(|(place, it)| (place, it.offset)).collect_map();
+    let places = if topics.is_empty() { before.keys().cloned().collect() } else { existing(client, &topics)? };
+    if places.is_empty() {
+        let text = format!("group `{group}` has no committed offsets");
+        return Err(Failure::not_found(text).hint("name topics with --topic"));
+    }
+
+    let prepared = prepare(client, group, &places, scenario)?;
+    Ok(Preview { offsets: prepared.offsets.into_iter().collect(), before, notices: prepared.moved })
+}
+
+/// The group, if it has members. A missing group is inactive: a reset creates it.
+pub fn active_group(client: &mut Client, id: &str) -> Result<Option<read::Group>, Error> {
+    match read::describe(client, id) {
+        Ok(group) => Ok(Some(group).filter(|group| !matches!(group.state.as_str(), "Empty" | "Dead"))),
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// The partitions of `wanted`, all of a topic's where none is named.
 ///
 /// # Errors
 /// Topics and partitions that are not there, and partitions that nobody leads.
-pub(crate) fn existing(client: &mut Client, wanted: &[plan::Asked]) -> Result<Vec<Place>, ResetError> {
+pub fn existing(client: &mut Client, wanted: &[plan::Asked]) -> Result<Vec<Place>, ResetError> {
     let names: BTreeSet<&str> = wanted.iter().map(|(topic, _)| topic.as_str()).collect_set();
     let names: Vec<&str> = names.into_iter().collect();
     let cluster = client.metadata(Topics::Named(&names))?;
@@ -94,7 +165,7 @@ fn check(cluster: &Cluster, places: &[Place]) -> Result<(), ResetError> {
 }
 
 /// Works a scenario out for a group's partitions.
-pub(crate) fn prepare(
+pub fn prepare(
     client: &mut Client,
     group: &str,
     places: &[Place],
@@ -188,4 +259,23 @@ fn current(client: &mut Client, group: &str, places: &[Place]) -> Result<Prepare
         }
     }
     Ok(Prepared { offsets, ..Prepared::default() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn places_to_go_on_at() {
+        assert_eq!(Scenario::parse("latest").expect("good"), Scenario::Latest);
+        assert_eq!(Scenario::parse("+5").expect("good"), Scenario::ShiftBy(5));
+        assert_eq!(Scenario::parse("-5").expect("good"), Scenario::ShiftBy(-5));
+        assert_eq!(Scenario::parse("17").expect("good"), Scenario::Offset(17));
+        assert_eq!(Scenario::parse("@1970-01-01T00:00:01").expect("good"), Scenario::Moment(1000));
+        assert!(matches!(Scenario::parse("@-PT1H").expect("good"), Scenario::Moment(_)));
+        assert_eq!(Scenario::parse("--9223372036854775808").expect("good"), Scenario::ShiftBy(i64::MAX));
+        for wrong in ["soon", "@x", "@-x", "+", "", "@2024-01-01T00:00+€1", "@999999999-01-01"] {
+            assert_eq!(Scenario::parse(wrong).expect_err("wrong").exit, crate::exit::Exit::Usage, "{wrong}");
+        }
+    }
 }

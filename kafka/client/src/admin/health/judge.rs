@@ -1,9 +1,9 @@
 //! What is wrong in a picture of the cluster, and why. Nothing is asked here.
 
-use crate::client::{Address, Partition};
-use crate::cluster::quorum::Quorum;
-use crate::cluster::{joined, plural};
-use crate::topics::read::Described;
+use crate::admin::quorum::Quorum;
+use crate::admin::topics::read::Described;
+use crate::text::{joined, plural};
+use crate::{Address, Partition};
 use protocol::sickness::Sickness;
 use std::collections::BTreeMap;
 
@@ -12,7 +12,8 @@ const FETCH_AGE_MS_MAX: i64 = 5000;
 
 /// What the cluster says of itself.
 #[derive(Debug, Default)]
-pub(super) struct Picture {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Picture {
     pub cluster_id: String,
     /// None if no controller answers.
     pub quorum: Option<Quorum>,
@@ -20,8 +21,10 @@ pub(super) struct Picture {
     pub topics: Vec<Described>,
 }
 
+/// A broker, a controller, or both.
 #[derive(Debug, Default)]
-pub(super) struct Node {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Node {
     pub address: Option<Address>,
     pub rack: Option<String>,
     pub is_broker: bool,
@@ -40,7 +43,8 @@ pub(super) struct Node {
 
 /// A node's part in the quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Seat {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub enum Seat {
     Leader,
     Voter,
     Observer,
@@ -48,7 +52,8 @@ pub(super) enum Seat {
 
 /// How bad it is with a partition, the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Harm {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub enum Harm {
     Offline,
     UnderMinIsr,
     UnderReplicated,
@@ -56,7 +61,8 @@ pub(super) enum Harm {
 
 /// A partition that is not well.
 #[derive(Debug)]
-pub(super) struct Finding<'p> {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Finding<'p> {
     pub topic: &'p str,
     pub partition: &'p Partition,
     pub harm: Harm,
@@ -64,7 +70,8 @@ pub(super) struct Finding<'p> {
 }
 
 impl Node {
-    pub(super) fn votes(&self) -> bool {
+    /// Whether it is a voter of the quorum.
+    pub fn votes(&self) -> bool {
         matches!(self.seat, Some(Seat::Leader | Seat::Voter))
     }
 
@@ -72,13 +79,15 @@ impl Node {
         self.fetched_ms_ago.is_none_or(|age| age > FETCH_AGE_MS_MAX)
     }
 
-    pub(super) fn roles(&self) -> Vec<&'static str> {
+    /// Its `process.roles`.
+    pub fn roles(&self) -> Vec<&'static str> {
         [self.is_broker.then_some("broker"), self.votes().then_some("controller")].into_iter().flatten().collect()
     }
 }
 
 impl Seat {
-    pub(super) fn name(self) -> &'static str {
+    /// Its name in reports.
+    pub fn name(self) -> &'static str {
         match self {
             Seat::Leader => "leader",
             Seat::Voter => "voter",
@@ -88,7 +97,8 @@ impl Seat {
 }
 
 impl Harm {
-    pub(super) fn name(self) -> &'static str {
+    /// Its name in reports.
+    pub fn name(self) -> &'static str {
         match self {
             Harm::Offline => "offline",
             Harm::UnderMinIsr => "under-min-isr",
@@ -98,8 +108,19 @@ impl Harm {
 }
 
 impl Picture {
+    /// The partitions of all topics.
+    pub fn partitions(&self) -> impl Iterator<Item = &Partition> {
+        self.topics.iter().flat_map(|topic| &topic.topic.partitions)
+    }
+
+    /// How many partitions a node leads, and how many replicas it holds.
+    pub fn load(&self, id: i32) -> (usize, usize) {
+        let leads = self.partitions().filter(|partition| partition.leader == Some(id)).count();
+        (leads, self.partitions().filter(|partition| partition.replicas.contains(&id)).count())
+    }
+
     /// What is wrong with a node, by its own account.
-    pub(super) fn causes(&self, node: &Node) -> Vec<Sickness> {
+    pub fn causes(&self, node: &Node) -> Vec<Sickness> {
         let has_controller =
             |it: &Node| it.is_broker && it.silence.is_none() && !it.sickness.contains(&Sickness::NoController);
         let is_its_own = |cause: &Sickness| match cause {
@@ -114,7 +135,7 @@ impl Picture {
     }
 
     /// A word for a node that is not well, and the reason.
-    pub(super) fn ailment(&self, node: &Node) -> Option<(&'static str, String)> {
+    pub fn ailment(&self, node: &Node) -> Option<(&'static str, String)> {
         let (symptom, causes) = (self.symptom(node), self.causes(node));
         if causes.is_empty() {
             return symptom;
@@ -144,7 +165,7 @@ impl Picture {
     }
 
     /// A sentence for the quorum if it has no leader, and one for each node that is not well.
-    pub(super) fn problems(&self) -> Vec<String> {
+    pub fn problems(&self) -> Vec<String> {
         let nodes = self
             .nodes
             .iter()
@@ -168,7 +189,7 @@ impl Picture {
     }
 
     /// The partitions that are not well, the worst first.
-    pub(super) fn findings(&self) -> Vec<Finding<'_>> {
+    pub fn findings(&self) -> Vec<Finding<'_>> {
         let all = self.topics.iter().flat_map(|topic| topic.topic.partitions.iter().map(move |row| (topic, row)));
         let mut findings: Vec<_> = all.filter_map(|(topic, partition)| self.finding(topic, partition)).collect();
         findings.sort_by_key(|finding| finding.harm);
@@ -222,8 +243,8 @@ impl Picture {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::Topic;
-    use crate::topics::read::{Elr, Setting};
+    use crate::Topic;
+    use crate::admin::topics::read::{Elr, Setting};
 
     /// Three voters and one partition on all of them, with min.insync.replicas=2. A majority has a controller.
     fn picture(dead: &[i32], leader: Option<i32>, isr: &[i32]) -> Picture {

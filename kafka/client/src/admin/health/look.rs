@@ -1,12 +1,11 @@
 //! The questions behind a status. Only one of them needs the controller, and that one has little time.
 
 use super::judge::{Node, Picture, Seat};
-use crate::client::{Address, Client, Error, Settings, Topics};
-use crate::cluster::quorum::{self, Quorum};
-use crate::topics::read;
+use crate::admin::configs::resource::{Kind, Resource};
+use crate::admin::quorum::{self, Quorum};
+use crate::admin::topics::read;
+use crate::{Address, Client, Error, Settings, Topics};
 use protocol::ErrorCode;
-use protocol::messages::DescribeConfigsRequest;
-use protocol::messages::describe_configs::DescribeConfigsResource;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -14,10 +13,17 @@ use std::time::Duration;
 const QUORUM_WITHIN: Duration = Duration::from_secs(3);
 /// Time for a connection to a controller's listener, which a firewall may hide from clients.
 const CONTROLLER_WITHIN: Duration = Duration::from_secs(1);
-/// The resource type of brokers in DescribeConfigs.
-const BROKER: i8 = 4;
 
-pub(super) fn look(client: &mut Client) -> Result<Picture, Error> {
+/// Collects the state of nodes, quorum and topics.
+pub fn describe(client: &mut Client) -> Result<Picture, Error> {
+    match look(client) {
+        // A topic was deleted between two requests.
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => look(client),
+        result => result,
+    }
+}
+
+fn look(client: &mut Client) -> Result<Picture, Error> {
     let cluster = client.metadata(Topics::All)?;
     let registered = client.nodes()?;
     let names: Vec<&str> = cluster.topics.iter().map(|topic| topic.name.as_str()).collect();
@@ -56,11 +62,6 @@ pub(super) fn look(client: &mut Client) -> Result<Picture, Error> {
         }
     }
     Ok(Picture { cluster_id: registered.cluster_id, quorum, nodes, topics })
-}
-
-/// Whether a look failed because a topic was deleted between two of its questions.
-pub(super) fn is_overtaken(error: &Error) -> bool {
-    error.code() == Some(ErrorCode::UnknownTopicOrPartition)
 }
 
 fn probe<'n>(client: &Client, nodes: impl Iterator<Item = &'n mut Node>) {
@@ -131,15 +132,8 @@ fn seat(nodes: &mut BTreeMap<i32, Node>, quorum: &Quorum) {
 
 /// The voters that a broker's file names, if it names any and tells.
 fn configured_voters(client: &mut Client, broker: i32) -> Option<Vec<(i32, Address)>> {
-    let resource = DescribeConfigsResource {
-        resource_type: BROKER,
-        resource_name: broker.to_string().into(),
-        configuration_keys: Some(vec!["controller.quorum.voters".into()]),
-    };
-    let request = DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() };
-    let answer = client.broker_within(broker, &request, QUORUM_WITHIN).ok()?;
-    let response = answer.read();
+    let resource = Resource::new(Kind::Brokers, broker.to_string());
     let voter =
         |text: &str| text.trim().split_once('@').and_then(|(id, at)| Some((id.parse().ok()?, at.parse().ok()?)));
-    response.results.first()?.configs.first()?.value.as_deref()?.split(',').map(voter).collect()
+    resource.value_on(client, broker, "controller.quorum.voters", QUORUM_WITHIN)?.split(',').map(voter).collect()
 }

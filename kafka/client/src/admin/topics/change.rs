@@ -1,7 +1,6 @@
 //! Making, growing and deleting topics.
 
-use crate::client::{Client, Error};
-use protocol::ErrorCode;
+use crate::{Client, Error};
 use protocol::messages::create_partitions::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use protocol::messages::create_topics::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig};
 use protocol::messages::delete_topics::DeleteTopicState;
@@ -12,7 +11,7 @@ use protocol::messages::{
 
 /// A topic to be made.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct NewTopic {
+pub struct NewTopic {
     /// Its name.
     pub name: String,
     /// How many partitions; none for the broker's default.
@@ -26,7 +25,7 @@ pub(crate) struct NewTopic {
 }
 
 /// Creates one topic, or only asks whether it could be.
-pub(crate) fn create(client: &mut Client, topic: &NewTopic, validate_only: bool) -> Result<(), Error> {
+pub fn create(client: &mut Client, topic: &NewTopic, validate_only: bool) -> Result<(), Error> {
     let request = CreateTopicsRequest {
         topics: vec![creatable(topic)],
         timeout_ms: client.settings().request_timeout_ms(),
@@ -35,7 +34,7 @@ pub(crate) fn create(client: &mut Client, topic: &NewTopic, validate_only: bool)
     let codes = |response: &CreateTopicsResponse<'_>| response.topics.iter().map(|row| row.error_code).collect();
     let answer = client.retrying(|client| client.controller(&request, codes))?;
     let response = answer.read();
-    let result = response.topics.first().ok_or_else(|| no_answer(&topic.name))?;
+    let result = response.topics.first().ok_or_else(|| Error::omitted(format!("topic `{}`", topic.name)))?;
     Error::check(result.error_code, result.error_message.as_deref(), || format!("topic `{}`", topic.name))
 }
 
@@ -65,7 +64,7 @@ fn creatable(topic: &NewTopic) -> CreatableTopic<'_> {
 
 /// Partitions for a topic that exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct MorePartitions {
+pub struct MorePartitions {
     /// The topic.
     pub topic: String,
     /// How many there shall be.
@@ -75,10 +74,10 @@ pub(crate) struct MorePartitions {
 }
 
 /// A topic and what became of it.
-pub(crate) type PerTopic = (String, Result<(), Error>);
+pub type PerTopic = (String, Result<(), Error>);
 
 /// Adds partitions to topics; the result of each.
-pub(crate) fn grow(client: &mut Client, topics: &[MorePartitions]) -> Result<Vec<PerTopic>, Error> {
+pub fn grow(client: &mut Client, topics: &[MorePartitions]) -> Result<Vec<PerTopic>, Error> {
     let row = |more: &MorePartitions| CreatePartitionsTopic {
         name: more.topic.clone().into(),
         count: more.count,
@@ -95,14 +94,21 @@ pub(crate) fn grow(client: &mut Client, topics: &[MorePartitions]) -> Result<Vec
     let answer = client.controller(&request, codes)?;
     let response = answer.read();
     let result = |name: &str| {
-        let row = response.results.iter().find(|row| row.name == name).ok_or_else(|| no_answer(name))?;
+        let row = response
+            .results
+            .iter()
+            .find(|row| row.name == name)
+            .ok_or_else(|| Error::omitted(format!("topic `{name}`")))?;
         Error::check(row.error_code, row.error_message.as_deref(), || format!("topic `{name}`"))
     };
     Ok(topics.iter().map(|more| (more.topic.clone(), result(&more.topic))).collect())
 }
 
 /// Deletes topics; the result of each.
-pub(crate) fn delete(client: &mut Client, names: &[&str]) -> Result<Vec<PerTopic>, Error> {
+pub fn delete(client: &mut Client, names: &[&str]) -> Result<Vec<PerTopic>, Error> {
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
     let by_name = client.home()?.version_for::<DeleteTopicsRequest<'_>>()? < 6;
     let state = |name: &&str| DeleteTopicState { name: Some((*name).to_owned().into()), ..DeleteTopicState::default() };
     let request = DeleteTopicsRequest {
@@ -114,23 +120,21 @@ pub(crate) fn delete(client: &mut Client, names: &[&str]) -> Result<Vec<PerTopic
     let answer = client.controller(&request, codes)?;
     let response = answer.read();
     let result = |name: &str| {
-        let row =
-            response.responses.iter().find(|row| row.name.as_deref() == Some(name)).ok_or_else(|| no_answer(name))?;
+        let row = response
+            .responses
+            .iter()
+            .find(|row| row.name.as_deref() == Some(name))
+            .ok_or_else(|| Error::omitted(format!("topic `{name}`")))?;
         Error::check(row.error_code, row.error_message.as_deref(), || format!("topic `{name}`"))
     };
     Ok(names.iter().map(|name| ((*name).to_owned(), result(name))).collect())
 }
 
-/// An answer that leaves out what was asked.
-fn no_answer(name: &str) -> Error {
-    let message = Some("the broker's answer says nothing about it".to_owned());
-    Error::Refused { what: format!("topic `{name}`"), code: ErrorCode::UnknownServerError, message }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::{Settings, fake};
+    use crate::{Settings, fake};
+    use protocol::ErrorCode;
     use protocol::messages::delete_topics::DeletableTopicResult;
     use std::sync::atomic::{AtomicI32, Ordering};
 

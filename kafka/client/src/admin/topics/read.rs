@@ -1,6 +1,6 @@
 //! What there is to know about topics: metadata, the settings that differ from the defaults, replicas on the move.
 
-use crate::client::{Client, Cluster, Error, Partition, Topic, Topics};
+use crate::{Client, Cluster, Error, Partition, Topic, Topics};
 use protocol::btree::CollectBTree;
 use protocol::messages::describe_configs::{DescribeConfigsResource, DescribeConfigsResourceResult};
 use protocol::messages::describe_topic_partitions::{Cursor, DescribeTopicPartitionsResponsePartition, TopicRequest};
@@ -21,11 +21,11 @@ const TOPIC_CONFIG: i8 = 1;
 /// The source of a value that nobody set.
 const DEFAULT_CONFIG: i8 = 5;
 /// Partitions that one answer describes, unless the caller says otherwise.
-pub(crate) const PARTITIONS_PER_ANSWER: i32 = 2000;
+pub const PARTITIONS_PER_ANSWER: i32 = 2000;
 
 /// A topic with all that a description shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Described {
+pub struct Described {
     /// Name, id, partitions.
     pub topic: Topic,
     /// Eligible leader replicas by partition; none if the broker does not say.
@@ -38,7 +38,7 @@ pub(crate) struct Described {
 
 /// A partition whose replicas are being moved (KIP-455).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Moving {
+pub struct Moving {
     /// All replicas, coming and going ones among them.
     pub replicas: Vec<i32>,
     /// Those that are coming.
@@ -49,7 +49,7 @@ pub(crate) struct Moving {
 
 /// Replicas that may lead although they are not in sync (KIP-966).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Elr {
+pub struct Elr {
     /// Those that are eligible.
     pub eligible: Vec<i32>,
     /// The last ones that were.
@@ -61,7 +61,7 @@ type WithElr = (Topic, BTreeMap<i32, Elr>);
 
 /// A topic's setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Setting {
+pub struct Setting {
     /// Its name.
     pub name: String,
     /// Its value; none if it is secret.
@@ -74,7 +74,7 @@ pub(crate) struct Setting {
 
 impl Described {
     /// How many replicas a partition has when nothing moves.
-    pub(crate) fn replica_count(&self, partition: &Partition) -> usize {
+    pub fn replica_count(&self, partition: &Partition) -> usize {
         let moves =
             |moving: &&Moving| moving.adding.iter().chain(&moving.removing).any(|id| partition.replicas.contains(id));
         match self.moving.get(&partition.index).filter(moves) {
@@ -84,19 +84,19 @@ impl Described {
     }
 
     /// A setting's value.
-    pub(crate) fn value(&self, name: &str) -> Option<&str> {
+    pub fn value(&self, name: &str) -> Option<&str> {
         self.configs.iter().find(|setting| setting.name == name)?.value.as_deref()
     }
 
     /// `min.insync.replicas`.
-    pub(crate) fn min_isr(&self) -> usize {
+    pub fn min_isr(&self) -> usize {
         self.value("min.insync.replicas").and_then(|value| value.parse().ok()).unwrap_or(1)
     }
 }
 
 /// Why some partitions deserve a look; filters of a description.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Trouble {
+pub enum Trouble {
     /// Fewer replicas in sync than there are.
     UnderReplicated,
     /// Fewer in sync than `min.insync.replicas`.
@@ -109,7 +109,7 @@ pub(crate) enum Trouble {
 
 impl Trouble {
     /// Whether a partition is in this kind of trouble.
-    pub(crate) fn is_that_of(self, topic: &Described, partition: &Partition, cluster: &Cluster) -> bool {
+    pub fn is_that_of(self, topic: &Described, partition: &Partition, cluster: &Cluster) -> bool {
         let lives = |id: i32| cluster.brokers.iter().any(|broker| broker.id == id);
         let min_isr = topic.min_isr();
         match self {
@@ -122,13 +122,16 @@ impl Trouble {
 }
 
 /// Describes topics by name, in the order of the names. Brokers that know DescribeTopicPartitions are asked by it, page by page.
-pub(crate) fn by_name(client: &mut Client, names: &[&str], per_answer: i32) -> Result<Vec<Described>, Error> {
+pub fn by_name(client: &mut Client, names: &[&str], per_answer: i32) -> Result<Vec<Described>, Error> {
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
     let topics = partitions(client, names, per_answer)?;
     complete(client, topics)
 }
 
 /// What a broker knows by itself: all but the moves, which [`add_moves`] asks the controller for.
-pub(crate) fn without_controller(client: &mut Client, names: &[&str]) -> Result<Vec<Described>, Error> {
+pub fn without_controller(client: &mut Client, names: &[&str]) -> Result<Vec<Described>, Error> {
     let topics = partitions(client, names, PARTITIONS_PER_ANSWER)?;
     with_settings(client, topics)
 }
@@ -155,7 +158,7 @@ fn partitions(client: &mut Client, names: &[&str], per_answer: i32) -> Result<Ve
 }
 
 /// Describes a topic by its id; none if there is no such topic.
-pub(crate) fn by_id(client: &mut Client, id: Uuid) -> Result<Option<Described>, Error> {
+pub fn by_id(client: &mut Client, id: Uuid) -> Result<Option<Described>, Error> {
     let request = MetadataRequest {
         topics: Some(vec![MetadataRequestTopic { topic_id: id, name: None }]),
         allow_auto_topic_creation: false,
@@ -336,7 +339,7 @@ mod tests {
 
     #[test]
     fn kinds_of_trouble() {
-        let broker = crate::client::Broker { id: 1, address: "a:1".parse().unwrap(), rack: None };
+        let broker = crate::Broker { id: 1, address: "a:1".parse().unwrap(), rack: None };
         let cluster = Cluster {
             id: None,
             controller: 1,

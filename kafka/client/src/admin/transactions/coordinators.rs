@@ -2,15 +2,16 @@
 
 use super::partitions::Place;
 use super::unanswered;
-use crate::client::{Client, CoordinatorKind, Error, Topics};
+use crate::{Client, CoordinatorKind, Error, Topics};
 use protocol::messages::{DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest};
 
 /// The states in which a transaction has begun and its markers are not all written.
-pub(super) const OPEN_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
+pub const OPEN_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
 
 /// A transactional id in a coordinator's list.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Listed {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Listed {
     pub id: String,
     pub coordinator: i32,
     pub producer_id: i64,
@@ -19,7 +20,8 @@ pub(super) struct Listed {
 
 /// A transactional id with its latest transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Transaction {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Transaction {
     pub id: String,
     pub coordinator: i32,
     pub producer_id: i64,
@@ -33,13 +35,14 @@ pub(super) struct Transaction {
 }
 
 impl Transaction {
-    pub(super) fn is_open(&self) -> bool {
+    /// Whether the transaction has begun and is not complete.
+    pub fn is_open(&self) -> bool {
         OPEN_STATES.contains(&self.state.as_str())
     }
 }
 
 /// What all brokers that run list. One that does not answer fails the whole.
-pub(super) fn list(client: &mut Client, filters: &ListTransactionsRequest<'_>) -> Result<Vec<Listed>, Error> {
+pub fn list(client: &mut Client, filters: &ListTransactionsRequest<'_>) -> Result<Vec<Listed>, Error> {
     client.retrying(|client| {
         let brokers: Vec<i32> = client.metadata(Topics::None)?.brokers.iter().map(|broker| broker.id).collect();
         list_on(client, &brokers, filters)
@@ -68,7 +71,7 @@ pub(super) fn list_on(
 }
 
 /// Asks the coordinator of `id`. An id that it does not know is TRANSACTIONAL_ID_NOT_FOUND.
-pub(super) fn describe(client: &mut Client, id: &str) -> Result<Transaction, Error> {
+pub fn describe(client: &mut Client, id: &str) -> Result<Transaction, Error> {
     client.retrying(|client| {
         let coordinator = client.coordinator(CoordinatorKind::Transaction, id)?;
         let answer = client.broker(coordinator, &DescribeTransactionsRequest { transactional_ids: vec![id.into()] })?;
@@ -94,7 +97,7 @@ pub(super) fn describe(client: &mut Client, id: &str) -> Result<Transaction, Err
 
 /// Takes `id` over as a new producer would: the coordinator aborts what is ongoing and refuses the old producer from now on. It
 /// answers CONCURRENT_TRANSACTIONS until the markers are written, which is waited for. An id that was unknown exists afterwards.
-pub(super) fn fence(client: &mut Client, id: &str, transaction_timeout_ms: i32) -> Result<(), Error> {
+pub fn fence(client: &mut Client, id: &str, transaction_timeout_ms: i32) -> Result<(), Error> {
     let request = InitProducerIdRequest {
         transactional_id: Some(id.into()),
         transaction_timeout_ms,

@@ -6,9 +6,9 @@
 
 use super::coordinators::{self, Transaction};
 use super::partitions::{self, Open, Place, Replica};
-use crate::client::{Client, Cluster, Error, Topics};
 use crate::failure::Failure;
-use crate::groups::reset::now_ms;
+use crate::time::now_ms;
+use crate::{Client, Cluster, Error, Topics};
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 use protocol::messages::ListTransactionsRequest;
@@ -24,7 +24,7 @@ const SECOND_LOOK: Duration = Duration::from_millis(250);
 
 /// Where to search.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Scope<'a> {
+pub struct Scope<'a> {
     /// All, the cluster's own too, if none is named.
     pub topics: &'a [String],
     /// Only this partition of each topic.
@@ -37,7 +37,7 @@ pub(super) struct Scope<'a> {
 
 /// The end of a search.
 #[derive(Debug)]
-pub(super) struct Found {
+pub struct Found {
     /// By partition and offset.
     pub hanging: Vec<Open>,
     /// Why partitions or topics could not be searched.
@@ -45,7 +45,7 @@ pub(super) struct Found {
 }
 
 /// Searches. Fails as a whole if something is open and a coordinator cannot be asked.
-pub(super) fn find(client: &mut Client, scope: Scope<'_>) -> Result<Found, Failure> {
+pub fn find(client: &mut Client, scope: Scope<'_>) -> Result<Found, Failure> {
     let names: Vec<&str> = scope.topics.iter().map(String::as_str).collect();
     let cluster = client.metadata(if names.is_empty() { Topics::All } else { Topics::Named(&names) })?;
     let places = places(&cluster, scope)?;
@@ -65,7 +65,7 @@ pub(super) fn find(client: &mut Client, scope: Scope<'_>) -> Result<Found, Failu
 }
 
 /// Those of `open` that hang.
-pub(super) fn among(client: &mut Client, open: Vec<Open>, replica: Replica) -> Result<Vec<Open>, Failure> {
+pub fn among(client: &mut Client, open: Vec<Open>, replica: Replica) -> Result<Vec<Open>, Failure> {
     let suspects = look(client, open, replica)?;
     if !suspects.is_empty() {
         std::thread::sleep(SECOND_LOOK);
@@ -74,7 +74,7 @@ pub(super) fn among(client: &mut Client, open: Vec<Open>, replica: Replica) -> R
 }
 
 /// The transaction of a coordinator that `open` is part of.
-pub(super) fn owner(client: &mut Client, open: &Open) -> Result<Option<Transaction>, Failure> {
+pub fn owner(client: &mut Client, open: &Open) -> Result<Option<Transaction>, Failure> {
     Ok(known(client, std::slice::from_ref(open))?.into_iter().find(|known| owns(known, open)))
 }
 
@@ -163,7 +163,7 @@ fn leaders(cluster: &Cluster) -> Result<Vec<(i32, i32)>, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::{Partition, Topic, TopicError};
+    use crate::{Partition, Topic, TopicError};
 
     #[test]
     fn a_coordinator_that_is_down_is_missed() {

@@ -1,8 +1,8 @@
 //! What partitions know and do: DescribeProducers, and WriteTxnMarkers to abort without a coordinator.
 
 use super::unanswered;
-use crate::client::{Client, Cluster, Error, Topics};
 use crate::failure::Failure;
+use crate::{Client, Cluster, Error, Topics};
 use protocol::messages::describe_producers::{ProducerState, TopicRequest};
 use protocol::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
 use protocol::messages::{DescribeProducersRequest, WriteTxnMarkersRequest};
@@ -14,7 +14,8 @@ const PARTITIONS_MAX: usize = 500;
 
 /// A partition of a topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Place {
     pub topic: String,
     pub partition: i32,
 }
@@ -27,7 +28,8 @@ impl fmt::Display for Place {
 
 /// Which replica of a partition is asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Replica {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub enum Replica {
     Leader,
     /// The one on this broker.
     On(i32),
@@ -35,21 +37,24 @@ pub(super) enum Replica {
 
 /// A partition with the producers that it remembers, or why it did not say.
 #[derive(Debug)]
-pub(super) struct Producers {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Producers {
     pub place: Place,
     pub result: Result<Vec<ProducerState>, Error>,
 }
 
 /// A transaction that is open in a partition.
 #[derive(Clone, Debug)]
-pub(super) struct Open {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Open {
     pub place: Place,
     pub producer: ProducerState,
 }
 
 /// Whose transaction a marker ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Marker {
+#[expect(missing_docs, reason = "the other names are Kafka's terms")]
+pub struct Marker {
     pub producer_id: i64,
     pub producer_epoch: i16,
     /// −1 if the partition has had no marker of this producer.
@@ -58,23 +63,23 @@ pub(super) struct Marker {
 
 impl Open {
     /// The open transactions among the producers of a partition.
-    pub(super) fn among(place: &Place, producers: Vec<ProducerState>) -> impl Iterator<Item = Open> {
+    pub fn among(place: &Place, producers: Vec<ProducerState>) -> impl Iterator<Item = Open> {
         let open = producers.into_iter().filter(|producer| producer.current_txn_start_offset >= 0);
         open.map(|producer| Open { place: place.clone(), producer })
     }
 
     /// The offset of its first record.
-    pub(super) fn start_offset(&self) -> i64 {
+    pub fn start_offset(&self) -> i64 {
         self.producer.current_txn_start_offset
     }
 
     /// The time since the timestamp of its last record, which the producer chose.
-    pub(super) fn idle_ms(&self, now_ms: i64) -> i64 {
+    pub fn idle_ms(&self, now_ms: i64) -> i64 {
         now_ms.saturating_sub(self.producer.last_timestamp)
     }
 
     /// What ends it.
-    pub(super) fn marker(&self) -> Result<Marker, Failure> {
+    pub fn marker(&self) -> Result<Marker, Failure> {
         let ProducerState { producer_id, producer_epoch, coordinator_epoch, .. } = self.producer;
         let wrong = |_| {
             Failure::failed(format!(
@@ -88,7 +93,7 @@ impl Open {
 }
 
 /// The producers of partitions, a row for each. A partition that its broker refuses, or that has no leader, fails alone.
-pub(super) fn producers(client: &mut Client, places: &[Place], replica: Replica) -> Result<Vec<Producers>, Error> {
+pub fn producers(client: &mut Client, places: &[Place], replica: Replica) -> Result<Vec<Producers>, Error> {
     if let Replica::On(broker) = replica {
         return client.retrying(|client| ask(client, broker, &places.iter().collect::<Vec<_>>()));
     }
@@ -104,13 +109,13 @@ pub(super) fn producers(client: &mut Client, places: &[Place], replica: Replica)
 }
 
 /// The producers of one partition.
-pub(super) fn producers_of(client: &mut Client, place: &Place, replica: Replica) -> Result<Vec<ProducerState>, Error> {
+pub fn producers_of(client: &mut Client, place: &Place, replica: Replica) -> Result<Vec<ProducerState>, Error> {
     let row = producers(client, std::slice::from_ref(place), replica)?.pop();
     row.ok_or_else(|| unanswered(place.to_string()))?.result
 }
 
 /// The transaction whose first record is at `start_offset`.
-pub(super) fn open_at(client: &mut Client, place: &Place, start_offset: i64) -> Result<Open, Failure> {
+pub fn open_at(client: &mut Client, place: &Place, start_offset: i64) -> Result<Open, Failure> {
     let open: Vec<Open> = Open::among(place, producers_of(client, place, Replica::Leader)?).collect();
     if let Some(found) = open.iter().find(|open| open.start_offset() == start_offset) {
         return Ok(found.clone());
@@ -124,7 +129,7 @@ pub(super) fn open_at(client: &mut Client, place: &Place, start_offset: i64) -> 
 }
 
 /// Has the leader write an abort marker. No coordinator learns of it.
-pub(super) fn abort(client: &mut Client, place: &Place, marker: Marker) -> Result<(), Error> {
+pub fn abort(client: &mut Client, place: &Place, marker: Marker) -> Result<(), Error> {
     let topic = WritableTxnMarkerTopic { name: place.topic.as_str().into(), partition_indexes: vec![place.partition] };
     let request = WriteTxnMarkersRequest {
         markers: vec![WritableTxnMarker {

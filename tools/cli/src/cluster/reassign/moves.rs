@@ -3,8 +3,8 @@
 use super::plan::{Folders, Replica};
 use crate::client::{Client, Error};
 use crate::cluster::{TopicPartition, grouped};
-use crate::log_dirs;
-use crate::topics::read::Moving;
+use client::admin::log_dirs;
+use client::admin::topics::read::Moving;
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 use protocol::messages::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
@@ -83,7 +83,7 @@ pub(super) fn to_brokers<'p>(
 pub(super) fn whereabouts(client: &mut Client, brokers: impl Iterator<Item = i32>) -> Result<Whereabouts, Error> {
     let brokers = Vec::from_iter(brokers.collect_set());
     let mut found = Whereabouts::default();
-    for dir in log_dirs::read::read(client, &brokers, &[])? {
+    for dir in log_dirs::read(client, &brokers, &[])? {
         for row in dir.replicas {
             let replica = Replica { broker: dir.broker, partition: TopicPartition::new(&row.topic, row.partition) };
             let folders = if row.is_future { &mut found.future } else { &mut found.present };

@@ -109,7 +109,7 @@ fn without(ids: &[i32], others: &[i32]) -> Vec<i32> {
 mod tests {
     use super::*;
     use crate::cluster::TopicPartition;
-    use crate::topics::read::Moving;
+    use client::admin::topics::read::Moving;
 
     #[test]
     fn moves_under_way_stay_throttled_and_send_from_their_old_replicas() {

@@ -1,7 +1,4 @@
-//! `ringlog cluster status`: [`look`] asks, [`judge`] finds what is wrong and why, and this file prints it.
-
-mod judge;
-mod look;
+//! `ringlog cluster status`: prints what [`client::admin::health`] finds.
 
 use super::{grouped, joined};
 use crate::failure::{Failure, Outcome};
@@ -11,8 +8,8 @@ use crate::progress::counted;
 use crate::table::Table;
 use crate::watch::WatchArgs;
 use clap::Args;
-use judge::{Finding, Picture, Seat};
-use serde_json::{Value, json};
+use client::admin::health::{Finding, Picture, Seat};
+use client::admin::{health, json};
 
 /// Partitions that are listed without `--all`.
 const SHOWN_MAX: usize = 20;
@@ -38,14 +35,11 @@ pub fn run(args: &StatusArgs, io: &mut Io<'_>) -> Outcome {
     let mut client = args.cluster.connect(io)?;
     let mut is_well = true;
     args.watch.run(args.output == Output::Json, io, |io| {
-        let picture = match look::look(&mut client) {
-            Err(error) if look::is_overtaken(&error) => look::look(&mut client)?,
-            picture => picture?,
-        };
+        let picture = health::describe(&mut client)?;
         let findings = picture.findings();
         is_well = findings.is_empty() && picture.problems().is_empty();
         match args.output {
-            Output::Json => print_json(io, &document(&picture, &findings)),
+            Output::Json => print_json(io, &json::health(&picture)),
             Output::Table => {
                 print_nodes(&picture, io)?;
                 print_partitions(&picture, &findings, if args.all { usize::MAX } else { SHOWN_MAX }, io)
@@ -63,7 +57,7 @@ fn print_nodes(picture: &Picture, io: &mut Io<'_>) -> Outcome {
     writeln!(io.out, "cluster {}: {controller}\n", picture.cluster_id)?;
     let mut table = Table::new(&["NODE", "ADDRESS", "RACK", "ROLES", "STATE", "QUORUM", "LAG", "LEADS", "REPLICAS"]);
     for (id, node) in &picture.nodes {
-        let (leads, replicas) = load(picture, *id);
+        let (leads, replicas) = picture.load(*id);
         table.row(vec![
             id.to_string(),
             cell(&node.address),
@@ -85,7 +79,7 @@ fn print_partitions(picture: &Picture, findings: &[Finding<'_>], shown: usize, i
     let all = format!(
         "{}, {}",
         counted(picture.topics.len() as u64, "topic"),
-        counted(partitions(picture).count() as u64, "partition")
+        counted(picture.partitions().count() as u64, "partition")
     );
     if findings.is_empty() {
         return Ok(writeln!(io.out, "{all}: none offline or under-replicated")?);
@@ -113,42 +107,6 @@ fn print_partitions(picture: &Picture, findings: &[Finding<'_>], shown: usize, i
         writeln!(io.out, "and {} more, which --all lists", findings.len() - shown)?;
     }
     Ok(())
-}
-
-fn document(picture: &Picture, findings: &[Finding<'_>]) -> Value {
-    let nodes = picture.nodes.iter().map(|(id, node)| {
-        let (leads, replicas) = load(picture, *id);
-        json!({
-            "id": id, "address": node.address.as_ref().map(ToString::to_string), "rack": node.rack, "roles": node.roles(),
-            "state": picture.ailment(node).map_or("up", |(word, _)| word), "quorum": node.seat.map(Seat::name),
-            "lag": node.lag, "fetched_ms_ago": node.fetched_ms_ago, "leads": leads, "replicas": replicas,
-            "causes": Value::from_iter(picture.causes(node).iter().map(|cause| cause.label())),
-        })
-    });
-    let findings = findings.iter().map(|Finding { topic, partition, harm, why }| {
-        json!({
-            "topic": topic, "partition": partition.index, "state": harm.name(), "leader": partition.leader,
-            "replicas": partition.replicas, "isr": partition.isr, "why": why,
-        })
-    });
-    let quorum = picture.quorum.as_ref().map(|quorum| {
-        json!({ "leader": quorum.leader.replica_id, "epoch": quorum.epoch, "high_watermark": quorum.high_watermark })
-    });
-    json!({
-        "schema": "ringlog.cluster.status/v1", "cluster_id": picture.cluster_id, "quorum": quorum,
-        "nodes": Value::from_iter(nodes), "problems": picture.problems(), "topic_count": picture.topics.len(),
-        "partition_count": partitions(picture).count(), "unhealthy_partitions": Value::from_iter(findings),
-    })
-}
-
-fn partitions(picture: &Picture) -> impl Iterator<Item = &crate::client::Partition> {
-    picture.topics.iter().flat_map(|topic| &topic.topic.partitions)
-}
-
-/// How many partitions a node leads, and how many it holds.
-fn load(picture: &Picture, id: i32) -> (usize, usize) {
-    let leads = partitions(picture).filter(|partition| partition.leader == Some(id)).count();
-    (leads, partitions(picture).filter(|partition| partition.replicas.contains(&id)).count())
 }
 
 fn cell(items: impl IntoIterator<Item = impl std::fmt::Display>) -> String {

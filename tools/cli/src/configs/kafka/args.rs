@@ -1,11 +1,11 @@
 //! The options of `kafka-configs`: which entity is meant, and what shall change.
 
 use super::super::grammar;
-use super::super::resource::{Change, Kind, Resource};
 use crate::client::read_file;
 use crate::failure::{Failure, Outcome};
 use crate::options::KafkaArgs;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use client::admin::configs::resource::{Change, Kind, Resource};
 use protocol::btree::CollectBTree;
 use std::path::PathBuf;
 

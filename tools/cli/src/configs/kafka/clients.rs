@@ -2,9 +2,9 @@
 
 use super::ConfigsArgs;
 use crate::client::{Client, Error};
-use crate::configs::resource::Change;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
+use client::admin::configs::resource::Change;
 use protocol::ErrorCode;
 use protocol::messages::alter_client_quotas::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
 use protocol::messages::alter_user_scram_credentials::{

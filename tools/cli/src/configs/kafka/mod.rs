@@ -8,13 +8,12 @@ mod clients;
 
 pub use args::ConfigsArgs;
 
-use super::resource::{self, Change, Entry, Kind, Resource, Strange};
 use crate::client::{Client, Error};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::java;
 use args::Entity;
-use protocol::ErrorCode;
+use client::admin::configs::resource::{self, Change, Entry, Kind, Resource, Strange};
 
 /// Runs the tool.
 pub fn run(args: &ConfigsArgs, io: &mut Io<'_>) -> Outcome {
@@ -114,7 +113,7 @@ fn alter(client: &mut Client, resource: &Resource, changes: &[Change], io: &mut 
         check_loggers(client, resource, changes)?;
     }
     let strange = resource.strange(client, changes)?;
-    change(client, resource, changes, false)?;
+    client::admin::configs::alter(client, resource, changes, false)?;
     for Strange { name, nearest } in strange {
         let nearest = nearest.map_or_else(String::new, |nearest| format!("; did you mean `{nearest}`?"));
         io.notice(format_args!("brokers have no setting `{name}`: it is stored but has no effect{nearest}"));
@@ -136,32 +135,5 @@ fn check_loggers(client: &mut Client, resource: &Resource, changes: &[Change]) -
             let words = format!("broker {} has no logger `{name}`", resource.name);
             Err(Failure::not_found(words).did_you_mean(name, known.iter().map(String::as_str)))
         }
-    }
-}
-
-/// Changes settings; a refused name gets the nearest one that the broker knows.
-pub(in crate::configs) fn change(
-    client: &mut Client,
-    resource: &Resource,
-    changes: &[Change],
-    validate_only: bool,
-) -> Outcome {
-    let Err(error) = resource.change(client, changes, validate_only) else { return Ok(()) };
-    let is_config = error.code() == Some(ErrorCode::InvalidConfig);
-    let is_missing = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
-    let failure = Failure::from(error);
-    // What may help is asked for on the same connection; if that fails too, the first error is the one to tell.
-    if is_missing {
-        let known = resource::list(client, resource.kind).unwrap_or_default();
-        return Err(failure.did_you_mean(&resource.name, known.iter().map(String::as_str)));
-    }
-    if !is_config {
-        return Err(failure);
-    }
-    let known = resource.read(client, true).unwrap_or_default();
-    let is_unknown = |name: &&str| !known.iter().any(|entry| entry.name == **name);
-    match changes.iter().map(Change::name).find(is_unknown) {
-        Some(name) => Err(failure.did_you_mean(name, known.iter().map(|entry| entry.name.as_str()))),
-        None => Err(failure),
     }
 }

@@ -3,10 +3,10 @@
 use crate::client::Settings;
 use crate::console::kafka_producer::ProducerArgs;
 use crate::console::keys::Keys;
-use crate::console::producer::ProducerSettings;
 use crate::failure::Failure;
 use crate::io::Io;
 use crate::options::{BOOTSTRAP_VARIABLE, KafkaArgs};
+use client::producer::ProducerSettings;
 
 const BOOTSTRAP: &str = "bootstrap.servers";
 

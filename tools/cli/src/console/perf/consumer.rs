@@ -6,16 +6,16 @@ use super::config::{self, missing, non_negative, positive};
 use super::date_format;
 use super::stats::{self, MIB, per_second};
 use crate::client::{Client, FetchLimits};
-use crate::console::consume::{self, Plan, Reset, Sink, Source};
 use crate::console::interrupt::Interrupt;
 use crate::console::keys::Keys;
 use crate::console::{Consumed, consumer_keys};
 use crate::failure::{Failure, Outcome};
-use crate::groups::now_ms;
 use crate::io::Io;
 use crate::options::KafkaArgs;
 use crate::topic_filter::TopicFilter;
 use clap::Args;
+use client::consumer::{self, Plan, Reset, Sink, Source};
+use client::time::now_ms;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -114,7 +114,7 @@ pub fn run(args: &ConsumerPerfArgs, io: &mut Io<'_>) -> Outcome {
     let (start_ms, start) =
         (now_ms(), Totals { at: Instant::now(), records: 0, bytes: 0, rebalancing: Duration::ZERO });
     let mut meter = Meter { args, io, wanted, totals: start, reported: start, rebalance_since: Some(start.at) };
-    consume::run(client, plan, &interrupt, &mut meter)?;
+    consumer::run(client, plan, interrupt.flag(), &mut meter)?;
     let mut end = meter.totals;
 
     interrupt.end_line(io);

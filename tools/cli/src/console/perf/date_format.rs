@@ -8,7 +8,7 @@ pub(super) fn format(pattern: &str, ms: i64) -> Result<String, Failure> {
         Failure::usage(format!("--date-format {pattern}: {why}"))
             .hint("the fields are yyyy, yy, MM, dd, HH, mm, ss, SSS, X, Z and z; put other letters in single quotes")
     };
-    let iso = crate::groups::moment_text(ms);
+    let iso = client::time::text(ms);
     let millis = ms.rem_euclid(1_000).to_string();
 
     let (mut text, mut rest, mut is_quoted) = (String::new(), pattern, false);

@@ -8,15 +8,15 @@ use super::sender::{WAIT_MAX, check};
 use super::stats::Stats;
 use crate::client::{At, Client, Cluster, Error, FetchFrom, FetchLimits, Fetched, Isolation, Topics};
 use crate::console::interrupt::Interrupt;
-use crate::console::producer::{Producer, ProducerSettings};
-use crate::console::reader::Typed;
 use crate::console::{each_record, kafka_producer, numbers};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::KafkaArgs;
-use crate::topics::change::{self, NewTopic};
 use clap::Args;
+use client::admin::topics::change::{self, NewTopic};
+use client::producer::{Producer, ProducerSettings};
+use client::record::Typed;
 use std::borrow::Cow;
 use std::time::{Duration, Instant};
 

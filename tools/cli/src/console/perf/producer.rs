@@ -10,11 +10,11 @@ use crate::client::Client;
 use crate::console::interrupt::Interrupt;
 use crate::console::kafka_producer;
 use crate::console::keys::Keys;
-use crate::console::producer::{Producer, ProducerSettings, TransactionSettings};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::KafkaArgs;
 use clap::Args;
+use client::producer::{Producer, ProducerSettings, TransactionSettings};
 use std::path::PathBuf;
 use std::time::Duration;
 

@@ -3,10 +3,10 @@
 use super::payload::{Payloads, Random};
 use super::stats::Stats;
 use crate::console::interrupt::Interrupt;
-use crate::console::producer::{Decision, Producer};
-use crate::console::reader::Typed;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
+use client::producer::{Decision, Producer};
+use client::record::Typed;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 

@@ -7,14 +7,14 @@ mod options;
 
 pub use options::GroupsArgs;
 
-use super::plan::{self, Place};
 use super::print;
-use super::reset::{self, Prepared, ResetError, Scenario};
-use super::{change, read};
 use crate::client::{Client, Error, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::java;
+use client::admin::groups::plan::{self, Place};
+use client::admin::groups::reset::{self, Prepared, ResetError, Scenario};
+use client::admin::groups::{change, explain, read};
 use options::{Action, STATES, TYPES};
 use protocol::ErrorCode;
 use std::collections::BTreeMap;
@@ -132,16 +132,13 @@ fn describe(args: &GroupsArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(
     let mut names = args.groups(client)?;
     names.sort();
     names.dedup();
-    let known = |client: &mut Client| read::list(client, &[], &[]).unwrap_or_default();
     let mut groups = Vec::new();
     for name in &names {
         match read::describe(client, name) {
             Ok(group) => groups.push(group),
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
                 let words = print::exception(ErrorCode::GroupIdNotFound, Some(&not_found_words(&error, name)));
-                let known: Vec<_> = known(client).into_iter().map(|group| group.id).collect();
-                let failure = Failure::from(error).did_you_mean(name, known.iter().map(String::as_str));
-                return Err(Stop::Said(words, failure));
+                return Err(Stop::Said(words, explain(client, name, error)));
             }
             Err(error) => return Err(error.into()),
         }
@@ -152,7 +149,7 @@ fn describe(args: &GroupsArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(
         } else if args.state.is_some() {
             print::state(group, args.verbose, io)?;
         } else {
-            let rows = super::lag::of_group(client, group)?;
+            let rows = client::admin::groups::lag::of_group(client, group)?;
             print::offsets(group, &rows, args.verbose, io)?;
         }
     }
@@ -188,8 +185,7 @@ fn delete(args: &GroupsArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(),
 
 fn delete_offsets(args: &GroupsArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(), Stop> {
     let group = &args.group[0];
-    let parsed = args.topic.iter().map(|topic| plan::parse_topic(topic)).collect::<Result<Vec<_>, _>>();
-    let parsed = parsed.map_err(|error| Failure::usage(error.to_string()))?;
+    let parsed = plan::parse_topics(&args.topic)?;
     let names: Vec<&str> = parsed.iter().map(|(topic, _)| topic.as_str()).collect();
     let cluster = client.metadata(Topics::Named(&names))?;
     let (mut places, mut missing): (Vec<Place>, Vec<String>) = (Vec::new(), Vec::new());
@@ -216,7 +212,7 @@ fn reset_offsets(args: &GroupsArgs, client: &mut Client, io: &mut Io<'_>) -> Res
     let mut prepared_of: Vec<(String, Vec<(Place, i64)>)> = Vec::new();
     let mut failure = None;
     for name in args.groups(client)? {
-        if let Some(state) = active_state(client, &name)? {
+        if let Some(read::Group { state, .. }) = reset::active_group(client, &name)? {
             let words = format!(
                 "Assignments can only be reset if the group '{name}' is inactive, but the current state is {state}."
             );
@@ -253,16 +249,6 @@ fn reset_offsets(args: &GroupsArgs, client: &mut Client, io: &mut Io<'_>) -> Res
     failure.map_or(Ok(()), |failure| Err(Stop::Other(failure)))
 }
 
-/// The state of a group that has members; none for one without, or that does not exist, which a reset creates.
-fn active_state(client: &mut Client, group: &str) -> Result<Option<String>, Error> {
-    match read::describe(client, group) {
-        Ok(group) if matches!(group.state.as_str(), "Empty" | "Dead") => Ok(None),
-        Ok(group) => Ok(Some(group.state)),
-        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
 /// The offsets in the order in which Kafka's tool prints them: that of its hash map, after a warning for each partition that
 /// had no record for the moment asked for.
 fn in_order(places: &[Place], prepared: &Prepared, io: &mut Io<'_>) -> std::io::Result<Vec<(Place, i64)>> {
@@ -283,8 +269,7 @@ fn places_to_reset(args: &GroupsArgs, client: &mut Client, group: &str) -> Resul
     if args.all_topics {
         return Ok(read::committed(client, group)?.into_keys().collect());
     }
-    let parsed = args.topic.iter().map(|topic| plan::parse_topic(topic)).collect::<Result<Vec<_>, _>>();
-    let parsed = parsed.map_err(|error| Failure::usage(error.to_string()))?;
+    let parsed = plan::parse_topics(&args.topic)?;
     Ok(reset::existing(client, &parsed)?)
 }
 

@@ -2,12 +2,12 @@
 
 use crate::client::{Client, Error};
 use crate::failure::{Failure, Outcome};
-use crate::groups::read;
-use crate::groups::reset::Scenario;
-use crate::groups::time;
 use crate::io::Io;
 use crate::options::KafkaArgs;
 use clap::Args;
+use client::admin::groups::read;
+use client::admin::groups::reset::Scenario;
+use client::time;
 use std::path::PathBuf;
 
 /// The options of `kafka-consumer-groups`.

@@ -1,11 +1,11 @@
 //! The options of `kafka-topics`, and which of them go together.
 
-use super::super::read::Trouble;
 use super::{Stop, stop};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::KafkaArgs;
 use clap::Args;
+use client::admin::topics::read::Trouble;
 
 /// The options of `kafka-topics`.
 #[derive(Clone, Debug, Default, Args)]

@@ -8,14 +8,14 @@ mod show;
 
 pub use args::TopicsArgs;
 
-use super::change::{self, MorePartitions, NewTopic, PerTopic};
-use super::read::{self, Described};
 use crate::client::{Client, Cluster, Error, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::java;
 use crate::topic_filter::TopicFilter;
 use args::{Action, parse_config};
+use client::admin::topics::change::{self, MorePartitions, NewTopic, PerTopic};
+use client::admin::topics::read::{self, Described};
 use protocol::{ErrorCode, Uuid};
 use show::print_topic;
 
@@ -113,7 +113,7 @@ fn create(args: &TopicsArgs, client: &mut Client, io: &mut Io<'_>) -> Result<(),
 
 /// Kafka's tool knows the names of settings and refuses others itself.
 fn check_names(configs: &[(String, String)]) -> Result<(), Stop> {
-    let known = crate::configs::names::TOPIC;
+    let known = client::admin::configs::names::TOPIC;
     match configs.iter().find(|(name, _)| !known.contains(&name.as_str())) {
         None => Ok(()),
         Some((name, _)) => {
@@ -196,9 +196,6 @@ fn described(
         java::hash_order(&mut names, capacity, |name| java::string_hash(name));
     }
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    if names.is_empty() {
-        return Ok(Vec::new());
-    }
     let per_answer = args.partition_size_limit_per_response.unwrap_or(read::PARTITIONS_PER_ANSWER);
     Ok(read::by_name(client, &names, per_answer)?)
 }
@@ -222,9 +219,6 @@ fn alter(args: &TopicsArgs, client: &mut Client) -> Result<(), Stop> {
 fn delete(args: &TopicsArgs, client: &mut Client) -> Result<(), Stop> {
     let cluster = client.metadata(Topics::All)?;
     let names = required(args, &cluster)?;
-    if names.is_empty() {
-        return Ok(());
-    }
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     first_error(change::delete(client, &names)?)
 }

@@ -1,10 +1,10 @@
 //! What `kafka-topics --describe` prints: a line a topic, a line a partition.
 
-use super::super::read::Described;
 use super::TopicsArgs;
 use crate::client::{Cluster, Partition};
 use crate::io::Io;
 use crate::java;
+use client::admin::topics::read::Described;
 
 pub(super) fn print_topic(
     args: &TopicsArgs,
@@ -69,9 +69,9 @@ fn ids(ids: &[i32]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::super::read::{Elr, Moving, Setting};
     use super::*;
     use crate::client::Topic;
+    use client::admin::topics::read::{Elr, Moving, Setting};
     use std::collections::BTreeMap;
 
     fn setting(name: &str, value: Option<&str>, is_default: bool) -> Setting {

@@ -1,0 +1,7 @@
+//! Cluster health: [`describe`] collects the state, and its [`Picture`] finds the problems in it.
+
+mod judge;
+mod look;
+
+pub use judge::{Finding, Harm, Node, Picture, Seat};
+pub use look::describe;

@@ -1,0 +1,12 @@
+//! Typed admin calls, one module for each kind of resource.
+
+pub mod acls;
+pub mod configs;
+pub mod groups;
+pub mod health;
+pub mod json;
+pub mod log_dirs;
+pub mod quorum;
+pub mod records;
+pub mod topics;
+pub mod transactions;

@@ -1,0 +1,42 @@
+//! Producing and consuming from a terminal: `ringlog produce`, `ringlog consume`, `kafka-console-producer`,
+//! `kafka-console-consumer`, and the performance tools in [`perf`].
+
+mod consumer_keys;
+mod csv;
+mod decoded;
+mod deserialize;
+mod format;
+mod internal;
+pub(crate) mod interrupt;
+mod json;
+pub mod kafka_consumer;
+pub mod kafka_producer;
+mod keys;
+mod lines;
+mod numbers;
+mod own;
+pub mod perf;
+mod reader;
+mod typing;
+
+pub use client::consumer::each_record;
+pub use client::producer::for_key;
+pub use client::record::Consumed;
+pub use internal::base64;
+pub(crate) use json::json_lines;
+pub use own::{ConsumeArgs, ProduceArgs, consume, produce};
+
+#[cfg(test)]
+fn sample<'a>(key: Option<&'a str>, value: Option<&'a str>) -> Consumed<'a> {
+    let bytes = |text: Option<&'a str>| text.map(|text| text.as_bytes().into());
+    Consumed {
+        topic: "t",
+        partition: 1,
+        offset: 7,
+        timestamp_ms: 99,
+        is_append_time: false,
+        key: bytes(key),
+        value: bytes(value),
+        headers: Vec::new(),
+    }
+}

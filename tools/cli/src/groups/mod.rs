@@ -1,0 +1,12 @@
+//! `ringlog groups`, and in [`kafka`] `kafka-consumer-groups`. The operations are in [`client::admin::groups`].
+
+pub mod kafka;
+mod own;
+mod print;
+mod status;
+mod table;
+
+pub use client::admin::groups::change::commit;
+pub use client::admin::groups::read::assigned;
+pub use client::lag::verdict::with_lags;
+pub use own::{GroupsArgs, run};

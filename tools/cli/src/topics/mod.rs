@@ -1,0 +1,6 @@
+//! `ringlog topics`, and in [`kafka`] `kafka-topics`. The operations are in [`client::admin::topics`].
+
+pub mod kafka;
+mod own;
+
+pub use own::{TopicsArgs, run};

@@ -5,6 +5,7 @@ import os
 import re
 import ssl
 import time
+import types
 from http.client import HTTPSConnection
 
 import needs
@@ -15,7 +16,8 @@ from confluent_kafka import Consumer, Producer
 from ours import ours, wait_for
 from playwright.sync_api import expect, sync_playwright
 from secured import issue, jaas
-from watched import Watched, commit, create, http, produce, series
+from test_regions import VALUES, Region
+from watched import Watched, address_in, commit, create, http, produce, series
 
 pytestmark = pytest.mark.ours
 expect.set_options(timeout=60_000)
@@ -23,7 +25,7 @@ expect.set_options(timeout=60_000)
 HOSTILE = '<img src=x onerror="window.hacked=1"></td><script>window.hacked=1</script>&#/?%'
 BEGIN_MS = int(time.time()) * 1000 - 600_000
 PAGES = {"": "Overview", "topics": "Topics", "groups": "Groups", "map": "Partitions", "brokers": "Brokers", "cluster": "Cluster", "configs": "Configuration",
-         "log": "Log", "topic?name=orders": "Topic orders", "topic?name=orders&tab=Produce": "Topic orders", "group?name=billing": "Group billing"}
+         "regions": "Regions", "log": "Log", "topic?name=orders": "Topic orders", "topic?name=orders&tab=Produce": "Topic orders", "group?name=billing": "Group billing"}
 
 
 @pytest.fixture(scope="module")
@@ -119,7 +121,7 @@ def test_a_page_is_accessible_in_light_and_dark_and_fits_a_phone(console, place)
 
 
 def test_the_whole_page_is_small(shop):
-    assert sum(len(http(f"{shop.console}/{it.name}").text) for it in (servers.ROOT / "console" / "page").iterdir()) in range(30_000, 300_000)
+    assert sum(len(http(f"{shop.console}/{it.name}").text) for it in (servers.ROOT / "tools" / "console" / "page").iterdir()) in range(30_000, 300_000)
 
 
 def test_the_overview_gives_its_reason_and_draws_lines(console):
@@ -131,6 +133,39 @@ def test_the_overview_gives_its_reason_and_draws_lines(console):
 def test_shards_folders_and_the_quorum_are_shown(console):
     expect(console.open("brokers").says(str(console.broker.folder)).column("Shards", 1)).to_have_text(["0", "1"])
     console.open("cluster").says("Node 1 is the controller").says("Healthy")
+
+
+def test_a_cluster_without_followers_is_a_primary(console):
+    console.open("regions").says("No follower has reported")
+    expect(console.main.locator(".verdict h2")).to_have_text("Primary")
+
+
+@pytest.mark.full
+def test_every_node_of_both_regions_shows_the_role_the_lag_and_what_is_not_replicated(console, tmp_path):
+    def show(node):
+        console.page.goto("about:blank")
+        return console.open("regions", types.SimpleNamespace(console=address_in(node.said(), "console")))
+
+    listener = {"admin.listener": "127.0.0.1:0"}
+    with Region(tmp_path, "first", 2, **listener) as first, Region(tmp_path, "second", 2, **listener) as second:
+        for topic in ("kept", "deleted", "recreated"):
+            first.start().create(topic, 1, 2)
+        second.start().region("add", "--from", first.all)
+        wait_for(lambda: len(second.status()["partitions"]) == 3)
+        expect(show(second[1]).says("No partition lagged").main.locator(".verdict h2")).to_have_text("Follower")
+
+        for topic in ("deleted", "recreated"):
+            ours("topics", "delete", topic, "-b", first.all)
+        first.create("recreated", 1, 2)
+        assert first.write("recreated", VALUES) == []
+        for role, region in [("Primary", first), ("Follower", second)]:
+            for node in region.nodes:
+                show(node).says(f"{role}: needs attention").says("another topic of that name").says("topic deleted exists only on the follower")
+                assert ("follower second reports: " in console.main.inner_text()) == (region is first)
+                for column, text in enumerate(["recreated", "0", "300", re.compile(r"\d (s|min)"), "Not replicated: does not exist in the follower"], 1):
+                    expect(console.column("Lagging partitions", column)).to_have_text([text])
+            if folder := os.environ.get("RINGLOG_SCREENSHOTS"):
+                console.page.screenshot(path=f"{folder}/regions-{role}.png", full_page=True)
 
 
 def test_ten_topics_are_found_by_the_keyboard_alone(console):
@@ -337,6 +372,7 @@ def test_with_logins_a_person_has_the_rights_of_their_user(console, tmp_path):
         console.open("topics", broker).set(User="bob", Password="wrong").press("Log in").says("invalid user name or password")
         expect(console.set(Password="s3cret-b").press("Log in").column("Topics", 1)).to_have_text(["open"])
         for place, told in [("topic?name=closed", "TOPIC_AUTHORIZATION_FAILED"), ("log", "permission on the cluster"), ("group?name=g", "GROUP_AUTHORIZATION_FAILED"),
+                            ("regions", "CLUSTER_AUTHORIZATION_FAILED"),
                             ("groups", "There is no group"), ("", "permission on the cluster"), ("topic?name=open&tab=Produce", "Headers")]:
             console.page.goto(f"{broker.console}/#/{place}")
             console.says(told)

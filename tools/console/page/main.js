@@ -4,13 +4,15 @@ import { brokers, cluster, log, overview } from "./cluster.js";
 import { brokerConfigs } from "./configs.js";
 import { group, groups } from "./groups.js";
 import { field, fill, form, h } from "./parts.js";
+import { regions } from "./regions.js";
 import { map, topic, topics } from "./topics.js";
 
 /** @typedef {(signal: AbortSignal, parameters: URLSearchParams) => any[]} Page Its content; it keeps that fresh until the signal. */
 /** @type {Map<string, [string, Page]>} */
 const PAGES = new Map(Object.entries({
   "": ["Overview", overview], topics: ["Topics", topics], topic: ["Topic", topic], groups: ["Groups", groups], group: ["Group", group],
-  map: ["Partitions", map], brokers: ["Brokers", brokers], cluster: ["Cluster", cluster], configs: ["Configuration", brokerConfigs], log: ["Log", log],
+  map: ["Partitions", map], brokers: ["Brokers", brokers], cluster: ["Cluster", cluster], regions: ["Regions", regions],
+  configs: ["Configuration", brokerConfigs], log: ["Log", log],
 }));
 
 const main = /** @type {HTMLElement} */ (document.querySelector("main"));

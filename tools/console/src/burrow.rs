@@ -5,8 +5,8 @@
 use crate::Console;
 use crate::http::{JSON, Request, Response, TEXT, decoded};
 use crate::watch::{Group, Row, View, Watch};
-use cli::status::Commit;
-use cli::status::rules::Status;
+use client::lag::Commit;
+use client::lag::rules::Status;
 use hyper::Method;
 use std::sync::Arc;
 

@@ -3,7 +3,7 @@
 use crate::exposition::Exposition;
 use crate::exposition::Kind::{Gauge, Untyped};
 use crate::watch::{Group, Row, View};
-use cli::client::Partition;
+use client::Partition;
 use std::sync::Arc;
 
 /// By the clusters' names; `None` for one that has not been seen.

@@ -25,13 +25,14 @@ pub use http::Listener;
 pub use telemetry::render_push;
 pub use watch::Judging;
 
-use cli::client::Settings as ClientSettings;
+use client::Settings as ClientSettings;
+use client::time::now_ms;
 use exposition::Exposition;
 use history::History;
 use security::sasl::Mechanism;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 use telemetry::Telemetry;
 use watch::Watch;
 
@@ -199,8 +200,4 @@ impl std::fmt::Debug for Console {
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-fn now_ms() -> i64 {
-    UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64)
 }

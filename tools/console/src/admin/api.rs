@@ -1,49 +1,20 @@
-//! The documents of the page, and its changes. Where `ringlog` has a command for something, that command is run.
+//! The routes that read. Those that write are in `changes`.
 
 use super::Person;
+use super::regions::RegionStatus;
 use crate::http::Request;
 use crate::watch::Group;
 use crate::{Console, lock, now_ms};
-use clap::{CommandFactory, Parser};
-use cli::client::{At, Isolation, ProduceTo, Produced, Topics, produce_request};
-use cli::exit::Exit;
-use cli::failure::Failure;
-use cli::io::Io;
-use cli::status::rules::Status;
-use protocol::batch::{BatchBuilder, Header};
+use client::admin::configs::resource::{Kind, Resource};
+use client::admin::{configs, groups, health, json};
+use client::exit::Exit;
+use client::failure::Failure;
+use client::lag::rules::Status;
+use client::{At, Client, Isolation, Topics};
 use protocol::btree::CollectBTree;
 use security::acl::Operation;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::time::Duration;
-
-#[derive(Parser)]
-#[expect(clippy::large_enum_variant, reason = "there is one for each request, for a moment")]
-enum Line {
-    #[command(flatten)]
-    Client(cli::Command),
-    Status(cli::cluster::status::StatusArgs),
-}
-
-/// Runs a command as `person`; its document, or what it has said. What a person has typed stands behind `=` or behind `--`.
-fn run(person: &Person, words: &[&str]) -> Result<Value, Failure> {
-    let line = Line::try_parse_from(["ringlog"].iter().chain(words));
-    let line = line
-        .map_err(|error| Failure::usage(error.to_string().lines().next().unwrap_or_default().replace("error: ", "")))?;
-    let (mut out, mut err) = (Vec::new(), Vec::new());
-    let io = &mut Io { out: &mut out, err: &mut err, watched: false, cluster: Some(&person.settings) };
-    let outcome = match line {
-        Line::Client(command) => command.run(Line::command(), io),
-        Line::Status(args) => cli::cluster::status::run(&args, io),
-    };
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-    match (serde_json::from_slice(&out), outcome) {
-        // A status that is bad is a document all the same.
-        (Ok(document), _) => Ok(document),
-        (_, Err(failure)) if failure.message.is_empty() => Err(Failure { message: text(&err), ..failure }),
-        (_, outcome) => outcome.map(|()| json!({ "said": text(&out) })),
-    }
-}
 
 pub(super) fn read(console: &Console, person: &Person, route: &str, request: &Request) -> Result<Value, Failure> {
     let (name, watch) = (request.parameter("name").unwrap_or_default(), &console.watches[0]);
@@ -51,11 +22,14 @@ pub(super) fn read(console: &Console, person: &Person, route: &str, request: &Re
         "overview" => {
             overview(console, person, request.parameter("seconds").and_then(|it| it.parse().ok()).unwrap_or(3600))
         }
-        "cluster" => run(person, &["status", "-ojson"]),
-        "configs" => run(
-            person,
-            &["configs", "describe", "--all", "-ojson", "--", &request.parameter("kind").unwrap_or_default(), &name],
-        ),
+        "cluster" => Ok(json::health(&health::describe(&mut person.connect()?)?)),
+        "regions" => RegionStatus::read(person).map(|status| status.to_json()),
+        "configs" => {
+            let resource = config_resource(&request.parameter("kind").unwrap_or_default(), &name)?;
+            let client = &mut person.connect()?;
+            configs::require(client, &resource)?;
+            Ok(json::configs(&resource, &resource.read(client, true)?))
+        }
         "log" => person.needs(Operation::DescribeConfigs).map(|()| json!({ "text": console.node.log() })),
         "topics" => {
             let (cluster, view) = (person.connect()?.metadata(Topics::All)?, watch.view_now());
@@ -71,17 +45,23 @@ pub(super) fn read(console: &Console, person: &Person, route: &str, request: &Re
         }
         "topic" => topic(person, &name),
         "groups" => {
-            let (mut listed, topics, view) =
-                (run(person, &["groups", "list", "-ojson"])?, visible_topics(person)?, watch.view());
-            for row in listed["groups"].as_array_mut().into_iter().flatten() {
-                let group = view.as_ref().and_then(|view| view.groups.get(row["group"].as_str()?));
-                row["verdict"] = group.map(|group| verdict(group, &topics, false)).into();
+            let client = &mut person.connect()?;
+            let mut groups = groups::read::list(client, &[], &[])?;
+            groups.sort_by(|a, b| a.id.cmp(&b.id));
+
+            let (mut listed, topics, view) = (json::groups(&groups), visible_topics(client)?, watch.view());
+            for (index, group) in groups.iter().enumerate() {
+                let watched = view.as_ref().and_then(|view| view.groups.get(&group.id));
+                listed["groups"][index]["verdict"] = watched.map(|it| verdict(it, &topics, false)).into();
             }
             Ok(listed)
         }
         "group" => {
-            let mut group = run(person, &["groups", "describe", "-ojson", "--", &name])?["groups"][0].take();
-            let (topics, view) = (visible_topics(person)?, watch.view());
+            let client = &mut person.connect()?;
+            let group = groups::read::describe(client, &name).map_err(|error| groups::explain(client, &name, error))?;
+            let mut group = json::group(&group, &groups::lag::of_group(client, &group)?);
+
+            let (topics, view) = (visible_topics(client)?, watch.view());
             group["verdict"] =
                 view.as_ref().and_then(|view| view.groups.get(&name)).map(|it| verdict(it, &topics, true)).into();
             group["lags"] = json!(if group["verdict"].is_null() { Vec::new() } else { watch.lags_of(&name) });
@@ -91,8 +71,21 @@ pub(super) fn read(console: &Console, person: &Person, route: &str, request: &Re
     }
 }
 
-fn visible_topics(person: &Person) -> Result<BTreeSet<String>, Failure> {
-    Ok(person.connect()?.metadata(Topics::All)?.topics.into_iter().map(|it| it.name).collect_set())
+pub(super) fn config_resource(kind: &str, name: &str) -> Result<Resource, Failure> {
+    let kind = match kind {
+        "topic" | "topics" => Kind::Topics,
+        "broker" | "brokers" => Kind::Brokers,
+        "broker-logger" | "broker-loggers" => Kind::BrokerLoggers,
+        "client-metrics" => Kind::ClientMetrics,
+        "group" | "groups" => Kind::Groups,
+        "" => return Err(Failure::usage("a value is required for '<KIND>' but none was supplied")),
+        _ => return Err(Failure::usage(format!("invalid value '{kind}' for '<KIND>'"))),
+    };
+    Resource::parse(kind, name)
+}
+
+fn visible_topics(client: &mut Client) -> Result<BTreeSet<String>, Failure> {
+    Ok(client.metadata(Topics::All)?.topics.into_iter().map(|it| it.name).collect_set())
 }
 
 /// Nothing if the group reads a topic that is not among those that the person may know of.
@@ -153,81 +146,4 @@ fn topic(person: &Person, name: &str) -> Result<Value, Failure> {
         json!({ "partition": it.index, "leader": it.leader, "replicas": it.replicas, "isr": it.isr, "start": starts.get(at), "end": ends.get(at) })
     });
     Ok(json!({ "name": name, "partitions": Value::from_iter(rows) }))
-}
-
-/// What a change is about, for the log. Values may be secrets or records, and are left out.
-pub(super) fn subject(request: &Request) -> String {
-    let body = request.document().unwrap_or_default();
-    let named = ["name", "topic", "setting", "to"].into_iter().filter(|key| !body[key].is_null());
-    Vec::from_iter(named.map(|key| format!("{key}={}", body[key]))).join(" ")
-}
-
-pub(super) fn change(person: &Person, route: &str, request: &Request) -> Result<Value, Failure> {
-    let body = request.document().map_err(Failure::usage)?;
-    let text = |key: &str| body[key].as_str().unwrap_or_default();
-    let option = |key: &str| Some(text(key)).filter(|it| !it.is_empty()).map(|value| format!("--{key}={value}"));
-    let with = |command: &[&str], options: &[&str]| {
-        let options = Vec::from_iter(options.iter().filter_map(|key| option(key)));
-        run(person, &[command, &Vec::from_iter(options.iter().map(String::as_str)), &["--", text("name")]].concat())
-    };
-    match route {
-        "create-topic" => with(&["topics", "create"], &["partitions", "replication-factor"]),
-        "delete-topic" => with(&["topics", "delete"], &[]),
-        "delete-group" => with(&["groups", "delete"], &[]),
-        "plan-reset" => with(&["groups", "reset", "-ojson"], &["to", "topic"]),
-        // To the very offsets that were shown: an end or a time may mean others by now.
-        "reset" => {
-            let row = |line: &str| {
-                let [topic, partition, offset] = <[&str; 3]>::try_from(Vec::from_iter(line.splitn(3, ' '))).ok()?;
-                Some(((topic.to_owned(), partition.parse().ok()?), offset.parse().ok()?))
-            };
-            let offsets: Option<Vec<_>> = text("offsets").lines().map(row).collect();
-            let offsets = offsets
-                .filter(|it| !it.is_empty())
-                .ok_or_else(|| Failure::usage("expected lines of topic, partition and offset"))?;
-            cli::groups::commit(&mut person.connect()?, text("name"), &offsets)?;
-            Ok(json!({}))
-        }
-        "configure" => match body["value"].as_str() {
-            Some(value) => run(
-                person,
-                &["configs", "set", "--", text("kind"), text("name"), &format!("{}={value}", text("setting"))],
-            ),
-            None => run(person, &["configs", "unset", "--", text("kind"), text("name"), text("setting")]),
-        },
-        "produce" => produce(person, &body),
-        _ => Err(Failure::not_found("there is no such route")),
-    }
-}
-
-/// One record, sent once: without an answer nobody can say whether it is there.
-fn produce(person: &Person, body: &Value) -> Result<Value, Failure> {
-    fn bytes(value: &Value) -> Option<&[u8]> {
-        value.as_str().map(str::as_bytes)
-    }
-    let (topic, key, mut client) = (body["topic"].as_str().unwrap_or_default(), bytes(&body["key"]), person.connect()?);
-    let cluster = client.metadata(Topics::Named(&[topic]))?;
-    let count = cluster.require(topic)?.partitions.len().max(1) as u32;
-    let partition = match (&body["partition"], key) {
-        (Value::Null, Some(key)) => cli::console::for_key(key, count) as i32,
-        (Value::Null, None) => (u32::from_le_bytes(security::random()) % count) as i32,
-        (chosen, _) => chosen
-            .as_i64()
-            .and_then(|it| it.try_into().ok())
-            .ok_or_else(|| Failure::usage("a partition must be a number"))?,
-    };
-    let headers = body["headers"].as_array().into_iter().flatten();
-    let headers =
-        Vec::from_iter(headers.map(|pair| Header { key: bytes(&pair[0]).unwrap_or_default(), value: bytes(&pair[1]) }));
-    let mut batch = BatchBuilder::new();
-    batch.append(now_ms(), key, bytes(&body["value"]), &headers);
-    let batch = batch.build();
-    let request = produce_request(-1, Duration::from_secs(5), &[ProduceTo { topic, partition, batch: &batch }]);
-    let answer = client.broker(cluster.leader(topic, partition)?, &request);
-    let answer = answer.map_err(|error| {
-        Failure::from(error).hint("the record may have been written: check before you send it again")
-    })?;
-    let row =
-        Produced::all(&answer.read()).pop().ok_or_else(|| Failure::failed("the broker's response omits the record"))?;
-    Ok(json!({ "partition": partition, "offset": row.result? }))
 }

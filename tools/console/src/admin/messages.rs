@@ -5,10 +5,11 @@
 use super::Person;
 use crate::Console;
 use crate::http::{Request, Response};
-use cli::client::{At, Client, Cluster, FetchFrom, FetchLimits, Isolation, Topics};
-use cli::console::Consumed;
-use cli::exit::Exit;
-use cli::failure::Failure;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use client::exit::Exit;
+use client::failure::Failure;
+use client::record::Consumed;
+use client::{At, Client, Cluster, FetchFrom, FetchLimits, Isolation, Topics};
 use memchr::memmem::Finder;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -223,7 +224,7 @@ impl Scan {
             };
             let is_at_end = row.last_stable_offset <= from;
             self.progress.2 += row.records.len();
-            let next = cli::console::each_record(row, from, |record| {
+            let next = client::consumer::each_record(row, from, |record| {
                 if record.offset < until && (keeps_last || found.len() < wanted) && self.filter.takes(record) {
                     found.push_back((record.timestamp_ms, record.offset, document(record)));
                     found.drain(..found.len().saturating_sub(wanted));
@@ -277,7 +278,7 @@ impl Scan {
                 for row in self.client.fetch(leader, &from, &limits)? {
                     let Some(position) = positions.get_mut(&row.partition) else { continue };
                     self.progress.2 += row.records.len();
-                    *position = cli::console::each_record(row, *position, |record| {
+                    *position = client::consumer::each_record(row, *position, |record| {
                         self.progress.0 += 1;
                         found.extend(self.filter.takes(record).then(|| document(record)));
                         found.drain(..found.len().saturating_sub(self.limit));
@@ -391,7 +392,7 @@ fn shown(bytes: Option<&[u8]>, most: usize) -> Value {
             json!({ "text": text[..text.floor_char_boundary(most)], "bytes": bytes.len(), "cut": bytes.len() > most })
         }
         Err(_) => {
-            json!({ "base64": cli::console::base64(&bytes[..bytes.len().min(most)]), "bytes": bytes.len(), "cut": bytes.len() > most })
+            json!({ "base64": BASE64_STANDARD.encode(&bytes[..bytes.len().min(most)]), "bytes": bytes.len(), "cut": bytes.len() > most })
         }
     }
 }

@@ -1,16 +1,18 @@
-//! `admin.listener`: the page, and who may ask what of it. What is asked is in `api` and `messages`.
+//! `admin.listener`: the page, and who may ask what of it. What is asked is in `api`, `changes` and `messages`.
 //!
 //! A person has a bearer token, never a cookie, so a foreign page cannot act in their name. With logins the token stands for a user's
 //! password, with which every request goes to the brokers. Without, reading is free on loopback, and changes need the token of the process.
 
 mod api;
+mod changes;
 mod messages;
+mod regions;
 
 use crate::http::{File, JSON, Request, Response};
 use crate::{Console, Guests, Ways, lock};
-use cli::client::{Client, Settings};
-use cli::exit::Exit;
-use cli::failure::Failure;
+use client::exit::Exit;
+use client::failure::Failure;
+use client::{Client, Settings};
 use protocol::messages::DescribeClusterRequest;
 use security::acl::Operation;
 use security::sasl::client::Credentials;
@@ -43,7 +45,7 @@ const FILES: &[(&str, &str, &str)] = files! {
     "text/html; charset=utf-8": "index.html",
     "text/css; charset=utf-8": "style.css",
     "image/svg+xml": "icon.svg",
-    "text/javascript; charset=utf-8": "main.js" "api.js" "parts.js" "chart.js" "cluster.js" "topics.js" "messages.js" "groups.js" "configs.js",
+    "text/javascript; charset=utf-8": "main.js" "api.js" "parts.js" "chart.js" "cluster.js" "topics.js" "messages.js" "groups.js" "configs.js" "regions.js",
 };
 
 pub(crate) struct Sessions {
@@ -231,7 +233,7 @@ fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failur
     let response = match name.strip_prefix("api/") {
         Some("messages") if request.is_reading() => messages::search(console, &person, request),
         Some(route) if request.is_reading() => api::read(console, &person, route, request).map(document),
-        Some(route) => api::change(&person, route, request).map(document),
+        Some(route) => changes::apply(&person, route, request).map(document),
         None if request.is_reading() => {
             person.needs(Operation::Describe).map(|()| crate::public::read(console, request))
         }
@@ -244,7 +246,7 @@ fn guarded(console: &Arc<Console>, request: &Request) -> Result<Response, Failur
             person.user.as_deref().unwrap_or("who has the token"),
             if response.as_ref().is_ok_and(|it| it.status == 200) { "done" } else { "refused" },
         );
-        let what = security::printable(&format!("{} {} {}", request.method, request.path, api::subject(request)));
+        let what = security::printable(&format!("{} {} {}", request.method, request.path, changes::subject(request)));
         tracing::info!(peer = %request.peer, "console: {}: {what}: {outcome}", security::printable(who));
     }
     response

@@ -6,9 +6,9 @@ mod round;
 mod webhook;
 
 use crate::{Node, Settings, lock};
-use cli::client::{Cluster, Partition, Settings as ClientSettings};
-use cli::status::Window;
-use cli::status::rules::{Status, Verdict};
+use client::lag::Window;
+use client::lag::rules::{Status, Verdict};
+use client::{Cluster, Partition, Settings as ClientSettings};
 use round::Watcher;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Condvar, Mutex, Once, PoisonError};

@@ -3,11 +3,12 @@
 use super::ends::Ends;
 use super::{Group, Judging, Row, View};
 use crate::now_ms;
-use cli::client::{At, Client, Cluster, Error, FetchFrom, FetchLimits, Isolation, Settings, Topics};
-use cli::failure::Failure;
-use cli::status::history::{Commits, Entry};
-use cli::status::rules::{Status, Tolerance, judge};
-use cli::status::{Commit, Partition, Window};
+use client::admin::groups::read::assigned;
+use client::failure::Failure;
+use client::lag::history::{Commits, Entry};
+use client::lag::rules::{Status, Tolerance, judge};
+use client::lag::{Commit, Partition, Window};
+use client::{At, Client, Cluster, Error, FetchFrom, FetchLimits, Isolation, Settings, Topics};
 use protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest, ListGroupsRequest};
 use protocol::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
@@ -194,7 +195,7 @@ impl Watcher {
                     old_ends.insert((place.0.to_string(), place.1), end);
                 }
             }
-            if cli::groups::with_lags(client, cluster, &mut old, &old_ends).is_ok() {
+            if client::lag::verdict::with_lags(client, cluster, &mut old, &old_ends).is_ok() {
                 windows
                     .extend(old.into_iter().map(|((topic, partition), it)| ((topic.into(), partition), Arc::new(it))));
             }
@@ -270,7 +271,7 @@ fn members(client: &mut Client, cluster: &Cluster) -> Result<BTreeMap<String, Me
             };
             for group in client.broker(broker, &request)?.read().groups {
                 for it in &group.members {
-                    add(&group.group_id, &it.client_host, &it.client_id, cli::groups::assigned(&it.member_assignment));
+                    add(&group.group_id, &it.client_host, &it.client_id, assigned(&it.member_assignment));
                 }
             }
         }

@@ -2,8 +2,8 @@
 
 use super::round::OFFSETS_TOPIC;
 use super::{Group, View};
-use cli::status::history::partition_of;
-use cli::status::rules::Status;
+use client::lag::history::partition_of;
+use client::lag::rules::Status;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};

@@ -236,7 +236,7 @@ pub const KEYS: &[GroupKey] = &[
         Kind::String,
         Rule::Any,
         "latest",
-        "Where a share group begins in a partition that it has no place in yet: \"earliest\", \"latest\", or \
+        "Initial offset of a share group in a partition: \"earliest\", \"latest\", or \
          \"by_duration:\" and an ISO 8601 duration before now.",
     ),
     number(
@@ -263,7 +263,7 @@ pub const KEYS: &[GroupKey] = &[
         Kind::String,
         Rule::OneOf(&["read_committed", "read_uncommitted"]),
         "read_uncommitted",
-        "Whether the share group is handed records of transactions that are open or were aborted.",
+        "Whether the share group reads records of open and aborted transactions.",
     ),
     number(
         "share.partition.max.record.locks",

@@ -168,7 +168,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]),
         "producer",
         &[same("compression.type")],
-        "The codec that stored batches have. \"producer\" keeps each batch as its producer sent it.",
+        "Compression codec of stored batches. \"producer\" keeps the producer's codec.",
     ),
     key(
         "compression.zstd.level",
@@ -202,7 +202,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Min(0),
         "60000",
         &[same("log.segment.delete.delay.ms")],
-        "Time between taking a segment out of service and removing its file.",
+        "Delay before a deleted segment's file is removed.",
     ),
     key(
         "flush.messages",
@@ -210,8 +210,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Min(1),
         NEVER,
         &[same("log.flush.interval.messages")],
-        "Records after which a log is flushed at the latest. Setting it asks for a flush before every acknowledgement, which is \
-         never later.",
+        "Maximum number of records between flushes. Any value enables fsync before each acknowledgement.",
     ),
     key(
         "flush.ms",
@@ -219,7 +218,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Min(0),
         NEVER,
         &[same("log.flush.interval.ms"), same("log.flush.scheduler.interval.ms")],
-        "Maximum time that an acknowledged write may wait for its flush. Setting it asks for interval durability, \
+        "Maximum time that an acknowledged write may wait for its flush. Setting it selects interval durability, \
          unless durability=fsync is set.",
     ),
     key(
@@ -228,7 +227,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Replicas,
         "",
         &[],
-        "Replicas whose fetching is held to the follower's throttle: partition:broker pairs, or * for all.",
+        "Replicas that are throttled on the follower side: partition:broker pairs, or * for all.",
     ),
     key(
         "index.interval.bytes",
@@ -244,7 +243,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Replicas,
         "",
         &[],
-        "Replicas whose serving is held to the leader's throttle: partition:broker pairs, or * for all.",
+        "Replicas that are throttled on the leader side: partition:broker pairs, or * for all.",
     ),
     key(
         "local.retention.bytes",
@@ -300,7 +299,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::OneOf(&["CreateTime", "LogAppendTime"]),
         "CreateTime",
         &[same("log.message.timestamp.type")],
-        "Whether records carry the time their producer gave them or the time the broker took them.",
+        "Whether records carry the producer's timestamp (CreateTime) or the broker's (LogAppendTime).",
     ),
     key(
         "min.cleanable.dirty.ratio",
@@ -324,7 +323,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Min(1),
         "1",
         &[same("min.insync.replicas")],
-        "In-sync replicas that a write with acks=all needs, at most as many as the partition has; with fewer it is refused.",
+        "Minimum ISR size for writes with acks=all, capped at the replication factor.",
     ),
     key(
         "mirror.source",
@@ -341,8 +340,8 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Any,
         "false",
         &[same("log.preallocate")],
-        "Whether a segment gets the space of segment.bytes with its first batch; what is left is given back when it is closed. \
-         Otherwise space grows by need.",
+        "Whether segment.bytes is preallocated at a segment's first batch. Unused space is freed when the segment is \
+         rolled. Otherwise space is allocated on demand.",
     ),
     key(
         "remote.log.copy.disable",
@@ -386,7 +385,7 @@ pub const KEYS: &[TopicKey] = &[
             Synonym { key: "log.retention.minutes", unit: Unit::Minutes },
             Synonym { key: "log.retention.hours", unit: Unit::Hours },
         ],
-        "How long a record is kept at least before its segment may be deleted; -1 keeps it forever.",
+        "Retention time: the minimum age of a record before its segment may be deleted; -1 is unlimited.",
     ),
     key(
         "segment.bytes",
@@ -402,7 +401,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Min(4),
         "10485760",
         &[same("log.index.size.max.bytes")],
-        "A segment is closed when an index of this size is full in Kafka's format: 8 bytes for each index.interval.bytes, 12 \
+        "A segment is rolled when an index of this size is full in Kafka's format: 8 bytes for each index.interval.bytes, 12 \
          where the newest timestamp rose. Our own index files are as large as what they hold.",
     ),
     key(
@@ -427,7 +426,7 @@ pub const KEYS: &[TopicKey] = &[
         Rule::Any,
         "false",
         &[same("unclean.leader.election.enable")],
-        "Whether a replica that lacks acknowledged records may lead when no other is left. That loses those records.",
+        "Whether an out-of-sync replica may be elected leader as a last resort. This can lose acknowledged records.",
     ),
 ];
 

@@ -46,7 +46,7 @@ pub fn validate(values: &Values, whose: Whose) -> Result<(), InvalidValue> {
 pub(crate) fn validate_count(values: &Values) -> Result<(), InvalidValue> {
     let unknown = values.keys().filter(|name| find(name).is_none()).count();
     if unknown > UNKNOWN_MAX {
-        let message = format!("{unknown} configs that are no broker's would be stored; at most {UNKNOWN_MAX} are");
+        let message = format!("{unknown} unknown broker configs would be stored; the limit is {UNKNOWN_MAX}");
         return Err(InvalidValue::saying("", "", message, "delete some first"));
     }
     Ok(())

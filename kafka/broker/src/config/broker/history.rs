@@ -1,16 +1,16 @@
 //! Keys that Kafka 4.0 does not have and that stand in files all the same: ZooKeeper's and those that went with it, and those of
 //! Confluent Platform. Each says what became of it.
 
-const BY_LOG: &str = "there is no ZooKeeper; metadata is a log that the node keeps itself";
-const BY_NOTHING: &str = "removed in Kafka 4.0; all nodes speak the newest version among themselves";
+const BY_LOG: &str = "there is no ZooKeeper; metadata is stored in the KRaft log";
+const BY_NOTHING: &str = "removed in Kafka 4.0; nodes negotiate the inter-broker protocol";
 const BY_LISTENERS: &str = "listeners and advertised.listeners take precedence if set";
-const BY_QUOTAS: &str = "replaced by quotas that are set at run time";
+const BY_QUOTAS: &str = "replaced by dynamic client quotas";
 
 const KEYS: &[(&str, &str)] = &[
     ("advertised.host.name", BY_LISTENERS),
     ("advertised.port", BY_LISTENERS),
     ("broker.id.generation.enable", "node.id names the node; ids are not generated"),
-    ("control.plane.listener.name", "removed with ZooKeeper; controllers have no listener of their own here"),
+    ("control.plane.listener.name", "removed with ZooKeeper; see controller.listener.names"),
     ("host.name", BY_LISTENERS),
     ("inter.broker.protocol.version", BY_NOTHING),
     ("log.message.downconversion.enable", "removed in Kafka 4.0; records are never converted to older formats"),

@@ -64,10 +64,10 @@ impl BrokerKey {
         let about = self.about;
         match self.fate {
             Fate::Used => about.to_owned(),
-            Fate::BuiltIn([]) => format!("{about} None is taken: {}.", why::NO_CLASS),
-            Fate::BuiltIn(classes) => format!("{about} Only Kafka's own is taken: {}.", classes.join(", ")),
+            Fate::BuiltIn([]) => format!("{about} No class is accepted: {}.", why::NO_CLASS),
+            Fate::BuiltIn(classes) => format!("{about} Only Kafka's own is accepted: {}.", classes.join(", ")),
             Fate::Notice(why) => format!("{about} Without effect here: {why}."),
-            Fate::Refused(why) => format!("{about} Only the default is taken: {why}."),
+            Fate::Refused(why) => format!("{about} Only the default is accepted: {why}."),
         }
     }
 }

@@ -17,7 +17,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     long("delegation.token.expiry.time.ms", Some("86400000"), Min(1), Fixed)
         .used("How long a delegation token is valid unless it is renewed."),
     long("delegation.token.max.lifetime.ms", Some("604800000"), Min(1), Fixed)
-        .used("Age up to which a delegation token can be renewed."),
+        .used("Maximum lifetime of a delegation token, including renewals."),
     password("delegation.token.secret.key", None, Any, Fixed).used("Secret that delegation tokens are signed with."),
     class(
         "principal.builder.class",

@@ -9,13 +9,13 @@ pub(super) const KEYS: &[BrokerKey] = &[
     long("log.cleaner.backoff.ms", Some("15000"), Min(0), Cluster)
         .used("Backoff of the log cleaner when no log needs compaction."),
     long("log.cleaner.dedupe.buffer.size", Some("134217728"), Any, Cluster).used(
-        "Memory for the keys of compactions, in bytes, shared by all cores and held only while one runs; what does \
-         not fit is left for the next pass. A change applies from the next pass.",
+        "Size of the log cleaner's dedupe buffer, in bytes, shared by all cores and allocated only during compaction; \
+         keys that do not fit wait for the next pass. A change applies from the next pass.",
     ),
     long("log.cleaner.delete.retention.ms", Some("86400000"), Min(0), Cluster)
         .used("How long tombstones are retained, for topics without a delete.retention.ms."),
     boolean("log.cleaner.enable", Some("true"), Any, Fixed)
-        .used("Whether compacted topics are compacted; without it all but internal ones keep everything."),
+        .used("Whether the log cleaner is enabled; if not, only internal topics are compacted."),
     double("log.cleaner.io.buffer.load.factor", Some("0.9"), Any, Cluster)
         .unused(COMPACTION, "Maximum load factor of the compaction key map."),
     int("log.cleaner.io.buffer.size", Some("524288"), Min(0), Cluster)
@@ -28,5 +28,5 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .used("Minimum dirty ratio that triggers compaction, for topics without a min.cleanable.dirty.ratio."),
     long("log.cleaner.min.compaction.lag.ms", Some("0"), Min(0), Cluster)
         .used("Minimum time that a record is safe from compaction, for topics without a min.compaction.lag.ms."),
-    int("log.cleaner.threads", Some("1"), Min(0), Cluster).unused(THREADS, "Threads that compact."),
+    int("log.cleaner.threads", Some("1"), Min(0), Cluster).unused(THREADS, "Number of log cleaner threads."),
 ];

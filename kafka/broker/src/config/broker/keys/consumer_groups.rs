@@ -14,7 +14,7 @@ const ASSIGNORS: &[&str] = &[
 
 pub(super) const KEYS: &[BrokerKey] = &[
     int("group.consumer.assignment.interval.ms", Some("1000"), Min(0), Cluster)
-        .used("Minimum time between assignments of a consumer group, so that changes are collected."),
+        .used("Minimum time between assignments of a consumer group, so that changes are batched."),
     list("group.consumer.assignors", Some("uniform,range"), AnyOf(ASSIGNORS), Fixed)
         .used("Assignors that consumer groups may use, the default first."),
     int("group.consumer.heartbeat.interval.ms", Some("5000"), Min(1), Fixed)
@@ -32,7 +32,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
         OneOfAnyCase(&["disabled", "downgrade", "upgrade", "bidirectional"]),
         Fixed,
     )
-    .used("Which way a group may change between the classic and the consumer protocol while it has members."),
+    .used("Allowed directions of online group migration between the classic and the consumer protocol."),
     int("group.consumer.min.assignment.interval.ms", Some("0"), Min(0), Fixed)
         .used("Minimum assignment interval that a group may configure."),
     int("group.consumer.min.heartbeat.interval.ms", Some("5000"), Min(1), Fixed)
@@ -44,7 +44,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
          rebalances. With 2147483647 it keeps the group's interval, as in Kafka.",
     ),
     int("group.consumer.regex.refresh.interval.ms", Some("600000"), Min(10000), Fixed)
-        .used("How often subscriptions by regular expression are matched again though no topic changed."),
+        .used("Refresh interval of regular expression subscriptions when no topic has changed."),
     int("group.consumer.session.timeout.ms", Some("45000"), Min(1), Fixed)
-        .used("Time without a heartbeat after which a member of a consumer group is removed."),
+        .used("Session timeout of consumer group members."),
 ];

@@ -7,7 +7,7 @@ use crate::config::value::Rule::{Any, AnyOf, Min, Range};
 
 pub(super) const KEYS: &[BrokerKey] = &[
     int("group.coordinator.append.linger.ms", Some("-1"), Min(-1), Fixed)
-        .unused(BUFFERS, "How long the coordinator collects records before it writes them; -1 decides by load."),
+        .unused(BUFFERS, "Linger time of the group coordinator's writes; -1 is adaptive."),
     int("group.coordinator.background.threads", Some("2"), Min(1), Fixed)
         .unused(THREADS, "Threads that compute assignments and match regular expressions."),
     int("group.coordinator.cached.buffer.max.bytes", Some("1048588"), Min(524_288), Cluster)
@@ -25,7 +25,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
          rebalance immediately. Its request.timeout.ms must be longer. 0 responds immediately, as Kafka does.",
     ),
     int("group.initial.rebalance.delay.ms", Some("3000"), Any, Fixed)
-        .used("How long a new group waits for more members before its first assignment."),
+        .used("How long a new group waits for more members before its first rebalance."),
     int("group.max.session.timeout.ms", Some("1800000"), Any, Fixed)
         .used("Maximum session timeout that a group member may request."),
     int("group.max.size", Some("2147483647"), Min(1), Fixed).used("Maximum number of members of a group."),
@@ -37,15 +37,15 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("offset.metadata.max.bytes", Some("4096"), Any, Fixed)
         .used("Maximum size of the metadata in an offset commit."),
     int("offsets.commit.timeout.ms", Some("5000"), Min(1), Fixed)
-        .unused(OFFSETS, "How long a commit of offsets may wait for the followers."),
+        .unused(OFFSETS, "Timeout for replicating an offset commit."),
     int("offsets.load.buffer.size", Some("5242880"), Min(1), Fixed)
-        .unused(BUFFERS, "Bytes that are read at a time when a coordinator takes over groups."),
+        .unused(BUFFERS, "Read buffer size for loading __consumer_offsets."),
     long("offsets.retention.check.interval.ms", Some("600000"), Min(1), Fixed)
         .used("Interval between checks for expired offsets."),
     int("offsets.retention.minutes", Some("10080"), Min(1), Fixed)
-        .used("How long offsets of a group without members are kept."),
+        .used("Retention time of an empty group's committed offsets."),
     int("offsets.topic.compression.codec", Some("0"), Any, Fixed)
-        .unused(OFFSETS, "Id of the codec that commits are stored with."),
+        .unused(OFFSETS, "Compression codec id for __consumer_offsets."),
     boolean("offsets.topic.delete.enable", Some("false"), Any, Cluster).used(
         "Ours: whether __consumer_offsets can be deleted, as in Kafka. That erases all groups and committed offsets; the topic is \
          created again on demand. The controller reads it, so set it for all brokers.",

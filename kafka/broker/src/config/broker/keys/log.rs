@@ -17,16 +17,14 @@ pub(super) const KEYS: &[BrokerKey] = &[
         OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]),
         Cluster,
     )
-    .used(
-        "The codec of stored batches for topics without a compression.type; \"producer\" keeps each batch as \
-         it came.",
-    ),
+    .used("Compression codec for topics without a compression.type; \"producer\" keeps the producer's codec."),
     int("compression.zstd.level", Some("3"), Range(-131_072, 22), Cluster)
         .used("Compression level of zstd for topics without a compression.zstd.level."),
     list("cordoned.log.dirs", Some(""), Any, Broker)
         .used("Entries of log.dirs that get no new replicas, or *. A broker with all of them cordoned gets none."),
-    string("durability", Some("fsync"), OneOf(DurabilityClass::WORDS), Fixed)
-        .used("Ours: when a write is acknowledged, for topics without an override: \"fsync\", \"interval\" or \"none\"."),
+    string("durability", Some("fsync"), OneOf(DurabilityClass::WORDS), Fixed).used(
+        "Ours: when a write is acknowledged, for topics without an override: \"fsync\", \"interval\" or \"none\".",
+    ),
     list("log.cleanup.policy", Some("delete"), AnyOf(&["compact", "delete"]), Cluster)
         .used("Whether old data is deleted, compacted or both, for topics without a cleanup.policy."),
     list("log.dir", Some("/tmp/kafka-logs"), Any, Fixed).used("Log directory, if log.dirs is not set."),
@@ -36,8 +34,8 @@ pub(super) const KEYS: &[BrokerKey] = &[
     ),
     list("log.dirs", None, Any, Fixed).used("Log directories; new partitions go to the emptiest."),
     long("log.flush.interval.messages", Some("9223372036854775807"), Min(1), Cluster).used(
-        "Records after which a log is flushed at the latest, for topics without a flush.messages: setting it flushes before each \
-         acknowledgement.",
+        "Maximum number of records between flushes, for topics without a flush.messages. Any value enables fsync \
+         before each acknowledgement.",
     ),
     long("log.flush.interval.ms", None, Any, Cluster)
         .used("Maximum time that an acknowledged write waits for its flush, for topics without a flush.ms."),
@@ -50,33 +48,34 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("log.index.interval.bytes", Some("4096"), Min(0), Cluster)
         .used("Bytes between entries of an index, for topics without an index.interval.bytes."),
     int("log.index.size.max.bytes", Some("10485760"), Min(4), Cluster)
-        .used("Size of a full index, which closes its segment, for topics without a segment.index.bytes."),
+        .used("Index size at which a segment is rolled, for topics without a segment.index.bytes."),
     long("log.initial.task.delay.ms", Some("30000"), Min(0), Fixed)
         .unused(RECOVERY, "Delay after startup before periodic log tasks run."),
-    long("log.local.retention.bytes", Some("-2"), Min(-2), Cluster)
-        .unused(TIERED, "With tiered storage, the size that stays on local disks, for topics without a local.retention.bytes."),
-    long("log.local.retention.ms", Some("-2"), Min(-2), Cluster)
-        .unused(TIERED, "With tiered storage, how long data stays on local disks, for topics without a local.retention.ms."),
+    long("log.local.retention.bytes", Some("-2"), Min(-2), Cluster).unused(
+        TIERED,
+        "With tiered storage, the size that stays on local disks, for topics without a local.retention.bytes.",
+    ),
+    long("log.local.retention.ms", Some("-2"), Min(-2), Cluster).unused(
+        TIERED,
+        "With tiered storage, how long data stays on local disks, for topics without a local.retention.ms.",
+    ),
     long("log.message.timestamp.after.max.ms", Some("3600000"), Min(0), Cluster)
         .used("How far timestamps may be in the future, for topics without a message.timestamp.after.max.ms."),
     long("log.message.timestamp.before.max.ms", Some("9223372036854775807"), Min(0), Cluster)
         .used("How far timestamps may be in the past, for topics without a message.timestamp.before.max.ms."),
-    string("log.message.timestamp.type", Some("CreateTime"), OneOf(&["CreateTime", "LogAppendTime"]), Cluster).used(
-        "Whether records keep their producer's time or get the broker's, for topics without a \
-         message.timestamp.type.",
-    ),
+    string("log.message.timestamp.type", Some("CreateTime"), OneOf(&["CreateTime", "LogAppendTime"]), Cluster)
+        .used("Timestamp type, CreateTime or LogAppendTime, for topics without a message.timestamp.type."),
     boolean("log.preallocate", Some("false"), Any, Cluster)
         .used("Whether segments are preallocated, for topics without a preallocate."),
     long("log.retention.bytes", Some("-1"), Any, Cluster)
         .used("Size of a partition above which its oldest segments are deleted, for topics without a retention.bytes."),
-    long("log.retention.check.interval.ms", Some("300000"), Min(1), Fixed)
-        .used("Interval between retention checks."),
+    long("log.retention.check.interval.ms", Some("300000"), Min(1), Fixed).used("Interval between retention checks."),
     int("log.retention.hours", Some("168"), Any, Fixed)
         .used("The value of log.retention.minutes where that is not set, in hours."),
     int("log.retention.minutes", None, Any, Fixed)
         .used("The value of log.retention.ms where that is not set, in minutes."),
     long("log.retention.ms", None, Any, Cluster)
-        .used("How long records are kept at least, for topics without a retention.ms; -1 keeps them forever."),
+        .used("Retention time, for topics without a retention.ms; -1 is unlimited."),
     int("log.roll.hours", Some("168"), Min(1), Fixed).used("The value of log.roll.ms where that is not set, in hours."),
     int("log.roll.jitter.hours", Some("0"), Min(0), Fixed)
         .used("The value of log.roll.jitter.ms where that is not set, in hours."),
@@ -93,13 +92,12 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("log.segment.bytes", Some("1073741824"), Min(1_048_576), Cluster)
         .used("Size at which a segment is rolled, for topics without a segment.bytes."),
     long("log.segment.delete.delay.ms", Some("60000"), Min(0), Cluster)
-        .used("How long the file of a deleted segment stays, for topics without a file.delete.delay.ms."),
+        .used("Delay before a deleted segment's file is removed, for topics without a file.delete.delay.ms."),
     int("message.max.bytes", Some("1048588"), Min(0), Cluster)
         .used("Maximum record batch size, for topics without a max.message.bytes."),
     int("min.insync.replicas", Some("1"), Min(1), Cluster)
-        .used("In-sync replicas that a write with acks=all needs, for topics without a min.insync.replicas."),
+        .used("Minimum ISR size for writes with acks=all, for topics without a min.insync.replicas."),
     boolean("unclean.leader.election.enable", Some("false"), Any, Cluster).used(
-        "Whether a replica that lacks acknowledged records may lead, for topics without an \
-         unclean.leader.election.enable.",
+        "Whether an out-of-sync replica may be elected leader, for topics without an unclean.leader.election.enable.",
     ),
 ];

@@ -7,19 +7,19 @@ use crate::config::value::Rule::{Any, Min};
 
 pub(super) const KEYS: &[BrokerKey] = &[
     string("metadata.log.dir", None, Any, Fixed).used(
-        "Directory of the metadata log, where it is not the first of log.dirs. In a cluster, from its first start on.",
+        "Directory of a cluster node's metadata log; by default the first of log.dirs. Set it before the node's first start.",
     ),
     long("metadata.log.max.record.bytes.between.snapshots", Some("20971520"), Min(1), Fixed)
         .used("Bytes of changes after which a metadata snapshot is written. In a cluster; 1 MiB unless set."),
     long("metadata.log.max.snapshot.interval.ms", Some("3600000"), Min(0), Fixed)
         .unused(METADATA, "Maximum interval between metadata snapshots."),
     int("metadata.log.segment.bytes", Some("1073741824"), Min(8_388_608), Fixed)
-        .unused(METADATA, "Size of a file of the metadata log."),
+        .unused(METADATA, "Segment size of the metadata log."),
     long("metadata.log.segment.ms", Some("604800000"), Any, Fixed)
-        .unused(METADATA, "Age at which a file of the metadata log is closed."),
+        .unused(METADATA, "Age at which a metadata log segment is rolled."),
     int("metadata.max.idle.interval.ms", Some("500"), Min(0), Fixed)
         .unused(METADATA, "Interval between no-op records from an idle active controller."),
     long("metadata.max.retention.bytes", Some("104857600"), Any, Fixed)
-        .unused(METADATA, "Size of old metadata that is kept."),
-    long("metadata.max.retention.ms", Some("604800000"), Any, Fixed).unused(METADATA, "How long old metadata is kept."),
+        .unused(METADATA, "Retention size of the metadata log."),
+    long("metadata.max.retention.ms", Some("604800000"), Any, Fixed).unused(METADATA, "Retention time of the metadata log."),
 ];

@@ -21,9 +21,8 @@ pub(super) const KEYS: &[BrokerKey] = &[
     password("burrow.webhook.url", None, Any, Fixed)
         .used("Ours: webhook URL that receives consumer group status changes."),
     int("kafka.metrics.polling.interval.secs", Some("10"), Min(1), Fixed)
-        .unused(METRICS, "How often the reporters of kafka.metrics.reporters are fed."),
-    list("kafka.metrics.reporters", Some(""), Any, Fixed)
-        .unused(METRICS, "Classes that report metrics of the older kind."),
+        .unused(METRICS, "Polling interval of kafka.metrics.reporters."),
+    list("kafka.metrics.reporters", Some(""), Any, Fixed).unused(METRICS, "Yammer metrics reporter classes."),
     list("metric.reporters", Some("org.apache.kafka.common.metrics.JmxReporter"), Any, Cluster)
         .unused(METRICS, "Classes that report metrics."),
     string("metrics.listener", Some("127.0.0.1:9404"), Any, Fixed)

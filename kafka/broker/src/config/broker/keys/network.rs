@@ -10,14 +10,14 @@ pub(super) const KEYS: &[BrokerKey] = &[
     list("advertised.listeners", None, Any, Fixed)
         .used("Addresses advertised to clients, if they differ from listeners."),
     int("background.threads", Some("10"), Min(1), Cluster)
-        .unused(THREADS, "Threads for deletions, flushes and what else is not urgent."),
+        .unused(THREADS, "Number of threads for background tasks."),
     long("connections.max.idle.ms", Some("600000"), Any, Fixed).used("Idle time after which a connection is closed."),
     boolean("core.connection.moves", Some("false"), Any, Fixed)
         .used("Ours: whether a connection moves to the core that owns nearly all of what it produces or fetches."),
     long("core.connection.moves.bytes", Some("4194304"), Min(1), Fixed)
         .used("Ours: bytes of traffic after which a connection is considered for a move; a request counts 1 KiB more."),
     boolean("core.endpoints", Some("false"), Any, Fixed).used(
-        "Ours: whether each core has a port and a broker id of its own, so that clients speak to the core \
+        "Ours: whether each core has a port and a broker id of its own, so that clients connect to the core \
          that owns a partition: core c listens c ports above the listener's, as broker c x 1000000 + node.id.",
     ),
     int("delete.records.purgatory.purge.interval.requests", Some("1"), Any, Fixed)
@@ -60,9 +60,9 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("producer.purgatory.purge.interval.requests", Some("1000"), Any, Fixed)
         .unused(PURGATORY, "Purge interval of the Produce purgatory, in requests."),
     long("queued.max.request.bytes", Some("-1"), Any, Fixed)
-        .unused(BUFFERS, "Bytes of requests that may wait before no more are read; -1 sets no bound."),
+        .unused(BUFFERS, "Maximum bytes of queued requests; -1 is unlimited."),
     int("queued.max.requests", Some("500"), Min(1), Fixed)
-        .unused(BUFFERS, "Requests that may wait before no more are read."),
+        .unused(BUFFERS, "Maximum number of queued requests."),
     int("request.timeout.ms", Some("30000"), Any, Fixed).used("Timeout of requests that the broker sends."),
     int("socket.listen.backlog.size", Some("50"), Min(1), Fixed).used("Listen backlog of each socket."),
     int("socket.receive.buffer.bytes", Some("102400"), Any, Fixed)

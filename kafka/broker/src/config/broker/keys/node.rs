@@ -9,7 +9,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     class("alter.config.policy.class.name", None, Any, Fixed)
         .refused(NO_POLICY, "Policy class that validates config changes."),
     boolean("auto.create.topics.enable", Some("true"), Any, Fixed)
-        .used("Whether a metadata request for an unknown topic creates it."),
+        .used("Whether a Metadata request auto-creates an unknown topic."),
     int("broker.id", Some("-1"), Any, Fixed).used("The older name of node.id."),
     string("broker.rack", None, Any, Fixed).used("Rack of this broker; clients use it to prefer nearby replicas."),
     list("config.providers", Some(""), Any, Cluster).used("Config providers that resolve variables in this file."),
@@ -25,14 +25,15 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .unused(THREADS, "Threads that copy replicas from one log directory to another."),
     int("num.replica.fetchers", Some("1"), Min(1), Cluster).used(
         "Connections or streams on which a shard fetches from each leader. Up to 24; over QUIC 16 unless set. \
-               After a change a partition keeps its fetcher until its leader changes.",
+               After a change a partition keeps its fetcher until its leader changes. \
+               Between regions it counts those for busy partitions, over QUIC 4 unless set.",
     ),
     list("process.roles", None, AnyOf(&["broker", "controller"]), Fixed)
         .used("Roles of the node, broker or controller; both unless set."),
     long("replica.alter.log.dirs.io.max.bytes.per.second", Some("9223372036854775807"), Min(0), Cluster)
-        .used("How fast replicas are copied to other log directories of this broker, in bytes per second."),
+        .used("Throttle for moving replicas between this broker's log directories, in bytes per second."),
     boolean("unstable.api.versions.enable", Some("false"), Any, Fixed)
-        .unused(UNSTABLE, "Whether versions of the protocol that are not final are served."),
+        .unused(UNSTABLE, "Whether unstable API versions are enabled."),
     boolean("unstable.feature.versions.enable", Some("false"), Any, Fixed)
-        .unused(UNSTABLE, "Whether versions of features that are not final can be chosen."),
+        .unused(UNSTABLE, "Whether unstable feature versions are enabled."),
 ];

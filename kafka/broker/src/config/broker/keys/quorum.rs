@@ -6,9 +6,9 @@ use crate::config::broker::why::QUORUM;
 use crate::config::value::Rule::{Any, Min};
 
 pub(super) const KEYS: &[BrokerKey] = &[
-    list("controller.listener.names", None, Any, Fixed).used("Listeners that controllers are reached at."),
+    list("controller.listener.names", None, Any, Fixed).used("Names of the controller listeners."),
     int("controller.quorum.append.linger.ms", Some("25"), Min(0), Fixed)
-        .unused(QUORUM, "How long the active controller collects records before it writes them."),
+        .unused(QUORUM, "Linger time of the active controller's writes."),
     boolean("controller.quorum.auto.join.enable", Some("false"), Any, Fixed)
         .used("Whether a controller adds itself to the voters when it starts. Unless set: on for those of controller.quorum.voters and those that joined with an empty log directory."),
     list("controller.quorum.bootstrap.servers", Some(""), Any, Fixed)
@@ -28,9 +28,9 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("controller.quorum.retry.backoff.ms", Some("20"), Min(0), Fixed)
         .used("Backoff before a controller retries a failed request."),
     list("controller.quorum.voters", Some(""), Any, Fixed)
-        .used("The controllers that vote, as ID@HOST:PORT."),
+        .used("Voters of the controller quorum, as ID@HOST:PORT."),
     int("controller.socket.timeout.ms", Some("30000"), Any, Fixed)
         .unused(QUORUM, "How long a broker waits for the controller's response."),
     int("initial.broker.registration.timeout.ms", Some("60000"), Any, Fixed)
-        .used("How long a broker waits for another process with its id to end before it gives up."),
+        .used("How long a broker retries its registration while another process has its id."),
 ];

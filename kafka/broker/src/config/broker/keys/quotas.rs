@@ -10,8 +10,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .unused(STEADY, "Samples over which copying between log directories is measured."),
     int("alter.log.dirs.replication.quota.window.size.seconds", Some("1"), Min(1), Fixed)
         .unused(STEADY, "Length of a sample of copying between log directories."),
-    class("client.quota.callback.class", None, Any, Fixed)
-        .refused(NO_POLICY, "Class that decides which quota a client has."),
+    class("client.quota.callback.class", None, Any, Fixed).refused(NO_POLICY, "Client quota callback class."),
     int("controller.quota.window.num", Some("11"), Min(1), Fixed)
         .used("Samples over which controller mutations are measured."),
     int("controller.quota.window.size.seconds", Some("1"), Min(1), Fixed)

@@ -4,7 +4,7 @@ use super::{BrokerKey, boolean, int, long, password, string};
 use crate::config::broker::Scope::{Cluster, Fixed};
 use crate::config::broker::why::{CONTROLLED, PEERS};
 use crate::config::value::Rule::{Any, Min, OneOf};
-use crate::metadata::region::{GENERATION, PEER, PEER_BROKERS, PEER_ID, ROLE, RegionRole, TROUBLE};
+use crate::metadata::region::{CUT, GENERATION, PEER, PEER_BROKERS, PEER_ID, ROLE, RegionRole, TROUBLE};
 
 pub(super) const KEYS: &[BrokerKey] = &[
     boolean("auto.leader.rebalance.enable", Some("true"), Any, Fixed)
@@ -12,7 +12,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("broker.heartbeat.interval.ms", Some("2000"), Any, Fixed)
         .used("Interval between broker heartbeats to the controller. 250 at most."),
     int("broker.session.timeout.ms", Some("9000"), Any, Fixed)
-        .used("Time without a heartbeat after which the controller fences a broker. 1500 for a Ringlog unless set."),
+        .used("Time without a heartbeat after which the controller fences a broker. 1500 for a Ringlog broker unless set."),
     boolean("controlled.shutdown.enable", Some("true"), Any, Fixed)
         .unused(CONTROLLED, "Whether a broker transfers leadership before it shuts down."),
     string("inter.broker.listener.name", None, Any, Fixed).used("Listener for inter-broker traffic."),
@@ -20,6 +20,8 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .used("Ours: transport between the nodes of a cluster, tcp or quic."),
     long("leader.imbalance.check.interval.seconds", Some("300"), Min(1), Fixed)
         .used("Interval between checks for partitions that have lost their preferred leader."),
+    string(CUT, None, Any, Cluster)
+        .used("Ours: the progress or outcome of a region failover's consistent cut. The controller and `ringlog region` set it."),
     int(GENERATION, Some("0"), Min(0), Cluster)
         .used("Ours: rises when a region begins to follow another. The controller sets it for all brokers."),
     string(PEER, None, Any, Cluster)
@@ -52,15 +54,15 @@ pub(super) const KEYS: &[BrokerKey] = &[
     long("replica.lag.time.max.ms", Some("30000"), Any, Fixed)
         .used("How long a follower may lag before it is removed from the ISR."),
     string("replica.selector.class", None, Any, Fixed)
-        .used("Any class sends consumers to a replica in their client.rack, as RackAwareReplicaSelector does."),
+        .used("Any class enables fetching from a follower in the consumer's client.rack, as RackAwareReplicaSelector does."),
     int("replica.socket.receive.buffer.bytes", Some("65536"), Any, Fixed)
         .unused(PEERS, "Receive buffer of a follower's connection."),
     int("replica.socket.timeout.ms", Some("30000"), Any, Fixed)
         .used("How long a follower waits for its leader's response."),
     long("socket.connection.setup.timeout.max.ms", Some("30000"), Any, Fixed)
-        .unused(PEERS, "Maximum time that a broker tries to connect to another, after several failures."),
+        .unused(PEERS, "Maximum inter-broker connection setup timeout, after repeated failures."),
     long("socket.connection.setup.timeout.ms", Some("10000"), Any, Fixed)
-        .unused(PEERS, "How long a broker tries to connect to another at first."),
+        .unused(PEERS, "Initial inter-broker connection setup timeout."),
     long("unclean.leader.election.interval.ms", Some("300000"), Min(1), Fixed)
-        .unused(PEERS, "Interval between checks for partitions without a leader that any replica may lead."),
+        .unused(PEERS, "Interval between checks for offline partitions that allow an unclean leader election."),
 ];

@@ -18,30 +18,28 @@ pub(super) const KEYS: &[BrokerKey] = &[
     long("sasl.kerberos.min.time.before.relogin", Some("60000"), Any, Broker)
         .unused(KERBEROS, "Minimum time between logins with Kerberos."),
     list("sasl.kerberos.principal.to.local.rules", Some("DEFAULT"), Any, Broker)
-        .unused(KERBEROS, "Rules by which principals of Kerberos become short names."),
-    string("sasl.kerberos.service.name", None, Any, Broker)
-        .unused(KERBEROS, "The name under which Kerberos knows the broker."),
+        .unused(KERBEROS, "Rules that map Kerberos principals to short names."),
+    string("sasl.kerberos.service.name", None, Any, Broker).unused(KERBEROS, "Kerberos service name of the broker."),
     double("sasl.kerberos.ticket.renew.jitter", Some("0.05"), Any, Broker)
-        .unused(KERBEROS, "Random part of the time at which a Kerberos ticket is renewed."),
+        .unused(KERBEROS, "Random jitter of Kerberos ticket renewal."),
     double("sasl.kerberos.ticket.renew.window.factor", Some("0.8"), Any, Broker)
         .unused(KERBEROS, "Part of a Kerberos ticket's life after which it is renewed."),
     class("sasl.login.callback.handler.class", None, Any, Fixed).built_in(
         &["org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler"],
         "SASL login callback handler class.",
     ),
-    class("sasl.login.class", None, Any, Fixed).built_in(&[], "Class that logs in with SASL."),
+    class("sasl.login.class", None, Any, Fixed).built_in(&[], "SASL login class."),
     int("sasl.login.connect.timeout.ms", None, Any, Fixed)
-        .unused(OWN_LOGINS, "How long a connection to the provider of SASL tokens may take."),
-    int("sasl.login.read.timeout.ms", None, Any, Fixed)
-        .unused(OWN_LOGINS, "How long a response from the provider of SASL tokens may take."),
+        .unused(OWN_LOGINS, "Connect timeout for the OAuth provider."),
+    int("sasl.login.read.timeout.ms", None, Any, Fixed).unused(OWN_LOGINS, "Read timeout for the OAuth provider."),
     short("sasl.login.refresh.buffer.seconds", Some("300"), Any, Broker)
-        .unused(OWN_LOGINS, "Time before a SASL token's end at which it must be new."),
+        .unused(OWN_LOGINS, "Minimum remaining lifetime of a SASL token when it is refreshed."),
     short("sasl.login.refresh.min.period.seconds", Some("60"), Any, Broker)
         .unused(OWN_LOGINS, "Minimum time between refreshes of a SASL token."),
     double("sasl.login.refresh.window.factor", Some("0.8"), Any, Broker)
         .unused(OWN_LOGINS, "Part of a SASL token's life after which it is refreshed."),
     double("sasl.login.refresh.window.jitter", Some("0.05"), Any, Broker)
-        .unused(OWN_LOGINS, "Random part of the time at which a SASL token is refreshed."),
+        .unused(OWN_LOGINS, "Random jitter of SASL token refresh."),
     long("sasl.login.retry.backoff.max.ms", Some("10000"), Any, Fixed)
         .unused(OWN_LOGINS, "Maximum backoff between attempts to log in with SASL."),
     long("sasl.login.retry.backoff.ms", Some("100"), Any, Fixed)
@@ -76,15 +74,15 @@ pub(super) const KEYS: &[BrokerKey] = &[
     password("sasl.oauthbearer.client.credentials.client.secret", None, Any, Fixed)
         .used("The broker's OAuth client secret."),
     int("sasl.oauthbearer.clock.skew.seconds", Some("30"), Any, Fixed)
-        .used("Seconds by which clocks may differ when an OAuth token is checked."),
+        .used("Allowed clock skew for OAuth token validation, in seconds."),
     list("sasl.oauthbearer.expected.audience", Some(""), Any, Fixed).used("Audiences that an OAuth token must name."),
     string("sasl.oauthbearer.expected.issuer", None, Any, Fixed).used("Issuer that an OAuth token must name."),
     long("sasl.oauthbearer.jwks.endpoint.refresh.ms", Some("3600000"), Any, Fixed)
         .used("Refresh interval of the OAuth provider's JWKS."),
     long("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", Some("10000"), Any, Fixed)
-        .used("Maximum backoff between attempts to fetch the keys of OAuth tokens."),
+        .used("Maximum backoff between attempts to fetch the JWKS."),
     long("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", Some("100"), Any, Fixed)
-        .used("Initial backoff between attempts to fetch the keys of OAuth tokens."),
+        .used("Initial backoff between attempts to fetch the JWKS."),
     string("sasl.oauthbearer.jwks.endpoint.url", None, Any, Fixed).used("URL of the JWKS that verifies OAuth tokens."),
     class(
         "sasl.oauthbearer.jwt.retriever.class",

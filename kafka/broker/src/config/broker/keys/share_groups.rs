@@ -44,7 +44,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("group.share.partition.max.record.locks", Some("2000"), Range(100, 10000), Fixed)
         .unused(SHARE, "Maximum record locks per partition."),
     int("group.share.record.lock.duration.ms", Some("30000"), Range(1000, 3_600_000), Fixed)
-        .unused(SHARE, "How long a record stays with one member before another gets it."),
+        .unused(SHARE, "Record lock duration in share groups."),
     int("group.share.session.timeout.ms", Some("45000"), Min(1), Fixed)
         .unused(SHARE, "Time without a heartbeat after which a member of a share group is removed."),
     int("share.coordinator.append.linger.ms", Some("-1"), Min(-1), Fixed).unused(

@@ -60,12 +60,11 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("remote.log.reader.max.pending.tasks", Some("100"), Min(1), Fixed)
         .unused(TIERED, "Reads of tiered storage that may wait."),
     int("remote.log.reader.threads", Some("10"), Min(1), Cluster).unused(TIERED, "Threads that read tiered storage."),
-    string("remote.log.storage.manager.class.name", None, Any, Fixed)
-        .unused(TIERED, "Class that is the tiered storage."),
+    string("remote.log.storage.manager.class.name", None, Any, Fixed).unused(TIERED, "Remote storage manager class."),
     string("remote.log.storage.manager.class.path", None, Any, Fixed)
-        .unused(TIERED, "Where the class that is the tiered storage is found."),
+        .unused(TIERED, "Class path of the remote storage manager."),
     string("remote.log.storage.manager.impl.prefix", Some("rsm.config."), Any, Fixed)
-        .unused(TIERED, "Config prefix for the class that is the tiered storage."),
+        .unused(TIERED, "Config prefix for the remote storage manager."),
     boolean("remote.log.storage.system.enable", Some("false"), Any, Fixed)
         .refused(NO_TIER, "Whether old segments may move to tiered storage."),
 ];

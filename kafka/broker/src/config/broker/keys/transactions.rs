@@ -23,7 +23,7 @@ pub(super) const KEYS: &[BrokerKey] = &[
     int("transaction.remove.expired.transaction.cleanup.interval.ms", Some("3600000"), Min(1), Fixed)
         .used("Interval between checks for expired transactional ids."),
     int("transaction.state.log.load.buffer.size", Some("5242880"), Min(1), Fixed)
-        .unused(BUFFERS, "Bytes that are read at a time when a coordinator takes over transactions."),
+        .unused(BUFFERS, "Read buffer size for loading __transaction_state."),
     int("transaction.state.log.min.isr", Some("2"), Min(1), Fixed).used("Minimum ISR of __transaction_state."),
     int("transaction.state.log.num.partitions", Some("50"), Min(1), Fixed).used("Partitions of __transaction_state."),
     short("transaction.state.log.replication.factor", Some("3"), Min(1), Fixed)

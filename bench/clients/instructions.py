@@ -21,7 +21,7 @@ import time
 from collections.abc import Iterator
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "node" / "tests" / "clients"))
+sys.path.insert(0, str(ROOT / "testing" / "clients"))
 import ports  # noqa: E402
 import raw  # noqa: E402
 

@@ -1,4 +1,4 @@
-"""Latencies that real clients see, each against its limit. The tests in node/tests/clients check the mechanisms behind them.
+"""Latencies that real clients see, each against its limit. The tests in testing/clients check the mechanisms behind them.
 
 usage: .cache/venv/bin/python bench/clients/latencies.py [NAME…]
 
@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "node" / "tests" / "clients"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "testing" / "clients"))
 import needs  # noqa: E402
 import servers  # noqa: E402
 from clusters import Cluster, Node, over_quic  # noqa: E402

@@ -27,7 +27,7 @@ from collections.abc import Iterator
 
 from confluent_kafka import Producer
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "node" / "tests" / "clients"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "testing" / "clients"))
 from clusters import Cluster, Node  # noqa: E402
 from ours import ours, wait_for  # noqa: E402
 

@@ -118,6 +118,20 @@ pub fn settle() {
     nix::unistd::sync();
 }
 
+/// Like [`settle`], then waits up to ten seconds for the device below `path` to become idle. A file system that is mounted with
+/// `discard` trims deleted files after `sync` has returned, which stalls writes for hundreds of milliseconds.
+pub(crate) fn wait_until_idle(path: &Path) {
+    settle();
+    for _ in 0..50 {
+        // The counters include the device's busy time, so they also change during one long request.
+        let before = device_stat(path);
+        std::thread::sleep(std::time::Duration::from_millis(200));
+        if device_stat(path) == before {
+            return;
+        }
+    }
+}
+
 /// Puts the files under `folder` out of the page cache, as far as they were written back.
 pub fn evict(folder: &Path) {
     settle();

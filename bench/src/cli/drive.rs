@@ -291,6 +291,9 @@ pub(crate) struct Append {
     /// Print one JSON object instead of a sentence.
     #[arg(long)]
     json: bool,
+    /// Compare with the engine's library API, in so many pairs of runs (4 if no number is given).
+    #[arg(long, value_name = "PAIRS", num_args = 0..=1, default_missing_value = "4", value_parser = clap::value_parser!(u32).range(1..))]
+    library: Option<u32>,
 }
 
 impl Append {
@@ -302,6 +305,11 @@ impl Append {
             duration: Duration::from_secs(self.seconds),
             io: self.io.clone(),
         };
+        if let Some(pairs) = self.library {
+            let comparison = append::library::compare(&plan, &self.dir, pairs).map_err(|e| e.to_string())?;
+            println!("{}", if self.json { comparison.to_json().to_string() } else { comparison.to_string() });
+            return Ok(());
+        }
         let stats = append::run(&plan, &self.dir).map_err(|e| e.to_string())?;
         if self.json {
             println!("{}", append::to_json(&stats));

@@ -53,7 +53,7 @@ enum Cmd {
     Drivers(drivers::Drivers),
     /// Let two builds of ours take short turns under the same load, and print their ratio.
     Builds(builds::Builds),
-    /// Copy over a long and lossy line: a follower region over TCP and QUIC, and MirrorMaker 2. Needs root.
+    /// Compare QUIC and TLS on an emulated WAN link: replication, MirrorMaker 2, Java clients, CPU. Needs root.
     Wan(wan::Wan),
     /// What TLS, access rules and quotas cost, beside Kafka.
     Security(security::Security),

@@ -1,11 +1,11 @@
-//! The command that measures replication over a long and lossy line.
+//! The command that compares QUIC and TCP on an emulated WAN link.
 
 use super::host::Host;
 use bench::machine;
 use bench::report::manual;
-use bench::report::wan::Results;
+use bench::report::wan::{Results, name};
 use bench::scenario::Timing;
-use bench::wan::{self, CONTENDERS, Failure, LOSSES, Plan};
+use bench::wan::{self, CONTENDERS, Cell, Failure, GROUPS};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use serde_json::Value;
@@ -14,22 +14,26 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Whose catching up is measured; with CUBIC it would take an hour.
-const WITH_OUTAGE: [&str; 3] = ["quic", "tcp-bbr", "mm2-tuned"];
-/// Beside the contenders: how soon a cluster sees that a node has ended.
-const DEATHS: &str = "deaths";
-
 #[derive(Args)]
 pub(crate) struct Wan {
     /// What to measure; all if nothing is named.
-    #[arg(value_parser = PossibleValuesParser::new(CONTENDERS.iter().map(|it| it.name).chain([DEATHS])))]
+    #[arg(value_parser = PossibleValuesParser::new(CONTENDERS.iter().map(|it| it.name).chain(GROUPS)))]
     names: Vec<String>,
-    /// Only these losses, in percent, and no outage.
+    /// Measure replication only on a saturated link with these losses, in percent.
     #[arg(long, value_delimiter = ',')]
     loss: Vec<f64>,
-    /// Counted seconds at each loss, on a full line.
-    #[arg(long, default_value_t = 15)]
+    /// Consecutive packets in each loss, on average.
+    #[arg(long, default_value_t = 1, requires = "loss", value_parser = clap::value_parser!(u8).range(1..))]
+    burst: u8,
+    /// Only the cells whose name contains this, such as "48 busy". May be repeated.
+    #[arg(long, value_name = "TEXT")]
+    only: Vec<String>,
+    /// Measured seconds per cell.
+    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     seconds: u64,
+    /// Cells that run side by side, each on its own link. Twice as many light ones do.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
+    jobs: u8,
     /// Measure nothing; tell what the results have.
     #[arg(long, conflicts_with = "names")]
     report: bool,
@@ -45,47 +49,58 @@ pub(crate) struct Wan {
 
 impl Wan {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        if !self.report {
-            self.measure()?;
-        }
+        let failed = if self.report { Vec::new() } else { self.measure(&self.cells()?)? };
         let text = fs::read_to_string(&self.results).map_err(|error| format!("{}: {error}", self.results.display()))?;
         let all = text.lines().map(serde_json::from_str).collect::<Result<Vec<Value>, _>>()?;
         print!("{}", Results(&all).markdown());
         if let Some(page) = &self.docs {
             manual::publish(page, manual::wan::records(&all))?;
         }
-        Ok(())
+        if failed.is_empty() { Ok(()) } else { Err(format!("these cells failed: {}", failed.join("; ")).into()) }
     }
 
-    fn measure(&self) -> Result<(), Failure> {
+    fn cells(&self) -> Result<Vec<Cell>, Failure> {
         if self.loss.iter().any(|percent| !(0.0..50.0).contains(percent)) {
             return Err("--loss takes percents below 50".into());
         }
+        let is_wanted = |name: &&str| self.names.is_empty() || self.names.iter().any(|wanted| wanted == name);
+        let mut cells = Vec::new();
+        for contender in CONTENDERS.into_iter().filter(|contender| is_wanted(&contender.name)) {
+            cells.extend(self.loss.iter().map(|percent| Cell::at_loss(contender, percent / 100.0, self.burst.into())));
+            if self.loss.is_empty() {
+                cells.extend(Cell::group(contender.name));
+            }
+        }
+        cells.extend(GROUPS.into_iter().filter(is_wanted).flat_map(Cell::group));
+
+        let names: Vec<String> = cells.iter().map(|cell| name(&cell.key())).collect();
+        if let Some(text) = self.only.iter().find(|text| !names.iter().any(|name| name.contains(*text))) {
+            return Err(format!("--only {text:?} matches none of these cells:\n{}", names.join("\n")).into());
+        }
+        cells.retain(|cell| self.only.is_empty() || self.only.iter().any(|text| name(&cell.key()).contains(text)));
+        Ok(cells)
+    }
+
+    /// Returns the names of the cells that failed.
+    fn measure(&self, cells: &[Cell]) -> Result<Vec<String>, Failure> {
         let context = self.host.context(Timing::FULL);
         let mut facts = machine::facts(&context.tools.ringlog);
         facts["seconds"] = self.seconds.into();
         self.results.parent().map_or(Ok(()), fs::create_dir_all)?;
-        let (mut file, mut written) = (fs::File::options().create(true).append(true).open(&self.results)?, Ok(()));
+        let mut file = fs::File::options().create(true).append(true).open(&self.results)?;
         let mut keep = |mut result: Value| {
             eprintln!("{result}");
             result["facts"] = facts.clone();
-            written = std::mem::replace(&mut written, Ok(())).and_then(|()| writeln!(file, "{result}"));
+            Ok(file.write_all(format!("{result}\n").as_bytes())?)
         };
-        let is_wanted = |name: &str| self.names.is_empty() || self.names.iter().any(|wanted| wanted == name);
-        let losses: Vec<_> = if self.loss.is_empty() {
-            LOSSES.into()
-        } else {
-            self.loss.iter().map(|percent| (percent / 100.0, 1.0)).collect()
-        };
-        for contender in CONTENDERS.iter().filter(|contender| is_wanted(contender.name)) {
-            let has_outage = self.loss.is_empty() && WITH_OUTAGE.contains(&contender.name);
-            let plan = Plan { losses: losses.clone(), time: Duration::from_secs(self.seconds), has_outage };
-            wan::measure(contender, &plan, &context, &mut keep)
-                .map_err(|error| format!("{}: {error}", contender.name))?;
-        }
-        for transport in ["tcp", "quic"].into_iter().filter(|_| is_wanted(DEATHS)) {
-            keep(wan::deaths(transport, &context)?);
-        }
-        Ok(written?)
+
+        let mut failed = Vec::new();
+        wan::run(cells, self.jobs.into(), Duration::from_secs(self.seconds), &context, |cell, outcome| {
+            if let Err(error) = outcome.and_then(|results| results.into_iter().try_for_each(&mut keep)) {
+                eprintln!("{}: {error}", name(&cell.key()));
+                failed.push(name(&cell.key()));
+            }
+        });
+        Ok(failed)
     }
 }

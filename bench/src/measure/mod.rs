@@ -129,7 +129,7 @@ pub(crate) fn run_against(
     warm_jvm: Option<&WarmJvm>,
 ) -> Result<Value, MeasureError> {
     // What the run before left in the page cache is written first.
-    disk::settle();
+    disk::wait_until_idle(&context.dir);
     let tls = matches!(scenario.work, Work::Sweep(Sweep { tls: true, .. })).then(Certificates::issue).transpose();
     let tls =
         tls.map_err(|error| MeasureError::Load { program: "issuing certificates".into(), reason: error.to_string() })?;

@@ -1,5 +1,5 @@
 //! What stands at the two ends of a line: a Ringlog and its follower region, or two Kafkas and MirrorMaker 2 at the far one. Each site is a
-//! network namespace of its own, so the ports are the usual ones.
+//! network namespace of its own, so the ports are the usual ones. Everything that crosses the link is encrypted with the same cipher.
 
 use super::cluster::{kafka_node, our_node};
 use super::process::{Broker, Tools, confined, fresh_folder, run_tool};
@@ -12,9 +12,15 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+/// Plaintext, for the load at the same site.
 const PORT: u16 = 9092;
+/// A node's listener for other sites and nodes is this far above its plaintext one.
+const TLS_PORT_OFFSET: u16 = 100;
 
-const ONE_BROKER: &str = "offsets.topic.replication.factor=1\ngroup.initial.rebalance.delay.ms=0\n";
+const ONE_BROKER: &str = "controller.quorum.voters=0@127.0.0.1:9093\noffsets.topic.replication.factor=1\ngroup.initial.rebalance.delay.ms=0\n";
+
+/// On tmpfs, preallocation takes real pages. Partitions that all grow by a large step at once would stall the node.
+const SMALL_SEGMENTS: &str = "log.segment.bytes=4194304\n";
 
 const MIRROR: &str = "clusters=A,B\nA->B.enabled=true\nA->B.topics=wan\nsync.topic.acls.enabled=false\nemit.heartbeats.enabled=false\n\
     A->B.emit.checkpoints.enabled=false\nreplication.factor=1\noffset-syncs.topic.replication.factor=1\n\
@@ -29,7 +35,7 @@ const MIRROR_TUNED: &str = "tasks.max=9\nA.consumer.receive.buffer.bytes=-1\nA.c
 /// What copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Copier {
-    /// A follower region, with `inter.broker.transport` and `num.replica.fetchers`.
+    /// A follower region, with `inter.broker.transport` and `num.replica.fetchers`, or 0 for its default.
     Region(&'static str, u8),
     /// MirrorMaker 2, tuned or as it comes.
     Mirror(bool),
@@ -50,9 +56,22 @@ pub struct Regions {
 impl Regions {
     /// Starts all, makes the topic, and has it copied.
     pub fn start(copier: Copier, line: &Line, context: &Context) -> Result<Regions, Failure> {
+        Regions::start_with(copier, PARTITIONS, line, context)
+    }
+
+    pub(crate) fn start_with(
+        copier: Copier,
+        partitions: usize,
+        line: &Line,
+        context: &Context,
+    ) -> Result<Regions, Failure> {
+        let tls = Tls::issue(&[&line.near, &line.far])?;
         let [near, far] = [&line.near, &line.far].map(|site| SocketAddr::new(site.ip, PORT));
         let settings = match copier {
-            Copier::Region(transport, fetchers) => format!("num.replica.fetchers={fetchers}\n{}", links(transport)?),
+            Copier::Region(transport, 0) => format!("inter.broker.transport={transport}\n{SMALL_SEGMENTS}"),
+            Copier::Region(transport, fetchers) => {
+                format!("num.replica.fetchers={fetchers}\ninter.broker.transport={transport}\n{SMALL_SEGMENTS}")
+            }
             // Kafka's own default, in place of the comparison's.
             Copier::Mirror(false) => "socket.send.buffer.bytes=102400\n".to_owned(),
             Copier::Mirror(true) => "socket.send.buffer.bytes=-1\nmessage.max.bytes=8388608\n".to_owned(),
@@ -61,30 +80,27 @@ impl Regions {
         for (site, address, cluster_id) in
             [(&line.near, near, "Ringlog_bench_near_00A"), (&line.far, far, "Ringlog_bench_far_000A")]
         {
-            let text = format!("controller.quorum.voters=0@127.0.0.1:9093\n{ONE_BROKER}{settings}");
-            processes.push(node(
-                context,
-                site,
-                (0, address, 9093),
-                cluster_id,
-                &text,
-                matches!(copier, Copier::Mirror(_)),
-            )?);
+            let text = format!("{ONE_BROKER}{settings}{}", tls.node);
+            let program = if matches!(copier, Copier::Mirror(_)) { Program::Kafka } else { Program::Ringlog(&[]) };
+            processes.push(node(context, site, (0, address, 9093), cluster_id, &text, program)?);
         }
-        line.near.within(|| make_topic(&mut processes[0]))?;
+        line.near.within(|| make_topic(&mut processes[0], partitions))?;
         line.far.within(|| Ok(processes[1].wait_for_port()?))?;
         let copy = match copier {
             Copier::Region(..) => {
-                let (program, [near, far]) =
-                    (context.tools.ringlog.display().to_string(), [near, far].map(|at| at.to_string()));
-                line.far.within(|| {
-                    Ok(run_tool("ringlog region", &program, &["region", "add", "--from", &near, "-b", &far])?)
-                })?;
+                let file = processes[1].folder().join("source.properties");
+                fs::write(&file, &tls.client)?;
+                let [program, file] = [&context.tools.ringlog, &file].map(|path| path.display().to_string());
+                let [near, far] = [tls_address(near), far].map(|at| at.to_string());
+                let words = ["region", "add", "--from", &near, "--from-config", &file, "-b", &far];
+                line.far.within(|| Ok(run_tool("ringlog region", &program, &words)?))?;
                 TOPIC.to_owned()
             }
             Copier::Mirror(is_tuned) => {
                 let text = format!(
-                    "{MIRROR}A.bootstrap.servers={near}\nB.bootstrap.servers={far}\n{}",
+                    "{MIRROR}A.bootstrap.servers={}\nB.bootstrap.servers={far}\n{}{}",
+                    tls_address(near),
+                    tls.client.lines().map(|line| format!("A.{line}\n")).collect::<String>(),
                     if is_tuned { MIRROR_TUNED } else { "" }
                 );
                 processes.push(line.far.within(|| mirror_maker(context, &text, far))?);
@@ -100,10 +116,53 @@ impl Regions {
     }
 }
 
+/// One node at the near end that serves TLS and QUIC, for a client at the far end.
+pub(crate) struct RemoteBroker {
+    pub(crate) broker: Broker,
+    /// All that the client needs to connect.
+    pub(crate) client_properties: String,
+    tls: Tls,
+    gateway: Option<Broker>,
+}
+
+impl RemoteBroker {
+    pub(crate) fn start(partitions: usize, line: &Line, context: &Context) -> Result<RemoteBroker, Failure> {
+        let (tls, address) = (Tls::issue(&[&line.near])?, SocketAddr::new(line.near.ip, PORT));
+        let (text, program) =
+            (format!("{ONE_BROKER}{SMALL_SEGMENTS}{}", tls.node), Program::Ringlog(&["--transport", "tcp,quic"]));
+        let mut broker = node(context, &line.near, (0, address, 9093), super::kafka::CLUSTER_ID, &text, program)?;
+        line.near.within(|| make_topic(&mut broker, partitions))?;
+        let client_properties = format!("bootstrap.servers={}\n{}", tls_address(address), tls.client);
+        Ok(RemoteBroker { broker, client_properties, tls, gateway: None })
+    }
+
+    /// Starts a gateway beside the client, and points the client's properties to it.
+    pub(crate) fn add_gateway(&mut self, line: &Line, context: &Context) -> Result<(), Failure> {
+        let (folder, address) = (fresh_folder(&context.dir)?, SocketAddr::from(([127, 0, 0, 1], PORT)));
+        let file = folder.path().join("gateway.properties");
+        fs::write(&file, &self.tls.client)?;
+        let program = vec![
+            context.tools.ringlog.display().to_string(),
+            "gateway".to_owned(),
+            format!("--listen={address}"),
+            format!("--upstream=quic://{}", tls_address(self.broker.address)),
+            format!("--command-config={}", file.display()),
+            format!("--state-dir={}", folder.path().display()),
+        ];
+        self.client_properties = format!("bootstrap.servers={address}\n");
+        line.far.within(|| {
+            let gateway = Broker::launch(confined(program, context.both_cpus(), None), "the gateway", address, folder)?;
+            Ok(self.gateway.insert(gateway).wait_for_port()?)
+        })
+    }
+}
+
 /// Three nodes of ours at one site, linked by `transport`.
 pub fn three_nodes(transport: &str, site: &Site, context: &Context) -> Result<Vec<Broker>, Failure> {
-    let text =
-        format!("controller.quorum.voters=0@127.0.0.1:9100,1@127.0.0.1:9101,2@127.0.0.1:9102\n{}", links(transport)?);
+    let text = format!(
+        "controller.quorum.voters=0@127.0.0.1:9100,1@127.0.0.1:9101,2@127.0.0.1:9102\ninter.broker.transport={transport}\n{}",
+        Tls::issue(&[site])?.node
+    );
     let start = |id| {
         node(
             context,
@@ -111,22 +170,39 @@ pub fn three_nodes(transport: &str, site: &Site, context: &Context) -> Result<Ve
             (id, SocketAddr::new(site.ip, PORT + id), 9100 + id),
             super::kafka::CLUSTER_ID,
             &text,
-            false,
+            Program::Ringlog(&[]),
         )
     };
     (0..3).map(start).collect()
 }
 
-/// The lines that choose a transport, with one certificate for all who get them.
-fn links(transport: &str) -> Result<String, Failure> {
-    let pem = transport_quic::tls::self_signed(&["localhost".to_owned()])?.replace('\n', " ");
-    let keys = ["keystore.key", "keystore.certificate.chain", "truststore.certificates"]
-        .map(|key| format!("ssl.{key}={pem}\n"));
-    Ok(format!("inter.broker.transport={transport}\n{}", keys.concat()))
+/// The settings for one self-signed certificate that all nodes share.
+struct Tls {
+    node: String,
+    client: String,
 }
 
-fn cpus(context: &Context) -> String {
-    format!("{},{}", context.broker_cpu, context.load_cpu)
+impl Tls {
+    fn issue(sites: &[&Site]) -> Result<Tls, Failure> {
+        let hosts: Vec<String> = sites.iter().map(|site| site.ip.to_string()).collect();
+        let pem = transport_quic::tls::self_signed(&hosts)?.replace('\n', " ");
+        let trust = format!("ssl.truststore.type=PEM\nssl.truststore.certificates={pem}\n");
+        let keys = format!("ssl.keystore.type=PEM\nssl.keystore.key={pem}\nssl.keystore.certificate.chain={pem}\n");
+        Ok(Tls {
+            node: format!("{trust}{keys}ssl.enabled.protocols=TLSv1.3\nssl.cipher.suites=TLS_AES_128_GCM_SHA256\n"),
+            client: format!("{trust}security.protocol=SSL\n"),
+        })
+    }
+}
+
+enum Program {
+    /// With these further options.
+    Ringlog(&'static [&'static str]),
+    Kafka,
+}
+
+fn tls_address(plaintext: SocketAddr) -> SocketAddr {
+    SocketAddr::new(plaintext.ip(), plaintext.port() + TLS_PORT_OFFSET)
 }
 
 /// Starts a broker and controller, by its id, its address and its controller's port.
@@ -136,28 +212,32 @@ fn node(
     place: (u16, SocketAddr, u16),
     cluster_id: &str,
     more: &str,
-    is_kafka: bool,
+    program: Program,
 ) -> Result<Broker, Failure> {
     let ((id, address, controller), folder) = (place, fresh_folder(&context.dir)?);
     let file = folder.path().join("server.properties");
     let text = format!(
-        "node.id={id}\nprocess.roles=broker,controller\nlisteners=PLAINTEXT://{address},CONTROLLER://127.0.0.1:{controller}\n\
-         controller.listener.names=CONTROLLER\nlog.dirs={}\n{more}",
+        "node.id={id}\nprocess.roles=broker,controller\nlisteners=PLAINTEXT://{address},SSL://{},CONTROLLER://127.0.0.1:{controller}\n\
+         controller.listener.names=CONTROLLER\ninter.broker.listener.name=SSL\n\
+         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT\nlog.dirs={}\n{more}",
+        tls_address(address),
         folder.path().join("data").display()
     );
-    let program = if is_kafka {
-        kafka_node(&context.tools, &file, &text, cluster_id)?
-    } else {
-        our_node(&context.tools, &file, &text, cluster_id)?
+    let program = match program {
+        Program::Kafka => kafka_node(&context.tools, &file, &text, cluster_id)?,
+        Program::Ringlog(options) => {
+            let words = our_node(&context.tools, &file, &text, cluster_id)?;
+            words.into_iter().chain(options.iter().map(ToString::to_string)).collect()
+        }
     };
-    site.within(|| Ok(Broker::launch(confined(program, cpus(context), None), "a broker", address, folder)?))
+    site.within(|| Ok(Broker::launch(confined(program, context.both_cpus(), None), "a broker", address, folder)?))
 }
 
-fn make_topic(broker: &mut Broker) -> Result<(), Failure> {
+fn make_topic(broker: &mut Broker, partitions: usize) -> Result<(), Failure> {
     broker.wait_for_port()?;
-    frames::created(&ask(broker.address, &frames::create_topic(TOPIC, PARTITIONS as i32, 1, &[])?)?)?;
+    frames::created(&ask(broker.address, &frames::create_topic(TOPIC, partitions as i32, 1, &[])?)?)?;
     let began = Instant::now();
-    while frames::leaders(&ask(broker.address, &frames::metadata(TOPIC)?)?)? < PARTITIONS
+    while frames::leaders(&ask(broker.address, &frames::metadata(TOPIC)?)?)? < partitions
         && began.elapsed().as_secs() < 60
     {
         std::thread::sleep(Duration::from_millis(100));
@@ -178,7 +258,7 @@ fn mirror_maker(context: &Context, text: &str, beside: SocketAddr) -> Result<Bro
     let words = ["java", "-Xms2g", "-Xmx2g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", &jars];
     let rest = ["org.apache.kafka.connect.mirror.MirrorMaker", &file.display().to_string(), "--clusters", "B"];
     let program = words.into_iter().chain(rest).map(str::to_owned).collect();
-    Ok(Broker::launch(confined(program, cpus(context), None), "MirrorMaker 2", beside, folder)?)
+    Ok(Broker::launch(confined(program, context.both_cpus(), None), "MirrorMaker 2", beside, folder)?)
 }
 
 fn has_jar(folder: &Path, name: &str) -> bool {

@@ -1,8 +1,9 @@
 //! Two network namespaces, each with a TUN device, and a thread that carries packets between them. It needs root, and no module of the
 //! kernel. The namespaces have no name, and end with this process.
 
-use super::Failure;
 use super::way::{Shape, Way};
+use super::{Failure, lock};
+use crate::machine::Ticks;
 use nix::libc;
 use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sched::{CloneFlags, setns, unshare};
@@ -10,10 +11,11 @@ use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr};
+use std::ops::Range;
 use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::process::Command;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -23,6 +25,35 @@ const DEVICE: &str = "line";
 const LOOK: Duration = Duration::from_millis(50);
 /// Lets one TCP connection have some round trips in flight, as after a loss.
 const TCP_BUFFERS: &str = "4096 131072 33554432";
+/// The least that the thread sleeps. Waking for every packet would cost more CPU than the brokers use.
+const TICK: Duration = Duration::from_micros(300);
+/// A reordered packet is this much later than the others.
+const REORDER_DELAY: Duration = Duration::from_millis(8);
+const MTU: usize = 1500;
+const MTU_SHRUNK: usize = 1280;
+/// IPv4's header with UDP's, and with TCP's and its timestamps.
+const UDP_HEADERS: usize = 28;
+const TCP_HEADERS: usize = 52;
+
+/// Where the MTU shrinks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Shrink {
+    /// On both hosts.
+    Interfaces,
+    /// Between them, where larger packets are dropped without an ICMP message.
+    Path,
+}
+
+/// What the link delivered during a window.
+pub(super) struct Observed {
+    pub(super) window: Range<Instant>,
+    /// Bytes of TCP and UDP payload per second, from the near end and from the far end.
+    pub(super) payload_rates: [f64; 2],
+    pub(super) udp_share: f64,
+    pub(super) late_share: f64,
+    /// The share of all cores that the host used.
+    pub(super) host_busy: f64,
+}
 
 /// One end.
 #[derive(Debug)]
@@ -46,6 +77,12 @@ pub struct Line {
 #[derive(Debug)]
 struct State {
     shape: Shape,
+    reordered: f64,
+    mtu: usize,
+    /// Delivered in each direction.
+    payload_bytes: [usize; 2],
+    /// The part of both that was UDP's.
+    udp_bytes: usize,
     is_ending: bool,
     /// Packets, and those of them that came over a millisecond late.
     carried: (u64, u64),
@@ -61,12 +98,9 @@ impl Site {
         let site = Site { namespace: namespace?, ip: Ipv4Addr::new(10, 9, 0, host).into() };
         let device = site.within(|| {
             let device = open_device().map_err(|error| format!("/dev/net/tun: {error}"))?;
-            ["rmem", "wmem"]
-                .iter()
-                .try_for_each(|which| fs::write(format!("/proc/sys/net/ipv4/tcp_{which}"), TCP_BUFFERS))?;
             ip("link set lo up")?;
             ip(&format!("address add {}/32 dev {DEVICE}", site.ip))?;
-            ip(&format!("link set {DEVICE} up mtu 1500 txqueuelen 10000"))?;
+            ip(&format!("link set {DEVICE} up mtu {MTU} txqueuelen 10000"))?;
             ip(&format!("route add 10.9.0.0/24 dev {DEVICE} congctl {congestion}"))?;
             Ok(device)
         })?;
@@ -86,8 +120,27 @@ impl Site {
 impl Line {
     /// With this `congestion` control of TCP at both ends.
     pub fn new(shape: Shape, congestion: &str, seed: u64) -> Result<Line, Failure> {
+        let line = Line::untuned(shape, congestion, seed)?;
+        for site in [&line.near, &line.far] {
+            for limit in ["rmem", "wmem"] {
+                site.within(|| Ok(fs::write(format!("/proc/sys/net/ipv4/tcp_{limit}"), TCP_BUFFERS)?))?;
+            }
+        }
+        Ok(line)
+    }
+
+    /// As [`Line::new`], with the host's limits for TCP buffers.
+    pub(super) fn untuned(shape: Shape, congestion: &str, seed: u64) -> Result<Line, Failure> {
         let ((near, one), (far, other)) = (Site::new(1, congestion)?, Site::new(2, congestion)?);
-        let state = Arc::new(Mutex::new(State { shape, is_ending: false, carried: (0, 0) }));
+        let state = Arc::new(Mutex::new(State {
+            shape,
+            reordered: 0.0,
+            mtu: MTU,
+            payload_bytes: [0; 2],
+            udp_bytes: 0,
+            is_ending: false,
+            carried: (0, 0),
+        }));
         let shared = Arc::clone(&state);
         Ok(Line { near, far, state, carrier: Some(std::thread::spawn(move || carry(&[one, other], &shared, seed))) })
     }
@@ -95,6 +148,39 @@ impl Line {
     /// It is like this from now on.
     pub fn set(&self, shape: Shape) {
         lock(&self.state).shape = shape;
+    }
+
+    /// Delays this share of the packets from now on, so that others overtake them.
+    pub(super) fn reorder(&self, share: f64) {
+        lock(&self.state).reordered = share;
+    }
+
+    pub(super) fn shrink_mtu(&self, shrink: Shrink) -> Result<(), Failure> {
+        if shrink == Shrink::Interfaces {
+            for site in [&self.near, &self.far] {
+                site.within(|| ip(&format!("link set {DEVICE} mtu {MTU_SHRUNK}")))?;
+            }
+        }
+        lock(&self.state).mtu = MTU_SHRUNK;
+        Ok(())
+    }
+
+    /// Sleeps for `time`.
+    pub(super) fn observe(&self, time: Duration) -> Observed {
+        let take = || {
+            let mut state = lock(&self.state);
+            (Instant::now(), std::mem::take(&mut state.payload_bytes), std::mem::take(&mut state.udp_bytes))
+        };
+        let ((start, ..), ticks, _) = (take(), Ticks::now(), self.take_late_share());
+        std::thread::sleep(time);
+        let (end, bytes, udp_bytes) = take();
+        Observed {
+            window: start..end,
+            payload_rates: bytes.map(|bytes| bytes as f64 / (end - start).as_secs_f64()),
+            udp_share: udp_bytes as f64 / (bytes[0] + bytes[1]) as f64,
+            late_share: self.take_late_share(),
+            host_busy: Ticks::now().shares_since(&ticks).0,
+        }
     }
 
     /// The share of the packets since the last call that came over a millisecond late.
@@ -111,10 +197,6 @@ impl Drop for Line {
     }
 }
 
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn carry(devices: &[File; 2], state: &Mutex<State>, seed: u64) {
     // A line does not wait for a processor. Without the right to that, late packets tell.
     // SAFETY: a call with integers alone; 0 is this thread.
@@ -128,16 +210,27 @@ fn carry(devices: &[File; 2], state: &Mutex<State>, seed: u64) {
         }
         for (side, (way, under_way)) in ways.iter_mut().enumerate() {
             while let Ok(bytes @ 1..) = (&devices[side]).read(&mut room) {
-                under_way.extend(way.send(&state.shape, began.elapsed(), bytes).map(|at| (at, room[..bytes].to_vec())));
+                if bytes <= state.mtu
+                    && let Some(at) = way.send(&state.shape, began.elapsed(), bytes)
+                {
+                    let at = if way.draw(state.reordered) { at + REORDER_DELAY } else { at };
+                    under_way
+                        .insert(under_way.partition_point(|(other, _)| *other <= at), (at, room[..bytes].to_vec()));
+                }
             }
             let now = began.elapsed();
             while let Some((at, packet)) = under_way.pop_front_if(|(at, _)| *at <= now) {
                 state.carried = (state.carried.0 + 1, state.carried.1 + u64::from(now - at > Duration::from_millis(1)));
+                let is_udp = packet.get(9) == Some(&(libc::IPPROTO_UDP as u8));
+                let payload_bytes = packet.len().saturating_sub(if is_udp { UDP_HEADERS } else { TCP_HEADERS });
+                state.payload_bytes[side] += payload_bytes;
+                state.udp_bytes += if is_udp { payload_bytes } else { 0 };
                 // What the other end does not take is lost.
                 let _ = (&devices[1 - side]).write(&packet);
             }
         }
         drop(state);
+        std::thread::sleep(TICK);
         let next = ways
             .iter()
             .filter_map(|(_, under_way)| under_way.front())

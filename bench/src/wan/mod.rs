@@ -1,13 +1,19 @@
-//! Replication over a long and lossy line: a follower region over TCP and over QUIC, beside MirrorMaker 2.
+//! QUIC against TLS over TCP on an emulated WAN link: replication, MirrorMaker 2, and Java clients.
 //!
-//! [`way`] is what a line does to packets, [`line`] puts that between two network namespaces, [`traffic`] writes at one end and reads at
-//! the other. Here is what is measured; [`report::wan`](crate::report::wan) tells it.
+//! [`way`] is what a link does to packets, and [`line`] puts that between two network namespaces. [`cells`] lists the measurements;
+//! [`replication`], with its [`traffic`], and [`clients`] carry them out. [`progress`] computes the figures, and
+//! [`report::wan`](crate::report::wan) presents them.
 
+mod cells;
+mod clients;
 mod line;
+mod progress;
+mod replication;
 mod traffic;
 mod way;
 
 pub use crate::transactors::Failure;
+pub use cells::{Cell, GROUPS, run};
 pub use line::{Line, Site};
 pub use traffic::{PARTITIONS, TOPIC};
 pub use way::Shape;
@@ -16,25 +22,23 @@ use crate::estimate::Estimate;
 use crate::frames;
 use crate::load::ask;
 use crate::measure::Context;
-use crate::peers::regions::{Copier, Regions, three_nodes};
+use crate::peers::regions::{Copier, three_nodes};
 use nix::sys::signal::Signal;
 use protocol::messages::MetadataResponse;
 use serde_json::{Value, json};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-use traffic::{Pace, Traffic};
 
 /// 100 ms and 100 Mbit/s.
 pub const CLEAN: Shape =
     Shape { round_trip: Duration::from_millis(100), bytes_per_s: 12.5e6, loss: 0.0, burst: 1.0, is_cut: false };
-/// Share of the packets that are lost, and how many in a row.
+/// A sweep for [`Plan::losses`]: the share of the packets that are lost, and how many in a row.
 pub const LOSSES: [(f64, f64); 5] = [(0.0, 1.0), (0.001, 1.0), (0.01, 1.0), (0.02, 1.0), (0.01, 4.0)];
 /// How long the line is cut.
 pub const OUTAGE: Duration = Duration::from_secs(30);
 
 /// After a change of the line or the pace, until counting begins.
-const SETTLE: Duration = Duration::from_secs(3);
-/// An even load has no lumps to average out.
-const EVEN_TIME_MAX: Duration = Duration::from_secs(5);
+const SETTLE: Duration = Duration::from_secs(4);
 /// What is written has so long to arrive.
 const PATIENCE: Duration = Duration::from_secs(180);
 /// Of each node in turn, for each transport.
@@ -54,41 +58,31 @@ pub struct Contender {
 
 /// All of them.
 pub const CONTENDERS: [Contender; 8] = [
-    Contender {
-        name: "quic",
-        title: "QUIC, a stream a partition",
-        copier: Copier::Region("quic", 16),
-        congestion: "bbr",
-    },
-    Contender { name: "quic-1", title: "QUIC, one stream", copier: Copier::Region("quic", 1), congestion: "bbr" },
-    Contender {
-        name: "tcp-bbr",
-        title: "TCP, BBR, one connection",
-        copier: Copier::Region("tcp", 1),
-        congestion: "bbr",
-    },
+    Contender { name: "quic", title: "QUIC", copier: Copier::Region("quic", 0), congestion: "bbr" },
+    Contender { name: "quic-1", title: "QUIC, 1 fetcher", copier: Copier::Region("quic", 1), congestion: "bbr" },
+    Contender { name: "tcp-bbr", title: "TLS, BBR", copier: Copier::Region("tcp", 0), congestion: "bbr" },
     Contender {
         name: "tcp-bbr-9",
-        title: "TCP, BBR, a connection a partition",
+        title: "TLS, BBR, 16 fetchers",
         copier: Copier::Region("tcp", 16),
         congestion: "bbr",
     },
-    Contender {
-        name: "tcp-cubic",
-        title: "TCP, CUBIC, one connection",
-        copier: Copier::Region("tcp", 1),
-        congestion: "cubic",
-    },
+    Contender { name: "tcp-cubic", title: "TLS, CUBIC", copier: Copier::Region("tcp", 0), congestion: "cubic" },
     Contender {
         name: "tcp-cubic-9",
-        title: "TCP, CUBIC, a connection a partition",
+        title: "TLS, CUBIC, 16 fetchers",
         copier: Copier::Region("tcp", 16),
         congestion: "cubic",
     },
-    Contender { name: "mm2-tuned", title: "MirrorMaker 2 tuned, BBR", copier: Copier::Mirror(true), congestion: "bbr" },
+    Contender {
+        name: "mm2-tuned",
+        title: "MirrorMaker 2 tuned, TLS, BBR",
+        copier: Copier::Mirror(true),
+        congestion: "bbr",
+    },
     Contender {
         name: "mm2",
-        title: "MirrorMaker 2 as it comes, CUBIC",
+        title: "MirrorMaker 2 defaults, TLS, CUBIC",
         copier: Copier::Mirror(false),
         congestion: "cubic",
     },
@@ -99,7 +93,7 @@ pub const CONTENDERS: [Contender; 8] = [
 pub struct Plan {
     /// Of [`LOSSES`].
     pub losses: Vec<(f64, f64)>,
-    /// Counted at each pace.
+    /// Counted at each loss.
     pub time: Duration,
     /// Whether the line is cut, too.
     pub has_outage: bool,
@@ -112,59 +106,9 @@ pub fn measure(
     context: &Context,
     mut keep: impl FnMut(Value),
 ) -> Result<(), Failure> {
-    let line = Line::new(CLEAN, contender.congestion, 1)?;
-    let regions = Regions::start(contender.copier, &line, context)?;
-    let mut traffic = Traffic::begin(&line, &regions)?;
-    traffic.run(Pace::Even(1e5), Duration::from_millis(100))?;
-    traffic.drain(PATIENCE)?;
-    if matches!(contender.copier, Copier::Mirror(_)) {
-        traffic.run(Pace::Full, Duration::from_secs(context.timing.warm_jvm_s))?;
-    }
-    // As it comes, MirrorMaker delivers a few lumps a minute.
-    let time = plan.time * if matches!(contender.copier, Copier::Mirror(false)) { 2 } else { 1 };
-    for &(loss, burst) in &plan.losses {
-        let (shape, mut result) = (
-            Shape { loss, burst, ..CLEAN },
-            json!({ "contender": contender.name, "kind": "line", "loss": loss, "burst": burst }),
-        );
-        let mut goodput = 0.0;
-        for is_full in [true, false] {
-            // An even load that it cannot carry would measure a queue.
-            let pace = if is_full { Pace::Full } else { Pace::Even(CLEAN.bytes_per_s / 2.0) };
-            if !is_full && goodput < 0.55 {
-                break;
-            }
-            line.set(shape);
-            traffic.run(pace, SETTLE)?;
-            let (began, cpu_s, _) = (Instant::now(), regions.cpu_s(), line.take_late_share());
-            traffic.run(pace, if is_full { time } else { time.min(EVEN_TIME_MAX) })?;
-            let (ended, cpu_s, late) = (Instant::now(), regions.cpu_s() - cpu_s, line.take_late_share());
-            let bytes_per_s = traffic.goodput(began..ended);
-            // What was counted arrives under the same load. The rest need not wait for a bad line.
-            traffic.run(pace, Duration::from_secs(1))?;
-            line.set(CLEAN);
-            traffic.drain(PATIENCE)?;
-            let lags = traffic.lags(began..ended);
-            if is_full {
-                goodput = bytes_per_s / CLEAN.bytes_per_s;
-                let bytes = bytes_per_s * (ended - began).as_secs_f64();
-                result["full"] = json!({ "goodput": goodput, "cpu_s_per_gb": cpu_s / bytes * 1e9, "quiet_lag_ms": lags[0], "late_packets": late });
-            } else {
-                result["half"] = json!({ "lag_ms": lags });
-            }
-        }
-        keep(result);
-    }
-    if plan.has_outage {
-        let shape = Shape { loss: 0.01, ..CLEAN };
-        traffic.drain(PATIENCE)?;
-        line.set(Shape { is_cut: true, ..shape });
-        let before = traffic.sent_bytes();
-        traffic.run(Pace::Even(CLEAN.bytes_per_s / 2.0), OUTAGE)?;
-        line.set(shape);
-        let (healed, line_s) = (Instant::now(), (traffic.sent_bytes() - before) / CLEAN.bytes_per_s);
-        let seconds = (traffic.drain(PATIENCE)? - healed).as_secs_f64();
-        keep(json!({ "contender": contender.name, "kind": "outage", "seconds": seconds, "line_seconds": line_s }));
+    let cells = plan.losses.iter().map(|&(loss, burst)| Cell::at_loss(*contender, loss, burst));
+    for cell in cells.chain(plan.has_outage.then(|| Cell::outage(*contender))) {
+        cell.measure(plan.time, context)?.into_iter().for_each(&mut keep);
     }
     Ok(())
 }
@@ -205,4 +149,8 @@ pub fn deaths(transport: &str, context: &Context) -> Result<Value, Failure> {
         let [controller, other] = times.map(|times| Estimate::of(&times).map(|it| [it.median, it.low, it.high]));
         Ok(json!({ "contender": transport, "kind": "death", "controller_ms": controller, "other_ms": other }))
     })
+}
+
+fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,206 +1,260 @@
-//! Records on their way: written at the near end, and waited for by consumers at the far one. Both ends have one clock.
+//! An open-loop load on some partitions: one thread produces at the near end, and another consumes the copy at the far end. Both have
+//! the same clock.
 
-use super::Failure;
 use super::line::Line;
-use crate::frames::{self, FetchTemplate, Led};
+use super::progress::Progress;
+use super::{Failure, lock};
+use crate::frames::{self, Led};
 use crate::load::ask_on;
 use crate::peers::regions::Regions;
+use protocol::Reader;
 use protocol::batch::iter_batches;
-use protocol::messages::FetchResponse;
-use protocol::{ErrorCode, Reader};
+use protocol::messages::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use std::net::{Shutdown, TcpStream};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::ops::Range;
+use std::sync::{Arc, Mutex};
+use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
 /// Its first partition is quiet, the others are busy.
 pub const TOPIC: &str = "wan";
-/// Of that topic.
+/// Of that topic, unless a case has more.
 pub const PARTITIONS: usize = 9;
 
-const BATCH_BYTES: usize = 16 << 10;
-const RECORD_BYTES: usize = 1_000;
-/// The quiet partition gets one record of 100 bytes so often.
-const QUIET_GAP: Duration = Duration::from_millis(20);
-/// The least and the most that waits at the near end while the line is kept full, in bytes.
-const BACKLOG: (f64, f64) = (1e6, 32e6);
+/// Partitions in one Produce request.
+const REQUEST_PARTITIONS: usize = 8;
+/// The consumer's pause between fetches, per partition, which bounds what it costs the broker.
+const FETCH_PAUSE: Duration = Duration::from_micros(100);
 
-/// When a log came to end where.
-type Growth = Vec<(Instant, i64)>;
-/// That of each partition.
-type Ends = [Growth; PARTITIONS];
-
-/// How fast the busy partitions are written.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Pace {
-    /// So that some seconds' worth always wait.
-    Full,
-    /// Bytes a second.
-    Even(f64),
+/// The threads end when this is dropped.
+pub(super) struct Traffic {
+    state: Arc<Mutex<State>>,
+    sockets: [TcpStream; 2],
 }
 
-pub(super) struct Traffic {
-    producer: TcpStream,
-    consumers: Vec<TcpStream>,
-    /// A request for the quiet partition, and one with a batch for each of the others.
-    requests: [Vec<u8>; 2],
-    /// Of such a batch.
-    records: i64,
-    record_bytes: f64,
-    sent: Ends,
-    arrived: Arc<Mutex<Ends>>,
+/// All amounts are bytes of batches.
+#[derive(Default)]
+struct State {
+    record_bytes: u64,
+    bytes_per_s: f64,
+    /// Due at once, whatever the rate.
+    backlog: u64,
+    /// Per partition, like `arrived`.
+    sent: Vec<Progress>,
+    arrived: Vec<Progress>,
+    /// Of all partitions together.
+    delivered: Progress,
+    source_delay: Duration,
+    /// Why the first of the threads ended.
+    failure: Option<String>,
+}
+
+/// An incompressible batch with the current time.
+pub(super) struct Batch {
+    pub(super) bytes: Vec<u8>,
+    records: u64,
+}
+
+impl Batch {
+    pub(super) fn new(batch_bytes: usize, record_bytes: usize) -> Batch {
+        let now_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
+        let (bytes, records) = frames::batch(batch_bytes, record_bytes, now_ms);
+        Batch { bytes, records: records as u64 }
+    }
+
+    /// Its size, rounded down to whole bytes per record.
+    pub(super) fn counted_bytes(&self) -> u64 {
+        self.bytes.len() as u64 / self.records * self.records
+    }
 }
 
 impl Traffic {
-    pub(super) fn begin(line: &Line, regions: &Regions) -> Result<Traffic, Failure> {
-        let now_ms = SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as i64;
-        let ((quiet, _), (busy, records)) =
-            (frames::batch(1, 100, now_ms), frames::batch(BATCH_BYTES, RECORD_BYTES, now_ms));
-        let all: Vec<Led> = (0..PARTITIONS as i32)
-            .map(|partition| Led { topic: TOPIC.to_owned(), partition, leader: 0, in_sync: 1 })
-            .collect();
-        let all: Vec<&Led> = all.iter().collect();
-        let requests = [frames::produce_to_each(&all[..1], &quiet)?, frames::produce_to_each(&all[1..], &busy)?];
-        let (arrived, mut consumers) = (Arc::<Mutex<Ends>>::default(), Vec::new());
-        for partition in 0..PARTITIONS {
-            let socket = line.far.within(|| Ok(TcpStream::connect(regions.far)?))?;
-            let (template, arrived) =
-                (FetchTemplate::new(&regions.copy, partition as i32, 4 << 20, 500)?, Arc::clone(&arrived));
-            consumers.push(socket.try_clone()?);
-            std::thread::spawn(move || {
-                consume(socket, template, |end| lock(&arrived)[partition].push((Instant::now(), end)))
-            });
-        }
+    /// Writes `batch` once to each partition, and again in turn as [`Traffic::offer`] says.
+    pub(super) fn start(
+        line: &Line,
+        regions: &Regions,
+        partitions: Range<usize>,
+        batch: Batch,
+    ) -> Result<Traffic, Failure> {
         let producer = line.near.within(|| Ok(TcpStream::connect(regions.near)?))?;
-        let record_bytes = busy.len() as f64 / records as f64;
-        Ok(Traffic {
-            producer,
-            consumers,
-            requests,
-            records: records as i64,
+        let consumer = line.far.within(|| Ok(TcpStream::connect(regions.far)?))?;
+        let (empty, backlog) =
+            (vec![Progress::default(); partitions.len()], partitions.len() as u64 * batch.counted_bytes());
+        let record_bytes = batch.counted_bytes() / batch.records;
+        let state = Arc::new(Mutex::new(State {
             record_bytes,
-            sent: Ends::default(),
-            arrived,
-        })
+            backlog,
+            sent: empty.clone(),
+            arrived: empty,
+            ..State::default()
+        }));
+        let traffic = Traffic { state, sockets: [producer.try_clone()?, consumer.try_clone()?] };
+
+        let (copy, copied) = (regions.copy.clone(), partitions.clone());
+        traffic.spawn(move |state| produce(producer, partitions, &batch, state));
+        traffic.spawn(move |state| consume(consumer, &copy, copied, state));
+        Ok(traffic)
     }
 
-    /// Writes for so long.
-    pub(super) fn run(&mut self, pace: Pace, time: Duration) -> Result<(), Failure> {
-        let (began, before) = (Instant::now(), self.sent_bytes());
-        let mut quiet_at = began;
-        while began.elapsed() < time {
-            let now = Instant::now();
-            let is_due = match pace {
-                Pace::Even(bytes_per_s) => self.sent_bytes() - before < bytes_per_s * (now - began).as_secs_f64(),
-                Pace::Full => {
-                    let arrived = self.arrived_bytes(now);
-                    let recent = arrived - self.arrived_bytes(now - Duration::from_secs(1));
-                    self.sent_bytes() - arrived < (3.0 * recent).clamp(BACKLOG.0, BACKLOG.1)
-                }
-            };
-            if now >= quiet_at {
-                quiet_at += QUIET_GAP;
-                self.write(0, 0..1, 1)?;
-            } else if is_due {
-                self.write(1, 1..PARTITIONS, self.records)?;
-            } else {
-                std::thread::sleep(Duration::from_millis(2));
-            }
+    /// Writes `backlog` bytes before it returns, and at this rate from then on.
+    pub(super) fn offer(&self, backlog: u64, bytes_per_s: f64) -> Result<(), Failure> {
+        lock(&self.state).backlog = backlog;
+        while lock(&self.state).backlog > 0 {
+            lock(&self.state).check()?;
+            sleep(Duration::from_millis(10));
         }
+        lock(&self.state).bytes_per_s = bytes_per_s;
         Ok(())
     }
 
-    fn write(&mut self, request: usize, partitions: std::ops::Range<usize>, records: i64) -> Result<(), Failure> {
-        let now = Instant::now();
-        if frames::acknowledged(&ask_on(&mut self.producer, &self.requests[request])?)?.len() < partitions.len() {
-            return Err("the near broker has refused records".into());
-        }
-        self.sent[partitions].iter_mut().for_each(|ends| ends.push((now, end_of(ends) + records)));
-        Ok(())
+    /// The longest time from due to acknowledged since the last call. That part of a lag is the source host's, not the link's.
+    pub(super) fn take_source_delay(&self) -> Duration {
+        std::mem::take(&mut lock(&self.state).source_delay)
     }
 
-    /// Waits until all has arrived, once; when that was.
-    pub(super) fn drain(&self, within: Duration) -> Result<Instant, Failure> {
-        let began = Instant::now();
+    /// Stops writing, and waits until everything has arrived exactly once.
+    pub(super) fn drain(&self, timeout: Duration) -> Result<(), Failure> {
+        let start = Instant::now();
+        lock(&self.state).bytes_per_s = 0.0;
         loop {
-            let arrived = lock(&self.arrived);
-            let (have, wanted) =
-                (arrived.each_ref().map(|ends| end_of(ends)), self.sent.each_ref().map(|ends| end_of(ends)));
-            if have == wanted {
-                return Ok(arrived.iter().filter_map(|ends| ends.last()).map(|(at, _)| *at).max().unwrap_or(began));
-            } else if began.elapsed() > within || have.iter().zip(&wanted).any(|(have, wanted)| have > wanted) {
-                return Err(format!("the partitions end at {wanted:?}, and their copies at {have:?}").into());
+            sleep(Duration::from_millis(10));
+            let state = lock(&self.state);
+            state.check()?;
+            let unequal =
+                state.sent.iter().zip(&state.arrived).filter(|(sent, copy)| sent.total() != copy.total()).count();
+            if unequal == 0 && state.backlog == 0 {
+                return Ok(());
+            } else if start.elapsed() > timeout {
+                return Err(format!("{unequal} partitions differ from their copies after {timeout:?}").into());
             }
-            drop(arrived);
-            std::thread::sleep(Duration::from_millis(10));
         }
     }
 
-    /// Of the busy partitions' batches.
-    pub(super) fn sent_bytes(&self) -> f64 {
-        self.sent[1..].iter().map(|ends| end_of(ends)).sum::<i64>() as f64 * self.record_bytes
+    pub(super) fn undelivered_bytes(&self) -> u64 {
+        let state = lock(&self.state);
+        state.sent.iter().map(Progress::total).sum::<u64>().saturating_sub(state.delivered.total())
     }
 
-    /// The same at the far end, by `at`.
-    pub(super) fn arrived_bytes(&self, at: Instant) -> f64 {
-        let by_then = |ends: &Growth| end_of(&ends[..ends.partition_point(|(when, _)| *when <= at)]);
-        lock(&self.arrived)[1..].iter().map(by_then).sum::<i64>() as f64 * self.record_bytes
+    pub(super) fn delivered(&self) -> Result<Progress, Failure> {
+        let state = lock(&self.state);
+        state.check().map(|()| state.delivered.clone())
     }
 
-    /// Bytes a second that the busy partitions got `during` a time: the slope of the line that fits their growth best. A copier that
-    /// delivers in lumps would otherwise gain or lose one at either end.
-    pub(super) fn goodput(&self, during: std::ops::Range<Instant>) -> f64 {
-        const POINTS: u32 = 1_000;
-        let (step, middle) = ((during.end - during.start) / POINTS, f64::from(POINTS) / 2.0);
-        let (mut rise, mut run) = (0.0, 0.0);
-        for point in 0..=POINTS {
-            let away = f64::from(point) - middle;
-            rise += away * self.arrived_bytes(during.start + step * point);
-            run += away * away;
+    /// When each batch of the window was due, and when it arrived.
+    pub(super) fn batches(&self, window: &Range<Instant>) -> Result<Vec<(Instant, Option<Instant>)>, Failure> {
+        let (state, mut batches) = (lock(&self.state), Vec::new());
+        for (sent, arrived) in state.sent.iter().zip(&state.arrived) {
+            batches.extend(sent.during(window).iter().map(|(due, total)| (*due, arrived.reached(*total))));
         }
-        rise / run / step.as_secs_f64()
+        state.check().map(|()| batches)
     }
 
-    /// For each partition, p50 and p99 in milliseconds from writing to arrival, of what was written `during` and has arrived.
-    pub(super) fn lags(&self, during: std::ops::Range<Instant>) -> Vec<[f64; 2]> {
-        let of = |(sent, arrived): (&Growth, &Growth)| {
-            let lag = |(at, end): &(Instant, i64)| {
-                Some(arrived.get(arrived.partition_point(|(_, have)| have < end))?.0 - *at)
-            };
-            let mut all: Vec<Duration> = sent.iter().filter(|(at, _)| during.contains(at)).filter_map(lag).collect();
-            all.sort();
-            [50, 99].map(|percent| all.get(all.len() * percent / 100).map_or(f64::NAN, |lag| lag.as_secs_f64() * 1e3))
-        };
-        self.sent.iter().zip(lock(&self.arrived).iter()).map(of).collect()
+    fn spawn(&self, work: impl FnOnce(&Mutex<State>) -> Result<(), Failure> + Send + 'static) {
+        let state = Arc::clone(&self.state);
+        std::thread::spawn(move || {
+            if let Err(error) = work(&state) {
+                lock(&state).failure.get_or_insert(error.to_string());
+            }
+        });
     }
 }
 
 impl Drop for Traffic {
     fn drop(&mut self) {
-        self.consumers.iter().for_each(|socket| drop(socket.shutdown(Shutdown::Both)));
+        self.sockets.iter().for_each(|socket| drop(socket.shutdown(Shutdown::Both)));
     }
 }
 
-fn lock(ends: &Mutex<Ends>) -> MutexGuard<'_, Ends> {
-    ends.lock().unwrap_or_else(PoisonError::into_inner)
+impl State {
+    fn check(&self) -> Result<(), Failure> {
+        self.failure.as_ref().map_or(Ok(()), |why| Err(format!("the load has failed: {why}").into()))
+    }
 }
 
-fn end_of(ends: &[(Instant, i64)]) -> i64 {
-    ends.last().map_or(0, |(_, end)| *end)
+/// A batch counts as sent when it was due, so a stalled broker delays the samples instead of thinning them.
+fn produce(
+    mut socket: TcpStream,
+    partitions: Range<usize>,
+    batch: &Batch,
+    shared: &Mutex<State>,
+) -> Result<(), Failure> {
+    let led = |index| Led { topic: TOPIC.to_owned(), partition: index as i32, leader: 0, in_sync: 1 };
+    let all: Vec<Led> = partitions.clone().map(led).collect();
+    let mut due = Instant::now();
+    for group in Vec::from_iter(&all).chunks(REQUEST_PARTITIONS).cycle() {
+        let mut state = loop {
+            sleep(due - Instant::now());
+            let state = lock(shared);
+            state.check()?;
+            if state.backlog > 0 || state.bytes_per_s > 0.0 {
+                break state;
+            }
+            due = Instant::now() + Duration::from_millis(10);
+        };
+
+        for led in group {
+            state.sent[led.partition as usize - partitions.start].add(due, batch.counted_bytes());
+        }
+        let bytes = group.len() as u64 * batch.counted_bytes();
+        let next = if state.backlog > 0 {
+            Instant::now()
+        } else {
+            due + Duration::from_secs_f64(bytes as f64 / state.bytes_per_s)
+        };
+        state.backlog = state.backlog.saturating_sub(bytes);
+        drop(state);
+
+        if frames::acknowledged(&ask_on(&mut socket, &frames::produce_to_each(group, &batch.bytes)?)?)?.len()
+            < group.len()
+        {
+            return Err("the source broker has refused records".into());
+        }
+        let mut state = lock(shared);
+        state.source_delay = state.source_delay.max(due.elapsed());
+        due = next;
+    }
+    Ok(())
 }
 
-/// Reads one partition until its connection ends, or a batch is damaged or out of place: then the rest never arrives.
-fn consume(mut socket: TcpStream, mut template: FetchTemplate, arrived: impl Fn(i64)) -> Option<()> {
-    let mut offset = 0;
+/// Reads until the connection ends, or a batch is corrupt or out of order.
+fn consume(mut socket: TcpStream, topic: &str, partitions: Range<usize>, state: &Mutex<State>) -> Result<(), Failure> {
+    let from_start =
+        |index| FetchPartition { partition: index as i32, partition_max_bytes: 4 << 20, ..Default::default() };
+    let topic = FetchTopic {
+        topic: topic.into(),
+        partitions: partitions.clone().map(from_start).collect(),
+        ..Default::default()
+    };
+    let mut request = FetchRequest { max_wait_ms: 500, min_bytes: 1, topics: vec![topic], ..Default::default() };
     loop {
-        let answer = ask_on(&mut socket, template.at(offset)).ok()?;
-        let answer = FetchResponse::decode(&mut Reader::new(answer.get(4..)?), frames::FETCH_VERSION).ok()?;
-        let part = answer.responses.first()?.partitions.first()?;
-        if part.error_code != ErrorCode::None.code() {
-            std::thread::sleep(Duration::from_millis(100));
+        let response = ask_on(&mut socket, &frames::frame(frames::FETCH_VERSION, &request)?)?;
+        let (now, mut pause) = (Instant::now(), FETCH_PAUSE * partitions.len() as u32);
+        let response =
+            FetchResponse::decode(&mut Reader::new(response.get(4..).unwrap_or_default()), frames::FETCH_VERSION)?;
+        for part in response.responses.iter().flat_map(|topic| &topic.partitions) {
+            let index = (part.partition_index as usize).wrapping_sub(partitions.start);
+            let wanted = request.topics[0].partitions.get_mut(index).ok_or("a response for another partition")?;
+            if part.error_code != 0 {
+                // The copy does not exist yet.
+                pause = Duration::from_millis(100);
+            }
+            for batch in iter_batches(part.records.bytes().unwrap_or_default()).map_while(Result::ok) {
+                if batch.base_offset() != wanted.fetch_offset || batch.check_crc().is_err() {
+                    return Err(format!(
+                        "partition {} has no valid batch at {}",
+                        wanted.partition, wanted.fetch_offset
+                    )
+                    .into());
+                }
+                // MirrorMaker rebuilds batches, so records are counted, at their size in the source.
+                let records = (batch.next_offset() - wanted.fetch_offset) as u64;
+                wanted.fetch_offset = batch.next_offset();
+                let mut state = lock(state);
+                let bytes = records * state.record_bytes;
+                state.arrived[index].add(now, bytes);
+                state.delivered.add(now, bytes);
+            }
         }
-        for batch in iter_batches(part.records.bytes().unwrap_or_default()).map_while(Result::ok) {
-            offset = (batch.base_offset() == offset && batch.check_crc().is_ok()).then(|| batch.next_offset())?;
-        }
-        arrived(offset);
+        sleep(pause);
     }
 }

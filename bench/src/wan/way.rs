@@ -44,9 +44,14 @@ impl Way {
             true => 1.0 - 1.0 / shape.burst,
             false => shape.loss / (1.0 - shape.loss) / shape.burst,
         };
-        self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        self.is_in_burst = ((self.random >> 32) as f64) < odds * 2_f64.powi(32);
+        self.is_in_burst = self.draw(odds);
         (!self.is_in_burst).then_some(self.free_at + shape.round_trip / 2)
+    }
+
+    /// True with this probability.
+    pub(super) fn draw(&mut self, odds: f64) -> bool {
+        self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        ((self.random >> 32) as f64) < odds * 2_f64.powi(32)
     }
 }
 

@@ -119,19 +119,19 @@ fn a_new_result_replaces_its_own_rows_and_shows_its_losses_and_setup() {
     let manual = Manual::new();
     let before = manual.read(PAGES[0]);
     let pair = |mb| [json!({"mb_per_s": mb, "p99_us": 7770, "steal": 0.2}), json!({"mb_per_s": 100, "p99_us": 3330})];
-    let after = manual.publish(PAGES[0], compared("1m-64", &[pair(200), pair(400)])).unwrap();
+    let after = manual.publish(PAGES[0], compared("16k-one", &[pair(200), pair(400)])).unwrap();
 
     assert_contains(
         &after,
         &[
-            "(`1m-64`, 2 runs) | Throughput, MB/s | 300 | 100 | 3 [2, 4] |",
+            "(`16k-one`, 2 runs) | Throughput, MB/s | 300 | 100 | 3 [2, 4] |",
             "| p99 latency, ms | 7.77 | **3.33** |",
             "| Fraction of fio | 0.3 | – |",
-            "`1m-64`: 4 cores of Test CPU, 8 GiB, Linux 6.1; commit abc with local changes; 9 s per run.",
+            "`16k-one`: 4 cores of Test CPU, 8 GiB, Linux 6.1; commit abc with local changes; 9 s per run.",
             "CPU steal exceeded 1%",
         ],
     );
-    assert_eq!(after.matches("(`1m-64`").count(), 1);
+    assert_eq!(after.matches("(`16k-one`").count(), 1);
     assert_contains(&after, &Vec::from_iter(before.lines().filter(|line| line.contains("(`1m-1`"))));
     assert_contains(&manual.read("performance.latency.svg"), &[">7.77<", ">3.33<"]);
 }
@@ -159,7 +159,7 @@ fn security_results_are_converted_to_the_units_of_the_table() {
 fn the_latest_wan_result_replaces_its_cell() {
     let result = |goodput| json!({"contender": "quic", "kind": "line", "loss": 0.0, "burst": 1.0, "full": {"goodput": goodput}, "facts": facts()});
     let page = Manual::new().publish(PAGES[2], wan::records(&[result(0.1), result(0.2)])).unwrap();
-    assert_contains(&page, &["| QUIC, stream per partition | 20.0 |", "`quic, 0% loss`: 4 cores of Test CPU"]);
+    assert_contains(&page, &["| QUIC | 20.0 |", "`quic, 0% loss`: 4 cores of Test CPU"]);
     assert_eq!(page.matches("`quic, 0% loss`").count(), 1);
 }
 
@@ -176,7 +176,7 @@ fn bad_input_is_reported_and_leaves_the_page_unchanged() {
     check(PAGES[0], |text| text.replace("figures: bench security", ""), "bench security");
     check(PAGES[0], |text| text.replacen("<!-- end of figures -->", "", 1), "end of figures");
     check("performance.results.jsonl", |text| text.replacen('{', "", 1), "record 1");
-    check("performance.results.jsonl", |text| text.replace("1m-64", "other"), "unknown scenario 'other'");
+    check("performance.results.jsonl", |text| text.replace("16k-one", "other"), "unknown scenario 'other'");
     assert!(into_page("# Performance\n", &[]).is_err());
 }
 
@@ -184,6 +184,6 @@ fn bad_input_is_reported_and_leaves_the_page_unchanged() {
 fn a_noisy_pair_is_left_out_only_if_five_others_remain() {
     let pair = |n| [json!({"mb_per_s": 1, "steal": if n == 0 { 0.2 } else { 0.0 }}), json!({"mb_per_s": 1})];
     for pairs in [5, 6] {
-        assert_eq!(compared("1m-64", &Vec::from_iter((0..pairs).map(pair)))[0]["runs"], 5);
+        assert_eq!(compared("16k-one", &Vec::from_iter((0..pairs).map(pair)))[0]["runs"], 5);
     }
 }

@@ -22,6 +22,7 @@ use crate::report::Report;
 use crate::service::{self, State};
 use crate::shards::{ShardSettings, Shards, ShardsError};
 use crate::sys::{self, Signals};
+use crate::transports;
 use crate::zookeeper::{ZooKeeper, ZooKeeperError};
 use broker::BrokerSettings;
 use broker::config::resource::ResourceType;
@@ -36,7 +37,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use transport::{Admission, Limits};
+use transport::{Admission, Limits, Plugin};
 
 /// Why the broker did not start, or did not end well.
 #[derive(Debug, thiserror::Error)]
@@ -94,6 +95,11 @@ impl Drop for Adoptions {
 
 /// Starts a broker, serves until a signal, and ends it cleanly.
 pub fn start(args: &StartArgs) -> Result<(), StartError> {
+    start_with(args, &[])
+}
+
+/// As [`start`], with more transports beside the built-in ones. If one has a dialer, it carries the links.
+pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), StartError> {
     let mut config = Config::load(args)?;
     notice::tell(&config.notices);
     let renewal = Renewal::start(&config.security, &config.statics).map_err(system("start a thread"))?;
@@ -171,6 +177,8 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
         tracing::warn!("{warning}");
     }
     let mut settings = settings(shards, &config, &machine, &identity, &choice, &places, &sockets)?;
+    // Each transport has its part, so that a flood over one leaves the clients of the others alone.
+    settings.limits.budget_bytes /= transports::count(&config) + plugins.len();
     settings.running = dirs.iter().map(|dir| Arc::clone(&dir.running)).collect();
     settings.live.zookeeper.clone_from(&zookeeper);
     settings.live.renewal = renewal;
@@ -179,7 +187,9 @@ pub fn start(args: &StartArgs) -> Result<(), StartError> {
     let quic = Quic::prepare(&config, &sockets, &paths, &identity, shards, args.congestion.into())?;
     settings.live.renewal.iter().for_each(|renewal| renewal.add(&quic.renewables));
     endpoints::tell_limits(&sockets);
-    let spawned = Shards::spawn(&settings, &sockets, controller_socket, &quic, signals)?;
+    let bindings =
+        transports::bindings(&settings, &sockets, controller_socket, &quic, plugins).map_err(system("listen"))?;
+    let spawned = Shards::spawn(&settings, bindings, signals)?;
 
     // Up to here a failed start removes a new log directory again, so the others must not list it any earlier.
     places.keep();
@@ -341,10 +351,7 @@ fn settings(
         limits: Limits {
             frame_bytes_max: config.request_bytes_max,
             idle_ms: config.idle_ms,
-            // Each transport has its part, so that a flood over one leaves the clients of the other alone.
-            budget_bytes: budget.network_bytes
-                / (usize::from(config.transports.tcp)
-                    + usize::from(config.transports.quic || config.link_tls.is_some())),
+            budget_bytes: budget.network_bytes,
             is_large_ask,
             may_overtake,
             is_brief,

@@ -146,6 +146,14 @@ impl DataDir {
         })?;
         let made: Vec<PathBuf> = missing.into_iter().filter_map(|dir| fs::canonicalize(dir).ok()).collect();
         let path = fs::canonicalize(path).map_err(|error| unusable("resolve it", error))?;
+        if path.join(engine::log::CATALOG).exists() {
+            return Err(DataDirError::Unusable {
+                path,
+                what: "serve it".to_owned(),
+                error: io::Error::other("it belongs to an application that embeds the storage engine"),
+                hint: "Choose another directory with --data-dir",
+            });
+        }
         let whose = |error| unusable("identify its logs", error);
         if let Some(log) = orphans(&path).map_err(whose)?.into_iter().next() {
             return Err(DataDirError::Incomplete { path, log });
@@ -366,6 +374,17 @@ fn hint(error: &io::Error) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_embedded_engines_directory_is_rejected_untouched() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join(PRIVATE)).unwrap();
+        fs::write(dir.path().join(engine::log::CATALOG), "").unwrap();
+
+        let error = DataDir::open(dir.path()).unwrap_err().to_string();
+        assert!(error.contains("embeds the storage engine"), "{error}");
+        assert!(!dir.path().join(LOCK).exists());
+    }
 
     #[test]
     fn a_missing_folder_is_made_and_locked() {

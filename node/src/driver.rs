@@ -75,13 +75,13 @@ pub enum OpenError {
     #[error("the posix driver cannot start: {0}")]
     Posix(#[from] io::Error),
     /// A build that left it out.
-    #[error("this program was built without the {0} driver, which is a feature of the package node")]
+    #[error("this binary was built without the {0} driver, which is a feature of the package node")]
     Absent(&'static str),
 }
 
 /// What to do where io_uring is refused.
 const ADVICE: &str = "In a container, allow the io_uring system calls in its seccomp profile; on a host, see the sysctl \
-                      kernel.io_uring_disabled; or start with --io posix, which does without";
+                      kernel.io_uring_disabled; or start with --io posix, which uses epoll";
 
 /// Tries what is wished for, for so many shards. An explicit wish that cannot be met is an error, `auto` falls back.
 pub fn choose(wish: IoChoice, data_dirs: &[PathBuf], shards: usize) -> Result<Choice, OpenError> {
@@ -97,7 +97,7 @@ pub fn choose(wish: IoChoice, data_dirs: &[PathBuf], shards: usize) -> Result<Ch
         (IoChoice::TokioUring, danger) => asked_for(Kind::TokioUring, danger),
         (IoChoice::Glommio, danger) => asked_for(Kind::Glommio, danger),
         (IoChoice::Auto, Some(danger)) => {
-            let warning = Some(format!("{danger}. The slower posix driver serves instead"));
+            let warning = Some(format!("{danger}. The slower posix driver is used instead"));
             Ok(choice(Kind::Posix, "the data is on a file system in user space".to_owned(), warning))
         }
         (IoChoice::Auto, None) => Ok(match Ring::reserve(shards) {
@@ -109,7 +109,7 @@ pub fn choose(wish: IoChoice, data_dirs: &[PathBuf], shards: usize) -> Result<Ch
                 let why = format!("io_uring is refused here: {refused}");
                 let advice =
                     if matches!(refused, UringRefused::NoMemory(_)) { memory_limit() } else { ADVICE.to_owned() };
-                let warning = format!("{why}. The slower posix driver serves instead. {advice}");
+                let warning = format!("{why}. The slower posix driver is used instead. {advice}");
                 choice(Kind::Posix, why, Some(warning))
             }
         }),

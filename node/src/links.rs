@@ -6,8 +6,7 @@ use broker::{Message, MovedState, ShardId};
 use engine::io::{Loose, Op, ShardId as EngineShard};
 use engine::mailbox::{self, Endpoint, Parking};
 use engine::shard::Io;
-use transport_quic::Stray;
-use transport_tcp::Moving;
+use transport::{Moving, Stray};
 
 /// Messages without room in a mailbox beyond which a shard reads no new requests: they come from there.
 const PENDING_MAX: usize = 1024;

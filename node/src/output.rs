@@ -175,8 +175,7 @@ fn write_gap(sink: &mut impl Write, lines: usize) -> io::Result<()> {
     let mut text = String::new();
     // Without a time the line is still true.
     let _ = SystemTime.format_time(&mut format::Writer::new(&mut text));
-    let said =
-        format!("{text}  WARN {lines} lines are missing here: nobody read them, or there was no room for them\n");
+    let said = format!("{text}  WARN {lines} lines are missing here: the log output was blocked or full\n");
     write_lines(sink, &mut said.as_bytes())
 }
 

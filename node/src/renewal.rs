@@ -216,7 +216,7 @@ impl Watched {
                     if let Ok(Stores { trusted, .. }) = Stores::of(Keys::of_listener(&of_trust, &name)) {
                         let stores = Stores { trusted, identity: listener.stores.identity.clone() };
                         renew(listener, keys, stores)
-                            .unwrap_or_else(|why| tracing::error!("{name} keeps its trust store: {why}"));
+                            .unwrap_or_else(|why| tracing::error!("{name} keeps its truststore: {why}"));
                     }
                 }
             }

@@ -230,8 +230,7 @@ impl EngineStore {
             let id = log::base64_url(&uid);
             tracing::error!(
                 "{dir} has no valid topic id, and the partition rejects writes. By the metadata its \
-                 partition.metadata has the lines `version: 0` and `topic_id: {id}`: write them again and start \
-                 again"
+                 partition.metadata has the lines `version: 0` and `topic_id: {id}`: restore them and restart"
             );
         } else {
             tracing::error!(

@@ -12,6 +12,8 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command};
 
+pub use engine::io::is_fuse;
+
 /// The cores that this thread may run on, in rising order.
 pub fn allowed_cores() -> io::Result<Vec<usize>> {
     let mut set = MaybeUninit::<libc::cpu_set_t>::zeroed();
@@ -36,17 +38,6 @@ pub fn pin_to(core: usize) -> io::Result<()> {
     };
     // SAFETY: the kernel only reads `set`, which lives across the call.
     check(unsafe { libc::sched_setaffinity(0, size_of::<libc::cpu_set_t>(), &raw const set) })
-}
-
-/// True if `path` lies on a file system in user space.
-pub fn is_fuse(path: &Path) -> io::Result<bool> {
-    let path = CString::new(path.as_os_str().as_bytes())?;
-    let mut stat = MaybeUninit::<libc::statfs>::zeroed();
-    // SAFETY: the path is a C string and `stat` a struct of the right size; both live across the call.
-    check(unsafe { libc::statfs(path.as_ptr(), stat.as_mut_ptr()) })?;
-    // SAFETY: zeroed is a valid statfs, a plain struct of integers; the kernel has filled it.
-    let stat = unsafe { stat.assume_init() };
-    Ok(stat.f_type == libc::FUSE_SUPER_MAGIC)
 }
 
 /// Bytes that an ordinary user may still write where `path` is.

@@ -115,10 +115,31 @@ pub const FETCH_PAUSE_MS: u64 = 5;
 pub const KAFKA_ANSWERS_MS: u64 = 50;
 /// Fetches for records that a follower has in flight on one connection to a Ringlog, while records come.
 pub const FETCHES_IN_FLIGHT: usize = 4;
-/// The same towards another region. Each answer uses one up, and a record that finds none left waits for a round trip.
+
+/// The most fetches that a bulk queue of a follower region has in flight.
 pub const OBSERVING_IN_FLIGHT: usize = 96;
-/// Most bytes of one such answer, unless a batch is larger. Together they fill 1 Gbit/s over 100 ms.
+/// Its window before any response has arrived, in bytes.
 pub const OBSERVING_BYTES: i32 = 128 << 10;
+/// The smallest limit of one of its fetches: two of a producer's default batches.
+pub(crate) const BULK_FETCH_BYTES_MIN: usize = 32 << 10;
+/// The largest. A full window is then 48 MiB, the horizon of 1 Gbit/s at 100 ms.
+pub(crate) const BULK_FETCH_BYTES_MAX: usize = 512 << 10;
+/// Round trips that a window covers. One fills the link, and the others keep it full while a lost packet blocks the stream.
+pub(crate) const HORIZON_ROUND_TRIPS: u64 = 4;
+/// On a short link the window covers disk reads and scheduling delays instead.
+pub(crate) const HORIZON_MS_MIN: u64 = 100;
+/// Enough for a satellite link.
+pub(crate) const HORIZON_MS_MAX: u64 = 3_000;
+/// Fetches that the quiet queue has in flight. Each response consumes one, and a record that finds none waits up to a round trip.
+pub(crate) const QUIET_IN_FLIGHT: usize = 12;
+/// The period over which a follower region compares its partitions' traffic.
+pub(crate) const WAN_REVIEW_MS: u64 = 2_000;
+/// The largest backlog of a quiet partition, and the quiet queue's smallest allowance per period: 26 ms at 10 Mbit/s.
+pub(crate) const QUIET_BYTES: usize = 32 << 10;
+/// On a faster link, the allowance is the bulk queues' traffic divided by this.
+pub(crate) const QUIET_SHARE: usize = 16;
+/// Bytes that a shard of the primary reads to find the quiet partitions among 2,000 backlogged ones. Any others go to bulk queues.
+pub(crate) const QUIET_READ_BYTES_MAX: usize = 64 << 20;
 
 /// Milliseconds until the controller is asked again after a failure.
 pub const CONTROLLER_RETRY_MS: u64 = 50;

@@ -168,7 +168,7 @@ pub enum AppendRefused {
     #[error("the broker's system is short of memory")]
     NoMemory,
     /// The shard's memory budget is spent; try again after a turn.
-    #[error("the memory budget is spent")]
+    #[error("the memory budget is exhausted")]
     Busy,
 }
 
@@ -185,7 +185,7 @@ pub enum VerbatimRefused {
 
 /// Why a log is not moved: it is out of service, or its new directory is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the log or its new directory is out of service")]
+#[error("the log or its new directory is offline")]
 pub struct MoveRefused;
 
 /// Where a log stands. Offsets are Kafka's: the next offset to be written is `end`.

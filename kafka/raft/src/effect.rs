@@ -63,7 +63,7 @@ pub enum Alarm {
     #[error("the leader at {0} has this node's id")]
     Twin(Address),
     /// Two nodes are said to lead one epoch.
-    #[error("node {got} is said to lead epoch {epoch}, which node {expected} leads")]
+    #[error("node {got} is reported as leader of epoch {epoch}, whose leader is node {expected}")]
     TwoLeaders {
         /// The epoch.
         epoch: i32,
@@ -81,6 +81,6 @@ pub enum Alarm {
         high_watermark: i64,
     },
     /// The leader sent bytes that cannot be stored.
-    #[error("the leader sent what cannot be stored: {0}")]
+    #[error("the leader sent invalid data: {0}")]
     Records(#[from] LogError),
 }

@@ -39,7 +39,7 @@ pub enum LogError {
         end: OffsetAndEpoch,
     },
     /// A batch is newer than the leader that sent it.
-    #[error("a batch of epoch {0}, which is later than the one asked for")]
+    #[error("a batch of epoch {0}, which is later than the requested epoch")]
     LaterEpoch(i32),
     /// Kafka never compresses control records, and opening them would cost more than their bytes.
     #[error("a compressed control batch")]

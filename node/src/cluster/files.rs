@@ -1,4 +1,4 @@
-//! What a shard of a cluster's node stores beside its partitions, in the first data folder; `broker/METADATA.md` lists the files.
+//! What a shard of a cluster's node stores beside its partitions, in the first data folder; `kafka/broker/METADATA.md` lists the files.
 
 use super::quorum_log::{Membership, QuorumLog, is_out_of_space};
 use super::{Inbox, checkpoints};

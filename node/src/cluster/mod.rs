@@ -12,7 +12,8 @@ pub mod join;
 pub mod lost_quorum;
 pub(crate) mod owners;
 pub mod quorum_log;
-pub mod refusals;
+
+pub use crate::transports::refusals;
 
 use crate::store::Mem;
 use broker::Input;

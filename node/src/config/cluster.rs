@@ -94,7 +94,7 @@ fn settings(from: &Gathered, past: Past) -> Result<ClusterSettings, ConfigError>
         );
     }
     if super::core_endpoints(from)? {
-        return Err(from.unfit("core.endpoints", "in a cluster a node is one broker; leave the setting out"));
+        return Err(from.unfit("core.endpoints", "core endpoints need a single-node cluster; remove the setting"));
     }
     let voters: Option<BTreeMap<i32, Address>> = words(from, VOTERS).into_iter().map(voter).collect();
     let voters = voters.filter(|all| all.len() == words(from, VOTERS).len());

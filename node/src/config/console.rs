@@ -60,7 +60,7 @@ pub(super) fn plan(from: &Gathered, security: &mut Security) -> Result<Plan, Con
         } else if open.tls.is_none() {
             return Err(from.refused(
                 ADMIN,
-                "passwords would cross the network in the clear; write https:// before it, and name a key store",
+                "passwords would cross the network in the clear; write https:// before it, and configure a keystore",
             ));
         }
     }

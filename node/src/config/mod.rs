@@ -543,8 +543,8 @@ fn hint(path: &Path, error: &io::Error) -> String {
             "There is no such command either: ringlog --help lists them, and kafka-server-stop stops a broker"
                 .to_owned()
         }
-        io::ErrorKind::NotFound => "Name the file that is there, or none to start with defaults".to_owned(),
-        io::ErrorKind::PermissionDenied => "Let the user that runs ringlog read it".to_owned(),
+        io::ErrorKind::NotFound => "Pass an existing file, or none to start with defaults".to_owned(),
+        io::ErrorKind::PermissionDenied => "Give the user that runs ringlog read permission".to_owned(),
         _ => "Name another file".to_owned(),
     }
 }

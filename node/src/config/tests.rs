@@ -401,7 +401,7 @@ fn what_a_member_cannot_do_without_is_named() {
         ("listeners=PLAINTEXT://127.0.0.1:1", "add C://:9093"),
         ("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,C:SSL", "ssl.keystore.location is not set"),
         ("inter.broker.listener.name=INTERNAL", "set inter.broker.listener.name=PLAINTEXT"),
-        ("core.endpoints=true", "a node is one broker"),
+        ("core.endpoints=true", "need a single-node cluster"),
     ] {
         let said = file(&format!("{NODE}controller.quorum.voters=1@a:2,2@b:2\n{text}")).expect_err(text).to_string();
         assert!(said.contains(part), "{text}: {said}");
@@ -586,7 +586,7 @@ fn every_key_is_read_or_reported() {
         ("controller.quota.window.", "window_ms(\"controller.quota\")"),
     ];
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut pending = Vec::from(["broker/src", "node/src", "security/src"].map(|dir| root.join(dir)));
+    let mut pending = Vec::from(["kafka/broker/src", "node/src", "kafka/security/src"].map(|dir| root.join(dir)));
     let mut code = String::new();
     while let Some(path) = pending.pop() {
         if path.is_dir() && !path.ends_with("config/broker") && !path.ends_with("testing") {

@@ -1,6 +1,6 @@
 //! The files of the metadata log: where it lies, and what it says while no node runs. [`begin`] makes it at the first start,
 //! [`snapshots`] keeps its `.checkpoint` files, [`released`] reads the log of the first release. The segments are the engine's, what
-//! the records mean is the broker's; `broker/METADATA.md` has the layout.
+//! the records mean is the broker's; `kafka/broker/METADATA.md` has the layout.
 
 pub mod begin;
 pub mod released;
@@ -89,8 +89,8 @@ impl MetadataLog {
 
     fn missing(&self) -> MetadataLogError {
         at(&self.dir())(format!(
-            "the metadata log is missing from offset {} on. It has the topics and their settings: put its files back, or restore \
-             the whole data folder. docs/data-folders.md says how to go on without either",
+            "the metadata log is missing from offset {} on. It has the topics and their settings: restore its files, \
+             or the whole log directory. Without a backup, see docs/data-folders.md",
             self.from
         ))
     }

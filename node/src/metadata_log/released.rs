@@ -97,7 +97,7 @@ pub(super) async fn refuse_outdated(io: &Io, data: &Path) -> Result<(), Metadata
         used = if entries.is_empty() { used } else { home };
     }
     Err(at(&used.join(PRIVATE).join(format!("{MARK}OFFSET")))(format!(
-        "this empty file is missing, which says that {FOLDER} is Ringlog's. Make it again, with 0 for OFFSET, or with the first \
+        "this empty file is missing, which says that {FOLDER} is Ringlog's. Recreate it, with 0 for OFFSET, or with the first \
          offset there that Kafka did not write"
     )))
 }

@@ -4,7 +4,6 @@
 //! `kafka-server-start`, `kafka-server-start.sh` and `ringlog kafka-server-start` are the same.
 
 mod background;
-mod dump_log;
 mod start;
 mod stop;
 mod storage;
@@ -28,7 +27,7 @@ pub enum Script {
     Storage(storage::StorageArgs),
     /// Print batches and records of log files as Kafka's tool does.
     #[command(name = "kafka-dump-log")]
-    DumpLog(dump_log::DumpLogArgs),
+    DumpLog(dump::kafka::DumpLogArgs),
     /// Does nothing: there is no ZooKeeper.
     #[command(name = "zookeeper-server-start")]
     ZookeeperStart(Ignored),
@@ -75,7 +74,7 @@ impl Script {
             Script::ServerStart(args) => start::run(args),
             Script::ServerStop(args) => Todo::Ended(cli::io::on_process(|io| stop::run(&args, io))),
             Script::Storage(args) => Todo::Ended(cli::io::on_process(|io| storage::run(&args, io))),
-            Script::DumpLog(args) => Todo::Ended(ExitCode::from(dump_log::run(&args).exit_code())),
+            Script::DumpLog(args) => Todo::Ended(ExitCode::from(dump::kafka::run(&args).exit_code())),
             Script::ZookeeperStart(_) | Script::ZookeeperStop(_) => Todo::Ended(cli::io::on_process(|io| {
                 io.notice("Ringlog needs no ZooKeeper, and nothing was done; go on with kafka-server-start");
                 Ok(())

@@ -3,12 +3,13 @@
 
 use crate::args::{Cli, StartArgs};
 use crate::config::Config;
-use crate::{identity, process, sys};
+use crate::{identity, sys};
 use clap::{Args, ValueEnum};
 use cli::exit::Exit;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
 use cli::options::signs;
+use cli::process;
 use cli::progress::Progress;
 use std::ffi::OsString;
 use std::fmt;

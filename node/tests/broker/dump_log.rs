@@ -115,5 +115,5 @@ fn a_bad_index_and_files_that_cannot_be_shown() {
     assert!(said.contains("No such file") && text.contains("second value"), "{said}{text}");
     let (code, _, said) = dump(&[&at("t-0/partition.metadata")]);
     assert_eq!(code, 2, "{said}");
-    assert!(said.contains("understood are segments (.log"), "{said}");
+    assert!(said.contains("expected segments (.log"), "{said}");
 }

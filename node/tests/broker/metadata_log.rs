@@ -28,7 +28,7 @@ const PYTHON: skips::Need = skips::Need::Program { name: "python3", package: "py
 
 /// The metadata in a data folder of the first release.
 fn of_release(name: &str) -> Files {
-    let (temp, archive) = (folder(), format!("tests/clients/released/f56da71-{name}.tar.xz"));
+    let (temp, archive) = (folder(), format!("../testing/clients/released/f56da71-{name}.tar.xz"));
     let unpacked = Command::new("python3").args(["-m", "tarfile", "-e", &archive]).arg(temp.path()).status();
     assert!(unpacked.expect("Python is there").success());
     let mut all = contents(&temp.path().join("data"));
@@ -38,7 +38,7 @@ fn of_release(name: &str) -> Files {
 
 /// A log and a snapshot of a Kafka that was node 1.
 fn of_kafka() -> Files {
-    let all = contents(Path::new("../broker/tests/kafka_metadata"));
+    let all = contents(Path::new("../kafka/broker/tests/kafka_metadata"));
     all.into_iter().map(|(name, bytes)| (Path::new(FOLDER).join(name), bytes)).collect()
 }
 

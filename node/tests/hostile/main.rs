@@ -2,10 +2,10 @@
 
 #[path = "../common/mod.rs"]
 mod common;
-#[path = "../../../protocol/tests/messages/sample.rs"]
+#[path = "../../../kafka/protocol/tests/messages/sample.rs"]
 mod sample;
 #[allow(unused_imports, unused_macros, reason = "its list of all messages serves the protocol crate's tests")]
-#[path = "../../../protocol/tests/messages/samples.rs"]
+#[path = "../../../kafka/protocol/tests/messages/samples.rs"]
 mod samples;
 
 mod batches;

@@ -29,10 +29,11 @@
 //! does not fit the answer is left for the next fetch. A consumer beyond its quota gets its records and then waits; Kafka answers without them.
 
 use super::fetchers::Sender;
+use super::observer_fetch;
 use crate::connections::sessions::{FINAL_EPOCH, INITIAL_EPOCH, News, Place, Requester, Told, TopicRef, Want};
 use crate::controller::limits::TOPIC_NAME_BYTES_MAX;
 use crate::io::ShardId;
-use crate::limits::SESSION_ABSENT_PARTITIONS_MAX;
+use crate::limits::{QUIET_READ_BYTES_MAX, SESSION_ABSENT_PARTITIONS_MAX};
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::ask::{Ask, FetchAsk, Fetched, Tell};
 use crate::partition::convert::{DownConverted, FETCH_BATCHES_SINCE, FETCH_WHOLE_FIRST_SINCE, down_convert};
@@ -295,7 +296,7 @@ impl FetchWait {
         Ok(FetchAsk {
             offset: want.offset,
             bytes_max: want.bytes_max.max(0).unsigned_abs() as usize,
-            budget: self.bytes_max,
+            budget: if matches!(self.sender, Sender::QuietObserver) { QUIET_READ_BYTES_MAX } else { self.bytes_max },
             current_epoch: want.current_epoch,
             last_epoch: want.last_epoch,
             bytes_min: self.bytes_min,
@@ -344,7 +345,13 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
         gather.slots.iter().map(|slot| fetched_of(slot).unwrap_or(&lost)).collect();
     // Other connections may have used the quota up while this fetch waited.
     let allowed = if wait.is_replica { usize::MAX } else { broker.fetch_bytes_max(gather.origin.conn) };
-    let mut records = within(gather, wait.bytes_max.min(allowed));
+    let mut records = match wait.sender {
+        Sender::QuietObserver => observer_fetch::select_quiet(&wait.places, &fetched, wait.bytes_max),
+        _ => within(gather, wait.bytes_max.min(allowed)),
+    };
+    if matches!(wait.sender, Sender::Observer) {
+        observer_fetch::trim_bulk(&wait.places, &fetched, wait.bytes_max, &mut records);
+    }
     if allowed == 0 {
         records.iter_mut().for_each(Vec::clear);
     }
@@ -362,6 +369,11 @@ pub(crate) fn finish<S: Store>(broker: &mut Broker<S>, gather: &Gather<S::Chunk>
         Ok(settled) => settled,
         Err(code) => return refuse(broker, gather.origin, &gather.header, code),
     };
+    if let Some(queue) = broker.sessions.get_mut(session_id).and_then(|it| it.fair_queue.as_mut()) {
+        queue.charge(wait.places.iter().zip(&fetched).zip(&records).map(|(((place, want), fetched), pieces)| {
+            (place, pieces.iter().map(|piece| piece.len()).sum(), observer_fetch::is_behind(want, fetched, pieces))
+        }));
+    }
     if let Some(conn) = broker.connections.by_id.get_mut(&gather.origin.conn) {
         conn.session = (session_id != 0).then_some(session_id).or(conn.session);
         conn.follower_wait.was_in_vain =

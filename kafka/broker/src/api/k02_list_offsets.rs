@@ -89,7 +89,7 @@ fn ask<C>(partition: &ListOffsetsPartition, body: &ListOffsetsRequest<'_>, versi
 fn check_timestamp(timestamp: i64, version: i16) -> Result<(), ErrorCode> {
     let since = match timestamp {
         0.. | lookup::LATEST | lookup::EARLIEST => 0,
-        lookup::MAX_TIMESTAMP => 7,
+        lookup::MAX_TIMESTAMP | lookup::FROZEN_END => 7,
         lookup::EARLIEST_LOCAL => 8,
         lookup::LATEST_TIERED => 9,
         lookup::EARLIEST_PENDING_UPLOAD => 11,

@@ -207,7 +207,7 @@ fn found<'a>(image: &MetadataImage, topic: &'a TopicImage) -> MetadataResponseTo
         error_code: ErrorCode::None.code(),
         name: Some(Str::Borrowed(&topic.name)),
         topic_id: topic.id,
-        is_internal: topic.internal,
+        is_internal: topic.internal || topic.is_shadow(),
         partitions: partitions.collect(),
         topic_authorized_operations: NOT_ASKED,
     }

@@ -28,7 +28,7 @@ use protocol::messages::{
     BrokerRegistrationRequest, ControllerRegistrationRequest, EnvelopeRequest,
 };
 use protocol::sickness::{self, Sickness};
-use protocol::{ApiVersionRow, ErrorCode};
+use protocol::{ApiVersionRow, ErrorCode, cluster_probe};
 use std::collections::BTreeMap;
 
 /// A feature level of Kafka: what is supported, and what is switched on.
@@ -97,10 +97,13 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
             sickness::CLIENT_SOFTWARE_NAME if is_authenticated => Sickness::encode(|cause| broker.suffers(cause)),
             _ => 0,
         };
-        ApiVersionsResponse {
-            ringlog,
-            ..response(broker, &request.client, ErrorCode::None, request.header.version, broker.image.version())
+        let mut response =
+            response(broker, &request.client, ErrorCode::None, request.header.version, broker.image.version());
+        if &*body.client_software_name == cluster_probe::CLIENT_SOFTWARE_NAME {
+            let cluster_id = broker.image.cluster_id().or(broker.settings.cluster_id.as_deref());
+            response.supported_features.extend(cluster_id.map(cluster_probe::encode));
         }
+        ApiVersionsResponse { ringlog, ..response }
     } else {
         ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..ApiVersionsResponse::default() }
     };

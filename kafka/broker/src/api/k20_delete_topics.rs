@@ -67,8 +67,8 @@ fn plan(
     let targets: Vec<Result<Arc<TopicImage>, Rejection>> = named
         .iter()
         .map(|topic| match (&topic.name, topic.id) {
-            (Some(_), id) if !id.is_zero() => Err(invalid("A topic is named by its name or by its id, not by both")),
-            (None, Uuid::ZERO) => Err(invalid("A topic is named by its name or by its id")),
+            (Some(_), id) if !id.is_zero() => Err(invalid("Specify either a topic name or a topic id, not both")),
+            (None, Uuid::ZERO) => Err(invalid("Specify a topic name or a topic id")),
             (Some(name), _) if !may_describe(name) => Err(ErrorCode::TopicAuthorizationFailed.into()),
             (Some(name), _) => before.topic(name).cloned().ok_or_else(|| {
                 Rejection::new(ErrorCode::UnknownTopicOrPartition, "This broker has no topic of that name")

@@ -9,7 +9,7 @@
 //! | INVALID_PRODUCER_EPOCH | the producer is in a later epoch |
 //! | NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS, KAFKA_STORAGE_ERROR, REQUEST_TIMED_OUT | as for Produce |
 //!
-//! KIPs: 98, 664, 1228. Deviations: none known.
+//! KIPs: 98, 664, 1228. Deviations: a commit marker from a Ringlog coordinator has the time of its decision, not of its append.
 
 use crate::partition::ask::{Ask, MarkAsk, Tell};
 use crate::request::{Disconnect, Request};
@@ -18,18 +18,20 @@ use crate::txn::limits::WRITE_WAIT_MS;
 use crate::txn::state::BUMPS_SINCE;
 use crate::{Broker, Store};
 use protocol::batch::Marker;
+use protocol::decision_times;
 use protocol::messages::write_txn_markers::{
-    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult, WriteTxnMarkersRequest,
-    WriteTxnMarkersResponse,
+    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult, WriteTxnMarkersResponse,
 };
 use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
 
 /// Asks the owners of the partitions.
 pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
-    let body = request.body(WriteTxnMarkersRequest::decode)?;
+    let (body, times) = request.body(decision_times::decode)?;
     let mut parts = Parts::new();
-    for (marker, asked) in body.markers.iter().flat_map(|marker| marker.topics.iter().map(move |topic| (marker, topic)))
+    let markers = body.markers.iter().enumerate();
+    for (at, marker, asked) in
+        markers.flat_map(|(at, marker)| marker.topics.iter().map(move |topic| (at, marker, topic)))
     {
         let ask = MarkAsk {
             producer_id: marker.producer_id,
@@ -43,7 +45,9 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         for &index in &asked.partition_indexes {
             match topic.as_ref().map_err(|code| *code).and_then(|topic| broker.locate(topic, index)) {
                 Err(code) => parts.told(index, Tell::Marked(Err(code))),
-                Ok((owner, key)) => parts.ask(owner, key, Ask::Mark(ask)),
+                Ok((owner, key)) => {
+                    parts.ask(owner, key, times.get(at).map_or(Ask::Mark(ask), |ms| Ask::MarkDecided(ask, *ms)))
+                }
             }
         }
     }

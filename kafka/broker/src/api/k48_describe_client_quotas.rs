@@ -70,8 +70,10 @@ fn check(components: &[ComponentData<'_>]) -> Result<(), (ErrorCode, &'static st
         }
         match (component.match_type, component.match_.is_some()) {
             (MATCH_EXACT, true) | (MATCH_DEFAULT | MATCH_SPECIFIED, false) => {}
-            (MATCH_EXACT, false) => return invalid("an exact match has nothing to match"),
-            (MATCH_DEFAULT | MATCH_SPECIFIED, true) => return invalid("a match of any or of the default names one"),
+            (MATCH_EXACT, false) => return invalid("an exact match needs an entity name"),
+            (MATCH_DEFAULT | MATCH_SPECIFIED, true) => {
+                return invalid("a default or any match must have a null entity name");
+            }
             _ => return invalid("match types are 0, 1 and 2"),
         }
     }

@@ -50,7 +50,7 @@ fn alter(plan: &mut Plan, user: &str, (mechanism, new): Alteration<'_>) -> Resul
         (_, Some(new)) if new.iterations < *ITERATIONS.start() => unacceptable("Too few iterations"),
         (_, Some(new)) if new.iterations > *ITERATIONS.end() => unacceptable("Too many iterations"),
         (Some(hash), Some(new)) if new.salted_password.len() != hash.size_bytes() => {
-            unacceptable("The salted password is not of this mechanism")
+            unacceptable("The salted password has the wrong length for this mechanism")
         }
         (Some(hash), Some(new)) => {
             let password = Secret(new.salted_password.to_vec());

@@ -33,9 +33,10 @@ pub(crate) fn handle<S: Store>(broker: &mut Broker<S>, request: &Request<S::Chun
         && !access.quietly().may_on_cluster(Operation::ClusterAction)
         && !access.may_on_cluster(Operation::Alter);
     let refused = match body.endpoint_type {
-        _ if is_denied => {
-            Some((ErrorCode::ClusterAuthorizationFailed, "A controller tells this only with ALTER on the cluster"))
-        }
+        _ if is_denied => Some((
+            ErrorCode::ClusterAuthorizationFailed,
+            "DescribeCluster on a controller needs ALTER or CLUSTER_ACTION on the cluster",
+        )),
         BROKERS if is_at_controller => Some((
             ErrorCode::MismatchedEndpointType,
             "The request was sent to an endpoint of type CONTROLLER, but we wanted an endpoint of type BROKER",

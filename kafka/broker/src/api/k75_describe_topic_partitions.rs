@@ -126,7 +126,7 @@ fn page<'a>(
         error_code: ErrorCode::None.code(),
         name: Some(Str::Borrowed(&topic.name)),
         topic_id: topic.id,
-        is_internal: topic.internal,
+        is_internal: topic.internal || topic.is_shadow(),
         partitions: partitions.collect(),
         topic_authorized_operations: access.operations(true, security::acl::Resource::Topic, &topic.name),
     }

@@ -76,6 +76,7 @@ mod denied;
 pub(crate) mod description;
 pub(crate) mod fetchers;
 mod mutations;
+mod observer_fetch;
 pub(crate) mod region;
 pub mod telemetry;
 mod tokens;

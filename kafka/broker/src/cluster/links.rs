@@ -4,6 +4,7 @@
 use super::{ClusterEffect, Destination, LinkId};
 use crate::io::Timer;
 use crate::limits::RELOGIN_MS_MIN;
+use crate::replication::wan::Queue;
 use crate::settings::BrokerSettings;
 use crate::store::Chunk;
 use protocol::client::{Api, InFlight};
@@ -48,8 +49,10 @@ pub(crate) enum Lane {
     Verifications,
     /// What these send to leaders.
     Markers,
-    /// Fetches from another region, by the number of their fetcher.
-    Observing(u8),
+    /// Fetches from another region.
+    Observing(Queue),
+    /// Probes of the round-trip time to its leaders.
+    RegionProbes,
     /// What that region is asked about its topics.
     Region,
     /// What it is asked that needs its quorum.
@@ -63,6 +66,10 @@ pub(crate) enum Lane {
 }
 
 impl Lane {
+    pub(crate) fn queue(self) -> Option<Queue> {
+        if let Lane::Observing(queue) = self { Some(queue) } else { None }
+    }
+
     fn is_to_controllers(self) -> bool {
         matches!(self, Lane::Elections | Lane::Metadata | Lane::Heartbeats | Lane::Changes | Lane::Forwarding)
     }
@@ -70,7 +77,12 @@ impl Lane {
     pub(crate) fn is_between_regions(self) -> bool {
         matches!(
             self,
-            Lane::Observing(_) | Lane::Region | Lane::RegionQuorum | Lane::RegionOffsets | Lane::RegionReports
+            Lane::Observing(_)
+                | Lane::RegionProbes
+                | Lane::Region
+                | Lane::RegionQuorum
+                | Lane::RegionOffsets
+                | Lane::RegionReports
         )
     }
 }
@@ -298,7 +310,7 @@ impl<P, C: Chunk> Links<P, C> {
         {
             self.ended.push_back((purpose, Outcome(Ok((request, frame.slice(frame.len() - body.len()..frame.len()))))));
         } else {
-            self.handle_closed(id, &io::Error::other("what it sends is not Kafka's protocol"), now_ms);
+            self.handle_closed(id, &io::Error::other("its response is not valid Kafka protocol"), now_ms);
         }
     }
 
@@ -375,7 +387,7 @@ impl<P, C: Chunk> Links<P, C> {
         for id in late.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.handle_closed(
                 id,
-                &io::Error::new(io::ErrorKind::TimedOut, "it does not answer in time"),
+                &io::Error::new(io::ErrorKind::TimedOut, "it does not respond in time"),
                 timer.now_ms,
             );
         }

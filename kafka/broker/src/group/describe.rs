@@ -5,6 +5,7 @@ use super::consumer::describe::TYPE;
 use super::coordinator::Coordinator;
 use super::ids::{GroupId, InstanceId, MemberId};
 use super::state::{Group, GroupKind};
+use crate::metadata::shadow::BASELINE_GROUP;
 use protocol::ErrorCode;
 use std::sync::Arc;
 
@@ -95,7 +96,7 @@ impl Coordinator {
         let wants =
             |filter: &[&str], word: &str| filter.is_empty() || filter.iter().any(|f| f.eq_ignore_ascii_case(word));
         let groups = self.groups.values().filter(|g| wants(types, g.type_name()) && wants(states, g.state_name()));
-        Ok(groups.map(Group::listed).collect())
+        Ok(groups.filter(|group| group.id.as_str() != BASELINE_GROUP).map(Group::listed).collect())
     }
 
     /// One classic group. `Ok(None)` when there is no such group.

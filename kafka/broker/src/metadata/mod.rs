@@ -1,4 +1,4 @@
-//! The metadata of the cluster: Kafka's records, and the image that they come to. `broker/METADATA.md` has the layout.
+//! The metadata of the cluster: Kafka's records, and the image that they come to. `kafka/broker/METADATA.md` has the layout.
 //!
 //! [`record`] makes one change as the log has it, [`image`] is all of them as one value, [`snapshot`] the image as bytes, and
 //! [`replay`] goes from snapshot and log to the image, whether Kafka wrote them or we. [`first_segment`] begins our part of a log;
@@ -15,6 +15,7 @@ pub mod record;
 pub mod region;
 pub mod released;
 pub mod replay;
+pub(crate) mod shadow;
 pub mod snapshot;
 
 pub use coordinated::Coordinated;

@@ -1,5 +1,5 @@
 //! The metadata log of format 1, as the first release wrote it. It is read once, to be converted, and then gets a [`fence`]. The
-//! layout is stated in `broker/METADATA.md`.
+//! layout is stated in `kafka/broker/METADATA.md`.
 
 use super::MetadataImage;
 use super::batches::NO_TIMESTAMP;

@@ -23,7 +23,7 @@ pub enum ReplayError {
         error: BatchError,
     },
     /// Batches must follow each other without a gap.
-    #[error("the metadata log goes on at offset {got}, and {expected} comes next")]
+    #[error("the metadata log continues at offset {got}, expected {expected}")]
     Gap {
         /// The next offset.
         expected: i64,

@@ -184,7 +184,7 @@ impl<S: Store> Broker<S> {
     fn arrive(&mut self, conn: ConnId, state: MovedState) {
         let mut known = Conn { login: state.login, software: state.software, ..Conn::new(state.client) };
         if known.login.as_ref().is_some_and(|login| matches!(login.stage, Stage::Refused)) {
-            self.control(conn, Control::End("it was turned away while it moved".to_owned()));
+            self.control(conn, Control::End("it was rejected while moving to another shard".to_owned()));
         }
         if let Some((id, session)) = state.session
             && self.sessions.put(id, *session, self.now.mono_ms)

@@ -8,6 +8,7 @@ use crate::controller::elect::is_dispensable;
 use crate::controller::limits::SEGMENT_BYTES;
 use crate::io::ShardId;
 use crate::metadata::image::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, diff_of_shard};
+use crate::metadata::shadow::is_shadow_name;
 use crate::metadata::{Change, MetadataImage, PartitionChange, ShardMap, TopicImage};
 use crate::partition::accept::AppendRules;
 use crate::partition::replay::ReplayOf;
@@ -64,12 +65,13 @@ impl<S: Store> Broker<S> {
         self.settle_strays();
         if !self.image.has_same_broker_configs(&old) {
             self.configure_log_dirs();
-            self.partitions.take_region(self.image.region_role());
+            self.partitions.take_region(&self.image);
             self.partitions.store_mut().set_cleaner(&CleanerSettings::resolve(self.image.layers()));
             if self.me == CONTROLLER {
                 self.effects.push_back(Effect::Reconfigured);
             }
         }
+        self.partitions.follow_baselines(&self.image);
         for PartitionChange { topic, partition, what } in changes {
             let key = PartitionKey { topic: topic.id, index: partition };
             let (is_wanted, led) =
@@ -137,9 +139,11 @@ impl<S: Store> Broker<S> {
             home: self.home_of(key, &topic.name),
         };
         // A replica that was moved away and comes back has been deleted on purpose.
-        if topic.partition(key.index).is_some_and(|state| is_dispensable(state, self.settings.node_id))
-            && !self.image.is_alone()
-        {
+        let was_moved = topic.partition(key.index).is_some_and(|state| is_dispensable(state, self.settings.node_id));
+        // So has a topic that a follower region creates again, under the same id. Before the first baseline, nothing relies on a shadow.
+        let is_recreated =
+            (self.has_image && !topic.internal) || (is_shadow_name(&topic.name) && self.image.baselines() == Some(0));
+        if (was_moved && !self.image.is_alone()) || (is_recreated && self.image.region_role().follows()) {
             self.partitions.store_mut().write_off(&spec);
         }
         if let (Some(state), Some(cluster)) = (topic.partition(key.index), &self.settings.cluster)

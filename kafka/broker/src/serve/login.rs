@@ -186,7 +186,9 @@ impl<S: Store> Broker<S> {
                 login.ends_ms.is_some() && now_ms >= login.begun_ms + RELOGIN_MS_MIN && request.header.version > 0;
             match (&login.stage, chosen) {
                 (Stage::Done, _) if !may_renew => {}
-                (Stage::Messages { .. } | Stage::Refused, _) => refusal = Some("it names a mechanism twice".to_owned()),
+                (Stage::Messages { .. } | Stage::Refused, _) => {
+                    refusal = Some("it sent a second SaslHandshake".to_owned())
+                }
                 (Stage::Done, chosen) if chosen != Some(login.offer) => {
                     refusal = Some("it changes its mechanism".to_owned())
                 }
@@ -222,7 +224,7 @@ impl<S: Store> Broker<S> {
                 self.take_message(request.origin, Some(&request.header), &body.auth_bytes);
                 return Ok(());
             }
-            Some(Stage::Handshake | Stage::Refused) => Some("it has named no mechanism".to_owned()),
+            Some(Stage::Handshake | Stage::Refused) => Some("it has not completed SaslHandshake".to_owned()),
             Some(Stage::Done) | None => None,
         };
         let error_message =
@@ -268,7 +270,7 @@ impl<S: Store> Broker<S> {
                 return self.turn_away(
                     origin.conn,
                     0,
-                    "the keys of OAUTHBEARER's provider are not known yet".to_owned(),
+                    "the OAUTHBEARER provider's JWKS has not been loaded yet".to_owned(),
                     None,
                 );
             }

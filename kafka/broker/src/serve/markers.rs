@@ -40,7 +40,7 @@ impl<S: Store> Broker<S> {
                         self.image.owner(key.topic, key.index, self.shards),
                         asks.len() as u32,
                         key,
-                        Ask::Mark(ask),
+                        Ask::MarkDecided(ask, markers.decided_ms),
                     ));
                     local.partitions.push(at.clone());
                 }

@@ -18,6 +18,8 @@ const ELECTION_MS: u64 = 250;
 
 /// Fetchers of a shard for each leader over QUIC, unless `num.replica.fetchers` is set: a lost packet holds up the partitions of one.
 const FETCHERS_OVER_QUIC: u8 = 16;
+/// The same for a follower region's bulk queues. Streams share bandwidth equally, so more of them leave less to the quiet queue.
+const BULK_QUEUES_OVER_QUIC: u8 = 4;
 /// Each may have two streams, and a connection has 64.
 const FETCHERS_MAX: u8 = 24;
 
@@ -144,7 +146,15 @@ impl ClusterSettings {
 
     /// Among how many fetchers a shard divides the partitions of one leader.
     pub(crate) fn fetchers_from(&self, layers: Layers<'_>, is_ringlog: bool) -> u8 {
-        let usual = if self.has_quic_links && is_ringlog { FETCHERS_OVER_QUIC } else { 1 };
+        self.fetchers_or(layers, if self.has_quic_links && is_ringlog { FETCHERS_OVER_QUIC } else { 1 })
+    }
+
+    /// The same for the busy partitions of a leader in another region.
+    pub(crate) fn bulk_queues(&self, layers: Layers<'_>) -> u8 {
+        self.fetchers_or(layers, if self.has_quic_links { BULK_QUEUES_OVER_QUIC } else { 1 })
+    }
+
+    fn fetchers_or(&self, layers: Layers<'_>, usual: u8) -> u8 {
         let configured = layers.dynamic("num.replica.fetchers").and_then(|count| count.parse().ok());
         configured.or(self.num_replica_fetchers).map_or(usual, |count| count.clamp(1, FETCHERS_MAX.into()) as u8)
     }

@@ -48,6 +48,7 @@ pub(crate) struct Markers {
     pub(crate) producer_id: i64,
     pub(crate) epoch: i16,
     pub(crate) is_commit: bool,
+    pub(crate) decided_ms: i64,
     pub(crate) version: i16,
     pub(crate) partitions: Vec<TopicPartition>,
 }

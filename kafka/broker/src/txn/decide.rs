@@ -108,7 +108,7 @@ fn add(known: &Transaction, partitions: &[TopicPartition], version: i16, now_ms:
         last_epoch: -1,
         state: State::Ongoing,
         partitions: known.partitions.iter().filter(|_| is_open).chain(partitions).cloned().collect_set(),
-        updated_ms: now_ms,
+        updated_ms: now_ms.max(known.updated_ms),
         started_ms: if is_open { known.started_ms } else { now_ms },
         version,
         ..*known
@@ -181,7 +181,11 @@ fn prepare(
         last_epoch: if bumps { known.epoch } else { -1 },
         state: if is_commit { State::PrepareCommit } else { State::PrepareAbort },
         partitions: known.partitions.clone(),
-        updated_ms: means.now_ms,
+        updated_ms: if bumps {
+            means.now_ms
+        } else {
+            means.now_ms.max(known.updated_ms.saturating_add(is_commit.into()))
+        },
         started_ms: if known.state == State::Ongoing { known.started_ms } else { means.now_ms },
         version,
         ..*known

@@ -9,6 +9,6 @@ pub(crate) mod coordinator;
 mod decide;
 mod ending;
 pub(crate) mod limits;
-mod record;
+pub(crate) mod record;
 pub(crate) mod settings;
 pub(crate) mod state;

@@ -44,7 +44,7 @@ pub(super) fn batch(id: &str, transaction: Option<&Transaction>, level: i16, now
 }
 
 /// What a record says; `None` for a kind that later versions may write.
-pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<(TxnId, Option<Transaction>)>, DecodeError> {
+pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<(TxnId, Option<Transaction>)>, DecodeError> {
     let mut reader = Reader::new(key);
     if reader.i16()? != TransactionLogKey::RECORD_TYPE {
         return Ok(None);

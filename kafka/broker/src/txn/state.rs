@@ -59,9 +59,9 @@ pub(crate) struct Transaction {
     pub(crate) timeout_ms: i32,
     pub(crate) state: State,
     pub(crate) partitions: BTreeSet<TopicPartition>,
-    /// Wall clock, milliseconds.
+    /// Wall clock, milliseconds. It never falls within an epoch, and rises with each commit, which it thereby identifies.
     pub(crate) updated_ms: i64,
-    /// The same; -1 before the first transaction.
+    /// Wall clock, milliseconds; -1 before the first transaction.
     pub(crate) started_ms: i64,
     /// The level of the protocol that it runs in.
     pub(crate) version: i16,
@@ -86,7 +86,7 @@ impl Transaction {
             last_epoch: if is_new { -1 } else { self.last_epoch },
             state: if self.state == State::PrepareCommit { State::CompleteCommit } else { State::CompleteAbort },
             partitions: BTreeSet::new(),
-            updated_ms: now_ms,
+            updated_ms: now_ms.max(self.updated_ms),
             ..*self
         }
     }

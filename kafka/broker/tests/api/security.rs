@@ -1,5 +1,5 @@
 //! Logins, rules and quotas on several shards, whose messages a seed orders. What Kafka answers to each API is compared by
-//! node/tests/clients/test_rights.py.
+//! testing/clients/test_rights.py.
 #![expect(clippy::unwrap_used, reason = "a mistake of a test ends the test")]
 
 use broker::access::Rights;
@@ -288,7 +288,7 @@ fn the_page_of_rights_is_the_table() {
         page += &format!("| {} | {} | {topic}{or_cluster} | {group} | {id} | {also} |\n", key.name(), any(cluster));
     }
     page += "\nOn the cluster, AddRaftVoter and RemoveRaftVoter need ALTER; inter-node APIs need CLUSTER_ACTION.\n";
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/security-rights.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/security-rights.md");
     if std::env::var_os("RINGLOG_WRITE_DOCS").is_some() {
         std::fs::write(path, &page).unwrap();
     }

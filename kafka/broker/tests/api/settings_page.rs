@@ -14,7 +14,7 @@ const OWN: &str = "Ours: ";
 
 #[test]
 fn the_page_has_the_tables_of_the_code() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/configuration.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
     let page = std::fs::read_to_string(&path).expect("the page is there");
     let (head, written) = page.split_once(BEGIN).expect("the page says where its tables begin");
     let tables = tables();

@@ -26,15 +26,15 @@ pub struct Refusal(pub ErrorCode, pub &'static str);
 
 pub(super) const NOT_LEADER: Refusal = Refusal(ErrorCode::NotLeaderOrFollower, "this node does not lead the quorum");
 const NO_COMMIT_YET: Refusal = Refusal(ErrorCode::RequestTimedOut, "the leader has committed nothing in its epoch yet");
-const BUSY: Refusal = Refusal(ErrorCode::RequestTimedOut, "another change of the voters is under way");
-const UNREACHABLE: Refusal = Refusal(ErrorCode::RequestTimedOut, "the voter does not answer at its address");
+const BUSY: Refusal = Refusal(ErrorCode::RequestTimedOut, "another voter change is in progress");
+const UNREACHABLE: Refusal = Refusal(ErrorCode::RequestTimedOut, "the voter does not respond at its address");
 const BEHIND: Refusal = Refusal(ErrorCode::RequestTimedOut, "no replica with this id and directory has caught up");
 const UNCOMMITTED: Refusal = Refusal(ErrorCode::RequestTimedOut, "the change is in the log, and not committed yet");
 const STATIC: Refusal = Refusal(ErrorCode::UnsupportedVersion, "voters cannot change while kraft.version is 0");
 const NO_KEY: Refusal = Refusal(ErrorCode::InvalidRequest, "a voter needs an id and a directory id");
 const NO_LISTENER: Refusal = Refusal(ErrorCode::InvalidRequest, "the voter has no valid listener of the leader's name");
 const NO_LEVEL: Refusal = Refusal(ErrorCode::InvalidRequest, "the voter does not have the quorum's kraft.version");
-const TOO_MANY: Refusal = Refusal(ErrorCode::InvalidRequest, "the quorum has as many voters as it can have");
+const TOO_MANY: Refusal = Refusal(ErrorCode::InvalidRequest, "the quorum has the maximum number of voters");
 const DUPLICATE: Refusal = Refusal(ErrorCode::DuplicateVoter, "a voter has this id or this directory id already");
 const NOT_FOUND: Refusal = Refusal(ErrorCode::VoterNotFound, "no voter has this id and directory id");
 const LAST: Refusal = Refusal(ErrorCode::VoterNotFound, "the last voter cannot be removed");

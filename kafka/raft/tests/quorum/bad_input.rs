@@ -90,7 +90,7 @@ fn answers_that_leave_the_log_as_it_is() {
     let table = [
         (fetched(&gap, |_| {}), "expected offset 3"),
         (fetched(&older, |_| {}), "epoch 1 or later"),
-        (fetched(&damaged, |_| {}), "cannot be stored"),
+        (fetched(&damaged, |_| {}), "sent invalid data"),
         (fetched(&no_voters, |_| {}), "0 voters"),
         (fetched(&future, |_| {}), "kraft.version 2"),
         (fetched(&[], |it| it.diverging_epoch = EpochEndOffset { epoch: 0, end_offset: 0 }), "committed records"),
@@ -100,7 +100,7 @@ fn answers_that_leave_the_log_as_it_is() {
         ),
         (fetched(&[], |it| it.snapshot_id = SnapshotId { epoch: 1, end_offset: 2 }), "committed records"),
         (fetched(&[], |it| it.snapshot_id = SnapshotId { epoch: 2, end_offset: 9 }), "does not match the request"),
-        (fetched(&[], |it| it.current_leader.leader_id = 2), "is said to lead"),
+        (fetched(&[], |it| it.current_leader.leader_id = 2), "is reported as leader"),
         (fetched(&[], |it| it.partition_index = 1), "does not match the request"),
         (granted(1), "does not match the request"),
     ];

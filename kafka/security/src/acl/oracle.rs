@@ -1,4 +1,4 @@
-//! Our decisions against those of Kafka 4.3.1's StandardAuthorizer. `oracle.txt` is what `AclOracle 1 400` of node/tests/clients/java prints;
+//! Our decisions against those of Kafka 4.3.1's StandardAuthorizer. `oracle.txt` is what `AclOracle 1 400` of testing/clients/java prints;
 //! `ACL_ORACLE=FILE` names a longer one.
 
 use super::*;

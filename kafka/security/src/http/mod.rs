@@ -62,7 +62,7 @@ impl Endpoint {
 fn body(answer: Result<ureq::http::Response<ureq::Body>, ureq::Error>) -> Result<Vec<u8>, String> {
     let answer = answer.map_err(|error| error.to_string())?;
     if !answer.status().is_success() {
-        return Err(format!("it answers {}", answer.status()));
+        return Err(format!("it responds with {}", answer.status()));
     }
     bounded(answer.into_body().into_reader()).map_err(|error| error.to_string())
 }

@@ -83,6 +83,6 @@ impl TokenSource {
             .collect();
         let answer: Value =
             serde_json::from_slice(&self.endpoint.post(&self.authorization.0, &form)?).unwrap_or_default();
-        answer["access_token"].as_str().map(str::to_owned).ok_or_else(|| "its answer has no access_token".to_owned())
+        answer["access_token"].as_str().map(str::to_owned).ok_or_else(|| "its response has no access_token".to_owned())
     }
 }

@@ -174,7 +174,7 @@ impl Login {
                 let (text, _) = message(answer)?;
                 let challenge = Challenge::parse(&text)
                     .filter(|it| it.nonce.starts_with(&first.nonce) && ITERATIONS.contains(&it.iterations));
-                let challenge = challenge.ok_or("its challenge is not one of SCRAM with 4096 to 16384 iterations")?;
+                let challenge = challenge.ok_or("its challenge is not valid SCRAM with 4096 to 16384 iterations")?;
                 let mut salted = salted.lock().unwrap_or_else(PoisonError::into_inner);
                 salted.take_if(|known| (&known.salt, known.iterations) != (&challenge.salt, challenge.iterations));
                 let salt = || Salted::new(*hash, password.0.as_bytes(), challenge.salt.clone(), challenge.iterations);
@@ -190,7 +190,7 @@ impl Login {
                     Proof::Bearer(_) => {
                         Err(format!("it refuses the token, and its log says why: {}", printable(&text)))
                     }
-                    _ => Err("it cannot prove that it knows this user".to_owned()),
+                    _ => Err("its SCRAM server signature is invalid".to_owned()),
                 };
             }
             (Awaits::Challenge(_), _) => unreachable!("only SCRAM has a challenge"),

@@ -74,7 +74,7 @@ impl Validator {
         options: Keys<'_>,
         warnings: &mut Vec<SettingError>,
     ) -> Result<Validator, SettingError> {
-        let none = "OAUTHBEARER needs the provider's keys here: unsigned tokens are never accepted";
+        let none = "OAUTHBEARER needs the provider's JWKS URL: unsigned tokens are never accepted";
         let url = keys.get(URL).ok_or_else(|| keys.error(URL, none))?;
         let endpoint = Endpoint::new(url, TlsConnector::read(options, url)?).map_err(|why| keys.error(URL, why))?;
         let ignored = TlsConnector::ignored(options, url).join(", ");
@@ -134,7 +134,7 @@ impl Validator {
                 && key["key_ops"].as_array().is_none_or(|operations| operations.iter().any(|it| it == "verify"))
         };
         let keys: Vec<Value> = all.filter(verifies).cloned().collect();
-        keys.first().ok_or("it has no key for signatures; expected {\"keys\": […]}")?;
+        keys.first().ok_or("it has no signing key; expected {\"keys\": […]}")?;
         *self.keys.write().unwrap_or_else(PoisonError::into_inner) = keys;
         Ok(())
     }
@@ -151,7 +151,7 @@ impl Validator {
         let mut named = keys.iter().filter(|key| header["kid"].is_null() || key["kid"] == header["kid"]).peekable();
         if named.peek().is_none() {
             self.has_missed.store(true, Ordering::Relaxed);
-            return Err(Invalid::Token("its key is not one of the provider's"));
+            return Err(Invalid::Token("its signing key is not in the provider's JWKS"));
         }
         let check = |holds: bool, why| if holds { Ok(()) } else { Err(Invalid::Token(why)) };
         let algorithm = header["alg"].as_str().unwrap_or_default();
@@ -303,7 +303,7 @@ mod tests {
             (token(header, json!({ "exp": null })), "no exp"),
             (token(json!({ "alg": "none" }), json!({})), "signature"),
             (token(json!({ "alg": "HS256", "kid": "one" }), json!({})), "signature"),
-            (token(json!({ "alg": "EdDSA", "kid": "two" }), json!({})), "its key"),
+            (token(json!({ "alg": "EdDSA", "kid": "two" }), json!({})), "its signing key"),
             (good[..=good.rfind('.').unwrap()].to_owned(), "signature"),
             (good.replacen('.', ".e30.", 1), "not a JSON Web Token"),
         ] {

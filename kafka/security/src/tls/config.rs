@@ -163,7 +163,7 @@ impl Connector {
     /// For a connection to `host`.
     pub fn begin(&self, host: &str) -> Result<ClientSession, String> {
         let name =
-            ServerName::try_from(host.to_owned()).map_err(|_| format!("no certificate can be for the name {host}"))?;
+            ServerName::try_from(host.to_owned()).map_err(|_| format!("{host} is not a valid TLS server name"))?;
         let connection = rustls::client::UnbufferedClientConnection::new(self.current(), name);
         connection.map(ClientSession::new).map_err(|error| error.to_string())
     }

@@ -37,7 +37,7 @@ pub enum TlsError {
     NoCertificate,
     /// There is no key in it.
     #[error(
-        "there is no private key in it; expected a key store, or lines from -----BEGIN PRIVATE KEY----- to -----END PRIVATE KEY-----"
+        "there is no private key in it; expected a keystore, or lines from -----BEGIN PRIVATE KEY----- to -----END PRIVATE KEY-----"
     )]
     NoKey,
     /// The key is encrypted in a way of OpenSSL's past.
@@ -61,7 +61,7 @@ pub enum TlsError {
     #[error("it cannot be used: {0}")]
     Rejected(#[from] rustls::Error),
     /// The certificates that clients' are to come from cannot be used.
-    #[error("clients cannot be verified by it: {0}")]
+    #[error("it cannot verify client certificates: {0}")]
     Roots(#[from] rustls::server::VerifierBuilderError),
     /// No certificate could be made.
     #[error("cannot generate a certificate: {0}")]

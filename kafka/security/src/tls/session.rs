@@ -36,11 +36,11 @@ impl From<Error> for SessionError {
                 "it presented no certificate from a trusted CA, and ssl.client.auth is required".to_owned()
             }
             Error::AlertReceived(CertificateRequired) => {
-                "it asks for a certificate; set ssl.keystore.location".to_owned()
+                "it requires a client certificate (mTLS); set ssl.keystore.location".to_owned()
             }
             Error::AlertReceived(alert @ (BadCertificate | CertificateUnknown | UnknownCA | HandshakeFailure)) => {
                 format!(
-                    "it refuses the handshake ({alert:?}), most often for the certificate that it was shown; its log says why"
+                    "it refuses the handshake ({alert:?}), usually because it rejects the certificate; its log says why"
                 )
             }
             Error::AlertReceived(AlertDescription::ProtocolVersion) => {
@@ -49,7 +49,7 @@ impl From<Error> for SessionError {
             }
             Error::PeerIncompatible(why) => {
                 format!(
-                    "no version, cipher suite or key type is spoken by both ({why:?}); see ssl.enabled.protocols and ssl.cipher.suites"
+                    "no version, cipher suite or key type is supported by both sides ({why:?}); see ssl.enabled.protocols and ssl.cipher.suites"
                 )
             }
             error => error.to_string(),

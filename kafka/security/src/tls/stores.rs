@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn the_jvm_truststore_replaces_the_system_cas() {
-        let store = format!("{JVM_TRUSTSTORE}=../fuzz/stores/legacy.p12");
+        let store = format!("{JVM_TRUSTSTORE}=../../testing/fuzz/stores/legacy.p12");
         let trusted = Trusted::of_jvm(&format!("{JVM_TRUSTSTORE}=overridden {store} {JVM_PASSWORD}=secret"));
         assert_eq!(trusted.map(|it| it.certificates().len()), Ok(1));
         assert!(Trusted::of_jvm(&store).unwrap_err().ends_with(JVM_PASSWORD));
@@ -188,7 +188,7 @@ mod tests {
     fn older_encryption_and_a_separate_key_password() {
         let open = |file: &str, password, key_password| {
             read(&[
-                (KEYSTORE, &format!("../fuzz/stores/{file}")),
+                (KEYSTORE, &format!("../../testing/fuzz/stores/{file}")),
                 (STORE_PASSWORD, password),
                 (KEY_PASSWORD, key_password),
             ])

@@ -121,7 +121,7 @@ impl Verifier {
         // rustls takes such a name, and Java's `HostnameChecker` does not.
         if host.to_str().contains('_') {
             return Err(Rejected::Invalid(format!(
-                "the host name {} has an underscore; rename the host, or set ssl.endpoint.identification.algorithm to nothing",
+                "the host name {} has an underscore; rename the host, or set ssl.endpoint.identification.algorithm to an empty value",
                 host.to_str()
             )));
         }

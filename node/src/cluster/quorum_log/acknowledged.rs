@@ -1,6 +1,6 @@
 //! The file that records what a node has promised the quorum. It lies outside `__cluster_metadata-0`, so it outlives damage there.
 //!
-//! `broker/METADATA.md` has the layout. It fits in one sector and is overwritten in place, so an update is atomic and needs no space.
+//! `kafka/broker/METADATA.md` has the layout. It fits in one sector and is overwritten in place, so an update is atomic and needs no space.
 
 use engine::log;
 use protocol::{Reader, Uuid};

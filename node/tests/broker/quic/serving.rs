@@ -32,6 +32,24 @@ fn both_transports_serve_the_same_records_on_every_driver() {
 }
 
 #[test]
+fn a_gateway_verifies_the_cluster_id_without_sasl_credentials() {
+    let data = folder();
+    let settings =
+        ["--override=listeners=SASL_PLAINTEXT://127.0.0.1:0", "--override=sasl.enabled.mechanisms=SCRAM-SHA-512"];
+    let mut command = program(&[QUIC, settings].concat());
+    command.arg("--data-dir").arg(data.path());
+    let broker = Broker::spawn(command);
+    let meta = std::fs::read_to_string(data.path().join("meta.properties")).unwrap();
+    let id = meta.lines().find_map(|line| line.strip_prefix("cluster.id=")).unwrap();
+
+    let upstream = &printed(&broker)[0];
+    gateway(upstream, &["--cluster-id", &format!("-other, {id}")]).logged(&format!("serving cluster {id}"));
+    let wrong = gateway(upstream, &["--cluster-id", "other"]);
+    wrong.logged(&format!("it belongs to cluster {id}, but --cluster-id is other"));
+    assert!(wrong.client().is_closed());
+}
+
+#[test]
 fn a_client_that_moves_in_mid_stream_notices_nothing_and_stays_on_its_shard() {
     let data = folder();
     let broker = Broker::start(data.path(), &["--transport", "quic", "--shards", "3"]);
@@ -79,7 +97,7 @@ fn a_killed_broker_is_detected_without_a_timeout() {
     broker.kill();
     gateway.logged("is lost (its host reports that the UDP port is closed)");
     assert!(client.is_closed() && Client::connect(gateway.address).is_closed());
-    gateway.logged("no connection: its host reports that the UDP port is closed");
+    gateway.logged(": its host reports that the UDP port is closed");
 }
 
 #[test]

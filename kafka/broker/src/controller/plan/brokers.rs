@@ -71,7 +71,7 @@ impl Plan {
             directories.iter().filter(|it| u128::from_be_bytes(it.0) >= RESERVED_DIRECTORIES).collect_set();
         let mut others = self.image.members().brokers.values().filter(|other| other.broker_id != id);
         let why = if directories.is_empty() || distinct.len() < directories.len() {
-            "it names no directory, a reserved one, or one twice".to_owned()
+            "its directory ids are missing, reserved or duplicated".to_owned()
         } else if let Some(other) = others.find(|other| other.log_dirs.iter().any(|it| distinct.contains(it))) {
             format!("one of its directory ids is that of broker {}", other.broker_id)
         } else {

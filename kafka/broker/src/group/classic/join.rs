@@ -313,7 +313,7 @@ impl ClassicGroup {
             }
             // In CompletingRebalance the leader may have assigned to the old id already.
             State::Stable(_) | State::CompletingRebalance { .. } => {
-                self.prepare_rebalance(fx, "a static member came back")
+                self.prepare_rebalance(fx, "a static member rejoined")
             }
             State::Empty | State::PreparingRebalance { .. } => self.complete_join_if_all_joined(fx),
         }

@@ -16,7 +16,7 @@ pub(crate) enum BadPattern {
         got: usize,
     },
     /// It is not a regular expression of RE2.
-    #[error("the regular expression is not one of RE2: {why}")]
+    #[error("the regular expression is not valid RE2: {why}")]
     Syntax {
         /// What is wrong.
         why: String,

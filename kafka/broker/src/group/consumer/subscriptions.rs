@@ -70,8 +70,13 @@ impl ConsumerGroup {
             return;
         }
         let is_wanted = |name: &&Arc<str>| pattern.matches(name) && access.is_none_or(|it| it.topic_name(name).is_ok());
-        let topics: BTreeSet<Arc<str>> =
-            image.topics().map(|topic| &topic.name).filter(is_wanted).cloned().collect_set();
+        let topics: BTreeSet<Arc<str>> = image
+            .topics()
+            .filter(|topic| !topic.is_shadow())
+            .map(|topic| &topic.name)
+            .filter(is_wanted)
+            .cloned()
+            .collect_set();
         let resolved =
             Resolved { topics: Arc::new(topics), version: image.version(), matched_wall_ms: turn.fx.now.wall_ms };
         let known = self.patterns.get(text).filter(|known| known.matched_wall_ms > 0);

@@ -17,13 +17,13 @@ const LEADER_AS_IT_WAS: i32 = -2;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
     /// A topic of that name or id is there already.
-    #[error("the topic {0} is made a second time")]
+    #[error("the topic {0} is created twice")]
     TopicExists(String),
     /// No topic has that id.
-    #[error("the record speaks of the topic id {0}, which no record made")]
+    #[error("the record refers to the unknown topic id {0}")]
     NoSuchTopic(Uuid),
     /// No broker has that id.
-    #[error("the record speaks of broker {0}, which is not registered")]
+    #[error("the record refers to broker {0}, which is not registered")]
     NoSuchBroker(i32),
     /// A type, a version or a kind of resource that came later.
     #[error("the record is not known")]

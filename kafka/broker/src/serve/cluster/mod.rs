@@ -51,7 +51,10 @@ enum Purpose {
     Proposals(BTreeMap<PartitionKey, i32>),
     Directories,
     Reports,
-    Fetch(fetchers::FetcherKey),
+    /// With the time at which it was sent.
+    Fetch(fetchers::FetcherKey, u64),
+    /// To that leader of another region.
+    RoundTrip(i32),
     /// To that leader.
     Acknowledgement(i32, Positions),
     LeaderStarts(Positions),
@@ -236,7 +239,8 @@ impl<S: Store> Broker<S> {
             Purpose::Proposals(epochs) => self.proposals_answered(&epochs, outcome),
             Purpose::Directories => self.directories_answered(),
             Purpose::Reports => self.reports_answered(outcome),
-            Purpose::Fetch(key) => self.fetch_answered(key, outcome, cluster),
+            Purpose::Fetch(key, sent_ms) => self.fetch_answered(key, sent_ms, outcome, cluster),
+            Purpose::RoundTrip(leader) => self.round_trip_measured(leader, outcome),
             Purpose::Acknowledgement(leader, asked) => self.acknowledgement_answered(leader, &asked, outcome),
             Purpose::LeaderStarts(asked) => self.starts_answered(&asked, outcome),
             Purpose::Repair(fetch) => self.repair_answered(fetch, outcome),

@@ -9,6 +9,7 @@ use crate::serve::markers::Sent;
 use crate::serve::transactions::Questions;
 use crate::txn::limits::CALL_MS;
 use crate::{Broker, Store};
+use protocol::decision_times;
 use protocol::messages::add_partitions_to_txn::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use protocol::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
 use protocol::messages::{
@@ -90,7 +91,13 @@ impl<S: Store> Broker<S> {
             coordinator_epoch: *coordinator_epoch,
             transaction_version: markers.version as i8,
         });
-        let call = Call::of(WriteTxnMarkersRequest { markers: markers.collect() });
+        let request = WriteTxnMarkersRequest { markers: markers.collect() };
+        let times: Vec<i64> = sent.iter().map(|(markers, _)| markers.decided_ms).collect();
+        let call = Call {
+            key: WriteTxnMarkersRequest::KEY,
+            versions: WriteTxnMarkersRequest::VERSIONS,
+            encode: Box::new(move |writer, version| decision_times::encode(&request, &times, writer, version)),
+        };
         self.call_broker(leader, Lane::Markers, call, Purpose::Markers(sent));
     }
 

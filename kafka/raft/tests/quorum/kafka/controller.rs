@@ -103,7 +103,7 @@ pub(super) fn is_available() -> bool {
 }
 
 fn cache() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../.cache")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../.cache")
 }
 
 fn java(folder: &Path) -> Command {

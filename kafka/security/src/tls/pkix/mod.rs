@@ -33,16 +33,16 @@ const STEPS_MAX: u32 = 64;
 #[non_exhaustive]
 pub enum Rejected {
     /// No path leads to the truststore.
-    #[error("its certificate is not trusted: ssl.truststore.location is not set, or has neither it nor its signer")]
+    #[error("its certificate is not trusted: ssl.truststore.location is not set, or has neither it nor its CA")]
     Untrusted,
     /// The path ends at an entry that authenticates only itself.
     #[error(
-        "its certificate is not trusted: the trust store's entry for its issuer is not a CA; add the certificate itself \
-         to the trust store, or issue it from a CA with basicConstraints CA:TRUE and keyUsage keyCertSign"
+        "its certificate is not trusted: the truststore's entry for its issuer is not a CA; add the certificate itself \
+         to the truststore, or issue it from a CA with basicConstraints CA:TRUE and keyUsage keyCertSign"
     )]
     IssuerNotCa,
     /// It has expired or is not valid yet.
-    #[error("its certificate {0}; renew it, or look at the clocks")]
+    #[error("its certificate {0}; renew it, or check the clocks")]
     Validity(String),
     /// It is not for this side of a connection.
     #[error("its certificate lacks {0}; a client's must be for clients, a node's for servers and for clients")]
@@ -50,7 +50,7 @@ pub enum Rejected {
     /// It does not name the host that was dialed.
     #[error(
         "its certificate is not valid for {host}, but for [{names}]; name that host in it, or set \
-         ssl.endpoint.identification.algorithm to nothing"
+         ssl.endpoint.identification.algorithm to an empty value"
     )]
     Hostname {
         /// The host that was dialed.

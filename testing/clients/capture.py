@@ -1,6 +1,6 @@
 """Records what unmodified clients send to Kafka 4.3.1, and what it answers: the golden frames of the protocol crate's test.
 
-    .cache/venv/bin/python node/tests/clients/capture.py [FOLDER]      (default: protocol/tests/captured)
+    .cache/venv/bin/python testing/clients/capture.py [FOLDER]      (default: kafka/protocol/tests/captured)
 
 A proxy stands between each client and the broker. Of every (client, API, version) it keeps the largest exchange of less than
 4 KiB each way, of Produce one for each codec. Files hold a frame without its length:
@@ -223,7 +223,7 @@ CLIENTS = {"kafka-python": kafka_python, "librdkafka": confluent, "aiokafka": ai
 
 
 def main():
-    folder = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else servers.ROOT / "protocol" / "tests" / "captured")
+    folder = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else servers.ROOT / "kafka" / "protocol" / "tests" / "captured")
     folder.mkdir(parents=True, exist_ok=True)
     proxy = Proxy()
     broker = servers.Kafka([f"advertised.listeners=PLAINTEXT://{proxy.address}", "group.initial.rebalance.delay.ms=100"])

@@ -156,7 +156,7 @@ class KafkaNode(Node):
     @staticmethod
     def is_slow(text):
         """Of its own pace on a busy machine."""
-        return any(it in text for it in ("event queue overloaded", "errors.TimeoutException", "EventPerformanceMonitor"))
+        return any(it in text for it in ("event queue overloaded", "errors.TimeoutException", "EventPerformanceMonitor", "timed out before sending"))
 
 
 class Cluster:

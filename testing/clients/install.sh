@@ -13,7 +13,7 @@ case "$*" in
   --full) full=true ;;
   *) echo "usage: install.sh [--full]" >&2; exit 2 ;;
 esac
-cache=${RINGLOG_CACHE:-$here/../../../.cache}
+cache=${RINGLOG_CACHE:-$here/../../.cache}
 mkdir -p "$cache"
 cache=$(cd "$cache" && pwd)
 

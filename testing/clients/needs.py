@@ -9,7 +9,7 @@ import subprocess
 
 import pytest
 
-CACHE = pathlib.Path(os.environ.get("RINGLOG_CACHE", pathlib.Path(__file__).resolve().parents[3] / ".cache"))
+CACHE = pathlib.Path(os.environ.get("RINGLOG_CACHE", pathlib.Path(__file__).resolve().parents[2] / ".cache"))
 
 #: The Debian package of each program.
 PACKAGES = {

@@ -20,7 +20,7 @@ from needs import CACHE
 from ports import free_port
 
 HERE = pathlib.Path(__file__).resolve().parent
-ROOT = HERE.parents[2]
+ROOT = HERE.parents[1]
 KAFKA_LIBS = CACHE / "kafka" / "libs"
 ECOSYSTEM_LIBS = CACHE / "ecosystem" / "libs"
 CLASS_ARCHIVE = CACHE / "kafka" / "classes.jsa"
@@ -255,12 +255,14 @@ def compiled(into, *names, jars=()):
     essence = hashlib.sha256(path.encode() + b"".join(source.read_bytes() for source in sources)).hexdigest()
     kept = CACHE / "classes" / essence[:20]
     if not kept.exists():
-        done = subprocess.run([needs.program("javac"), "-J-XX:-UsePerfData", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-d", str(into), "-cp", path, *map(str, sources)], capture_output=True, text=True, timeout=120)
+        # The test's folder may also hold the log directories of running brokers.
+        output = pathlib.Path(into) / "javac"
+        done = subprocess.run([needs.program("javac"), "-J-XX:-UsePerfData", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-d", output, "-cp", path, *map(str, sources)], capture_output=True, text=True, timeout=120)
         if done.returncode != 0:
             raise AssertionError(f"javac {' '.join(names)} ended with {done.returncode}\n{done.stdout}\n{done.stderr}")
         kept.parent.mkdir(exist_ok=True)
         copy = tempfile.mkdtemp(dir=kept.parent)
-        shutil.copytree(into, copy, dirs_exist_ok=True)
+        shutil.copytree(output, copy, dirs_exist_ok=True)
         try:
             os.rename(copy, kept)
         except OSError:

@@ -18,9 +18,14 @@ FETCH = b"\0\1"
 class Line(threading.Thread):
     """Passes frames on to a port and delays the answers. `most` is how many fetches of a follower one connection has had in flight."""
 
+    delay_s = DELAY_S
+
     def __init__(self, to):
         super().__init__(daemon=True)
         self.to, self.port, self.most, self.ends = to, servers.free_port(), 0, threading.Event()
+
+    def passes(self, _request):
+        return True
 
     def run(self):
         async def serve():
@@ -34,6 +39,8 @@ class Line(threading.Thread):
         in_flight = []
 
         def ask(frame):
+            if not self.passes(frame):
+                raise EOFError
             in_flight.append(frame[4:6] == FETCH and frame[14:].startswith(b"ringlog-"))
             self.most = max(self.most, sum(in_flight))
             called.write(frame)
@@ -51,7 +58,7 @@ class Line(threading.Thread):
             answers, called = await asyncio.open_connection("127.0.0.1", self.to)
             later = asyncio.get_running_loop().call_later
             with contextlib.closing(called):
-                await asyncio.gather(pump(requests, ask), pump(answers, lambda frame: later(DELAY_S, answer, frame)))
+                await asyncio.gather(pump(requests, ask), pump(answers, lambda frame: later(self.delay_s, answer, frame)))
 
     def __enter__(self):
         self.start()

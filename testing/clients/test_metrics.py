@@ -22,7 +22,7 @@ from watched import Watched, address_in, commit, create, http, produce, series
 
 pytestmark = pytest.mark.ours
 
-MONITORING = servers.ROOT / "monitoring"
+MONITORING = servers.ROOT / "packaging" / "monitoring"
 HOSTILE = 'a"} 1\n\\<&>/ü'
 #: What the dashboards of kafka_exporter (7589), of Burrow's own metrics and of Strimzi ask, each in the shape that they ask it.
 BORROWED = [

@@ -121,8 +121,11 @@ def test_three_kafkas_become_three_ringlogs_and_go_back(tmp_path, kind):
         # Kafka has these from the indexes that it was handed.
         for values in cluster.read("ledger").values():
             assert [int.from_bytes(it, signed=True) for it in values] == list(range(len(values)))
-        assert [line for node in nodes for line in node.complaints()] == []
-        assert not list(tmp_path.glob("*/*-stray")), "no replica was copied anew"
+        # A stopping Kafka leader can leave records that no follower has. Ringlog sets them aside, without Kafka's indexes.
+        tails = {line.split()[-1] for node in nodes for line in node.own_log.read_text().splitlines() if "the leader lacks the records" in line}
+        unindexed = [f"Could not find offset index file corresponding to log file {tail}/" for tail in tails]
+        assert [line for node in nodes for line in node.complaints() if not any(it in line for it in unindexed)] == []
+        assert set(map(str, tmp_path.glob("*/*-stray"))) <= tails, "no replica was copied anew"
 
 
 @pytest.mark.full

@@ -104,7 +104,7 @@ def test_who_comes_the_wrong_way_is_told_and_so_is_the_operator(secured):
         (secured.way("OPEN", "PLAIN", protocol="SASL_SSL"), "the listener does not use SASL", ""),
         (secured.way("OPEN", protocol="PLAINTEXT", ca=None), "may want TLS", "this listener speaks TLS, and the peer does not"),
         (secured.way("CLEAR", protocol="SSL", ca=str(secured.home / "ca.pem")), "it speaks no TLS", "the peer speaks TLS"),
-        (secured.way("NEW", certificate=None), "it asks for a certificate", "it presented no certificate"),
+        (secured.way("NEW", certificate=None), "it requires a client certificate", "it presented no certificate"),
         (secured.way("OLD", certificate=str(stranger)), "refuses the handshake", "ssl.truststore.location"),
         (secured.way("NEW", certificate=str(nameless)), "closed", "none of ssl.principal.mapping.rules applies to CN=x"),
         (secured.way("OPEN", ca=str(secured.home / "other.pem")), "ssl.truststore.location", ""),

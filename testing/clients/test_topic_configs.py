@@ -14,9 +14,9 @@ from raw import DELETE, SET, TOPIC
 from servers import java
 
 ROOT = servers.ROOT
-HERE = "node/tests/clients/test_topic_configs.py"
-CONFIGS = "node/tests/clients/test_configs.py"
-COMPACTION = "node/tests/clients/test_compaction.py"
+HERE = "testing/clients/test_topic_configs.py"
+CONFIGS = "testing/clients/test_configs.py"
+COMPACTION = "testing/clients/test_compaction.py"
 ENGINE = "engine/tests/log/"
 
 TABLE = {
@@ -27,7 +27,7 @@ TABLE = {
     "compression.zstd.level": (HERE, "test_codecs_and_their_levels"),
     "delete.retention.ms": (COMPACTION, "test_tombstones_go_after_their_retention"),
     "file.delete.delay.ms": (HERE, "test_files_of_deleted_segments_stay_for_the_delay"),
-    "flush.messages": ("broker/src/config/durability.rs", "precedence"),
+    "flush.messages": ("kafka/broker/src/config/durability.rs", "precedence"),
     "flush.ms": (ENGINE + "life.rs", "weaker_durability_is_said_after_the_write"),
     # There is one broker, which has no followers: they are checked, kept and shown.
     "follower.replication.throttled.replicas": (HERE, "test_replication_has_nothing_to_throttle_and_nobody_to_elect"),

@@ -7,8 +7,8 @@ use crate::{kafka_tests, packages, programs};
 use skips::Need;
 use std::path::Path;
 
-const SUITE: &str = "node/tests/clients";
-const INSTALL: &str = "node/tests/clients/install.sh";
+const SUITE: &str = "testing/clients";
+const INSTALL: &str = "testing/clients/install.sh";
 
 /// Workers mostly wait, so there are more of them than cores. `conftest.py` keeps tests that share a fixture on one worker.
 /// The replacement of a crashed worker would run its test again.
@@ -44,8 +44,8 @@ pub(crate) fn lint(root: &Path) -> Result<(), String> {
 pub(crate) fn lint_page(root: &Path) -> Result<(), String> {
     let tool = |name: &str| root.join(".cache/npm/node_modules/.bin").join(name).display().to_string();
     skipped::unless_met("oxlint and tsc", NODE, || {
-        run(root, &tool("oxlint"), &["--deny-warnings", "console/page"], &[])?;
-        run(root, &tool("tsc"), &["--project", "console"], &[])
+        run(root, &tool("oxlint"), &["--deny-warnings", "tools/console/page"], &[])?;
+        run(root, &tool("tsc"), &["--project", "tools/console"], &[])
     })
 }
 

@@ -1,4 +1,4 @@
-//! Reads `protocol/schema`: the language is described in `protocol/README.md`.
+//! Reads `kafka/protocol/schema`: the language is described in `kafka/protocol/README.md`.
 
 use std::path::Path;
 

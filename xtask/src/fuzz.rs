@@ -1,5 +1,5 @@
 //! `cargo xtask fuzz` and `fuzz-long`: builds the fuzz targets with the compiler's counters, which a stable toolchain can,
-//! and runs them. What they check is said in `fuzz/README.md`.
+//! and runs them. What they check is said in `testing/fuzz/README.md`.
 
 use std::path::Path;
 use std::process::Command;

@@ -10,18 +10,23 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("marks", &[]),
     ("faultfs", &[]),
     ("skips", &[]),
-    ("protocol", &[]),
+    ("records", &[]),
+    ("protocol", &["records"]),
     ("security", &["protocol"]),
-    ("cli", &["protocol", "security"]),
-    ("engine", &["protocol", "marks"]),
+    ("client", &["protocol", "security"]),
+    ("cli", &["protocol", "security", "client"]),
+    ("engine", &["records", "marks"]),
     ("broker", &["protocol", "security", "raft", "marks"]),
     ("raft", &["protocol", "marks"]),
-    ("transport", &["engine"]),
+    ("transport", &["engine", "security"]),
     ("transport-tcp", &["engine", "transport", "security", "marks"]),
-    ("transport-quic", &["engine", "transport", "security", "marks"]),
+    ("transport-quic", &["engine", "transport", "transport-tcp", "protocol", "security", "marks"]),
+    ("transport-unix", &["engine", "transport", "node"]),
     ("gateway", &["protocol", "transport-quic"]),
     ("zookeeper", &[]),
-    ("console", &["protocol", "security", "cli"]),
+    ("console", &["protocol", "security", "client"]),
+    ("dump", &["protocol", "cli", "engine"]),
+    ("migrate", &["protocol", "client", "cli", "broker"]),
     (
         "node",
         &[
@@ -37,6 +42,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "gateway",
             "zookeeper",
             "console",
+            "migrate",
+            "dump",
             "marks",
         ],
     ),
@@ -81,12 +88,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
 /// What tests and benches of a crate may use on top.
 const TESTS_MAY: &[(&str, &[&str])] = &[
     ("node", &["faultfs", "skips"]),
-    ("engine", &["skips"]),
+    ("engine", &["faultfs", "skips"]),
     ("raft", &["skips"]),
     ("security", &["skips"]),
     ("faultfs", &["skips"]),
     ("rigs", &["skips"]),
     ("bench", &["skips"]),
+    ("transport-unix", &["protocol"]),
 ];
 
 /// Names every dependency that points the wrong way and every crate the table does not know.

@@ -57,8 +57,8 @@ const USAGE: &str = "usage: cargo xtask <command>
   rigs short|long               kill -9 and power cuts on real file systems, negative controls included; cuts need root
   hostile                       10,000 hostile connections, floods, bombs, readers that read nothing: the long tests and their figures
   fuzz-long INPUTS [--seed N]   all of them in turns of equal time, until so many inputs were run in all
-  codegen [--check]             write protocol/src/messages from protocol/schema; --check: only say whether it is stale
-  validate-schema [--jar PATH]  compare protocol/schema with the definitions inside Kafka's own jars";
+  codegen [--check]             write kafka/protocol/src/messages from kafka/protocol/schema; --check: only say whether it is stale
+  validate-schema [--jar PATH]  compare kafka/protocol/schema with the definitions inside Kafka's own jars";
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();

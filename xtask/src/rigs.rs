@@ -1,6 +1,6 @@
 //! `cargo xtask rigs`: faults that are real, against the real binary, and the proof that the rigs would notice.
 //!
-//! What the faults are and what is checked after them is in `sim/rigs`.
+//! What the faults are and what is checked after them is in `testing/rigs`.
 
 use crate::cargo::{PLANTED_NODE, debug_binary};
 use crate::check::{run, step};

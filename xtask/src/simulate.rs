@@ -5,7 +5,7 @@ use crate::check::run;
 use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
 
-/// The quick tier runs the same seeds every time, so a failure comes from the change. `sim/tests/seeds` has more.
+/// The quick tier runs the same seeds every time, so a failure comes from the change. `testing/sim/tests/seeds` has more.
 const QUICK: &[&[&str]] = &[
     &["--seeds", "4", "--seconds", "6"],
     &["--nodes", "--seeds", "3", "--seconds", "8", "--twice"],
@@ -40,6 +40,8 @@ const REGRESSIONS: &[&[&str]] = &[
     // A fetch that needs several disk reads, and a group member with a large lag.
     &["--seed", "266", "--seeds", "1"],
     &["--seed", "697781497", "--seeds", "1"],
+    // A region creates its shadow topics again, and an old checkpoint still has their logs.
+    &["--nodes", "--regions", "--seed", "123"],
     // A leader becomes unreachable twice within a minute.
     &["--nodes", "--seed", "950008"],
     // The metadata log has lost its partition.metadata, and a journal has records of a deleted topic.

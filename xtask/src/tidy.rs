@@ -18,6 +18,12 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
             {
                 wrong.push(format!("{name}:{}: leaves something for later; do it, or file an issue", number + 1));
             }
+            if name.starts_with("node/src/")
+                && (line.contains("transport_tcp::") || line.contains("transport_quic::"))
+                && !TRANSPORTS_NAMED_IN.iter().any(|p| name.starts_with(p))
+            {
+                wrong.push(format!("{name}:{}: names a transport; use the `transport` interface", number + 1));
+            }
             if line.contains(UNSAFE)
                 && !line.trim_start().starts_with("//")
                 && !UNSAFE_LIVES_IN.iter().any(|p| name.starts_with(p))
@@ -28,6 +34,10 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
     }
     if wrong.is_empty() { Ok(()) } else { Err(format!("tidy: {}", wrong.join("\ntidy: "))) }
 }
+
+/// Where `node` sets up the built-in transports, and where it reads or writes their settings.
+const TRANSPORTS_NAMED_IN: &[&str] =
+    &["node/src/transports/", "node/src/config/", "node/src/args.rs", "node/src/commands/"];
 
 const LATER: &[&str] = &["TODO", "FIXME", "XXX"];
 const UNSAFE: &str = "unsafe {";
@@ -40,14 +50,14 @@ const UNSAFE_LIVES_IN: &[&str] = &[
     "engine/src/mailbox/",
     "engine/src/shard/",
     "engine/tests/",
-    "protocol/tests/",
+    "kafka/protocol/tests/",
     "testing/skips/src/probes.rs",
     "node/src/sys.rs",
     "node/tests/",
-    "sim/rigs/src/sys.rs",
-    "sim/tests/seeds/counting.rs",
+    "testing/rigs/src/sys.rs",
+    "testing/sim/tests/seeds/counting.rs",
     "bench/src/wan/line.rs",
-    "fuzz/",
+    "testing/fuzz/",
     "loom-tests/",
     "xtask/",
 ];

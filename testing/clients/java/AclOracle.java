@@ -12,7 +12,7 @@ import org.apache.kafka.common.security.auth.*;
 import org.apache.kafka.metadata.authorizer.*;
 import org.apache.kafka.server.authorizer.*;
 
-/** `SEED COUNT`: random rules and questions, with what Kafka's own authorizer decides. security/src/acl/oracle.rs reads the lines. */
+/** `SEED COUNT`: random rules and questions, with what Kafka's own authorizer decides. kafka/security/src/acl/oracle.rs reads the lines. */
 public class AclOracle {
     static Random random;
 

@@ -1,6 +1,6 @@
 """Whole deployments of a release: `node` is a single node, `cluster` is three nodes and a region that follows them.
 
-usage: RINGLOG_BIN=PATH unshare --net --map-root-user .cache/venv/bin/python node/tests/clients/released/deployments.py write VERSION
+usage: RINGLOG_BIN=PATH unshare --net --map-root-user .cache/venv/bin/python testing/clients/released/deployments.py write VERSION
 
 That writes VERSION-node.tar.xz and VERSION-cluster.tar.xz beside this file. Each holds the log directories, and in `expected.json`
 what the release served from them. `test_released.py` unpacks them and calls `verify`.

@@ -1,6 +1,6 @@
 """Makes a released version's data folders, which every later version must open (`test_released.py`).
 
-usage: RINGLOG_BIN=PATH .cache/venv/bin/python node/tests/clients/released/make.py VERSION [END…]
+usage: RINGLOG_BIN=PATH .cache/venv/bin/python testing/clients/released/make.py VERSION [END…]
 
 For VERSION it writes VERSION-END.tar.xz beside this file, for each of ENDS. Each has the data
 folder, and in `expected/` what that version said of it: records, settings and committed offsets, as JSON.

@@ -139,7 +139,7 @@ pub fn metadata_logs() -> Vec<Vec<u8>> {
         record::remove_topic(ID),
     ];
     let mut kafkas = Vec::new();
-    let log = include_bytes!("../../broker/tests/kafka_metadata/00000000000000000000.log");
+    let log = include_bytes!("../../../kafka/broker/tests/kafka_metadata/00000000000000000000.log");
     for batch in iter_batches(log).flatten().filter(|batch| !batch.is_control()) {
         for record in batch.records(&Limits::default()).expect("sound").iter().flatten() {
             kafkas.extend(keyed(record.value.unwrap_or_default(), &[]));

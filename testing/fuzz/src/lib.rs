@@ -28,9 +28,9 @@ pub mod targets;
 pub mod telemetry;
 pub mod zookeeper_port;
 
-#[path = "../../protocol/tests/messages/sample.rs"]
+#[path = "../../../kafka/protocol/tests/messages/sample.rs"]
 pub(crate) mod sample;
-#[path = "../../protocol/tests/messages/samples.rs"]
+#[path = "../../../kafka/protocol/tests/messages/samples.rs"]
 #[rustfmt::skip]
 pub(crate) mod samples;
 

@@ -144,6 +144,11 @@ pub const PLANTED: &[&str] = &[
     "region: leave the old one alone",
     "region: copy an offset beyond the log",
     "region: copy offsets ahead of their output",
+    "region: keep a transaction that lacks a marker",
+    "region: keep output of revoked input",
+    "region: leave group offsets behind the cut",
+    "region: compact what the follower lacks",
+    "region: compact what a failover may revoke",
 ];
 
 /// The features that bring a bug of several nodes about. Few seeds have all of them, and other faults then get in the way.

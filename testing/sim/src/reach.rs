@@ -4,6 +4,7 @@
 pub const MARKS: &[&str] = &[
     "engine: a file was recycled",
     "engine: a torn tail was cut",
+    "region: a committed transaction was revoked",
     "engine: the journal went round",
     "engine: the journal was put into its segments",
     "engine: records of the journal were made void",
@@ -71,11 +72,11 @@ pub fn missing() -> Vec<&'static str> {
 /// Every literal behind `prefix` in the sources of the product.
 #[cfg(test)]
 pub(crate) fn literals(prefix: &str) -> std::collections::BTreeSet<String> {
-    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate lies in the workspace");
+    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut queue: Vec<_> = [
         "engine/src",
-        "broker/src",
-        "raft/src",
+        "kafka/broker/src",
+        "kafka/raft/src",
         "node/src",
         "transport/src",
         "transport-tcp/src",

@@ -43,7 +43,12 @@ impl Auditor {
     }
 
     pub(crate) fn due(&self) -> Mono {
-        if self.remote.is_waiting() || self.remote.conn().is_none() { self.remote.due() } else { self.retry_at }
+        match self.remote.conn() {
+            // It reconnects only after its own backoff. An earlier deadline would stop virtual time.
+            None => self.remote.due().max(self.retry_at),
+            Some(_) if self.remote.is_waiting() => self.remote.due(),
+            Some(_) => self.retry_at,
+        }
     }
 
     pub(crate) fn act(&mut self, ctx: &mut Ctx<'_>) -> Result<(), Violation> {

@@ -38,6 +38,8 @@ mod story;
 mod transactor;
 mod truth;
 mod unlinking;
+#[cfg(test)]
+mod wan_tests;
 
 pub use plan::{Feature, Links, Plan};
 pub use run::{print_events, run};

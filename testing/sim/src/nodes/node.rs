@@ -142,6 +142,11 @@ impl Node {
         self.process.as_ref()?.brokers().find_map(|broker| broker.replica_state(&key))
     }
 
+    /// What `ringlog region status` would get from it.
+    pub(super) fn region_reports(&self) -> Vec<protocol::region::Report> {
+        self.process.iter().flat_map(Process::brokers).flat_map(|broker| broker.region_reports()).collect()
+    }
+
     pub(super) fn note_data_loss(&mut self) {
         (self.has_lost_data, self.may_be_damaged) = (true, true);
     }

@@ -229,6 +229,14 @@ impl Plan {
         if self.far_nodes > 0 {
             statics.insert("transaction.state.log.replication.factor".to_owned(), voters.len().to_string());
         }
+        // All nodes are anonymous. Several would have to be super users to form a quorum, and then nothing could be denied.
+        if self.far_nodes > 0 && voters.len() == 1 {
+            statics.insert(
+                "authorizer.class.name".to_owned(),
+                "org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned(),
+            );
+            statics.insert("allow.everyone.if.no.acl.found".to_owned(), "true".to_owned());
+        }
         if self.has(Feature::Rules) {
             statics.extend(
                 [

@@ -58,10 +58,14 @@ pub fn run(plan: &Plan) -> Result<Done, Found> {
     })
 }
 
+/// With coarse steps a turn has several completions, as on a busy machine, and a run takes fewer turns.
+pub(super) fn step_ns(plan: &Plan) -> u64 {
+    pick(&mut plan.rng("steps"), &[1, 1_000_000, 2_000_000, 3_000_000, 4_000_000, 5_000_000])
+}
+
 pub(super) fn play(scene: &Scene) -> Checked {
     let (mut tasks, mut inspect_at, mut second) = (scene.spawned.take(), Mono(0), (Mono(0), vec![0; scene.plan.nodes]));
-    // With coarse steps a turn has several completions, as on a busy machine, and a run takes fewer turns.
-    let step_ns = pick(&mut scene.plan.rng("steps"), &[1, 1_000_000, 2_000_000, 3_000_000, 4_000_000, 5_000_000]);
+    let step_ns = step_ns(&scene.plan);
     let end = scene.plan.is_garbled.then(|| Mono(0).plus_millis(scene.plan.seconds * 1_000));
     while !tasks.is_empty() && end.is_none_or(|end| scene.world.now() < end) {
         let (now, mut ran) = (scene.world.now(), false);

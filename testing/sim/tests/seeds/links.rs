@@ -27,7 +27,7 @@ fn a_link_fails_if_its_peer_never_says_whether_it_serves_quic() {
     let (io, inbox) = (Io::new(Box::new(world.driver())), Inbox::default());
     let quic = QuicDialer::new(0, Congestion::Rate, FRAME_BYTES_MAX, None);
     let mut dialer = Dialer::new(io.clone(), inbox.clone());
-    dialer.quic = Some(QuicLinks::new(io.clone(), quic, Refusals::default(), (None, Arc::new(Plain))));
+    dialer.transport = Box::new(QuicLinks::new(io.clone(), quic, Refusals::default(), (None, Arc::new(Plain))));
     let address = Address { host: peer.address().to_string(), port: 9092 };
     dialer.connect(LinkId(1), Destination { address, is_controller: false });
 

@@ -1,4 +1,4 @@
-//! The machine against bytes that are written out here. Real clients meet it in node/tests/clients/test_zookeeper.py.
+//! The machine against bytes that are written out here. Real clients meet it in testing/clients/test_zookeeper.py.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod bounds;

@@ -3,6 +3,7 @@ import contextlib
 import json
 import os
 import re
+import shutil
 import ssl
 import time
 import types
@@ -80,6 +81,15 @@ class Console:
 
     def says(self, text):
         expect(self.page.locator("body")).to_contain_text(text)
+        return self
+
+    def is_healthy(self):
+        """The overview reports no problem, other than the host's disk when that really is close to the 10 % threshold or below."""
+        disk = shutil.disk_usage(self.broker.folder)
+        if disk.free > 0.12 * disk.total:
+            return self.says("Healthy")
+        expect(self.main.locator(".verdict h2")).to_be_visible()
+        expect(self.main.locator(".verdict li", has_not_text=f"the disk of {self.broker.folder}")).to_have_count(0)
         return self
 
     def column(self, table, number):
@@ -345,7 +355,7 @@ def test_a_broker_that_is_killed_is_missed_and_found_again(console):
 def test_no_topic_and_very_many(console, request):
     count = request.config.getoption("--topics")
     with Watched({"durability": "none"}) as broker:
-        console.open("topics", broker).says("There is no topic yet").open("groups").says("There is no group yet").open("").says("Healthy")
+        console.open("topics", broker).says("There is no topic yet").open("groups").says("There is no group yet").open("").is_healthy()
         create(broker.address, [f"t{n:05}" for n in range(count)])
         expect(console.open("topics").says(f"{count:,} topics").column("Topics", 1)).to_have_count(200)
         expect(console.press("Show more").column("Topics", 1)).to_have_count(600)
